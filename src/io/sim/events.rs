@@ -8,7 +8,7 @@ use super::network::NetworkEvent;
 use super::random::Random;
 
 /// Stale timers are swept out when there are more of them than this and than of the others.
-const STALE_TIMER_COUNT_MAX: usize = 1024;
+const STALE_TIMER_COUNT_MAX: usize = 16;
 
 /// Something that is due at a time.
 pub(super) enum Event {
@@ -107,8 +107,10 @@ impl Events {
 
     /// Takes over the waker of a timer that is still to come.
     pub(super) fn set_timer_waker(&mut self, key: TimerKey, waker: &Waker) {
-        if self.is_live(key) {
-            self.timers[key.slot as usize].waker = Some(waker.clone());
+        if self.is_live(key)
+            && let Some(known) = &mut self.timers[key.slot as usize].waker
+        {
+            known.clone_from(waker);
         }
     }
 

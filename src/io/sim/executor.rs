@@ -125,9 +125,8 @@ impl Wake for TaskWaker {
 struct TaskEntry {
     owner: TaskOwner,
     /// Away while it is polled.
-    future: Option<TaskFuture>,
+    future: Option<(TaskFuture, Waker)>,
     state: Arc<TaskWaker>,
-    waker: Waker,
 }
 
 struct Slot {
@@ -195,9 +194,8 @@ impl Executor {
         let waker = Waker::from(Arc::clone(&state));
         entry.task = Some(TaskEntry {
             owner,
-            future: Some(future),
+            future: Some((future, waker)),
             state,
-            waker,
         });
         drop(slab);
         self.ready.push(owner.queue, key);
@@ -243,8 +241,7 @@ impl Executor {
             let mut slab = self.slab.borrow_mut();
             let task = slab.get_mut(key).expect("a taken task is there");
             task.state.queued.store(false, Ordering::Relaxed);
-            let future = task.future.take().expect("a task is not polled by itself");
-            (future, task.waker.clone())
+            task.future.take().expect("a task is not polled by itself")
         };
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {
             Poll::Ready(()) => {
@@ -254,7 +251,7 @@ impl Executor {
             }
             Poll::Pending => {
                 if let Some(task) = self.slab.borrow_mut().get_mut(key) {
-                    task.future = Some(future);
+                    task.future = Some((future, waker));
                 }
                 false
             }

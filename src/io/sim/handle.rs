@@ -105,7 +105,7 @@ impl Handle {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         let deadline = self.inner.world.lock().now.saturating_add(nanos);
         Sleep {
-            world: self.inner.world.clone(),
+            world: &self.inner.world,
             deadline,
             timer: None,
         }
@@ -162,18 +162,17 @@ impl Handle {
     }
 }
 
-struct Sleep {
-    world: SharedWorld,
+struct Sleep<'a> {
+    world: &'a SharedWorld,
     deadline: u64,
     timer: Option<TimerKey>,
 }
 
-impl Future for Sleep {
+impl Future for Sleep<'_> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let world = self.world.clone();
-        let mut world = world.lock();
+        let mut world = self.world.lock();
         if world.now >= self.deadline {
             return Poll::Ready(());
         }
@@ -187,7 +186,7 @@ impl Future for Sleep {
     }
 }
 
-impl Drop for Sleep {
+impl Drop for Sleep<'_> {
     fn drop(&mut self) {
         if let Some(timer) = self.timer {
             self.world.lock().events.cancel_timer(timer);

@@ -85,6 +85,6 @@ impl DiskState {
 
     fn named_file(&mut self, path: &Path) -> Option<&mut Inode> {
         let inode = self.names.find_file(path).ok()?;
-        self.inodes.get_mut(&inode)
+        Some(self.inodes.get_mut(&inode)?)
     }
 }

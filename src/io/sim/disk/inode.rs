@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::super::faults::FaultCounts;
 use super::super::random::Random;
 use super::Survival;
+use super::units::Units;
 use super::zeros::{self, ZEROS};
 use crate::io::WRITE_UNIT;
 
@@ -25,7 +26,7 @@ const INCOMPLETE: u64 = u64::MAX;
 
 /// The contents of one unit.
 struct Unit {
-    /// On the medium: survives anything.
+    /// On the medium: survives anything. Zeros at its end may be left out.
     durable: Bytes,
     /// In the device's cache, oldest first, each with when it landed. A power cut may leave any.
     cached: Vec<(u64, Bytes)>,
@@ -78,6 +79,11 @@ impl Unit {
         }
         counts.lost_units += 1;
     }
+}
+
+/// A unit's contents with the zeros at their end.
+fn whole(contents: &[u8]) -> Vec<u8> {
+    [contents, &ZEROS[contents.len()..WRITE_UNIT]].concat()
 }
 
 /// A write that was submitted and has not completed. Its units land one by one, seen by reads and
@@ -137,7 +143,7 @@ pub(super) struct Inode {
     pub(super) made_at: u64,
     size: u64,
     synced_size: u64,
-    units: BTreeMap<u64, Unit>,
+    units: Units<Unit>,
     /// Mapped units behind a cut that is not synced: they come back if the cut is lost.
     cut_units: BTreeMap<u64, Unit>,
     /// Units that another file has too: a write there takes a new block.
@@ -163,19 +169,17 @@ impl Inode {
     }
 
     /// A file that is on the medium as it stands.
-    pub(super) fn durable(contents: &[u8], device: u64) -> Inode {
+    pub(super) fn durable(contents: &Bytes, device: u64) -> Inode {
         let mut inode = Inode {
             size: contents.len() as u64,
             synced_size: contents.len() as u64,
             ..Inode::on(device)
         };
         for (index, chunk) in contents.chunks(WRITE_UNIT).enumerate() {
-            let mut unit = chunk.to_vec();
-            unit.resize(WRITE_UNIT, 0);
             inode.units.insert(
                 index as u64,
                 Unit {
-                    durable: unit.into(),
+                    durable: contents.slice_ref(chunk),
                     cached: Vec::new(),
                     new_since: None,
                 },
@@ -189,12 +193,12 @@ impl Inode {
     }
 
     pub(super) fn unit_count(&self) -> u64 {
-        self.units.len() as u64
+        self.units.count()
     }
 
     /// How many of these units would take new blocks.
     pub(super) fn missing_unit_count(&self, units: Range<u64>) -> u64 {
-        units.end - units.start - self.units.range(units).count() as u64
+        units.end - units.start - self.units.count_in(units)
     }
 
     /// What a sync promises that is submitted now; none of a file made before `age_max` changes of
@@ -231,7 +235,7 @@ impl Inode {
 
     /// Another file has the same blocks from now on.
     pub(super) fn share(&mut self) {
-        self.shared_units = self.units.keys().copied().collect();
+        self.shared_units = self.units.indexes().collect();
     }
 
     /// Whether all of it was written, and is in no other file.
@@ -243,7 +247,7 @@ impl Inode {
 
     fn land(&mut self, index: u64, contents: Bytes, sequence: u64) {
         if self.shared_units.remove(&index)
-            && let Some(shared) = self.units.remove(&index)
+            && let Some(shared) = self.units.remove(index)
         {
             // As long as the file is not synced, a power cut brings it back.
             self.cut_units.entry(index).or_insert(shared);
@@ -255,10 +259,10 @@ impl Inode {
             contents
         };
         let new_units = &mut self.new_units;
-        let unit = self.units.entry(index).or_insert_with(|| {
+        let unit = self.units.get_or_insert_with(index, || {
             new_units.push(index);
             Unit {
-                durable: Bytes::from_static(&ZEROS[..WRITE_UNIT]),
+                durable: Bytes::new(),
                 cached: Vec::new(),
                 new_since: Some(INCOMPLETE),
             }
@@ -318,7 +322,7 @@ impl Inode {
                 let at = slot * WRITE_UNIT;
                 self.land(index, write.data.slice(at..at + WRITE_UNIT), sequence);
             }
-            if let Some(unit) = self.units.get_mut(&index)
+            if let Some(unit) = self.units.get_mut(index)
                 && unit.new_since == Some(INCOMPLETE)
             {
                 unit.new_since = Some(sequence);
@@ -334,7 +338,7 @@ impl Inode {
             return;
         };
         for index in self.in_flight.swap_remove(index).units() {
-            if let Some(unit) = self.units.get_mut(&index)
+            if let Some(unit) = self.units.get_mut(index)
                 && unit.new_since == Some(INCOMPLETE)
             {
                 unit.new_since = Some(sequence);
@@ -348,18 +352,26 @@ impl Inode {
         if position >= end {
             return Bytes::new();
         }
-        let mut bytes = BytesMut::with_capacity((end - position) as usize);
-        let mut at = position;
-        while at < end {
-            let (index, from) = (at / UNIT, (at % UNIT) as usize);
-            let count = (end - at).min(UNIT - from as u64) as usize;
-            match self.units.get(&index) {
-                Some(unit) => bytes.extend_from_slice(&unit.contents()[from..from + count]),
-                None => bytes.extend_from_slice(&ZEROS[..count]),
-            }
-            at += count as u64;
+        let size = (end - position) as usize;
+        let contents = |index| self.units.get(index).map(Unit::contents);
+        let (first, from) = (position / UNIT, (position % UNIT) as usize);
+        if let Some(unit) = contents(first).filter(|unit| from + size <= unit.len()) {
+            return unit.slice(from..from + size);
         }
-        bytes.freeze()
+        let indexes = first..end.div_ceil(UNIT);
+        if size <= ZEROS.len() && indexes.clone().filter_map(contents).all(zeros::are_known) {
+            return Bytes::from_static(&ZEROS[..size]);
+        }
+        let mut bytes = Vec::with_capacity(size);
+        for index in indexes {
+            let from = position.saturating_sub(index * UNIT) as usize;
+            let to = (end - index * UNIT).min(UNIT) as usize;
+            let filled = bytes.len() + to - from;
+            let kept = contents(index).and_then(|unit| unit.get(from..to.min(unit.len())));
+            bytes.extend_from_slice(kept.unwrap_or_default());
+            bytes.resize(filled, 0);
+        }
+        bytes.into()
     }
 
     /// Cuts or extends; the bytes between the new end and the end of its unit become zeros.
@@ -367,14 +379,14 @@ impl Inode {
         let kept_units = size.div_ceil(UNIT);
         let edge = size.min(self.size);
         if !edge.is_multiple_of(UNIT)
-            && let Some(unit) = self.units.get(&(edge / UNIT))
+            && let Some(unit) = self.units.get(edge / UNIT)
         {
-            let mut contents = unit.contents().to_vec();
+            let mut contents = whole(unit.contents());
             contents[(edge % UNIT) as usize..].fill(0);
             self.land(edge / UNIT, contents.into(), sequence);
         }
         if size < self.size {
-            for (index, unit) in self.units.split_off(&kept_units) {
+            for (index, unit) in self.units.split_off(kept_units) {
                 if unit.new_since.is_none() {
                     self.cut_units.entry(index).or_insert(unit);
                 }
@@ -390,7 +402,7 @@ impl Inode {
     pub(super) fn flush_data(&mut self, sequence: u64) {
         let units = &mut self.units;
         self.cached_units.retain(|index| {
-            let Some(unit) = units.get_mut(index) else {
+            let Some(unit) = units.get_mut(*index) else {
                 return false;
             };
             unit.flush(sequence);
@@ -402,7 +414,7 @@ impl Inode {
     /// see it.
     pub(super) fn lose_cached(&mut self, random: &mut Random) {
         for index in &self.cached_units {
-            if let Some(unit) = self.units.get_mut(index) {
+            if let Some(unit) = self.units.get_mut(*index) {
                 for (landed, _) in &mut unit.cached {
                     if random.coin() {
                         *landed = LOST;
@@ -421,7 +433,7 @@ impl Inode {
         }
         let units = &mut self.units;
         self.new_units.retain(|index| {
-            let Some(unit) = units.get_mut(index) else {
+            let Some(unit) = units.get_mut(*index) else {
                 return false;
             };
             let is_synced = unit
@@ -461,7 +473,7 @@ impl Inode {
         self.cached_units.clear();
         self.new_units.clear();
         let unit_count = self.size.div_ceil(UNIT);
-        self.units.split_off(&unit_count);
+        drop(self.units.split_off(unit_count));
         self.synced_size = self.size;
     }
 
@@ -481,14 +493,16 @@ impl Inode {
         if grew_only && survival.keeps(random) {
             // Some of the extents and of the growth were written back by themselves.
             self.units
-                .retain(|_, unit| unit.new_since.is_none() || random.coin());
+                .retain(|unit| unit.new_since.is_none() || random.coin());
             let grown_units = (self.size - self.synced_size).div_ceil(UNIT);
             let grown = random.between(0, grown_units) * UNIT;
             self.size = self.size.min(self.synced_size + grown);
             return;
         }
-        self.units.retain(|_, unit| unit.new_since.is_none());
-        self.units.append(&mut self.cut_units);
+        self.units.retain(|unit| unit.new_since.is_none());
+        for (index, unit) in std::mem::take(&mut self.cut_units) {
+            self.units.insert(index, unit);
+        }
         self.size = self.synced_size;
     }
 
@@ -499,19 +513,19 @@ impl Inode {
     }
 
     /// What a unit holds, as a read would see it.
-    pub(super) fn unit_contents(&self, index: u64) -> Option<Bytes> {
-        self.units.get(&index).map(|unit| unit.contents().clone())
+    pub(super) fn unit_contents(&self, index: u64) -> Option<Vec<u8>> {
+        self.units.get(index).map(|unit| whole(unit.contents()))
     }
 
     /// Changes a unit behind everybody's back, on the medium and in the cache; false when there is
     /// no such unit.
     pub(super) fn replace_unit(&mut self, index: u64, change: impl Fn(&mut [u8])) -> bool {
-        let Some(unit) = self.units.get_mut(&index) else {
+        let Some(unit) = self.units.get_mut(index) else {
             return false;
         };
         let cached = unit.cached.iter_mut().map(|(_, contents)| contents);
         for contents in cached.chain([&mut unit.durable]) {
-            let mut changed = contents.to_vec();
+            let mut changed = whole(contents);
             change(&mut changed);
             *contents = changed.into();
         }

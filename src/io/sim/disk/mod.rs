@@ -24,6 +24,7 @@ mod operation;
 mod state;
 #[cfg(test)]
 mod tests;
+mod units;
 mod zeros;
 
 pub use file::{SimFile, SimFileLock};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, Result};
-use std::path::{Component, Path};
+use std::path::Path;
 
 use nix::libc;
 
@@ -57,6 +57,8 @@ pub(super) struct Names {
     pending: Vec<Change>,
     /// How many names each file has: now, durable ones, and in pending changes.
     uses: BTreeMap<u64, usize>,
+    /// How many of them it has now.
+    counts: BTreeMap<u64, usize>,
     /// Files that have lost their last name since somebody asked.
     unnamed: Vec<u64>,
 }
@@ -73,14 +75,19 @@ impl Names {
             directories: BTreeMap::from([(ROOT, Directory::default())]),
             pending: Vec::new(),
             uses: BTreeMap::new(),
+            counts: BTreeMap::new(),
             unnamed: Vec::new(),
         }
     }
 
     /// What a path stands for.
     pub(super) fn find(&self, path: &Path) -> Result<Node> {
+        self.follow(names_of(path))
+    }
+
+    fn follow<'a>(&self, names: impl Iterator<Item = &'a str>) -> Result<Node> {
         let mut node = Node::Directory(ROOT);
-        for name in names_of(path) {
+        for name in names {
             node = *self
                 .entries(node)?
                 .get(name)
@@ -118,11 +125,14 @@ impl Names {
 
     /// The directory of a path and the name in it.
     pub(super) fn parent_of(&self, path: &Path) -> Result<(u64, String)> {
-        let name = names_of(path)
-            .last()
+        let mut names = names_of(path);
+        let name = names
+            .next_back()
             .ok_or_else(|| system_error(libc::EINVAL))?;
-        let parent = path.parent().ok_or_else(|| system_error(libc::EINVAL))?;
-        Ok((self.find_directory(parent)?, name.to_owned()))
+        match self.follow(names)? {
+            Node::Directory(directory) => Ok((directory, name.to_owned())),
+            Node::File(_) => Err(system_error(libc::ENOTDIR)),
+        }
     }
 
     /// Gives a file a name, replacing a file of that name.
@@ -239,43 +249,43 @@ impl Names {
     }
 
     fn change(&mut self, change: Change) {
-        self.apply(&change, |directory| &mut directory.current);
+        for gone in self.apply(&change, |directory| &mut directory.current) {
+            count_down(&mut self.counts, gone);
+        }
+        count_up(&mut self.counts, change.node());
         self.hold(change.node());
         self.pending.push(change);
     }
 
     fn hold(&mut self, node: Option<Node>) {
-        if let Some(Node::File(inode)) = node {
-            *self.uses.entry(inode).or_default() += 1;
-        }
+        count_up(&mut self.uses, node);
     }
 
     fn release(&mut self, node: Option<Node>) {
-        let Some(Node::File(inode)) = node else {
-            return;
-        };
-        let uses = self.uses.get_mut(&inode).expect("it had a name");
-        *uses -= 1;
-        if *uses == 0 {
-            self.uses.remove(&inode);
-            self.unnamed.push(inode);
-        }
+        self.unnamed.extend(count_down(&mut self.uses, node));
     }
 
-    fn apply(&mut self, change: &Change, side: impl Fn(&mut Directory) -> &mut Entries) {
+    /// Returns what has lost a name by it.
+    fn apply(
+        &mut self,
+        change: &Change,
+        side: impl Fn(&mut Directory) -> &mut Entries,
+    ) -> [Option<Node>; 2] {
+        let (mut gone, mut replaced) = (None, None);
         if let Some((directory, name)) = &change.unset
             && let Some(directory) = self.directories.get_mut(directory)
         {
-            let gone = side(directory).remove(name);
+            gone = side(directory).remove(name);
             self.release(gone);
         }
         if let Some((directory, name, node)) = &change.set
             && let Some(directory) = self.directories.get_mut(directory)
         {
-            let replaced = side(directory).insert(name.clone(), *node);
+            replaced = side(directory).insert(name.clone(), *node);
             self.hold(Some(*node));
             self.release(replaced);
         }
+        [gone, replaced]
     }
 
     /// Makes durable what had changed in a directory by `sequence`. A rename from or to another
@@ -326,22 +336,21 @@ impl Names {
     /// After a power cut all names are durable.
     fn recount(&mut self) {
         let mut before = std::mem::take(&mut self.uses);
+        self.counts.clear();
         for directory in self.directories.values() {
-            for node in directory.current.values().chain(directory.durable.values()) {
-                if let Node::File(inode) = node {
-                    *self.uses.entry(*inode).or_default() += 1;
-                }
+            for node in directory.current.values() {
+                count_up(&mut self.counts, Some(*node));
             }
         }
+        let twice = self.counts.iter().map(|(inode, count)| (*inode, 2 * count));
+        self.uses = twice.collect();
         before.retain(|inode, _| !self.uses.contains_key(inode));
         self.unnamed.extend(before.into_keys());
     }
 
     /// How many names a file has now.
     pub(super) fn count_of(&self, inode: u64) -> usize {
-        let directories = self.directories.values();
-        let nodes = directories.flat_map(|directory| directory.current.values());
-        nodes.filter(|&&node| node == Node::File(inode)).count()
+        self.counts.get(&inode).copied().unwrap_or(0)
     }
 
     /// Whether a file has a name now, or would have one after a power cut.
@@ -355,10 +364,29 @@ impl Names {
     }
 }
 
+fn count_up(counts: &mut BTreeMap<u64, usize>, node: Option<Node>) {
+    if let Some(Node::File(inode)) = node {
+        *counts.entry(inode).or_default() += 1;
+    }
+}
+
+/// Returns the file if that was its last.
+fn count_down(counts: &mut BTreeMap<u64, usize>, node: Option<Node>) -> Option<u64> {
+    let Node::File(inode) = node? else {
+        return None;
+    };
+    let count = counts.get_mut(&inode).expect("it had a name");
+    *count -= 1;
+    if *count > 0 {
+        return None;
+    }
+    counts.remove(&inode);
+    Some(inode)
+}
+
 /// The names that a path is made of; relative paths start at the root.
 fn names_of(path: &Path) -> impl DoubleEndedIterator<Item = &str> {
-    path.components().filter_map(|component| match component {
-        Component::Normal(name) => Some(name.to_str().expect("simulated paths are UTF-8")),
-        _ => None,
-    })
+    let path = path.to_str().expect("simulated paths are UTF-8");
+    path.split(['/'])
+        .filter(|name| !matches!(*name, "" | "." | ".."))
 }

@@ -1,7 +1,7 @@
 //! What is asked of a disk, and how its answer comes back.
 
 use std::io::Result;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 
@@ -117,6 +117,23 @@ impl DiskOperation {
             | DiskOperation::Sync { descriptor, .. }
             | DiskOperation::SetSize { descriptor, .. } => Some(*descriptor),
             _ => None,
+        }
+    }
+
+    /// What it is about; `opened` knows that of a descriptor.
+    pub(super) fn path<'a>(&'a self, opened: impl FnOnce(u64) -> &'a Path) -> &'a Path {
+        match self {
+            DiskOperation::Rename { from: path, .. }
+            | DiskOperation::Open { path, .. }
+            | DiskOperation::CreateDir { path }
+            | DiskOperation::CreateDirAll { path }
+            | DiskOperation::RemoveDirAll { path }
+            | DiskOperation::RemoveFile { path }
+            | DiskOperation::ListDir { path }
+            | DiskOperation::SyncDir { path }
+            | DiskOperation::WriteFile { path, .. }
+            | DiskOperation::ReadFile { path, .. } => path,
+            other => opened(other.descriptor().expect("all others are on open files")),
         }
     }
 

@@ -60,13 +60,13 @@ struct Submitted {
 /// A machine's disk.
 pub(in crate::io::sim) struct DiskState {
     pub(super) names: Names,
-    pub(super) inodes: BTreeMap<u64, Inode>,
+    pub(super) inodes: BTreeMap<u64, Box<Inode>>,
     /// All files with something in the device's cache, and maybe others: syncs look only at these.
     cached: BTreeSet<u64>,
     /// Files that had no name when they were last looked at, and were open.
     unnamed: Vec<u64>,
     descriptors: BTreeMap<u64, Descriptor>,
-    submitted: BTreeMap<u64, Submitted>,
+    submitted: BTreeMap<u64, Box<Submitted>>,
     next_id: u64,
     /// Counts what lands, completes or changes: what a sync covers is a comparison of it.
     sequence: u64,
@@ -192,7 +192,7 @@ impl DiskState {
             is_doomed: false,
             completion,
         };
-        self.submitted.insert(id, submitted);
+        self.submitted.insert(id, Box::new(submitted));
         Ok((id, duration))
     }
 
@@ -237,7 +237,7 @@ impl DiskState {
         };
         if matches!(submitted.operation, DiskOperation::SyncDir { .. }) {
             let mut cached = self.cached.iter().filter_map(|id| self.inodes.get(id));
-            let is_bare = cached.any(Inode::has_cached_units);
+            let is_bare = cached.any(|inode| inode.has_cached_units());
             conditions.counts.bare_directory_syncs += u64::from(is_bare);
         }
         if result
@@ -272,11 +272,11 @@ impl DiskState {
         conditions: &mut Conditions<'_>,
     ) -> Option<DiskFault> {
         let fault = operation.fault();
-        let path = self.path_of(operation);
+        let path = operation.path(|descriptor| &self.descriptors[&descriptor].path);
         let ruled = self
             .fail_rules
             .iter_mut()
-            .any(|rule| rule.fires(fault, &path));
+            .any(|rule| rule.fires(fault, path));
         let (probability, count) = match fault {
             DiskFault::Read => (
                 conditions.plan.read_error,
@@ -295,7 +295,7 @@ impl DiskState {
                 &mut conditions.counts.name_errors,
             ),
         };
-        let is_spared = conditions.plan.spares(&path);
+        let is_spared = conditions.plan.spares(path);
         let fires = (self.chance.chance(probability) && !is_spared) || ruled;
         *count += u64::from(fires);
         fires.then_some(fault)
@@ -315,23 +315,8 @@ impl DiskState {
         is_new && is_full && plan.name_error > 0.0 && self.chance.coin()
     }
 
-    fn path_of(&self, operation: &DiskOperation) -> PathBuf {
-        match operation {
-            DiskOperation::Rename { from, .. } => from.clone(),
-            DiskOperation::Open { path, .. }
-            | DiskOperation::CreateDir { path }
-            | DiskOperation::CreateDirAll { path }
-            | DiskOperation::RemoveDirAll { path }
-            | DiskOperation::RemoveFile { path }
-            | DiskOperation::ListDir { path }
-            | DiskOperation::SyncDir { path }
-            | DiskOperation::WriteFile { path, .. }
-            | DiskOperation::ReadFile { path, .. } => path.clone(),
-            other => {
-                let descriptor = other.descriptor().expect("faults hit files");
-                self.descriptors[&descriptor].path.to_path_buf()
-            }
-        }
+    fn path_of<'a>(&'a self, operation: &'a DiskOperation) -> &'a Path {
+        operation.path(|descriptor| &self.descriptors[&descriptor].path)
     }
 
     /// What an operation that fails leaves behind.
@@ -361,10 +346,10 @@ impl DiskState {
             _ if fault == DiskFault::Flush && !submitted.is_doomed => {
                 // All who wait for a flush are told, which is more than Linux does
                 // (docs/durability.md), and only they.
-                let device = self.device_of(&self.path_of(&submitted.operation));
+                let device = self.device_of(self.path_of(&submitted.operation));
                 let flushes = self.submitted.iter().filter(|(_, other)| {
                     other.operation.fault() == DiskFault::Flush
-                        && self.device_of(&self.path_of(&other.operation)) == device
+                        && self.device_of(self.path_of(&other.operation)) == device
                 });
                 let doomed: Vec<u64> = flushes.map(|(id, _)| *id).collect();
                 for id in doomed {
@@ -461,7 +446,7 @@ impl DiskState {
                 let inode = self.new_id();
                 self.names.set_file(path, inode, self.sequence)?;
                 let device = self.device_of(path);
-                self.inodes.insert(inode, Inode::on(device));
+                self.inodes.insert(inode, Box::new(Inode::on(device)));
                 inode
             }
             Err(error) => return Err(error),
@@ -586,7 +571,7 @@ impl DiskState {
         entry.made_at = sequence;
         self.names.set_file(path, inode, sequence)?;
         self.used_unit_count += entry.unit_count();
-        self.inodes.insert(inode, entry);
+        self.inodes.insert(inode, Box::new(entry));
         self.collect_unnamed();
         Ok(())
     }
@@ -660,7 +645,7 @@ impl DiskState {
         };
         if !descriptor.is_closed
             || descriptor.in_flight_count > 0
-            || self.submitted.values().any(is_naming)
+            || self.submitted.values().any(|other| is_naming(other))
         {
             return;
         }
@@ -702,7 +687,7 @@ impl DiskState {
             let is_of_file = submitted.operation.descriptor().is_some();
             submitted.process == process && !is_of_file && chance.coin()
         });
-        let given_up: Vec<Submitted> = given_up.map(|(_, submitted)| submitted).collect();
+        let given_up: Vec<_> = given_up.map(|(_, submitted)| submitted).collect();
         for submitted in given_up {
             self.leave_aside(&submitted.operation);
         }
@@ -742,7 +727,7 @@ impl DiskState {
             inode.power_cut(&mut self.chance, survival, counts);
         }
         self.cached.clear();
-        self.used_unit_count = self.inodes.values().map(Inode::unit_count).sum();
+        self.used_unit_count = self.inodes.values().map(|inode| inode.unit_count()).sum();
         self.collect_unnamed();
     }
 

@@ -122,7 +122,7 @@ pub(in crate::io::sim) enum NetworkEvent {
 }
 
 pub(in crate::io::sim) struct Network {
-    connections: BTreeMap<u64, [End; 2]>,
+    connections: BTreeMap<u64, Box<[End; 2]>>,
     listeners: BTreeMap<u64, ListenerState>,
     blocked: BTreeSet<(MachineId, MachineId)>,
     next_id: u64,
@@ -264,7 +264,7 @@ impl Network {
             new_end(process, machine, SocketAddr::new(from_ip, port)),
             new_end(listener.process, listener.machine, to),
         ];
-        self.connections.insert(connection, ends);
+        self.connections.insert(connection, Box::new(ends));
         listener.backlog.push_back(EndId {
             connection,
             side: 1,
