@@ -25,7 +25,8 @@ pub(super) struct Ledger {
     pub(super) topics: RefCell<Topics>,
     registry: RefCell<RecordRegistry>,
     random: RefCell<Random>,
-    tally: RefCell<Tally>,
+    /// How often each state was reached.
+    states: RefCell<[u64; State::COUNT]>,
     decompressor: RefCell<Decompressor>,
     violation: RefCell<Option<Violation>>,
     /// Operations that clients have begun while a broker served.
@@ -65,7 +66,7 @@ impl Ledger {
             topics: RefCell::default(),
             registry: RefCell::default(),
             random: RefCell::new(random),
-            tally: RefCell::new(Tally::new()),
+            states: RefCell::new([0; State::COUNT]),
             decompressor: RefCell::new(Decompressor::new()),
             violation: RefCell::default(),
             steps: Cell::new(0),
@@ -114,11 +115,13 @@ impl Ledger {
     }
 
     pub(super) fn reached(&self, state: State) {
-        self.tally.borrow_mut().reached(state);
+        self.states.borrow_mut()[state as usize] += 1;
     }
 
     pub(super) fn tally(&self) -> Tally {
-        self.tally.borrow().clone()
+        let mut tally = Tally::new();
+        tally.add_states(&self.states.borrow());
+        tally
     }
 
     pub(super) fn client_begins(&self, what: &'static str) {
@@ -142,6 +145,10 @@ impl Ledger {
     /// What is wrong, if something is: the first that was found.
     pub(super) fn violation(&self) -> Option<Violation> {
         self.violation.borrow().clone()
+    }
+
+    pub(super) fn is_violated(&self) -> bool {
+        self.violation.borrow().is_some()
     }
 
     pub(super) fn violated(&self, what: Violation) {

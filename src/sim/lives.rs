@@ -157,7 +157,7 @@ impl Driver {
     /// Lives until the clients have done so many steps, then the verdict.
     pub(super) fn run(&mut self, steps: u64) {
         for _ in 0..LIFE_COUNT_MAX {
-            if self.ledger.steps() >= steps || self.is_violated() {
+            if self.ledger.steps() >= steps || self.ledger.is_violated() {
                 break;
             }
             self.live(steps);
@@ -169,7 +169,7 @@ impl Driver {
             self.once_stuck_count = self.sim.fault_counts().stuck_operations;
         }
         for _ in 0..2 {
-            if !self.is_violated() {
+            if !self.ledger.is_violated() {
                 self.last_life();
             }
         }
@@ -190,10 +190,6 @@ impl Driver {
             world_steps: self.sim.step_count(),
             virtual_nanos: self.sim.now().0,
         }
-    }
-
-    fn is_violated(&self) -> bool {
-        self.ledger.violation().is_some()
     }
 
     fn live(&mut self, steps: u64) {
@@ -359,7 +355,7 @@ impl Driver {
         for _ in 0..count {
             let is_done = condition(life)
                 || !self.sim.is_running(life.process)
-                || self.is_violated()
+                || self.ledger.is_violated()
                 || self.sim.now() >= until;
             if is_done || !self.sim.step() {
                 return;
@@ -518,7 +514,7 @@ impl Driver {
         let Some(failure) = failure else {
             if life.stop.is_set() {
                 self.ledger.reached(State::CleanRestart);
-            } else if !self.is_violated() {
+            } else if !self.ledger.is_violated() {
                 self.ledger
                     .violated(Invariant::Process.broken("the broker has ended, nobody stopped it"));
             }

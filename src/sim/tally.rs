@@ -17,6 +17,7 @@ macro_rules! states {
 
         impl State {
             const ALL: &[(State, &str)] = &[$((State::$variant, $name),)*];
+            pub(super) const COUNT: usize = State::ALL.len();
         }
     };
 }
@@ -98,14 +99,15 @@ impl Tally {
         let mut tally = Tally::default();
         tally.add_faults(&FaultCounts::default());
         tally.add_landmarks(&Landmarks::default());
-        for (_, name) in State::ALL {
-            tally.add(name, 0);
-        }
+        tally.add_states(&[0; State::COUNT]);
         tally
     }
 
-    pub(super) fn reached(&mut self, state: State) {
-        self.add(State::ALL[state as usize].1, 1);
+    /// Adds how often each state was reached.
+    pub(super) fn add_states(&mut self, counts: &[u64; State::COUNT]) {
+        for ((_, name), count) in State::ALL.iter().zip(counts) {
+            self.add(name, *count);
+        }
     }
 
     pub(super) fn add_landmarks(&mut self, landmarks: &Landmarks) {

@@ -47,6 +47,8 @@ impl Fact {
 #[derive(Debug, Default)]
 pub(in crate::sim) struct PartitionChecker {
     facts: BTreeMap<Offset, Fact>,
+    /// The least offset that was seen with [`Survives::Kill`] since the log was last opened.
+    unflushed_from: Option<Offset>,
     /// Where the idempotent records are.
     offsets: BTreeMap<Record, Offset>,
     /// The largest high watermark that was seen, and what it survives.
@@ -205,9 +207,11 @@ impl PartitionChecker {
                 Invariant::Answers.broken(format!("{record} was acknowledged at offset {offset}"))
             );
         }
-        if let Some(known) = self.facts.get(&offset).copied() {
-            if known.record == record {
-                let fact = self.facts.get_mut(&offset).expect("just seen");
+        if survives == Survives::Kill {
+            self.unflushed_from = Some(self.unflushed_from.unwrap_or(offset).min(offset));
+        }
+        if let Some(fact) = self.facts.get_mut(&offset) {
+            if fact.record == record {
                 if fact.doubtful_since.take().is_some() {
                     // It may have been lost and stored again: only what is said now holds.
                     fact.made_after = self.power_cut_count;
@@ -217,10 +221,10 @@ impl PartitionChecker {
                 fact.is_visible |= is_visible;
                 return Ok(());
             }
-            if !known.is_doubtful() {
+            if !fact.is_doubtful() {
                 return Err(Invariant::Unchanged.broken(format!(
                     "offset {offset} has changed its value: it held {}, now {record}",
-                    known.record
+                    fact.record
                 )));
             }
             self.lose_from(offset);
@@ -315,7 +319,11 @@ impl PartitionChecker {
         if self.is_offline {
             return;
         }
-        for fact in self.facts.values_mut().filter(|fact| !fact.is_doubtful()) {
+        let Some(from) = self.unflushed_from.take() else {
+            return;
+        };
+        let facts = self.facts.range_mut(from..).map(|(_, fact)| fact);
+        for fact in facts.filter(|fact| !fact.is_doubtful()) {
             fact.survives = Survives::PowerCut;
         }
     }

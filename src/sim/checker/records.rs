@@ -44,7 +44,8 @@ const HEADERS: [Header<'static>; 3] = [
     },
 ];
 
-const KEY_SIZE_MAX: u64 = 7;
+/// The longest key.
+const KEY: &[u8] = b"kkkkkkk";
 
 /// Every so manieth record is large, so that batches end anywhere in a unit of the disk.
 const LARGE_EVERY: u64 = 16;
@@ -53,10 +54,10 @@ const FILLER_SIZE_LARGE: u64 = 3_000;
 
 impl Record {
     /// Every other record has one, which may be empty.
-    pub(in crate::sim) fn key(self) -> Option<Vec<u8>> {
+    pub(in crate::sim) fn key(self) -> Option<&'static [u8]> {
         let drawn = self.mixed() >> 20;
-        let size = (drawn >> 1) % (KEY_SIZE_MAX + 1);
-        drawn.is_multiple_of(2).then(|| vec![b'k'; size as usize])
+        let size = (drawn >> 1) % (KEY.len() as u64 + 1);
+        drawn.is_multiple_of(2).then(|| &KEY[..size as usize])
     }
 
     /// Half of the records have none.
@@ -66,19 +67,24 @@ impl Record {
     }
 
     pub(in crate::sim) fn value(self, sent_at: Timestamp) -> Vec<u8> {
-        let mixed = self.mixed();
-        let filler_size_max = match mixed % LARGE_EVERY {
-            0 => FILLER_SIZE_LARGE,
-            _ => FILLER_SIZE_SMALL,
-        };
-        let filler_size = ((mixed >> 8) % filler_size_max) as usize;
-        let filler = mixed.to_le_bytes().repeat(filler_size.div_ceil(8));
-        let mut value = Vec::with_capacity(HEAD_SIZE + filler_size);
-        value.extend_from_slice(&self.producer.to_be_bytes());
-        value.extend_from_slice(&self.number.to_be_bytes());
-        value.extend_from_slice(&sent_at.to_be_bytes());
-        value.extend_from_slice(&filler[..filler_size]);
+        let mut value = vec![0; HEAD_SIZE + self.filler_size()];
+        value[..4].copy_from_slice(&self.producer.to_be_bytes());
+        value[4..12].copy_from_slice(&self.number.to_be_bytes());
+        value[12..HEAD_SIZE].copy_from_slice(&sent_at.to_be_bytes());
+        let word = self.mixed().to_le_bytes();
+        let (words, rest) = value[HEAD_SIZE..].as_chunks_mut();
+        words.fill(word);
+        rest.copy_from_slice(&word[..rest.len()]);
         value
+    }
+
+    fn filler_size(self) -> usize {
+        let mixed = self.mixed();
+        let size = match mixed % LARGE_EVERY {
+            0 => (mixed >> 8) % FILLER_SIZE_LARGE,
+            _ => (mixed >> 8) % FILLER_SIZE_SMALL,
+        };
+        size as usize
     }
 
     /// The record that a reader got in a batch with timestamps of this type.
@@ -94,7 +100,7 @@ impl Record {
         let is_stamped = timestamp_type == TimestampType::LogAppendTime;
         let what = if record.value(sent_at) != value {
             "bytes"
-        } else if record.key().as_deref() != read.key {
+        } else if record.key() != read.key {
             "key"
         } else if !read.headers.eq(record.headers().iter().copied()) {
             "headers"

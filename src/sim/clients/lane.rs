@@ -45,7 +45,7 @@ pub(super) fn batch_of(records: &[Record], producer: Option<Producer>, now: Time
     let mut builder = BatchBuilder::new(options, 0);
     for record in records {
         let (key, value) = (record.key(), record.value(now));
-        builder.append(now, key.as_deref(), Some(&value), record.headers());
+        builder.append(now, key, Some(&value), record.headers());
     }
     builder.close()
 }

@@ -113,7 +113,7 @@ impl Sending {
             let (key, value) = (record.key(), record.value(now));
             let sent = ProducerRecord {
                 partition: Some(partition),
-                key: key.as_deref(),
+                key,
                 value: Some(&value),
                 headers: record.headers(),
                 timestamp: Some(now),

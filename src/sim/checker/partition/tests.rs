@@ -172,6 +172,18 @@ fn what_a_start_has_found_is_durable() {
 }
 
 #[test]
+fn so_is_what_was_doubtful_at_one_start_and_seen_again_before_the_next() {
+    let mut partition = filled(Survives::Kill);
+    partition.power_cut();
+    partition.opened();
+    see(&mut partition, 11, 1, Survives::Kill).unwrap();
+    partition.opened();
+    partition.power_cut();
+    red(partition.check_end(11), "is lost");
+    assert_eq!(partition.check_end(12), Ok(()));
+}
+
+#[test]
 fn deleted_records_stay_away_and_others_do_not_go() {
     let mut log = PartitionChecker::default();
     assert!(!log.may_be_deleted());
