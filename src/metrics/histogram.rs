@@ -22,14 +22,24 @@ pub struct Summary {
     pub max: u64,
 }
 
-/// A shard's own histogram: some 15 KiB of 32-bit counts, and 64-bit ones once those run full.
+/// Values that a histogram keeps as they came, before it has counts.
+const FIRST_COUNT_MAX: usize = 512;
+
+/// A shard's own histogram: its first values, then some 15 KiB of 32-bit counts, and 64-bit ones
+/// once those run full. Most, those of the stages of rare APIs, never need counts.
 #[derive(Debug)]
 pub(super) struct ShardHistogram {
+    first: Vec<u64>,
+    later: Option<Box<Counts>>,
+    recent_max: u32,
+}
+
+#[derive(Debug)]
+struct Counts {
     recent: Histogram<u32>,
     older: Option<HistogramSnapshot>,
     /// Values in `recent`; no bucket can hold more, so none saturates below `recent_max`.
     recent_count: u32,
-    recent_max: u32,
     /// Of the values in `recent` as they came, not of their buckets.
     recent_sum: u64,
 }
@@ -42,20 +52,51 @@ impl ShardHistogram {
     /// Folds into 64 bits after `recent_max` values.
     pub(super) fn folding_at(recent_max: u32) -> ShardHistogram {
         ShardHistogram {
-            recent: empty(),
-            older: None,
-            recent_count: 0,
+            first: Vec::new(),
+            later: None,
             recent_max,
-            recent_sum: 0,
         }
     }
 
     pub(super) fn record(&mut self, value: u64) {
+        if let Some(counts) = &mut self.later {
+            return counts.record(value, self.recent_max);
+        }
+        self.first.push(value);
+        if self.first.len() == FIRST_COUNT_MAX {
+            let first = std::mem::take(&mut self.first);
+            self.later = Some(Box::new(Counts::of(&first, self.recent_max)));
+        }
+    }
+
+    pub(super) fn snapshot(&self) -> HistogramSnapshot {
+        match &self.later {
+            Some(counts) => counts.snapshot(),
+            None => Counts::of(&self.first, self.recent_max).snapshot(),
+        }
+    }
+}
+
+impl Counts {
+    fn of(values: &[u64], recent_max: u32) -> Counts {
+        let mut counts = Counts {
+            recent: empty(),
+            older: None,
+            recent_count: 0,
+            recent_sum: 0,
+        };
+        for &value in values {
+            counts.record(value, recent_max);
+        }
+        counts
+    }
+
+    fn record(&mut self, value: u64, recent_max: u32) {
         let value = value.min(VALUE_MAX);
         self.recent.saturating_record(value);
         self.recent_sum += value;
         self.recent_count += 1;
-        if self.recent_count == self.recent_max {
+        if self.recent_count == recent_max {
             self.older = Some(self.snapshot());
             self.recent.reset();
             self.recent_count = 0;
@@ -63,7 +104,7 @@ impl ShardHistogram {
         }
     }
 
-    pub(super) fn snapshot(&self) -> HistogramSnapshot {
+    fn snapshot(&self) -> HistogramSnapshot {
         let mut snapshot = self.older.clone().unwrap_or_default();
         snapshot.add(&self.recent, self.recent_sum);
         snapshot

@@ -185,6 +185,17 @@ fn values_beyond_the_range_are_counted_at_its_ends() {
 }
 
 #[test]
+fn no_value_is_lost_when_a_histogram_begins_to_count() {
+    let mut histogram = ShardHistogram::new();
+    for value in 1..=1_000 {
+        histogram.record(value);
+        let snapshot = histogram.snapshot();
+        assert_eq!(snapshot.count(), value);
+        assert_eq!(snapshot.sum(), value * (value + 1) / 2);
+    }
+}
+
+#[test]
 fn full_counts_fold_without_losing_a_value() {
     let mut folding = ShardHistogram::folding_at(3);
     let mut plain = ShardHistogram::new();
