@@ -1,6 +1,7 @@
 //! Settings: a checked value for every key of a scope, and where it came from.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::error::{ConfigError, ConfigErrors, Place};
 use super::kafka_names::{self, Rest};
@@ -33,10 +34,10 @@ pub struct Setting {
     pub source: Source,
 }
 
-/// A value for every key of one scope. Plain data: may be sent to every shard.
+/// A value for every key of one scope. Plain data: may be sent to every shard, cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    values: BTreeMap<&'static str, Setting>,
+    values: Arc<BTreeMap<&'static str, Setting>>,
     warnings: Vec<String>,
 }
 
@@ -52,10 +53,9 @@ impl Settings {
     }
 
     pub(super) fn of(settings: impl Iterator<Item = Setting>) -> Settings {
+        let named = settings.map(|setting| (setting.key.name, setting));
         Settings {
-            values: settings
-                .map(|setting| (setting.key.name, setting))
-                .collect(),
+            values: Arc::new(named.collect()),
             warnings: Vec::new(),
         }
     }
@@ -148,7 +148,7 @@ impl Settings {
     }
 
     pub(super) fn put(&mut self, setting: Setting) {
-        self.values.insert(setting.key.name, setting);
+        Arc::make_mut(&mut self.values).insert(setting.key.name, setting);
     }
 
     /// A mistake in the value of a key that only shows together with others.
@@ -262,7 +262,7 @@ impl Loader {
             value: Some(value),
             source: Source::Broker(place),
         };
-        self.settings.values.insert(key.name, setting);
+        self.settings.put(setting);
     }
 
     /// The last one of a key wins, with a warning if both are in the file; two names of one key

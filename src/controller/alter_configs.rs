@@ -139,7 +139,7 @@ impl Controller {
         }
         validate_topic_name(name)
             .map_err(|message| Refusal(ErrorCode::InvalidTopicException, message))?;
-        self.dynamic
+        self.dynamic()
             .topic(wanted)
             .map_err(|error| Refusal(ErrorCode::InvalidConfig, error.to_string()))?;
         match self.image.topic_by_name(name) {
@@ -164,7 +164,7 @@ impl Controller {
             .iter()
             .filter(|setting| is_asked(setting) || is_sound(setting.0))
             .map(|(name, value)| (name.clone(), value.clone()));
-        let checked = self.dynamic.check(level, &checked.collect());
+        let checked = self.dynamic().check(level, &checked.collect());
         checked.map_err(|error| {
             let code = match error {
                 InvalidBrokerConfig::UnknownName { .. } => ErrorCode::InvalidConfig,

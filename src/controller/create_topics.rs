@@ -200,7 +200,7 @@ impl Controller {
                 without_value.join(",")
             )));
         }
-        self.dynamic
+        self.dynamic()
             .topic(&configs)
             .map_err(|error| invalid(error.to_string()))?;
         Ok(configs)

@@ -1,5 +1,6 @@
 //! The controller's state.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -19,8 +20,9 @@ use crate::types::{LeaderEpoch, Monotonic};
 pub struct Controller {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) image: MetadataImage,
-    /// The broker's settings with what the image says of them.
-    pub(super) dynamic: DynamicBrokerConfig,
+    /// The broker's settings with what the image says of them. Made when they are needed: a start
+    /// replays every change that there ever was.
+    dynamic: OnceCell<DynamicBrokerConfig>,
     pub(super) colliding: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// No partition has ever had a later one, those of deleted topics neither; `None` before the
     /// first partition.
@@ -31,12 +33,22 @@ impl Controller {
     /// A controller before the first record of the log is replayed.
     pub fn new(config: Arc<BrokerConfig>) -> Controller {
         Controller {
-            dynamic: DynamicBrokerConfig::new(Arc::clone(&config)),
+            dynamic: OnceCell::new(),
             config,
             image: MetadataImage::default(),
             colliding: BTreeMap::new(),
             latest_epoch: None,
         }
+    }
+
+    /// The broker's settings as of the last replayed record.
+    pub(super) fn dynamic(&self) -> &DynamicBrokerConfig {
+        self.dynamic.get_or_init(|| {
+            let (cluster, node) = self.image.broker_configs(self.config.node_id);
+            let started = DynamicBrokerConfig::new(Arc::clone(&self.config));
+            // What does not count any more is told by the shards, which see the image as a whole.
+            started.with(cluster, node).0
+        })
     }
 
     /// The metadata as of the last replayed record: what the shards are given, cheap to clone.
@@ -93,9 +105,7 @@ impl Controller {
         if let MetadataRecord::Config(record) = record
             && record.resource.resource_type == ConfigResourceType::Broker
         {
-            let (cluster, node) = self.image.broker_configs(self.config.node_id);
-            // What does not count any more is told by the shards, which see the image as a whole.
-            (self.dynamic, _) = self.dynamic.with(cluster, node);
+            self.dynamic.take();
         }
         if let MetadataRecord::Topic(record) = record
             && let Some(key) = collision_key(&record.name)
