@@ -20,7 +20,37 @@ pub struct Notify {
 struct NotifyInner {
     generation: Cell<u64>,
     next_ticket: Cell<u64>,
-    waiters: RefCell<BTreeMap<u64, Waker>>,
+    waiters: RefCell<Wakers>,
+}
+
+/// Wakers by ticket. Mostly there is one, which then allocates nothing.
+#[derive(Default)]
+struct Wakers {
+    /// Older than all others.
+    first: Option<(u64, Waker)>,
+    others: BTreeMap<u64, Waker>,
+}
+
+impl Wakers {
+    /// A ticket that is not there must be the newest.
+    fn set(&mut self, ticket: u64, waker: &Waker) {
+        match &mut self.first {
+            Some((first, known)) if *first == ticket => known.clone_from(waker),
+            None if self.others.is_empty() => self.first = Some((ticket, waker.clone())),
+            _ => {
+                let entry = self.others.entry(ticket);
+                let entry = entry.and_modify(|known| known.clone_from(waker));
+                entry.or_insert_with(|| waker.clone());
+            }
+        }
+    }
+
+    fn remove(&mut self, ticket: u64) -> Option<Waker> {
+        match self.first.take_if(|(first, _)| *first == ticket) {
+            Some((_, waker)) => Some(waker),
+            None => self.others.remove(&ticket),
+        }
+    }
 }
 
 impl Notify {
@@ -31,9 +61,15 @@ impl Notify {
     /// Wakes every task that waits now.
     pub fn notify_all(&self) {
         self.inner.generation.set(self.inner.generation.get() + 1);
-        let waiters = std::mem::take(&mut *self.inner.waiters.borrow_mut());
-        for waker in waiters.into_values() {
+        let mut waiters = self.inner.waiters.borrow_mut();
+        let first = waiters.first.take();
+        let others = (!waiters.others.is_empty()).then(|| std::mem::take(&mut waiters.others));
+        drop(waiters);
+        if let Some((_, waker)) = first {
             waker.wake();
+        }
+        if let Some(others) = others {
+            others.into_values().for_each(Waker::wake);
         }
     }
 
@@ -67,13 +103,7 @@ impl Future for Notified {
             inner.next_ticket.set(ticket + 1);
             ticket
         });
-        let mut waiters = inner.waiters.borrow_mut();
-        match waiters.get_mut(&ticket) {
-            Some(waker) => waker.clone_from(cx.waker()),
-            None => {
-                waiters.insert(ticket, cx.waker().clone());
-            }
-        }
+        inner.waiters.borrow_mut().set(ticket, cx.waker());
         Poll::Pending
     }
 }
@@ -81,7 +111,7 @@ impl Future for Notified {
 impl Drop for Notified {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
-            let waker = self.inner.waiters.borrow_mut().remove(&ticket);
+            let waker = self.inner.waiters.borrow_mut().remove(ticket);
             // Dropping it can drop a task: not while the map is borrowed.
             drop(waker);
         }

@@ -12,6 +12,7 @@ pub(crate) fn cases() -> Vec<Case> {
         case!(1, a_task_gives_its_result_and_runs_without_its_handle),
         case!(1, a_task_does_not_run_inside_its_spawn),
         case!(1, a_notification_wakes_all_that_were_made_before),
+        case!(1, a_notification_wakes_those_behind_one_that_gave_up),
         case!(1, a_semaphore_serves_in_order),
         case!(1, a_waiter_that_gives_up_lets_the_next_in),
         case!(1, a_oneshot_gives_its_value_or_its_end),
@@ -74,6 +75,20 @@ async fn a_notification_wakes_all_that_were_made_before(reactor: Reactor, _conte
     for waiter in waiters {
         waiter.await;
     }
+}
+
+async fn a_notification_wakes_those_behind_one_that_gave_up(reactor: Reactor, _context: Context) {
+    let notify = Notify::new();
+    let mut first = notify.notified();
+    assert_eq!(futures_lite::future::poll_once(&mut first).await, None);
+    let second = reactor.spawn(notify.notified());
+    settle(&reactor).await;
+    drop(first);
+    let third = reactor.spawn(notify.notified());
+    settle(&reactor).await;
+    notify.notify_all();
+    second.await;
+    third.await;
 }
 
 async fn a_semaphore_serves_in_order(reactor: Reactor, _context: Context) {
