@@ -95,9 +95,8 @@ impl Reactor {
 
     /// Starts a task on this shard. It runs to its end unless the reactor ends first.
     pub fn spawn<T: 'static>(&self, future: impl Future<Output = T> + 'static) -> Task<T> {
-        let (task, slot) = Task::new();
-        let wrapped = async move { slot.complete(future.await) };
-        on_side!(self, handle => handle.spawn(Box::pin(wrapped)));
+        let (task, body) = Task::of(future);
+        on_side!(self, handle => handle.spawn(body));
         task
     }
 

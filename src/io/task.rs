@@ -4,7 +4,9 @@ use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
+
+use pin_project_lite::pin_project;
 
 /// The result of a spawned task, to be awaited. Dropping it detaches the task, it never cancels.
 #[must_use = "await it, or call detach()"]
@@ -12,7 +14,7 @@ pub struct Task<T> {
     slot: Rc<Slot<T>>,
 }
 
-pub(in crate::io) struct Slot<T> {
+struct Slot<T> {
     state: RefCell<State<T>>,
 }
 
@@ -22,18 +24,43 @@ enum State<T> {
     Taken,
 }
 
+pin_project! {
+    /// What an executor runs. An `async` block would hold the future twice and copy it, and some
+    /// have kilobytes.
+    struct Body<F: Future> {
+        #[pin]
+        future: Option<F>,
+        slot: Rc<Slot<F::Output>>,
+    }
+}
+
+impl<F: Future> Future for Body<F> {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let mut body = self.project();
+        let future = body.future.as_mut().as_pin_mut();
+        let value = ready!(future.expect("a task ends once").poll(cx));
+        // What it holds is free before anybody hears of its end.
+        body.future.set(None);
+        body.slot.complete(value);
+        Poll::Ready(())
+    }
+}
+
 impl<T> Task<T> {
-    /// The handle, and the slot that the task's wrapper completes.
-    pub(in crate::io) fn new() -> (Task<T>, Rc<Slot<T>>) {
+    /// The handle of a future, and what an executor has to run for it.
+    pub(in crate::io) fn of(
+        future: impl Future<Output = T>,
+    ) -> (Task<T>, Pin<Box<impl Future<Output = ()>>>) {
         let slot = Rc::new(Slot {
             state: RefCell::new(State::Running(None)),
         });
-        (
-            Task {
-                slot: Rc::clone(&slot),
-            },
-            slot,
-        )
+        let body = Box::pin(Body {
+            future: Some(future),
+            slot: Rc::clone(&slot),
+        });
+        (Task { slot }, body)
     }
 
     /// Lets the task run on its own.
@@ -46,7 +73,7 @@ impl<T> Task<T> {
 }
 
 impl<T> Slot<T> {
-    pub(in crate::io) fn complete(&self, value: T) {
+    fn complete(&self, value: T) {
         let before = self.state.replace(State::Finished(value));
         if let State::Running(Some(waker)) = before {
             waker.wake();

@@ -134,8 +134,8 @@ fn ring_message_count(shard_count: usize) -> usize {
 }
 
 fn spawn<T: 'static>(handle: &Handle, future: impl Future<Output = T> + 'static) -> Task<T> {
-    let (task, slot) = Task::new();
-    handle.spawn(Box::pin(async move { slot.complete(future.await) }));
+    let (task, body) = Task::of(future);
+    handle.spawn(body);
     task
 }
 
