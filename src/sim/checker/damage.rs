@@ -65,6 +65,14 @@ impl Damages {
         }
     }
 
+    /// The recovery point goes back. It may have been all that showed that a lost write was not the
+    /// log's end, if no record from there on was seen since: none was from `seen_end` on.
+    pub(super) fn judge_again(&mut self, seen_end: Offset) {
+        let at_end = self.all.iter().filter(|damage| damage.is_newest);
+        let silent = at_end.filter(|damage| (seen_end..Offset::MAX).contains(&damage.silent_from));
+        self.unjudged.extend(silent.cloned());
+    }
+
     /// Whether a segment is among what is damaged.
     pub(super) fn touch_records(&self) -> bool {
         !self.all.iter().all(Damage::brings_back)

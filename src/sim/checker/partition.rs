@@ -154,6 +154,9 @@ impl PartitionChecker {
     pub(in crate::sim) fn damaged(&mut self, damage: Damage) {
         if damage.brings_back() {
             self.start_floor = 0;
+            let last = self.facts.iter().rfind(|(_, fact)| !fact.is_doubtful());
+            self.damages
+                .judge_again(last.map_or(0, |(offset, _)| offset + 1));
         }
         self.damages.add(damage);
     }

@@ -308,3 +308,35 @@ fn what_was_stored_again_behind_damage_is_worth_what_was_said_of_that() {
         "changed its value",
     );
 }
+
+/// Offsets 13 and 14 are zeros, and a broker that knows of them by its checkpoint has served.
+fn with_a_lost_end_below_the_recovery_point() -> PartitionChecker {
+    let mut partition = filled(Survives::PowerCut);
+    partition.damaged(Damage {
+        unreadable: 13..Offset::MAX,
+        silent_from: 13,
+        is_newest: true,
+    });
+    partition.judge_damage(None);
+    partition.observe_end(15, 13, Survives::PowerCut).unwrap();
+    partition
+}
+
+/// Seed 877472.
+#[test]
+fn a_lost_end_that_only_a_checkpoint_knew_of_goes_with_it() {
+    let mut partition = with_a_lost_end_below_the_recovery_point();
+    partition.damaged(Damage::of_checkpoint());
+    partition.judge_damage(None);
+    assert_eq!(partition.end_floor(), 13);
+    red(partition.check_end(12), "nobody was told");
+}
+
+#[test]
+fn what_was_appended_behind_a_lost_end_does_not_go_with_a_checkpoint() {
+    let mut partition = with_a_lost_end_below_the_recovery_point();
+    see(&mut partition, 15, 5, Survives::PowerCut).unwrap();
+    partition.damaged(Damage::of_checkpoint());
+    partition.judge_damage(None);
+    red(partition.check_end(13), "nobody was told");
+}
