@@ -237,14 +237,15 @@ impl Disk {
         self.change(async move { on_disk!(disk, handle => handle.rename(&from, &to).await) })
     }
 
-    /// [`Disk::rename`] of several, one after the other; the outcome of each. On the real disk one
-    /// trip to a thread that may block, and not one for each.
+    /// [`Disk::rename`] of several, one after the other; the outcome of each, up to the first that
+    /// is there and cannot be renamed: those behind it keep their names. On the real disk one trip
+    /// to a thread that may block, and not one for each.
     pub fn rename_each(&self, names: Vec<(PathBuf, PathBuf)>) -> Task<Vec<Result<()>>> {
         let disk = self.clone();
         self.change(async move { on_disk!(disk, handle => handle.rename_each(names).await) })
     }
 
-    /// [`Disk::remove_file`] of several, as [`Disk::rename_each`].
+    /// [`Disk::remove_file`] of several in one such trip; the outcome of each.
     pub fn remove_each(&self, paths: Vec<PathBuf>) -> Task<Vec<Result<()>>> {
         let disk = self.clone();
         self.change(async move { on_disk!(disk, handle => handle.remove_each(paths).await) })
@@ -591,5 +592,13 @@ impl DeviceFlush {
     /// were already written and inside a size already synced. A failure is final.
     pub fn flush(&self) -> Task<Result<()>> {
         self.file.sync_data()
+    }
+}
+
+/// Whether [`Disk::rename_each`] goes on behind these outcomes.
+pub(in crate::io) fn renames_on(outcomes: &[Result<()>]) -> bool {
+    match outcomes.last() {
+        Some(Err(error)) => error.kind() == std::io::ErrorKind::NotFound,
+        _ => true,
     }
 }

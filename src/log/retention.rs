@@ -9,6 +9,8 @@
 //!   and what is wholly below goes, whoever moved it. So a crash in between leaves nothing to
 //!   guess: recovery drops what lies below the start that it finds.
 //! - Nobody is told of a start before it is durable, so that none ever goes back.
+//! - No segment goes behind one that cannot: damage to the checkpoint brings back what is left, and
+//!   that must have no hole.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;

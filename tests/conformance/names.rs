@@ -17,6 +17,7 @@ pub(crate) fn cases() -> Vec<Case> {
         case!(1, two_replacements_of_one_file_do_not_mix),
         case!(1, a_small_file_that_is_too_large_is_an_error),
         case!(1, names_are_listed_renamed_and_removed),
+        case!(1, renaming_passes_what_is_missing_and_ends_at_what_fails),
         case!(1, an_open_file_survives_the_loss_of_its_name),
         case!(1, files_can_be_opened_while_they_are_renamed),
         case!(1, what_is_missing_is_not_found),
@@ -40,6 +41,27 @@ async fn small_files_are_replaced_whole(reactor: Reactor, context: Context) {
         assert_eq!(disk.read_file(&path, 100).await.unwrap(), contents);
     }
     assert_eq!(names(&disk, &context.directory).await, ["checkpoint"]);
+}
+
+async fn renaming_passes_what_is_missing_and_ends_at_what_fails(
+    reactor: Reactor,
+    context: Context,
+) {
+    let disk = context.disk(&reactor).await;
+    for name in ["b", "c", "d"] {
+        disk.write_file(&context.path(name), vec![1]).await.unwrap();
+    }
+    disk.create_dir(&context.path("c2")).await.unwrap();
+    let pair = |name: &str| (context.path(name), context.path(&format!("{name}2")));
+    let outcomes = disk
+        .rename_each(["a", "b", "c", "d"].map(pair).into())
+        .await;
+    let renamed: Vec<_> = outcomes.iter().map(Result::is_ok).collect();
+    assert_eq!(renamed, [false, true, false]);
+    assert_eq!(
+        names(&disk, &context.directory).await,
+        ["b2", "c", "c2", "d"]
+    );
 }
 
 async fn two_replacements_of_one_file_do_not_mix(reactor: Reactor, context: Context) {

@@ -12,6 +12,7 @@ use nix::libc;
 use super::file::parent_of;
 use super::handle::Handle;
 use crate::io::DirEntry;
+use crate::io::disk::renames_on;
 
 /// What a file's new contents are called until they are complete; the next replacement of the same
 /// file overwrites one that a crash has left.
@@ -57,8 +58,14 @@ impl Handle {
         names: Vec<(PathBuf, PathBuf)>,
     ) -> Vec<Result<()>> {
         self.blocking_each(move || {
-            let outcomes = names.into_iter().map(|(from, to)| fs::rename(from, to));
-            outcomes.collect()
+            let mut outcomes = Vec::with_capacity(names.len());
+            for (from, to) in names {
+                outcomes.push(fs::rename(from, to));
+                if !renames_on(&outcomes) {
+                    break;
+                }
+            }
+            outcomes
         })
         .await
     }

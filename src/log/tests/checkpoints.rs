@@ -1,6 +1,7 @@
 //! Checkpoints that say what the segments do not have.
 
 use super::*;
+use crate::io::sim::DiskFault;
 use crate::io::{IoClass, OpenOptions};
 use crate::log_state::RecoveryCheckpoint;
 
@@ -69,6 +70,35 @@ fn a_log_whose_first_segments_are_gone_starts_with_the_next() {
             }
         });
     }
+}
+
+/// Seed 881890: readers came to a hole behind the segment that had stayed, and never past it.
+#[test]
+fn what_a_damaged_checkpoint_brings_back_after_a_failed_drop_has_no_hole() {
+    let sim = Rc::new(simulation(4));
+    let world = Rc::clone(&sim);
+    run(&sim, |reactor| async move {
+        let (_directory, log) = open(&reactor, small_segments()).await;
+        append(&reactor, &log, 14).await;
+        log.raise_log_start(9).await.unwrap();
+        let stays = log_path("00000000000000000003.log");
+        world.fail_disk(MachineId::FIRST, DiskFault::Name, 1, move |path| {
+            path == stays
+        });
+        log.drop_old_segments(Offset::MAX).await.unwrap_err();
+    });
+    let path = log_path(CHECKPOINT_FILE);
+    let contents = sim.file_contents(MachineId::FIRST, &path).unwrap();
+    let (_, slot) = RecoveryCheckpoint::newest(&contents).unwrap();
+    let position = slot * contents.len() / 2 + 40;
+    assert!(sim.corrupt(MachineId::FIRST, &path, position as u64));
+    run(&sim, |reactor| async move {
+        let (_directory, log) = open(&reactor, small_segments()).await;
+        assert_eq!(log.state().log_start_offset, 3);
+        for offset in 3..14 {
+            assert_eq!(read(&log, offset).await.unwrap().next_offset, offset + 1);
+        }
+    });
 }
 
 /// Of 441,000 producers with five batches each it has more than 64 MiB, and is then in a slot as

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::super::world::SharedWorld;
 use super::super::{Handle, MachineId};
 use super::operation::{Completion, DiskOperation, DiskOutput};
+use crate::io::disk::renames_on;
 use crate::io::{DirEntry, DiskFacts, DiskSpace, FileSystem, OpenOptions, WRITE_UNIT, WriteCache};
 
 /// How often a lock that somebody has is asked for again: from the first, doubling to the last.
@@ -119,6 +120,9 @@ impl Handle {
         let mut outcomes = Vec::with_capacity(names.len());
         for (from, to) in &names {
             outcomes.push(self.rename(from, to).await);
+            if !renames_on(&outcomes) {
+                break;
+            }
         }
         outcomes
     }
