@@ -417,15 +417,12 @@ impl Opening<'_> {
             index_interval_bytes: self.options.config.index_interval_bytes,
             gaps_end: scan.gaps_end,
         };
-        let mut index = scan
-            .index
-            .take()
-            .unwrap_or_else(|| SegmentIndex::new(base_offset));
+        let index = scan.index.take();
+        let mut index = index.unwrap_or_else(|| SegmentIndex::new(base_offset));
         let from = scan.position;
-        let first_offset = if from == 0 {
-            base_offset
-        } else {
-            state.log_end_offset
+        let first_offset = match from {
+            0 => base_offset,
+            _ => state.log_end_offset,
         };
         let stop = if segment_scan.end() < scan.state_from {
             ScanStop::new(segment_scan.end(), "the file ends")
@@ -458,13 +455,15 @@ impl Opening<'_> {
         let segment = Segment::sealed(base_offset, stop.position, state.log_end_offset);
         segment.update_covered(|covered| covered.synced_end = align_down(stop.position));
         segment.was_cut.set(stop.position < segment_scan.size);
+        let now = self.directory.reactor().wall_clock();
         if continues {
+            segment.modified_at.set(now);
             index.seal();
             self.write_sealed_files(&index, state).await?;
             scan.next_segment();
             return Ok((segment, false));
         }
-        segment.activate(file, index, self.directory.reactor().wall_clock());
+        segment.activate(file, index, now);
         Ok((segment, true))
     }
 

@@ -51,6 +51,34 @@ fn too_old_goes_by_the_newest_record_of_a_segment() {
     });
 }
 
+/// Seeds 924351 and 929232, where damage had taken the times: their age was counted from 1970.
+#[test]
+fn segments_without_times_that_recovery_has_sealed_are_as_old_as_the_recovery() {
+    let sim = simulation(2);
+    run(&sim, |reactor| async move {
+        let (directory, log) = open(&reactor, small_segments()).await;
+        for _ in 0..10 {
+            append_at(&log, 0, -1, reactor.wall_clock());
+        }
+        directory.stop().await.unwrap();
+        // So that recovery goes through all segments, as after a crash through the last ones.
+        let checkpoint = Path::new(DIRECTORY).join("t-0").join(CHECKPOINT_FILE);
+        reactor.disk().remove_file(&checkpoint).await.unwrap();
+    });
+    run(&sim, |reactor| async move {
+        let config = LogConfig {
+            retention_ms: Some(HOUR_MS),
+            ..small_segments()
+        };
+        let (_directory, log) = open(&reactor, config).await;
+        let now = reactor.wall_clock();
+        log.apply_retention(10, now).await.unwrap();
+        assert_eq!(start_of(&log), 0);
+        log.apply_retention(10, now + HOUR_MS + 1).await.unwrap();
+        assert_eq!(start_of(&log), 10);
+    });
+}
+
 /// What people do when a disk is nearly full.
 #[test]
 fn a_segment_that_somebody_has_removed_holds_up_neither_retention_nor_readers() {
