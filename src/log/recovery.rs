@@ -374,8 +374,7 @@ impl Opening<'_> {
         let now = self.directory.reactor().wall_clock();
         let mut next = end;
         for (&base_offset, &size) in self.files.range(..end).rev() {
-            let segment = Segment::sealed(base_offset, size, next);
-            segment.modified_at.set(now);
+            let segment = Segment::sealed(base_offset, size, next, now);
             segments.insert(base_offset, segment);
             next = base_offset;
         }
@@ -452,12 +451,11 @@ impl Opening<'_> {
             false => nonzero_end,
         };
         self.cut(&segment_scan, &stop, from, zeros_end).await?;
-        let segment = Segment::sealed(base_offset, stop.position, state.log_end_offset);
+        let now = self.directory.reactor().wall_clock();
+        let segment = Segment::sealed(base_offset, stop.position, state.log_end_offset, now);
         segment.update_covered(|covered| covered.synced_end = align_down(stop.position));
         segment.was_cut.set(stop.position < segment_scan.size);
-        let now = self.directory.reactor().wall_clock();
         if continues {
-            segment.modified_at.set(now);
             index.seal();
             self.write_sealed_files(&index, state).await?;
             scan.next_segment();

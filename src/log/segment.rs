@@ -128,11 +128,10 @@ impl Covered {
 impl Segment {
     /// An empty segment that has no file yet.
     pub(super) fn new(base_offset: Offset, created_at: Timestamp) -> Rc<Segment> {
-        let segment = Segment::sealed(base_offset, 0, base_offset);
+        let segment = Segment::sealed(base_offset, 0, base_offset, created_at);
         segment.is_sealed.set(false);
         segment.names_synced.set(false);
         segment.created_at.set(created_at);
-        segment.modified_at.set(created_at);
         segment
             .index
             .replace(Some(Rc::new(RefCell::new(SegmentIndex::new(base_offset)))));
@@ -140,7 +139,12 @@ impl Segment {
     }
 
     /// A segment that takes no more batches, as found on disk.
-    pub(super) fn sealed(base_offset: Offset, size: u64, end_offset: Offset) -> Rc<Segment> {
+    pub(super) fn sealed(
+        base_offset: Offset,
+        size: u64,
+        end_offset: Offset,
+        now: Timestamp,
+    ) -> Rc<Segment> {
         Rc::new(Segment {
             base_offset,
             file: RefCell::new(None),
@@ -150,7 +154,7 @@ impl Segment {
             end_offset: Cell::new(end_offset),
             index: RefCell::new(None),
             created_at: Cell::new(0),
-            modified_at: Cell::new(0),
+            modified_at: Cell::new(now),
             max_timestamp: Cell::new(None),
             is_max_timestamp_sure: Cell::new(false),
             is_sealed: Cell::new(true),

@@ -147,7 +147,8 @@ async fn find_cut(log: &LogInner, offset: Offset) -> Result<(RecoveryCheckpoint,
     state.log_start_offset = state.log_start_offset.min(state.log_end_offset);
     lowered.state.log_start_offset = state.log_start_offset;
     let last = segments.last().expect("a log has a segment");
-    let segment = Segment::sealed(last.base_offset, position, state.log_end_offset);
+    let now = log.directory.reactor().wall_clock();
+    let segment = Segment::sealed(last.base_offset, position, state.log_end_offset, now);
     segment.was_cut.set(true);
     let cut = Cut {
         segment,
