@@ -309,7 +309,7 @@ impl Ledger {
         };
         if let Err(error) = read {
             self.got_damage(&error);
-        } else if expected != fetched.next_offset && self.violation().is_none() {
+        } else if expected != fetched.next_offset && !self.is_violated() {
             let fault = format!(
                 "records end at {expected}, batches at {}",
                 fetched.next_offset

@@ -154,9 +154,7 @@ impl PartitionChecker {
     pub(in crate::sim) fn damaged(&mut self, damage: Damage) {
         if damage.brings_back() {
             self.start_floor = 0;
-            let last = self.facts.iter().rfind(|(_, fact)| !fact.is_doubtful());
-            self.damages
-                .judge_again(last.map_or(0, |(offset, _)| offset + 1));
+            self.damages.judge_again(self.certain_end(|_| true));
         }
         self.damages.add(damage);
     }
@@ -272,12 +270,14 @@ impl PartitionChecker {
 
     /// What no high watermark may be below from now on, short of a power cut.
     pub(in crate::sim) fn end_floor(&self) -> Offset {
-        let certain = self.facts.iter().rev();
-        let visible = certain
-            .filter(|(_, fact)| fact.is_visible && !fact.is_doubtful())
-            .map(|(offset, _)| offset + 1)
-            .next();
-        self.end_seen.max(visible.unwrap_or(0))
+        self.end_seen.max(self.certain_end(|fact| fact.is_visible))
+    }
+
+    /// The offset behind the last fact that is not doubtful and `counts`; 0 without one.
+    fn certain_end(&self, counts: impl Fn(&Fact) -> bool) -> Offset {
+        let mut facts = self.facts.iter();
+        let last = facts.rfind(|(_, fact)| counts(fact) && !fact.is_doubtful());
+        last.map_or(0, |(offset, _)| offset + 1)
     }
 
     /// Whether a record that was read or acknowledged is lost when the log ends at `end`.
@@ -342,10 +342,7 @@ impl PartitionChecker {
 
     /// The end of what survives a power cut: all before such a fact do, too.
     fn safe_end(&self) -> Offset {
-        let mut from_end = self.facts.iter().rev();
-        let last =
-            from_end.find(|(_, fact)| fact.survives == Survives::PowerCut && !fact.is_doubtful());
-        last.map_or(0, |(offset, _)| offset + 1)
+        self.certain_end(|fact| fact.survives == Survives::PowerCut)
     }
 
     /// A power cut since the one that made the fact at `offset` doubtful has taken it, and with it

@@ -290,6 +290,6 @@ impl Administrator {
 
     /// Whether going on is of no use: what is wrong is known.
     fn has_stopped(&self) -> bool {
-        self.cast.ledger.violation().is_some()
+        self.cast.ledger.is_violated()
     }
 }

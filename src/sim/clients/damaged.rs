@@ -41,7 +41,7 @@ pub(super) async fn inspect(
         return;
     };
     let mut position = start;
-    while position < end && cast.ledger.violation().is_none() {
+    while position < end && !cast.ledger.is_violated() {
         let failed = match read(cast, client, (name, partition), position).await {
             Ok(fetched) => {
                 cast.ledger.read(topic_id, &fetched);

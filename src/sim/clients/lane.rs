@@ -240,7 +240,7 @@ impl Lane {
     /// Sends these batches, and those again that got no answer, until all have one.
     async fn deliver(&mut self, target: &mut Target, mut wanted: Vec<usize>) -> Delivered {
         while !wanted.is_empty() {
-            if self.cast.ledger.violation().is_some() {
+            if self.cast.ledger.is_violated() {
                 return Delivered::Left;
             }
             if self.has_changed(target) {

@@ -25,7 +25,7 @@ const REASSIGN_EVERY: u64 = 25;
 
 pub(super) async fn run(cast: Cast) {
     let client = cast.connect(cast.options(5)).await;
-    while !cast.is_over() && cast.ledger.violation().is_none() {
+    while !cast.is_over() && !cast.ledger.is_violated() {
         cast.ledger.step();
         Round::begin(&cast, &client).read().await;
         cast.pause(PAUSE_MS_MAX).await;
