@@ -8,7 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::checker::{
-    Damage, Guarantee, Invariant, NameState, Record, RecordRegistry, Seen, Topics, Violation,
+    Damage, Guarantee, Invariant, KnownBounds, NameState, Record, RecordRegistry, Seen, Topics,
+    Violation,
 };
 use super::scenario::Scenario;
 use super::tally::{State, Tally};
@@ -221,17 +222,17 @@ impl Ledger {
         topic_id: TopicId,
         partition: PartitionIndex,
         offsets: Range<Offset>,
-        known: &Range<Offset>,
+        known: KnownBounds,
     ) {
         let mut topics = self.topics.borrow_mut();
         let checked = topics.partition_mut(topic_id, partition);
-        let checked = checked.and_then(|checker| checker.observe_all(offsets, known.start));
+        let checked = checked.and_then(|checker| checker.observe_all(offsets, known));
         self.check(checked.map_err(|fault| topics.named(topic_id, partition, fault)));
     }
 
     /// Where each partition that a topic may have starts at least, and its high watermark is at
     /// least, in whatever is asked for from now on, short of a loss.
-    pub(super) fn known_bounds(&self, topic_id: TopicId) -> Vec<Range<Offset>> {
+    pub(super) fn known_bounds(&self, topic_id: TopicId) -> Vec<KnownBounds> {
         let topics = self.topics.borrow();
         let partitions = topics.get(topic_id).map(|topic| topic.partitions.iter());
         let known = partitions.into_iter().flatten();
@@ -240,18 +241,13 @@ impl Ledger {
 
     /// What a fetch says of its log; `known` are [`Ledger::known_bounds`] when it was asked for, or
     /// what an earlier answer to the same reader said.
-    pub(super) fn bounds(
-        &self,
-        topic_id: TopicId,
-        fetched: &FetchedPartition,
-        known: &Range<Offset>,
-    ) {
+    pub(super) fn bounds(&self, topic_id: TopicId, fetched: &FetchedPartition, known: KnownBounds) {
         let (start, end) = (fetched.log_start_offset, fetched.end_offset);
         let mut topics = self.topics.borrow_mut();
         let survives = topics.survives(topic_id, Seen::Read);
         let checked = topics.partition_mut(topic_id, fetched.partition);
         let checked = checked.and_then(|checker| {
-            checker.observe_start(start, known.start)?;
+            checker.observe_start(start, known)?;
             checker.observe_end(end, known.end.min(checker.end_floor()), survives)?;
             if fetched.next_offset <= end {
                 return Ok(());

@@ -19,6 +19,6 @@ mod topics;
 
 pub(super) use damage::Damage;
 pub use invariant::{Invariant, Violation};
-pub(super) use partition::Survives;
+pub(super) use partition::{KnownBounds, Survives};
 pub(super) use records::{Guarantee, Record, RecordRegistry};
 pub(super) use topics::{Lifecycle, NameState, Seen, TopicListing, Topics};

@@ -43,6 +43,16 @@ impl Fact {
     }
 }
 
+/// What was known of a log when a question was asked: its answer is held against that.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::sim) struct KnownBounds {
+    /// Where it starts at least.
+    pub(in crate::sim) start: Offset,
+    /// What its high watermark is at least.
+    pub(in crate::sim) end: Offset,
+    start_epoch: u64,
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct PartitionChecker {
@@ -57,6 +67,8 @@ pub(in crate::sim) struct PartitionChecker {
     power_cut_count: u64,
     /// Where the log has been seen to start, or a deletion has left it: it never starts before.
     start_floor: Offset,
+    /// How often damage has taken that back.
+    start_epoch: u64,
     /// Before it they may be deleted: somebody asked for it.
     start_ceiling: Offset,
     damages: Damages,
@@ -70,31 +82,30 @@ impl PartitionChecker {
         self.start_ceiling = self.start_ceiling.max(before);
     }
 
-    /// It was acknowledged: the log starts at `start`. `floor` as for
+    /// It was acknowledged: the log starts at `start`. `known` as for
     /// [`PartitionChecker::observe_start`]: others may have heard of a later start meanwhile.
     pub(in crate::sim) fn deleted(
         &mut self,
         before: Offset,
         start: Offset,
-        floor: Offset,
+        known: KnownBounds,
     ) -> Result<(), Violation> {
         if start < before {
             return Err(Invariant::LogStart.broken(format!(
                 "the log starts at {start} after the deletion of what lies before {before}"
             )));
         }
-        self.observe_start(start, floor)
-    }
-
-    /// Before which offset nothing may be there any more: a log that started there was seen.
-    pub(in crate::sim) fn start_floor(&self) -> Offset {
-        self.start_floor
+        self.observe_start(start, known)
     }
 
     /// Where the log starts at least, and its high watermark is at least, in whatever is asked for
     /// from now on, short of a loss.
-    pub(in crate::sim) fn known_bounds(&self) -> Range<Offset> {
-        self.start_floor..self.end_floor()
+    pub(in crate::sim) fn known_bounds(&self) -> KnownBounds {
+        KnownBounds {
+            start: self.start_floor,
+            end: self.end_floor(),
+            start_epoch: self.start_epoch,
+        }
     }
 
     /// Whether a position within the log may be before its start.
@@ -102,41 +113,43 @@ impl PartitionChecker {
         self.start_ceiling > 0
     }
 
-    /// The log starts at `start`; `floor` is [`PartitionChecker::start_floor`] when it was asked
+    /// The log starts at `start`; `known` are [`PartitionChecker::known_bounds`] when it was asked
     /// for: it never starts before that again, unless damage takes back what was known.
     pub(in crate::sim) fn observe_start(
         &mut self,
         start: Offset,
-        floor: Offset,
+        known: KnownBounds,
     ) -> Result<(), Violation> {
         let ceiling = self.start_ceiling;
-        // Damage has taken back what was known when it was asked for: the answer may be older.
-        let is_outdated = floor > self.start_floor;
-        let floor = floor.min(self.start_floor);
-        if start < floor {
-            return Err(Invariant::LogStart.broken(format!(
-                "the log starts at {start}, and has started at {floor}"
-            )));
-        }
         if start > ceiling {
             return Err(Invariant::LogStart.broken(format!(
                 "the log starts at {start}, and only what lies before {ceiling} was to go"
             )));
         }
-        if !is_outdated {
-            self.start_floor = self.start_floor.max(start);
+        if known.start_epoch != self.start_epoch {
+            // The broker before the damage may have answered, or the one after it.
+            let floor = self.start_floor;
+            tracing::debug!(start, ?known, floor, "asked for before damage");
+            return Ok(());
         }
+        let floor = known.start.min(self.start_floor);
+        if start < floor {
+            return Err(Invariant::LogStart.broken(format!(
+                "the log starts at {start}, and has started at {floor}"
+            )));
+        }
+        self.start_floor = self.start_floor.max(start);
         Ok(())
     }
 
-    /// These were all its offsets; `start_floor` as for [`PartitionChecker::observe_start`], when
+    /// These were all its offsets; `known` as for [`PartitionChecker::observe_start`], when
     /// the start was asked for: retention may go on while the others are read.
     pub(in crate::sim) fn observe_all(
         &mut self,
         offsets: Range<Offset>,
-        start_floor: Offset,
+        known: KnownBounds,
     ) -> Result<(), Violation> {
-        self.observe_start(offsets.start, start_floor)?;
+        self.observe_start(offsets.start, known)?;
         self.check_end(offsets.end)
     }
 
@@ -154,6 +167,7 @@ impl PartitionChecker {
     pub(in crate::sim) fn damaged(&mut self, damage: Damage) {
         if damage.brings_back() {
             self.start_floor = 0;
+            self.start_epoch += 1;
             self.damages.judge_again(self.certain_end(|_| true));
         }
         self.damages.add(damage);

@@ -216,7 +216,7 @@ impl Administrator {
         let Some(NameState { topic_id, .. }) = ledger.name_state(name) else {
             return;
         };
-        let (before, floor) = {
+        let (before, known) = {
             let mut topics = ledger.topics.borrow_mut();
             let found = topics.partition_mut(topic_id, partition);
             let Some(checker) = ledger.check(found) else {
@@ -224,7 +224,7 @@ impl Administrator {
             };
             let before = ledger.below(checker.end_floor() as u64 + 1) as i64;
             checker.deleting(before);
-            (before, checker.start_floor())
+            (before, checker.known_bounds())
         };
         let asked = [(partition, Some(before))];
         let called = self.admin.delete_records(name, &asked).await;
@@ -235,7 +235,7 @@ impl Administrator {
             return topics.deletion_strayed(name, before);
         };
         let found = topics.partition_mut(topic_id, partition);
-        let deleted = found.and_then(|checker| checker.deleted(before, *start, floor));
+        let deleted = found.and_then(|checker| checker.deleted(before, *start, known));
         ledger.check(deleted.map_err(|fault| topics.named(topic_id, partition, fault)));
         ledger.reached(State::RecordsDeleted);
     }
@@ -254,14 +254,12 @@ impl Administrator {
             let topic = topics.get(state.topic_id).expect("a name's topic is known");
             let partitions = (0..).zip(&topic.partitions);
             let specs = partitions.flat_map(|(partition, checker)| {
-                [
-                    (partition, OffsetSpec::Latest, checker.end_floor()),
-                    (partition, OffsetSpec::Earliest, checker.start_floor()),
-                ]
+                let known = checker.known_bounds();
+                [OffsetSpec::Latest, OffsetSpec::Earliest].map(|spec| (partition, spec, known))
             });
             specs.collect()
         };
-        for (partition, spec, floor) in asked {
+        for (partition, spec, known) in asked {
             let listed = self.admin.list_offsets(name, &[(partition, spec)]).await;
             let Ok([Some(offset)]) = listed.as_deref() else {
                 return;
@@ -278,8 +276,8 @@ impl Administrator {
                 return;
             };
             let checked = match spec {
-                OffsetSpec::Earliest => checker.observe_start(*offset, floor),
-                OffsetSpec::Latest => checker.observe_end(*offset, floor, survives),
+                OffsetSpec::Earliest => checker.observe_start(*offset, known),
+                OffsetSpec::Latest => checker.observe_end(*offset, known.end, survives),
                 _ => Ok(()),
             };
             let named = checked.map_err(|fault| topics.named(state.topic_id, partition, fault));

@@ -27,7 +27,7 @@ pub(super) async fn inspect(
     (name, partition): (&str, PartitionIndex),
 ) {
     let admin = Admin::new(client);
-    let known = &cast.ledger.known_bounds(topic_id)[partition as usize];
+    let known = cast.ledger.known_bounds(topic_id)[partition as usize];
     let ends = [OffsetSpec::Earliest, OffsetSpec::Latest].map(|spec| (partition, spec));
     let mut listed = Vec::new();
     for end in ends {

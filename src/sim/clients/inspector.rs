@@ -47,7 +47,7 @@ async fn inspect_all(cast: &Cast, client: &Client) -> Result<(), ClientError> {
                 continue;
             }
             let end = settled_end(cast, &admin, topic_id, (&name, partition)).await?;
-            let known = &cast.ledger.known_bounds(topic_id)[partition as usize];
+            let known = cast.ledger.known_bounds(topic_id)[partition as usize];
             let read = read_all(cast, client, topic_id, (&name, partition), end).await?;
             cast.ledger
                 .ranges(topic_id, partition, read.offsets.clone(), known);

@@ -2,14 +2,13 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
 use super::cast::Cast;
 use crate::client::{Client, ClientError, FetchOptions, Fetcher, OffsetReset, StartOffset};
-use crate::sim::checker::{Invariant, NameState, Survives};
+use crate::sim::checker::{Invariant, KnownBounds, NameState, Survives};
 use crate::sim::tally::State;
-use crate::types::{ErrorCode, Offset, PartitionIndex, TopicId};
+use crate::types::{ErrorCode, PartitionIndex, TopicId};
 
 /// Longest pause before another assignment, ms.
 const PAUSE_MS_MAX: u64 = 10;
@@ -38,7 +37,7 @@ struct Round<'a> {
     fetcher: Fetcher,
     states: BTreeMap<String, NameState>,
     /// Where each partition began and ended at least when it was last heard of.
-    bounds: RefCell<BTreeMap<(TopicId, PartitionIndex), Range<Offset>>>,
+    bounds: RefCell<BTreeMap<(TopicId, PartitionIndex), KnownBounds>>,
     loss_count: u64,
 }
 
@@ -93,8 +92,8 @@ impl<'a> Round<'a> {
                     ledger.read(topic_id, &fetched);
                     let mut bounds = self.bounds.borrow_mut();
                     let known = bounds.entry((topic_id, fetched.partition)).or_default();
-                    ledger.bounds(topic_id, &fetched, known);
-                    *known = fetched.log_start_offset..fetched.end_offset;
+                    ledger.bounds(topic_id, &fetched, *known);
+                    (known.start, known.end) = (fetched.log_start_offset, fetched.end_offset);
                 }
                 Some(Err(error)) => return self.refused(&error),
             }

@@ -183,47 +183,60 @@ fn so_is_what_was_doubtful_at_one_start_and_seen_again_before_the_next() {
     assert_eq!(partition.check_end(12), Ok(()));
 }
 
+fn known_start(start: Offset) -> KnownBounds {
+    KnownBounds {
+        start,
+        ..KnownBounds::default()
+    }
+}
+
 #[test]
 fn deleted_records_stay_away_and_others_do_not_go() {
     let mut log = PartitionChecker::default();
     assert!(!log.may_be_deleted());
-    assert_eq!(log.observe_start(0, 0), Ok(()));
+    assert_eq!(log.observe_start(0, known_start(0)), Ok(()));
     assert!(
-        log.observe_start(1, 0).is_err(),
+        log.observe_start(1, known_start(0)).is_err(),
         "nobody has asked for that"
     );
     log.deleting(5);
     // Not acknowledged yet: both are possible, and what is between.
     for start in [0, 3, 5] {
-        assert_eq!(log.observe_start(start, 0), Ok(()));
+        assert_eq!(log.observe_start(start, known_start(0)), Ok(()));
     }
     assert!(
-        log.deleted(5, 4, 0).is_err(),
+        log.deleted(5, 4, known_start(0)).is_err(),
         "it was acknowledged, and not done"
     );
-    assert!(log.observe_start(3, log.start_floor()).is_err(), "it was 5");
-    assert_eq!(log.deleted(5, 5, 0), Ok(()));
+    assert!(
+        log.observe_start(3, log.known_bounds()).is_err(),
+        "it was 5"
+    );
+    assert_eq!(log.deleted(5, 5, known_start(0)), Ok(()));
     log.power_cut();
     assert!(
-        log.observe_start(4, log.start_floor()).is_err(),
+        log.observe_start(4, log.known_bounds()).is_err(),
         "they are back"
     );
     assert!(
-        log.observe_start(6, log.start_floor()).is_err(),
+        log.observe_start(6, log.known_bounds()).is_err(),
         "too much is gone"
     );
     // A smaller one changes nothing.
     log.deleting(2);
-    assert_eq!(log.deleted(2, 5, 5), Ok(()));
-    assert_eq!(log.start_floor(), 5);
+    assert_eq!(log.deleted(2, 5, known_start(5)), Ok(()));
+    assert_eq!(log.known_bounds().start, 5);
     // Retention goes on, and a reader hears of it before the answer to a deletion comes.
     log.deleting(9);
-    assert_eq!(log.observe_start(9, 5), Ok(()));
-    assert_eq!(log.deleted(2, 7, 5), Ok(()));
-    assert!(log.deleted(2, 7, 9).is_err(), "it was 9");
+    assert_eq!(log.observe_start(9, known_start(5)), Ok(()));
+    assert_eq!(log.deleted(2, 7, known_start(5)), Ok(()));
+    assert!(log.deleted(2, 7, known_start(9)).is_err(), "it was 9");
     // Or while the last look reads, which had begun with the older start.
-    assert_eq!(log.observe_all(7..20, 5), Ok(()));
-    assert!(log.observe_all(7..20, 9).is_err(), "it was 9 before");
+    assert_eq!(log.observe_all(7..20, known_start(5)), Ok(()));
+    assert!(
+        log.observe_all(7..20, known_start(9)).is_err(),
+        "it was 9 before"
+    );
 }
 
 /// Seed 861985 of 2,000 steps.
@@ -231,14 +244,32 @@ fn deleted_records_stay_away_and_others_do_not_go() {
 fn an_answer_from_before_damage_does_not_say_where_the_log_starts_now() {
     let mut log = PartitionChecker::default();
     log.deleting(5);
-    assert_eq!(log.deleted(5, 5, 0), Ok(()));
-    let asked = log.start_floor();
+    assert_eq!(log.deleted(5, 5, known_start(0)), Ok(()));
+    let asked = log.known_bounds();
     log.damaged(Damage::of_checkpoint());
     assert_eq!(log.observe_start(5, asked), Ok(()));
-    assert_eq!(log.observe_start(3, log.start_floor()), Ok(()));
+    assert_eq!(log.observe_start(3, log.known_bounds()), Ok(()));
     // What was asked since does.
-    assert_eq!(log.observe_start(5, log.start_floor()), Ok(()));
-    assert!(log.observe_start(3, log.start_floor()).is_err(), "it was 5");
+    assert_eq!(log.observe_start(5, log.known_bounds()), Ok(()));
+    assert!(
+        log.observe_start(3, log.known_bounds()).is_err(),
+        "it was 5"
+    );
+}
+
+/// Seed 919508 of 365 steps.
+#[test]
+fn nor_does_an_answer_from_between_two_damages() {
+    let mut log = PartitionChecker::default();
+    log.deleting(48);
+    log.damaged(Damage::of_checkpoint());
+    let asked = log.known_bounds();
+    log.damaged(Damage::of_checkpoint());
+    assert!(log.observe_start(49, asked).is_err(), "too much is gone");
+    assert_eq!(log.observe_start(48, asked), Ok(()));
+    assert_eq!(log.observe_start(34, log.known_bounds()), Ok(()));
+    let asked = log.known_bounds();
+    assert!(log.observe_start(33, asked).is_err(), "it was 34");
 }
 
 #[test]
