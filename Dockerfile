@@ -19,7 +19,6 @@ ENV RUSTUP_TOOLCHAIN=1.95.0
 COPY Cargo.toml Cargo.lock ./
 COPY src src
 COPY bench bench
-COPY player player
 RUN cargo build --release --locked -p ringlog --bin ringlog
 
 FROM debian:bookworm-slim

@@ -43,6 +43,10 @@ use clap::Parser;
 
 use options::{Cli, Command};
 
+/// The allocator of the `ringlog` program, so that the embedded broker behaves like it.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 fn main() -> ExitCode {
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("warn"));
