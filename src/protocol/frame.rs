@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::StrBytes;
 use super::api::ApiKey;
-use super::length_check::{Fault, MalformedFrame, Walk};
+use super::length_check::{MalformedFrame, Walk};
+use super::lossy_text::decode_lossy;
 
 /// Size of the size prefix, bytes.
 pub const FRAME_PREFIX_SIZE: usize = 4;
@@ -35,7 +36,7 @@ pub struct RequestHeader {
     /// One of the table's `decoded` versions.
     pub api_version: i16,
     pub correlation_id: i32,
-    /// A slice of the frame.
+    /// A slice of the frame, or a repaired copy if it was not valid UTF-8.
     pub client_id: Option<StrBytes>,
 }
 
@@ -84,16 +85,15 @@ pub fn parse_request(frame: Bytes) -> Result<Incoming, FrameError> {
             key => Err(FrameError::UnsupportedVersion { key, version }),
         };
     }
-    let client_id_position = walk.position();
     let client_id = walk.nullable_string("client_id")?;
     if row.request_header_version(version) >= 2 {
         walk.skip_tagged_section("request header")?;
     }
     let body_position = walk.position();
-    let client_id = match client_id {
-        None => None,
-        Some(range) => Some(utf8(&frame, range, "client_id", client_id_position)?),
-    };
+    let client_id = client_id.map(|range| {
+        StrBytes::from_utf8(frame.slice(range.clone()))
+            .unwrap_or_else(|_| StrBytes::from_string(decode_lossy(&frame[range])))
+    });
     let header = RequestHeader {
         api_key,
         api_version: version,
@@ -103,19 +103,6 @@ pub fn parse_request(frame: Bytes) -> Result<Incoming, FrameError> {
     Ok(Incoming::Request {
         header,
         body: frame.slice(body_position..),
-    })
-}
-
-fn utf8(
-    frame: &Bytes,
-    range: std::ops::Range<usize>,
-    field: &'static str,
-    position: usize,
-) -> Result<StrBytes, MalformedFrame> {
-    StrBytes::from_utf8(frame.slice(range)).map_err(|error| MalformedFrame {
-        field,
-        position,
-        fault: Fault::Undecodable(error.to_string()),
     })
 }
 

@@ -1,11 +1,12 @@
 //! Holds every length and count of a body against the bytes that are there, before anything is
-//! reserved for it, and says how much memory decoding will take. Allocates nothing.
+//! reserved for it, and says how much memory decoding will take. The check allocates nothing.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
 
 use super::api::{ApiKey, ApiRow};
 use super::layout::{Field, Kind, Struct};
+use super::lossy_text::{self, RepairedBody};
 
 /// The longest string of a request or response, bytes (Kafka's `Short.MAX_VALUE`, also where the
 /// length is a varint).
@@ -82,6 +83,8 @@ pub struct CheckedBody {
     body: Bytes,
     decoded_size: usize,
     element_count: usize,
+    /// As in [`Walk`].
+    repair_growth: usize,
 }
 
 /// Checks a request body. The version must be one of the table's `decoded` (assertion): the
@@ -115,14 +118,16 @@ fn checked(
     let Walk {
         decoded_size,
         element_count,
+        repair_growth,
         ..
-    } = walk(row, layout, version, &body)?;
+    } = walk(row, layout, version, &body, None)?;
     Ok(CheckedBody {
         key: row.key,
         version,
         body,
         decoded_size,
         element_count,
+        repair_growth,
     })
 }
 
@@ -132,6 +137,7 @@ fn walk<'a>(
     layout: &Struct,
     version: i16,
     body: &'a [u8],
+    repaired: Option<RepairedBody<'a>>,
 ) -> Result<Walk<'a>, MalformedFrame> {
     assert!(
         row.decoded.contains(version),
@@ -147,6 +153,8 @@ fn walk<'a>(
         decoded_size: layout.memory_size,
         decoded_size_limit: decoded_size_limit(body.len()),
         element_count: 0,
+        repair_growth: 0,
+        repaired,
     };
     walk.structure(layout, 0)?;
     Ok(walk)
@@ -161,7 +169,7 @@ pub(super) fn check_own(
     version: i16,
     body: &[u8],
 ) -> Result<(), MalformedFrame> {
-    let walked = walk(row, layout, version, body)?;
+    let walked = walk(row, layout, version, body, None)?;
     match walked.remaining() {
         0 => Ok(()),
         count => walked.fail(layout.name, Fault::LeftOver(count)),
@@ -185,8 +193,8 @@ impl CheckedBody {
         self.body.len()
     }
 
-    /// Decodes a request; strings and records are slices of the body. What can still be wrong is
-    /// a string that is not UTF-8. `R` must be the API that was checked (assertion).
+    /// Decodes a request. Strings and records are slices of the body, or of a repaired copy if a
+    /// string is not valid UTF-8. `R` must be the API that was checked (assertion).
     pub fn decode_request<R: Request>(self) -> Result<R, MalformedFrame> {
         assert_eq!(
             R::KEY,
@@ -194,7 +202,8 @@ impl CheckedBody {
             "body of {} decoded as another API",
             self.key
         );
-        self.decode()
+        let layout = self.key.row().request;
+        self.decode(layout)
     }
 
     /// Decodes a response, as [`CheckedBody::decode_request`] does a request.
@@ -205,10 +214,20 @@ impl CheckedBody {
             "body of {} decoded as another API",
             self.key
         );
-        self.decode()
+        let layout = self.key.row().response;
+        self.decode(layout)
     }
 
-    fn decode<T: kafka_protocol::protocol::Decodable>(mut self) -> Result<T, MalformedFrame> {
+    fn decode<T: kafka_protocol::protocol::Decodable>(
+        mut self,
+        layout: &Struct,
+    ) -> Result<T, MalformedFrame> {
+        if self.repair_growth > 0 {
+            let copy = RepairedBody::new(&self.body, self.repair_growth);
+            let walked = walk(self.key.row(), layout, self.version, &self.body, Some(copy))?;
+            let copy = walked.repaired.expect("the walk was given a copy");
+            self.body = copy.finish(walked.position).into();
+        }
         let size = self.body.len();
         T::decode(&mut self.body, self.version).map_err(|error| MalformedFrame {
             field: self.key.name(),
@@ -227,6 +246,10 @@ pub(super) struct Walk<'a> {
     decoded_size: usize,
     decoded_size_limit: usize,
     element_count: usize,
+    /// The most that the body grows when its invalid UTF-8 is repaired. 0 if it has none.
+    repair_growth: usize,
+    /// Present only in the second walk over a body with invalid UTF-8.
+    repaired: Option<RepairedBody<'a>>,
 }
 
 impl<'a> Walk<'a> {
@@ -240,6 +263,8 @@ impl<'a> Walk<'a> {
             decoded_size: 0,
             decoded_size_limit: usize::MAX,
             element_count: 0,
+            repair_growth: 0,
+            repaired: None,
         }
     }
 
@@ -351,6 +376,7 @@ impl<'a> Walk<'a> {
         let mut unknown_count = 0;
         for _ in 0..count {
             let tag = self.varint(layout.name)?;
+            let size_start = self.position;
             let size = self.varint(layout.name)? as usize;
             let start = self.position;
             let Some(field) = layout.tagged_field(tag) else {
@@ -363,7 +389,12 @@ impl<'a> Walk<'a> {
             if !field.versions.contains(version) {
                 return self.fail(field.name, Fault::TagVersion { tag, version });
             }
+            let repaired = self.repaired.as_mut();
+            let begun = repaired.map(|copy| copy.begin_tagged_field(size_start..start));
             self.field(field, depth)?;
+            if let Some((copy, begun)) = self.repaired.as_mut().zip(begun) {
+                copy.end_tagged_field(begun, self.position);
+            }
             let found = self.position - start;
             if found != size {
                 return self.fail(field.name, Fault::TagSize { size, found });
@@ -413,6 +444,7 @@ impl<'a> Walk<'a> {
         if let Kind::Struct(layout) = kind {
             return self.inner_structure(name, layout, nullable, depth);
         }
+        let start = self.position;
         let Some(length) = self.length(name, !matches!(kind, Kind::Str))? else {
             return if nullable {
                 Ok(())
@@ -422,10 +454,35 @@ impl<'a> Walk<'a> {
         };
         match kind {
             Kind::Str if length > STRING_SIZE_MAX => self.fail(name, Fault::StringTooLong(length)),
+            Kind::Str => self.string(name, start, length),
             Kind::Array(element) => self.elements(name, *element, length, depth),
             Kind::Structs(layout) => self.elements(name, Kind::Struct(layout), length, depth),
             _ => self.take(name, length).map(|_| ()),
         }
+    }
+
+    /// Reads the `length` bytes of the string whose length field is at `start`. If they are not
+    /// valid UTF-8, charges for the repaired copy of the body.
+    fn string(
+        &mut self,
+        name: &'static str,
+        start: usize,
+        length: usize,
+    ) -> Result<(), MalformedFrame> {
+        let text = self.take(name, length)?;
+        if text.is_ascii() || std::str::from_utf8(text).is_ok() {
+            return Ok(());
+        }
+        if let Some(copy) = &mut self.repaired {
+            copy.replace_string(start..self.position, text, self.flexible);
+        }
+        let growth = lossy_text::growth_max(length);
+        if self.repair_growth == 0 {
+            // The copy, and the temporary text of one repaired string.
+            self.charge(name, 1, self.bytes.len() + 8 * STRING_SIZE_MAX)?;
+        }
+        self.repair_growth += growth;
+        self.charge(name, 1, growth)
     }
 
     fn inner_structure(

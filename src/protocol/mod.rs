@@ -15,6 +15,7 @@
 //!   not write it: a message with one encodes to what nobody can read, and is an error here. No
 //!   message that was decoded is ever encoded, except by tests.
 //! - The header of an ApiVersions response is always version 0, also in flexible versions.
+//! - Invalid UTF-8 in a string is replaced with U+FFFD, as in Kafka, and is never an error.
 //! - Left-over bytes behind a body are ignored: there are clients that send them.
 
 mod api;
@@ -30,6 +31,7 @@ pub mod hostile;
 
 pub mod layout;
 mod length_check;
+mod lossy_text;
 mod produce_request;
 #[cfg(test)]
 mod tests;

@@ -99,10 +99,7 @@ fn header_cut_anywhere_is_an_error() {
         Err(FrameError::Header(error)) if error.fault == Fault::NegativeLength(-2)
     ));
     let bad_text = unhex("00030009000000010001ff00");
-    assert!(
-        parse_request(bad_text).is_err(),
-        "client id that is not UTF-8"
-    );
+    assert_eq!(parsed(&bad_text).0.client_id.as_deref(), Some("\u{fffd}"));
 }
 
 #[test]

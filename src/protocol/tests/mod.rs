@@ -42,6 +42,7 @@ mod frame;
 mod gather;
 mod golden;
 mod hostile;
+mod lossy_text;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Encodable, Request};
