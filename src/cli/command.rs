@@ -29,7 +29,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Make an empty log directory a broker's
+    /// Format empty log directories for a broker
     Format(ConfigArgs),
     /// Run the broker until SIGTERM or Ctrl-C
     Start(ConfigArgs),

@@ -1,4 +1,4 @@
-//! `ringlog format`: makes empty log directories a broker's.
+//! `ringlog format`: prepares empty log directories for a broker.
 
 use anyhow::{Result, anyhow};
 
@@ -6,7 +6,7 @@ use super::start::ConfigArgs;
 use crate::io::{self, ReactorOptions};
 use crate::shard::Shard;
 
-/// Formats the configured directories. One that is formatted already stays as it is.
+/// Formats the configured directories. A directory that is already formatted is not changed.
 pub(super) fn run(args: &ConfigArgs) -> Result<()> {
     let config = args.load()?;
     io::preflight()?;
@@ -22,13 +22,13 @@ pub(super) fn run(args: &ConfigArgs) -> Result<()> {
         .join()
         .into_iter()
         .next()
-        .ok_or_else(|| anyhow!("no shard ran"))?;
+        .ok_or_else(|| anyhow!("cannot format the log directories: no shard thread started"))?;
     let formatted = formatted??;
     let cluster_id = formatted.cluster_id;
     for (path, was_there) in formatted.directories {
         let path = path.display();
         if was_there {
-            println!("{path} is formatted already, for cluster {cluster_id}");
+            println!("{path} is already formatted for cluster {cluster_id}");
         } else {
             println!("formatted {path} for cluster {cluster_id}");
         }

@@ -1,43 +1,57 @@
 //! `ringlog start`: the broker.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use nix::libc::c_int;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
 use super::signals::FirstSignal;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, Host, Inputs, Variables, decode_properties};
 use crate::io::StopSignal;
 use crate::server::{Broker, BrokerInfo};
 
-/// Nothing acknowledged is lost by that.
-const FAREWELL: &str = "ringlog: a second signal has ended the broker at once; the next start \
-                        recovers what was not flushed\n";
+/// Printed when a second signal interrupts the shutdown. No acknowledged record is lost.
+const FAREWELL: &str = "ringlog: a second signal has ended the broker immediately; the logs will \
+                        be recovered at the next startup\n";
 
-/// Where the configuration comes from; `start` and `format` take the same.
+/// The maximum size of a properties file or a config provider's file, in bytes.
+const FILE_SIZE_MAX: u64 = 16 << 20;
+
+/// The sources of the configuration, shared by `start` and `format`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ConfigArgs {
-    /// A server.properties with Kafka's names
+    /// Read settings from a Kafka server.properties file
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Overrides one key; may be given several times
+    /// Read settings from KAFKA_* and KAFKA_CFG_* environment variables, overriding the file
+    #[arg(long)]
+    env: bool,
+    /// Set one key, overriding the file and the environment (repeatable)
     #[arg(short = 'o', value_name = "KEY=VALUE")]
     overrides: Vec<String>,
 }
 
 impl ConfigArgs {
-    /// The configuration, with its warnings logged.
+    /// Loads the configuration and logs its warnings.
     pub(super) fn load(&self) -> Result<BrokerConfig> {
-        let file = self.config.as_deref().map(read).transpose()?;
-        let named = file
-            .as_ref()
-            .map(|(name, text)| (name.as_str(), text.as_str()));
-        let config = BrokerConfig::load(named, &self.overrides)?;
+        let file = self.config.as_deref().map(read_properties).transpose()?;
+        let variables: Variables = std::env::vars_os()
+            .map(|(name, value)| (name.to_string_lossy().into_owned(), value))
+            .collect();
+        let config = BrokerConfig::from_inputs(Inputs {
+            file: file.as_ref().map(|(name, text)| (&**name, &**text)),
+            host: Some(Host {
+                variables: &variables,
+                variables_are_settings: self.env,
+                read_file: &read_file,
+            }),
+            overrides: &self.overrides,
+        })?;
         for warning in config.settings.warnings() {
             tracing::warn!("{warning}");
         }
@@ -45,11 +59,26 @@ impl ConfigArgs {
     }
 }
 
-fn read(path: &Path) -> Result<(String, String)> {
+/// Returns the name and text of a properties file.
+fn read_properties(path: &Path) -> Result<(String, String)> {
     let name = path.display().to_string();
-    let text = std::fs::read_to_string(path)
-        .with_context(|| format!("{name} cannot be read; name a server.properties with -c"))?;
+    let bytes = read_file(path).map_err(|cause| {
+        anyhow!("cannot read {name}: {cause}; pass a readable server.properties file to --config")
+    })?;
+    let text = decode_properties(&bytes).map_err(|cause| anyhow!("{name}: {cause}"))?;
     Ok((name, text))
+}
+
+fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(FILE_SIZE_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|error| error.to_string())?;
+    if bytes.len() as u64 > FILE_SIZE_MAX {
+        let limit = FILE_SIZE_MAX >> 20;
+        return Err(format!("the file is larger than {limit} MiB"));
+    }
+    Ok(bytes)
 }
 
 /// Runs the broker until SIGTERM, SIGINT or SIGHUP, or until it fails.
@@ -116,14 +145,16 @@ fn banner(info: &BrokerInfo) {
         lines.splice(1..1, more);
     }
     lines.extend(metrics_address.map(|address| {
-        format!("  metrics at http://{address}/metrics, state at http://{address}/status")
+        format!("  metrics at http://{address}/metrics, status at http://{address}/status")
     }));
     lines.extend(disk.iter().map(|line| format!("  {line}")));
     let is_open = |(_, address): &&(String, SocketAddr)| !address.ip().is_loopback();
     lines.push(match listeners.iter().find(is_open) {
-        None => "  no TLS, no authentication: only programs of this machine can connect".to_owned(),
+        None => "  no TLS, no authentication: only local programs can connect".to_owned(),
         Some((_, address)) => {
-            format!("  NO TLS, NO AUTHENTICATION: whoever reaches {address} can read and write")
+            format!(
+                "  NO TLS, NO AUTHENTICATION: anyone who can reach {address} can read and write"
+            )
         }
     });
     let mut out = std::io::stdout().lock();

@@ -7,10 +7,11 @@ use std::time::Duration;
 use crate::types::NodeId;
 
 use super::error::ConfigErrors;
+use super::inputs::Inputs;
 use super::listener::{self, HostPort, Listener};
 use super::settings::{Settings, Source};
-use super::together;
 use super::topic::TopicConfig;
+use super::{loader, together};
 
 /// `metrics.listener`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -100,7 +101,17 @@ impl BrokerConfig {
         file: Option<(&str, &str)>,
         overrides: &[String],
     ) -> Result<BrokerConfig, ConfigErrors> {
-        let settings = Settings::load(file, overrides)?;
+        BrokerConfig::from_inputs(Inputs {
+            file,
+            host: None,
+            overrides,
+        })
+    }
+
+    /// Like [`BrokerConfig::load`], with the environment and config providers.
+    pub(crate) fn from_inputs(inputs: Inputs<'_>) -> Result<BrokerConfig, ConfigErrors> {
+        let mut settings = loader::load(inputs)?;
+        together::follow_size_keys(&mut settings);
         check_together(&settings)?;
         let listeners = listeners(&settings)?;
         Ok(BrokerConfig {
@@ -176,14 +187,15 @@ fn per_ip_overrides(settings: &Settings) -> Result<Vec<(String, usize)>, ConfigE
     let text = settings.text(name);
     let entries = text.split(',').map(str::trim).filter(|e| !e.is_empty());
     let mut overrides = Vec::new();
-    for entry in entries {
+    for (number, entry) in (1..).zip(entries) {
         let parsed = entry.rsplit_once(':').and_then(|(host, count)| {
             let host = host.trim().trim_start_matches('[').trim_end_matches(']');
             let count = count.trim().parse::<u32>().ok()?;
             (!host.is_empty()).then(|| (host.to_owned(), count as usize))
         });
         let parsed = parsed.ok_or_else(|| {
-            settings.mistake(name, format!("`{entry}` is not of the form name:count"))
+            let reason = format!("entry {number} is not of the form host:count");
+            settings.mistake(name, reason, "write, for example, 127.0.0.1:200")
         })?;
         overrides.push(parsed);
     }
@@ -192,7 +204,7 @@ fn per_ip_overrides(settings: &Settings) -> Result<Vec<(String, usize)>, ConfigE
 
 fn check_together(settings: &Settings) -> Result<(), ConfigErrors> {
     match together::first_mistake(settings) {
-        Some(mistake) => Err(settings.mistake(mistake.name, mistake.reason)),
+        Some(mistake) => Err(settings.mistake(mistake.name, mistake.reason, mistake.advice)),
         None => Ok(()),
     }
 }
@@ -201,18 +213,21 @@ fn listeners(settings: &Settings) -> Result<Vec<Listener>, ConfigErrors> {
     let listeners = for_clients(settings, "listeners", settings.list("listeners"), false)?;
     let map = "listener.security.protocol.map";
     let protocols = listener::parse_protocols(settings.list(map))
-        .map_err(|reason| settings.mistake(map, reason))?;
+        .map_err(|(reason, advice)| settings.mistake(map, reason, advice))?;
     for listener in &listeners {
         let name = &listener.name;
-        let reason = match protocols.get(name).map(String::as_str) {
+        let (reason, advice) = match protocols.get(name).map(String::as_str) {
             Some("PLAINTEXT") => continue,
-            Some(protocol) => format!(
-                "{name} asks for {protocol}, and only PLAINTEXT is built; bind it to a trusted \
-                 network as PLAINTEXT://host:port"
+            Some(protocol) => (
+                format!("listener {name} uses {protocol}, but Ringlog supports only PLAINTEXT"),
+                "remove the listener, or use PLAINTEXT on a trusted network".to_owned(),
             ),
-            None => format!("no protocol for {name}; add `{name}:PLAINTEXT` to `{map}`"),
+            None => (
+                format!("listener {name} has no security protocol"),
+                format!("add `{name}:PLAINTEXT` to `{map}`"),
+            ),
         };
-        return Err(settings.mistake("listeners", reason));
+        return Err(settings.mistake("listeners", reason, &advice));
     }
     Ok(listeners)
 }
@@ -224,8 +239,8 @@ fn for_clients(
     entries: &[String],
     shared_ports: bool,
 ) -> Result<Vec<Listener>, ConfigErrors> {
-    let mut listeners =
-        listener::parse(entries, shared_ports).map_err(|reason| settings.mistake(name, reason))?;
+    let mut listeners = listener::parse(entries, shared_ports)
+        .map_err(|(reason, advice)| settings.mistake(name, reason, advice))?;
     let controllers = settings.list("controller.listener.names");
     listeners.retain(|l| {
         !controllers
@@ -233,8 +248,8 @@ fn for_clients(
             .any(|name| name.eq_ignore_ascii_case(&l.name))
     });
     if listeners.is_empty() {
-        let reason = "all are in `controller.listener.names`; clients need one".to_owned();
-        return Err(settings.mistake(name, reason));
+        let reason = "every listener is in `controller.listener.names`".to_owned();
+        return Err(settings.mistake(name, reason, "add a listener for clients"));
     }
     Ok(listeners)
 }
@@ -248,9 +263,8 @@ fn advertised(settings: &Settings, listeners: &[Listener]) -> Result<Vec<Listene
         {
             Some(wildcard) => Err(settings.mistake(
                 "listeners",
-                format!(
-                    "clients cannot connect to {wildcard}; set `{name}` to what they can reach"
-                ),
+                format!("clients cannot connect to the wildcard address {wildcard}"),
+                "set `advertised.listeners` to an address that they can reach",
             )),
             None => Ok(listeners.to_vec()),
         };
@@ -258,11 +272,12 @@ fn advertised(settings: &Settings, listeners: &[Listener]) -> Result<Vec<Listene
     let advertised = for_clients(settings, name, entries, true)?;
     for listener in &advertised {
         if listener.is_wildcard() && !listener.host.is_empty() {
-            return Err(settings.mistake(name, format!("clients cannot connect to {listener}")));
+            let reason = format!("clients cannot connect to the wildcard address {listener}");
+            return Err(settings.mistake(name, reason, "use an address that they can reach"));
         }
         if !listeners.iter().any(|bound| bound.name == listener.name) {
-            let reason = format!("`listeners` has none called {}", listener.name);
-            return Err(settings.mistake(name, reason));
+            let reason = format!("`listeners` has no listener called {}", listener.name);
+            return Err(settings.mistake(name, reason, "use the same names in both keys"));
         }
     }
     Ok(advertised)
@@ -271,7 +286,7 @@ fn advertised(settings: &Settings, listeners: &[Listener]) -> Result<Vec<Listene
 fn metrics_listener(settings: &Settings) -> Result<Option<MetricsListener>, ConfigErrors> {
     let name = "metrics.listener";
     let address = listener::parse_host_port(settings.text(name))
-        .map_err(|reason| settings.mistake(name, reason))?;
+        .map_err(|(reason, advice)| settings.mistake(name, reason, advice))?;
     let is_required = settings
         .get(name)
         .is_some_and(|setting| setting.source != Source::Default);
@@ -288,13 +303,13 @@ fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>, ConfigErrors> {
     };
     // Records would go where nobody looks for them.
     if dirs.is_empty() {
-        let reason = format!("it is set and names no directory; remove it to use {other}");
-        return Err(settings.mistake(name, reason));
+        let advice = format!("add one, or remove the key to use {other}");
+        return Err(settings.mistake(name, "the value names no directory".to_owned(), &advice));
     }
     Ok(dirs.iter().map(PathBuf::from).collect())
 }
 
 fn topic_defaults(settings: &Settings) -> Result<TopicConfig, ConfigErrors> {
     TopicConfig::resolve(settings, &BTreeMap::new())
-        .map_err(|error| settings.mistake("message.max.bytes", error.to_string()))
+        .map_err(|error| settings.mistake("message.max.bytes", error.to_string(), "lower it"))
 }

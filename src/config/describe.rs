@@ -6,13 +6,17 @@
 //!   Kafka: `segment.ms` has `log.roll.hours` there when that is set, and nothing when it is not.
 //! - Kafka says "default" of a topic key whose value is from the file under the name of a later
 //!   synonym (`log.roll.hours`); here it is said to be from the file.
+//! - Free text from a config provider is described by its reference, because it may be a secret.
+//!   Numbers, booleans and enumerated values are described as they are, because clients parse them.
 
-use super::dynamic::{DynamicBrokerConfig, Overrides};
+use std::collections::BTreeMap;
+
+use super::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
 use super::key::{Key, Kind, Scope, Synonym};
 use super::settings::{Setting, Settings, Source, default_of};
-use super::table;
 use super::topic::TopicConfig;
 use super::value::Value;
+use super::{ineffective, table};
 
 /// Where a value came from; the numbers are those of Kafka's `DescribeConfigsResponse`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -153,9 +157,60 @@ impl DynamicBrokerConfig {
             let mut synonyms = self.all_synonyms(names_beside(name));
             let own = synonyms.iter().position(|synonym| synonym.name == name);
             synonyms.drain(..own.unwrap_or(synonyms.len()));
-            described(setting, synonyms)
+            self.without_provided_text(described(setting, synonyms))
         });
         settings.collect()
+    }
+
+    fn without_provided_text(&self, mut described: Described) -> Described {
+        let key = described.key;
+        let reference = self.started.settings.provider_reference(key.name);
+        let Some(reference) = reference.filter(|_| key.is_free_text()) else {
+            return described;
+        };
+        let synonyms = described.synonyms.iter_mut();
+        let synonyms = synonyms.map(|synonym| (synonym.source, &mut synonym.value));
+        for (source, value) in synonyms.chain([(described.source, &mut described.value)]) {
+            if source == ConfigSource::StaticBroker {
+                *value = Some(reference.to_owned());
+            }
+        }
+        described
+    }
+
+    /// Describes the dynamic settings that have no effect, as seen at `level`. They are keyed by
+    /// their full names, which for per-listener keys differ from the names of their rows.
+    pub(crate) fn describe_ineffective(&self, level: BrokerLevel) -> BTreeMap<String, Described> {
+        let cluster = (&self.cluster, ConfigSource::DynamicDefaultBroker);
+        let levels = match level {
+            BrokerLevel::Cluster => vec![cluster],
+            BrokerLevel::Node => vec![cluster, (&self.node, ConfigSource::DynamicBroker)],
+        };
+        let mut all = BTreeMap::new();
+        for (overrides, source) in levels {
+            for (name, text) in overrides.iter() {
+                let key = ineffective::key(name);
+                let Some(key) = key.filter(|key| Value::parse(key, text).is_ok()) else {
+                    continue;
+                };
+                let one = all.entry(name.clone()).or_insert_with(|| {
+                    let default = key.default.map(str::to_owned);
+                    let default = synonym(key, default, ConfigSource::Default);
+                    let has_default = level == BrokerLevel::Node && name == key.name;
+                    Described {
+                        key,
+                        value: None,
+                        source,
+                        synonyms: has_default.then_some(default).into_iter().collect(),
+                    }
+                });
+                one.value = Some(text.trim().to_owned());
+                one.source = source;
+                one.synonyms
+                    .insert(0, synonym(key, one.value.clone(), source));
+            }
+        }
+        all
     }
 
     /// What is set for all brokers, by name.

@@ -2,34 +2,94 @@
 
 use std::fmt::Write;
 
+use super::ineffective;
 use super::kafka_names::{self, Group, Rest};
 use super::key::{Key, Scope, Support};
 use super::table::{self, Theme};
 
-const HEAD: &str = "\
-# Configuration
+const HEAD: &str = r#"# Configuration
 
-Made from the table in `src/config/table/`, which the broker itself reads: a test fails when this
-file is stale, and writes it with `UPDATE=1 cargo test --test configuration_doc`.
+Ringlog uses Kafka's key names and reads Kafka's `server.properties`. Keys marked *own* exist only
+in Ringlog. Broker keys marked *dynamic* can be changed without a restart, as can all topic keys.
 
-The names are Kafka's where Kafka has the key; those of Ringlog alone are marked *own*. A broker
-reads a `server.properties` (`ringlog start -c FILE`), then `-o KEY=VALUE` of its command line,
-which wins. A name that neither Ringlog nor Kafka has ends the start with a sentence.
+This page is generated from `src/config/` by `UPDATE=1 cargo test --test configuration_doc`.
 
-What counts for a topic is, in this order:
+## Sources
 
-1. the topic's own setting (`ringlog config alter --topic T --set KEY=VALUE`, or at its creation);
-2. the broker's setting, changed while it runs (`ringlog config alter --broker ID --set ...`);
-3. the setting for all brokers, changed while they run (`ringlog config alter --broker default`);
-4. the broker's file and command line;
-5. the default.
+`ringlog start` and `ringlog format` read three sources. A later source overrides an earlier one.
 
-`ringlog config describe --topic T` says which it was; so does Kafka's `kafka-configs`. A change
-is durable and in effect on every core when it is answered. A topic's settings may always be
-changed; of the broker's those marked *dynamic*, the others need a restart. A setting that the
-broker's file no longer allows after a restart does not count: the log names it, and the next one
-in the order above does.
-";
+| Source | Example |
+|---|---|
+| A properties file | `ringlog start -c server.properties` |
+| The environment, with `--env` | `KAFKA_NUM_PARTITIONS=3 ringlog start --env` |
+| The command line | `ringlog start -o num.partitions=3` |
+
+The file has Java's properties syntax, so quotes and trailing `#` comments are part of a value. It
+may be in UTF-8, ISO 8859-1, UTF-16 or UTF-32, with any line endings, and up to 16 MiB in size.
+`broker.id=-1` means that the key is not set. So does an empty value for a text key that has no
+default, except for `log.dirs`.
+
+### Environment variables
+
+`--env` reads the variables of Kafka's container images. The prefix `KAFKA_` or `KAFKA_CFG_` is
+removed and the rest is lowercased. `_` becomes `.`, `__` becomes `_`, and `___` becomes `-`.
+`KAFKA_CFG_` wins if both forms are set. `CLUSTER_ID` and `KAFKA_KRAFT_CLUSTER_ID` set `cluster.id`.
+
+Variables of Kafka's scripts (such as `KAFKA_HEAP_OPTS` and `KAFKA_HOME`) and Kubernetes service
+links (such as `KAFKA_PORT=tcp://...` and `KAFKA_SERVICE_HOST`) are skipped. Without `--env`, the
+broker logs a warning that lists the settings it found in the environment and did not apply.
+
+### Config providers
+
+```properties
+config.providers=env,file
+config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
+config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider
+advertised.listeners=PLAINTEXT://${env:POD_IP}:9092
+log.dirs=${file:/etc/kafka/host.properties:data}
+```
+
+| Class | Reference | Value | Optional parameter |
+|---|---|---|---|
+| `EnvVarConfigProvider` | `${env:NAME}` | An environment variable | `param.allowlist.pattern` |
+| `FileConfigProvider` | `${file:PATH:KEY}` | A key in a properties file | `param.allowed.paths` |
+| `DirectoryConfigProvider` | `${dir:PATH:FILE}` | The content of a file | `param.allowed.paths` |
+
+The class may be omitted for providers named `env`, `file`, `dir` or `directory`. References are
+resolved once, at startup, and only in keys that Ringlog uses. A reference that cannot be resolved
+is an error, whereas Kafka keeps it as literal text. Dynamic settings cannot contain references.
+
+Configuration errors and DescribeConfigs show the reference instead of the resolved text.
+DescribeConfigs does show resolved numbers, booleans and enumerated values.
+
+### Keys that Ringlog does not use
+
+| Key | In a file or the environment | In `-o` |
+|---|---|---|
+| One of [Kafka's other keys](#kafkas-other-keys) | Warning | Warning |
+| A client, vendor or unknown key | Warning, with a suggestion if it is misspelled | Error |
+| A near miss of a key that protects data or access | Error | Error |
+| A non-empty `authorizer.class.name` | Error | Error |
+
+The protected keys are the retention, cleanup, flush, replication and log directory keys in the
+tables below, `delete.topic.enable`, `listeners`, `listener.security.protocol.map` and
+`authorizer.class.name`. For example, `log.rentention.hours` and the topic key `retention.ms` both
+prevent startup. The values of unused keys are never logged.
+
+## Changing settings at run time
+
+A topic's value comes from the first of these that is set:
+
+1. The topic's own setting: `ringlog config alter --topic T --set KEY=VALUE`.
+2. This broker's dynamic setting: `ringlog config alter --broker ID --set KEY=VALUE`.
+3. The dynamic default for all brokers: `ringlog config alter --broker default --set KEY=VALUE`.
+4. The broker's file, environment and command line.
+5. The default.
+
+`ringlog config describe --topic T` and Kafka's `kafka-configs` show the source of each value. When
+a change is acknowledged, it is durable and in effect on every shard. If a stored setting conflicts
+with the broker's file after a restart, the broker logs a warning and uses the next source.
+"#;
 
 /// The whole document, Markdown.
 pub fn document() -> String {
@@ -38,13 +98,13 @@ pub fn document() -> String {
         add_theme(&mut text, theme);
     }
     text.push_str(
-        "\n## Kafka's other keys\n\nThe rest of Kafka 4.1's broker keys, and some of earlier \
-         releases that files still have. They are accepted with a warning each, but for those \
-         that are refused.\n",
+        "\n## Kafka's other keys\n\nThese are the remaining broker keys of Kafka 4.1, and keys of \
+         earlier releases that are still common. They have no effect.\n",
     );
     for group in kafka_names::GROUPS {
         add_group(&mut text, group);
     }
+    add_ineffective(&mut text);
     text
 }
 
@@ -60,7 +120,7 @@ fn add_theme(text: &mut String, theme: &Theme) {
         if keys.peek().is_none() {
             continue;
         }
-        let _ = writeln!(text, "\n| {title} | Values | Default | What it does |");
+        let _ = writeln!(text, "\n| {title} | Values | Default | Description |");
         text.push_str("|---|---|---|---|\n");
         for key in keys {
             add_key(text, key);
@@ -114,10 +174,10 @@ fn default(key: &Key) -> String {
 fn limits(key: &Key) -> String {
     match key.support {
         Support::Full => String::new(),
-        Support::Stored(missing) => format!(" **Kept without effect so far: {missing}.**"),
+        Support::Stored(reason) => format!(" **Stored without effect:** {reason}."),
         Support::Only(built, reason) => {
             let built: Vec<_> = built.iter().map(|value| format!("`{value}`")).collect();
-            format!(" **Only {} so far: {reason}.**", built.join(", "))
+            format!(" **Only {} is supported:** {reason}.", built.join(", "))
         }
     }
 }
@@ -125,8 +185,8 @@ fn limits(key: &Key) -> String {
 fn add_group(text: &mut String, group: &Group) {
     let what = match group.rest {
         Rest::NotNeeded => "Not needed",
-        Rest::NotBuilt => "Not built",
-        Rest::Refused => "Refused",
+        Rest::NotBuilt => "Not supported",
+        Rest::Refused => "Rejected unless empty",
     };
     let names: Vec<_> = group.names.iter().map(|name| format!("`{name}`")).collect();
     let _ = writeln!(
@@ -135,5 +195,21 @@ fn add_group(text: &mut String, group: &Group) {
         group.title,
         group.reason,
         names.join(", ")
+    );
+}
+
+fn add_ineffective(text: &mut String) {
+    let names = ineffective::KEYS
+        .iter()
+        .map(|key| format!("`{}`", key.name));
+    let _ = writeln!(
+        text,
+        "\n## Dynamic keys without effect\n\nAlterConfigs and IncrementalAlterConfigs validate and \
+         store the following keys, and DescribeConfigs returns them, so that Kafka's tools work. \
+         The broker logs a warning. The same applies to `max.connections`, \
+         `max.connection.creation.rate` and `num.network.threads` with the prefix \
+         `listener.name.<listener>.`. Security keys and unknown keys are rejected with \
+         INVALID_CONFIG.\n\n{}",
+        names.collect::<Vec<_>>().join(", ")
     );
 }

@@ -8,12 +8,28 @@ use std::sync::Arc;
 
 use super::broker::BrokerConfig;
 use super::error::{InvalidBrokerConfig, InvalidTopicConfig};
-use super::kafka_names;
-use super::settings::{Setting, Settings, Source, advice_for_unknown};
-use super::table;
-use super::together;
+use super::key::{Key, Support};
+use super::settings::{Setting, Settings, Source, default_of};
 use super::topic::TopicConfig;
 use super::value::Value;
+use super::{ineffective, kafka_names, table, together, unknown};
+
+/// The name of the key, for brokers and topics alike.
+const UNCLEAN_ELECTION_KEY: &str = "unclean.leader.election.enable";
+
+/// Returns the warning for overrides that enable unclean leader election.
+pub(crate) fn unclean_election_warning(overrides: &Overrides) -> Option<String> {
+    let text = overrides.get(UNCLEAN_ELECTION_KEY)?;
+    text.trim().eq_ignore_ascii_case("true").then(|| {
+        let reason = table::UNCLEAN_ELECTION_REASON;
+        format!("`{UNCLEAN_ELECTION_KEY}` is stored but has no effect: {reason}")
+    })
+}
+
+/// Finds the row of a broker key, including Kafka's dynamic keys that have no effect.
+pub(crate) fn alterable_broker_key(name: &str) -> Option<&'static Key> {
+    table::broker_key(name).or_else(|| ineffective::key(name))
+}
 
 /// What was set, name to text.
 pub type Overrides = BTreeMap<String, String>;
@@ -90,7 +106,8 @@ impl DynamicBrokerConfig {
         ] {
             for (name, text) in overrides {
                 match dynamic_setting(name, text, &source) {
-                    Ok(setting) => settings.put(setting),
+                    Ok(Some(setting)) => settings.put(setting),
+                    Ok(None) => {}
                     Err(error) => refused.push(error),
                 }
             }
@@ -144,9 +161,10 @@ impl DynamicBrokerConfig {
     ) -> Result<(), InvalidBrokerConfig> {
         let mut not_dynamic = Vec::new();
         for name in overrides.keys() {
-            match table::broker_key(name) {
-                Some(key) if key.dynamic => {}
+            match alterable_broker_key(name) {
+                Some(key) if key.dynamic => self.check_listener(name)?,
                 Some(_) => not_dynamic.push(name.as_str()),
+                None if kafka_names::is_read_only(name) => not_dynamic.push(name.as_str()),
                 None => return Err(unknown(name)),
             }
         }
@@ -170,8 +188,43 @@ impl DynamicBrokerConfig {
         Err(InvalidBrokerConfig::InvalidValue {
             name: mistake.name.to_owned(),
             value: value.map(Value::to_string).unwrap_or_default(),
-            reason: mistake.reason,
+            reason: format!("{}; {}", mistake.reason, mistake.advice),
         })
+    }
+
+    /// Rejects a per-listener key for a listener that does not exist. This also limits the number
+    /// of keys that can be stored.
+    fn check_listener(&self, name: &str) -> Result<(), InvalidBrokerConfig> {
+        let Some((listener, _)) = kafka_names::split_listener(name) else {
+            return Ok(());
+        };
+        let for_clients = self.started.listeners.iter().map(|one| &one.name);
+        let mut names = for_clients.chain(self.settings.list("controller.listener.names"));
+        match names.any(|name| name.to_ascii_lowercase() == listener) {
+            true => Ok(()),
+            false => Err(InvalidBrokerConfig::UnknownName {
+                name: name.to_owned(),
+                advice: "use the name of one of the broker's listeners, in lowercase".to_owned(),
+            }),
+        }
+    }
+
+    /// Returns a warning for each dynamic setting that has no effect and differs from `before`.
+    /// The warnings contain no values.
+    pub(crate) fn warnings_since(&self, before: &DynamicBrokerConfig) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for level in [BrokerLevel::Cluster, BrokerLevel::Node] {
+            for (name, text) in self.overrides(level) {
+                if before.overrides(level).get(name) != Some(text)
+                    && let Some(reason) = why_ineffective(name, text)
+                {
+                    warnings.push(format!(
+                        "dynamic broker setting `{name}` is stored but has no effect: {reason}"
+                    ));
+                }
+            }
+        }
+        warnings
     }
 }
 
@@ -187,11 +240,23 @@ impl InvalidBrokerConfig {
     }
 }
 
+fn why_ineffective(name: &str, text: &str) -> Option<&'static str> {
+    let Some(key) = table::broker_key(name) else {
+        ineffective::key(name)?;
+        return kafka_names::group_of(name).map(|group| group.reason);
+    };
+    match key.support {
+        Support::Stored(reason) if Value::parse(key, text).ok() != default_of(key) => Some(reason),
+        _ => None,
+    }
+}
+
 fn unknown(name: &str) -> InvalidBrokerConfig {
     let advice = match kafka_names::group_of(name) {
-        Some(group) => format!("it is a key of Kafka that has no effect: {}", group.reason),
-        None => advice_for_unknown(name)
-            .unwrap_or_else(|| "neither Ringlog nor Kafka has it".to_owned()),
+        Some(group) => format!("it cannot be set because {}", group.reason),
+        None => unknown::classify(name, "")
+            .advice
+            .unwrap_or_else(|| "it is not a broker key in Ringlog or Kafka".to_owned()),
     };
     InvalidBrokerConfig::UnknownName {
         name: name.to_owned(),
@@ -199,12 +264,13 @@ fn unknown(name: &str) -> InvalidBrokerConfig {
     }
 }
 
+/// Validates one dynamic setting. Returns `None` for a valid key that is not in the table.
 fn dynamic_setting(
     name: &str,
     text: &str,
     source: &Source,
-) -> Result<Setting, InvalidBrokerConfig> {
-    let key = table::broker_key(name).filter(|key| key.dynamic);
+) -> Result<Option<Setting>, InvalidBrokerConfig> {
+    let key = alterable_broker_key(name).filter(|key| key.dynamic);
     let key = key.ok_or_else(|| InvalidBrokerConfig::NotDynamic {
         names: name.to_owned(),
     })?;
@@ -213,9 +279,9 @@ fn dynamic_setting(
         value: text.to_owned(),
         reason,
     })?;
-    Ok(Setting {
+    Ok(table::broker_key(name).map(|key| Setting {
         key,
         value: Some(value),
         source: source.clone(),
-    })
+    }))
 }

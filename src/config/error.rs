@@ -5,7 +5,8 @@ use std::fmt;
 /// Where a setting was written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Place {
-    /// A line of the properties file, from 1.
+    /// A line of the properties file, from 1. Line 0 marks an environment variable, which `name`
+    /// then describes.
     File { name: String, line: usize },
     /// `-o key=value` on the command line.
     Override,
@@ -13,9 +14,22 @@ pub enum Place {
     Whole,
 }
 
+impl Place {
+    /// The place of the environment variable `name`.
+    pub(super) fn variable(name: &str) -> Place {
+        let name = format!("environment variable {}", printable(name));
+        Place::File { name, line: 0 }
+    }
+
+    pub(super) fn is_variable(&self) -> bool {
+        matches!(self, Place::File { line: 0, .. })
+    }
+}
+
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Place::File { name, line: 0 } => write!(f, "{name}"),
             Place::File { name, line } => write!(f, "{name}:{line}"),
             Place::Override => write!(f, "-o"),
             Place::Whole => write!(f, "configuration"),
@@ -126,4 +140,16 @@ fn shortened(text: &str) -> std::borrow::Cow<'_, str> {
         None => text.into(),
         Some((end, _)) => format!("{}...", &text[..end]).into(),
     }
+}
+
+/// Escapes control and invisible characters, so that a message shows them and stays on one line.
+pub(super) fn printable(text: &str) -> String {
+    let mut printable = String::new();
+    for c in shortened(text).chars() {
+        match c {
+            '"' | '\'' | '\\' => printable.push(c),
+            _ => printable.extend(c.escape_debug()),
+        }
+    }
+    printable
 }

@@ -1,6 +1,5 @@
-//! The rest of Kafka 4.1's broker keys, and some that 4.0 removed but many files still have, in
-//! groups with the reason why Ringlog has none of them: a file written for Kafka starts with a
-//! warning a key instead of an error, and the documents say what became of each.
+//! Kafka's broker keys that are not in the table, including those that Kafka has removed, grouped
+//! by the reason why they have no effect in Ringlog.
 
 /// What happens with a key of Kafka's that is not in the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,17 +17,41 @@ pub enum Rest {
 pub struct Group {
     pub title: &'static str,
     pub rest: Rest,
-    /// Half a sentence: why the keys have no effect.
+    /// A clause that says why the keys have no effect.
     pub reason: &'static str,
     pub names: &'static [&'static str],
 }
 
 /// Looks up a key that is not in the table; `None`: Kafka does not know it either.
 pub fn group_of(name: &str) -> Option<&'static Group> {
-    let of_listener = name.starts_with(LISTENER_PREFIX);
+    let (name, otherwise) = match split_listener(name) {
+        Some((_, "max.connections")) => (name, Some(QUOTAS)),
+        Some((_, key @ ("max.connection.creation.rate" | "num.network.threads"))) => (key, None),
+        _ => (name, name.starts_with(LISTENER_PREFIX).then_some(SECURITY)),
+    };
     GROUPS
         .iter()
-        .find(|group| group.names.contains(&name) || (of_listener && group.is_of_listeners()))
+        .find(|group| group.names.contains(&name) || Some(group.title) == otherwise)
+}
+
+/// Splits `listener.name.<listener>.<key>` into the listener and the key.
+pub(super) fn split_listener(name: &str) -> Option<(&str, &str)> {
+    name.strip_prefix(LISTENER_PREFIX)?.split_once('.')
+}
+
+/// Returns whether an attempt to set this key dynamically gets Kafka's response for a read-only
+/// key. Security keys and removed keys get an explanation instead. The caller has already ruled out
+/// Kafka's dynamic keys.
+pub(super) fn is_read_only(name: &str) -> bool {
+    let explained = [
+        AUTHORIZER,
+        AUTHORIZATION,
+        SECURITY,
+        REMOVED,
+        OLD_ADDRESSES,
+        OLD_TIMESTAMPS,
+    ];
+    group_of(name).is_some_and(|group| !explained.contains(&group.title))
 }
 
 /// Every name of the groups, for suggestions.
@@ -39,22 +62,20 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 /// Of the per-listener forms of other keys: `listener.name.<listener>.<key>`.
 const LISTENER_PREFIX: &str = "listener.name.";
 
-/// Whose keys have per-listener forms, nearly all of them.
-const OF_LISTENERS: &str = "TLS, SASL and tokens";
-
-impl Group {
-    fn is_of_listeners(&self) -> bool {
-        self.title == OF_LISTENERS
-    }
-}
+const AUTHORIZER: &str = "Authorizer";
+const AUTHORIZATION: &str = "Authorizer options";
+const SECURITY: &str = "TLS, SASL and tokens";
+const QUOTAS: &str = "Quotas";
+const REMOVED: &str = "Removed from Kafka";
+const OLD_ADDRESSES: &str = "Legacy addresses";
+const OLD_TIMESTAMPS: &str = "Legacy timestamp limit";
 
 /// In the order in which documents show them.
 pub static GROUPS: &[Group] = &[
     Group {
         title: "Threads and queues",
         rest: Rest::NotNeeded,
-        reason: "a shard is one thread with its own event loop, and takes requests as \
-                 memory allows",
+        reason: "each shard is one thread with its own event loop, so set `shards` instead",
         names: &[
             "background.threads",
             "group.coordinator.threads",
@@ -66,9 +87,9 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Purging what waits",
+        title: "Purgatory",
         rest: Rest::NotNeeded,
-        reason: "a request that waits is dropped the moment it is answered",
+        reason: "a delayed request is removed as soon as it completes",
         names: &[
             "delete.records.purgatory.purge.interval.requests",
             "fetch.purgatory.purge.interval.requests",
@@ -77,22 +98,23 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Checkpoints and failures of directories",
+        title: "Checkpoints and directory failures",
         rest: Rest::NotNeeded,
-        reason: "they are written when there is something to write, and a directory that \
-                 fails is given up at once",
+        reason: "Ringlog schedules its own checkpoints and takes a failed directory offline \
+                 immediately",
         names: &[
             "log.dir.failure.timeout.ms",
             "log.flush.offset.checkpoint.interval.ms",
             "log.flush.scheduler.interval.ms",
             "log.flush.start.offset.checkpoint.interval.ms",
+            "log.initial.task.delay.ms",
             "replica.high.watermark.checkpoint.interval.ms",
         ],
     },
     Group {
         title: "Metrics reporters",
         rest: Rest::NotNeeded,
-        reason: "metrics are served at `metrics.listener`, in the format of Prometheus",
+        reason: "Ringlog serves Prometheus metrics at `metrics.listener`",
         names: &[
             "auto.include.jmx.reporter",
             "kafka.metrics.polling.interval.secs",
@@ -104,28 +126,44 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "A controller of its own",
+        title: "Separate controller",
         rest: Rest::NotNeeded,
-        reason: "the controller runs inside the broker, on its first log directory",
+        reason: "the controller runs inside the broker and stores its metadata in the first log \
+                 directory",
         names: &[
+            "controller.performance.always.log.threshold.ms",
+            "controller.performance.sample.period.ms",
             "early.start.listeners",
             "initial.broker.registration.timeout.ms",
             "metadata.log.dir",
             "process.roles",
+            "server.max.startup.time.ms",
             "socket.connection.setup.timeout.max.ms",
             "socket.connection.setup.timeout.ms",
         ],
     },
     Group {
-        title: "Gone with Kafka 4.0",
+        title: REMOVED,
         rest: Rest::NotNeeded,
-        reason: "Kafka 4.0 has removed it; files still have it",
+        reason: "Kafka itself no longer supports it",
         names: &[
             "broker.id.generation.enable",
             "control.plane.listener.name",
+            "controlled.shutdown.max.retries",
+            "controlled.shutdown.retry.backoff.ms",
+            "controller.message.queue.size",
+            "delegation.token.master.key",
             "inter.broker.protocol.version",
+            "leader.imbalance.per.broker.percentage",
+            "log.cleanup.interval.mins",
             "log.message.downconversion.enable",
             "log.message.format.version",
+            "offsets.commit.required.acks",
+            "password.encoder.old.secret",
+            "password.encoder.secret",
+            "quota.consumer.default",
+            "quota.producer.default",
+            "replica.lag.max.messages",
             "reserved.broker.max.id",
             "zookeeper.connect",
             "zookeeper.connection.timeout.ms",
@@ -133,25 +171,53 @@ pub static GROUPS: &[Group] = &[
             "zookeeper.metadata.migration.enable",
             "zookeeper.session.timeout.ms",
             "zookeeper.set.acl",
+            "zookeeper.sync.time.ms",
         ],
     },
     Group {
-        title: "One limit for timestamps",
+        title: OLD_ADDRESSES,
+        rest: Rest::NotNeeded,
+        reason: "Kafka 3.0 replaced it with `listeners` and `advertised.listeners`",
+        names: &[
+            "advertised.host.name",
+            "advertised.port",
+            "host.name",
+            "port",
+        ],
+    },
+    Group {
+        title: "Unstable features",
+        rest: Rest::NotNeeded,
+        reason: "Ringlog has no unstable API or feature versions",
+        names: &[
+            "unstable.api.versions.enable",
+            "unstable.feature.versions.enable",
+        ],
+    },
+    Group {
+        title: OLD_TIMESTAMPS,
         rest: Rest::NotBuilt,
-        reason: "Kafka 4.0 has removed it: set `log.message.timestamp.before.max.ms` and \
+        reason: "Kafka 4.0 replaced it with `log.message.timestamp.before.max.ms` and \
                  `log.message.timestamp.after.max.ms`",
         names: &["log.message.timestamp.difference.max.ms"],
     },
     Group {
-        title: "Authorization",
+        title: AUTHORIZER,
         rest: Rest::Refused,
-        reason: "without an authorizer the broker is open to everyone who reaches it",
+        reason: "Ringlog has no authorizer, so every client would have full access",
         names: &["authorizer.class.name"],
     },
     Group {
-        title: OF_LISTENERS,
+        title: AUTHORIZATION,
         rest: Rest::NotBuilt,
-        reason: "only PLAINTEXT is built: connections are neither encrypted nor authenticated",
+        reason: "Ringlog has no authorizer, so every client has full access",
+        names: &["allow.everyone.if.no.acl.found", "super.users"],
+    },
+    Group {
+        title: SECURITY,
+        rest: Rest::NotBuilt,
+        reason: "Ringlog supports only PLAINTEXT, so connections are neither encrypted nor \
+                 authenticated",
         names: &[
             "connection.failed.authentication.delay.ms",
             "connections.max.reauth.ms",
@@ -239,7 +305,7 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Consumer groups",
         rest: Rest::NotBuilt,
-        reason: "there are no consumer groups yet",
+        reason: "consumer groups are not implemented",
         names: &[
             "group.consumer.assignors",
             "group.consumer.heartbeat.interval.ms",
@@ -249,6 +315,7 @@ pub static GROUPS: &[Group] = &[
             "group.consumer.migration.policy",
             "group.consumer.min.heartbeat.interval.ms",
             "group.consumer.min.session.timeout.ms",
+            "group.consumer.regex.refresh.interval.ms",
             "group.consumer.session.timeout.ms",
             "group.coordinator.append.linger.ms",
             "group.coordinator.rebalance.protocols",
@@ -270,10 +337,11 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Share groups",
         rest: Rest::NotBuilt,
-        reason: "there are no share groups yet",
+        reason: "share groups are not implemented",
         names: &[
             "group.share.assignors",
             "group.share.delivery.count.limit",
+            "group.share.enable",
             "group.share.heartbeat.interval.ms",
             "group.share.max.heartbeat.interval.ms",
             "group.share.max.record.lock.duration.ms",
@@ -284,14 +352,17 @@ pub static GROUPS: &[Group] = &[
             "group.share.min.record.lock.duration.ms",
             "group.share.min.session.timeout.ms",
             "group.share.partition.max.record.locks",
+            "group.share.persister.class.name",
             "group.share.record.lock.duration.ms",
             "group.share.session.timeout.ms",
             "share.coordinator.append.linger.ms",
+            "share.coordinator.cold.partition.snapshot.interval.ms",
             "share.coordinator.load.buffer.size",
             "share.coordinator.snapshot.update.records.per.snapshot",
             "share.coordinator.state.topic.compression.codec",
             "share.coordinator.state.topic.min.isr",
             "share.coordinator.state.topic.num.partitions",
+            "share.coordinator.state.topic.prune.interval.ms",
             "share.coordinator.state.topic.replication.factor",
             "share.coordinator.state.topic.segment.bytes",
             "share.coordinator.write.timeout.ms",
@@ -300,7 +371,7 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Streams groups",
         rest: Rest::NotBuilt,
-        reason: "there are no streams groups yet",
+        reason: "streams groups are not implemented",
         names: &[
             "group.streams.heartbeat.interval.ms",
             "group.streams.max.heartbeat.interval.ms",
@@ -316,7 +387,7 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Transactions",
         rest: Rest::NotBuilt,
-        reason: "there are no transactions yet",
+        reason: "transactions are not implemented",
         names: &[
             "add.partitions.to.txn.retry.backoff.max.ms",
             "add.partitions.to.txn.retry.backoff.ms",
@@ -334,10 +405,9 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Several brokers",
+        title: "Replication",
         rest: Rest::NotBuilt,
-        reason: "a cluster has one broker so far: nothing is replicated, and leaders do \
-                 not move",
+        reason: "Ringlog runs as a single broker, without replication",
         names: &[
             "auto.leader.rebalance.enable",
             "broker.heartbeat.interval.ms",
@@ -367,12 +437,13 @@ pub static GROUPS: &[Group] = &[
             "replica.socket.receive.buffer.bytes",
             "replica.socket.timeout.ms",
             "request.timeout.ms",
+            "unclean.leader.election.interval.ms",
         ],
     },
     Group {
-        title: "Quotas",
+        title: QUOTAS,
         rest: Rest::NotBuilt,
-        reason: "no client is slowed down yet",
+        reason: "quotas and per-listener connection limits are not implemented",
         names: &[
             "alter.log.dirs.replication.quota.window.num",
             "alter.log.dirs.replication.quota.window.size.seconds",
@@ -396,7 +467,7 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Policies",
         rest: Rest::NotBuilt,
-        reason: "classes of Java cannot be loaded",
+        reason: "Ringlog cannot load Java classes, so the policy is not enforced",
         names: &[
             "alter.config.policy.class.name",
             "create.topic.policy.class.name",
@@ -405,7 +476,7 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Compaction",
         rest: Rest::NotBuilt,
-        reason: "a compacted topic keeps everything: the cleaner is not built yet",
+        reason: "log compaction is not implemented",
         names: &[
             "log.cleaner.backoff.ms",
             "log.cleaner.dedupe.buffer.size",
@@ -419,7 +490,7 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Tiered storage",
         rest: Rest::NotBuilt,
-        reason: "tiered storage is not built yet",
+        reason: "tiered storage is not implemented",
         names: &[
             "remote.fetch.max.wait.ms",
             "remote.list.offsets.request.timeout.ms",
@@ -429,6 +500,9 @@ pub static GROUPS: &[Group] = &[
             "remote.log.manager.expiration.thread.pool.size",
             "remote.log.manager.fetch.max.bytes.per.second",
             "remote.log.manager.task.interval.ms",
+            "remote.log.manager.task.retry.backoff.max.ms",
+            "remote.log.manager.task.retry.backoff.ms",
+            "remote.log.manager.task.retry.jitter",
             "remote.log.manager.thread.pool.size",
             "remote.log.metadata.custom.metadata.max.bytes",
             "remote.log.metadata.manager.class.name",
@@ -444,10 +518,14 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Size of the metadata log",
+        title: "Metadata log size",
         rest: Rest::NotBuilt,
-        reason: "the metadata log is kept whole",
+        reason: "the metadata log has no snapshots or retention",
         names: &[
+            "internal.metadata.delete.delay.millis",
+            "internal.metadata.log.segment.bytes",
+            "internal.metadata.max.batch.size.in.bytes",
+            "internal.metadata.max.fetch.size.in.bytes",
             "metadata.log.max.record.bytes.between.snapshots",
             "metadata.log.max.snapshot.interval.ms",
             "metadata.log.segment.bytes",
@@ -460,7 +538,7 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Client telemetry",
         rest: Rest::NotBuilt,
-        reason: "metrics of clients (KIP-714) are not collected",
+        reason: "client metrics (KIP-714) are not collected",
         names: &["telemetry.max.bytes"],
     },
     Group {

@@ -76,7 +76,7 @@ pub enum Scope {
 pub enum Support {
     /// The broker acts on every valid value.
     Full,
-    /// Checked, kept and shown, but nothing acts on it yet; the text says what is missing.
+    /// Validated, stored and described, but without effect. The text is a clause that says why.
     Stored(&'static str),
     /// Only these of the valid values work; the text says why the others are refused.
     Only(&'static [&'static str], &'static str),
@@ -169,6 +169,12 @@ impl Key {
         self.name == name || self.aliases.contains(&name)
     }
 
+    /// Returns whether the key accepts arbitrary text, rather than numbers or a fixed set of words.
+    pub(super) fn is_free_text(&self) -> bool {
+        let is_text = matches!(self.kind, Kind::String | Kind::StringList | Kind::List);
+        is_text && self.valid == Valid::Any
+    }
+
     /// What may be written, in words: `INT of at least 1048576 (default 1073741824)`.
     pub fn expected(&self) -> String {
         match self.default {
@@ -185,9 +191,9 @@ impl fmt::Display for Valid {
             Valid::AtLeast(low) => write!(f, "of at least {low}"),
             Valid::Between(low, high) => write!(f, "from {low} to {high}"),
             Valid::BetweenOr(low, high, other) => write!(f, "from {low} to {high}, or {other}"),
-            Valid::OneOf(words) => write!(f, "that is one of {}", words.join(", ")),
-            Valid::ListOf(words) => write!(f, "of any of {}", words.join(", ")),
-            Valid::ReplicaList => write!(f, "of partition:broker, or *"),
+            Valid::OneOf(words) => write!(f, "(one of {})", words.join(", ")),
+            Valid::ListOf(words) => write!(f, "(any of {})", words.join(", ")),
+            Valid::ReplicaList => write!(f, "of partition:broker pairs, or *"),
         }
     }
 }

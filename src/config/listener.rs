@@ -1,4 +1,7 @@
 //! `listeners` and `advertised.listeners`: `NAME://host:port`, comma separated.
+//!
+//! Errors identify an entry that cannot be parsed by its position, because its text may have come
+//! from a config provider.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -51,42 +54,52 @@ impl std::fmt::Display for HostPort {
     }
 }
 
+/// The cause of an error, and its remedy.
+pub(super) type Invalid = (String, &'static str);
+
 /// Parses `host:port`; `None` for an empty text.
-pub(super) fn parse_host_port(text: &str) -> Result<Option<HostPort>, String> {
+pub(super) fn parse_host_port(text: &str) -> Result<Option<HostPort>, Invalid> {
     if text.is_empty() {
         return Ok(None);
     }
     match split_host_port(text) {
         Some((host, port)) if !host.is_empty() => Ok(Some(HostPort { host, port })),
-        _ => Err(format!(
-            "`{text}` is not of the form host:port; an IPv6 address stands in brackets"
+        _ => Err((
+            "the value is not of the form host:port".to_owned(),
+            "write, for example, 127.0.0.1:9640 or [::1]:9640",
         )),
     }
 }
 
 /// Parses the entries of a list of listeners; names must differ, and so must ports other than 0
 /// unless `shared_ports` (several advertised names may lead through one forwarded port).
-pub(super) fn parse(entries: &[String], shared_ports: bool) -> Result<Vec<Listener>, String> {
+pub(super) fn parse(entries: &[String], shared_ports: bool) -> Result<Vec<Listener>, Invalid> {
     let mut listeners: Vec<Listener> = Vec::with_capacity(entries.len());
-    for entry in entries {
-        let listener = parse_one(entry)
-            .ok_or_else(|| format!("`{entry}` is not of the form NAME://host:port"))?;
+    for (number, entry) in (1..).zip(entries) {
+        let listener = parse_one(entry).ok_or_else(|| {
+            (
+                format!("entry {number} is not of the form NAME://host:port"),
+                "write, for example, PLAINTEXT://localhost:9092 or PLAINTEXT://[::1]:9092",
+            )
+        })?;
         for other in &listeners {
             if other.name == listener.name {
-                return Err(format!("two listeners are called {}", listener.name));
+                let reason = format!("two listeners are called {}", listener.name);
+                return Err((reason, "give each listener its own name"));
             }
             let same_port = other.port == listener.port && listener.port != 0;
             if !shared_ports && same_port && !are_of_both_families(other, &listener) {
-                return Err(format!(
-                    "two listeners have port {}; only an IPv4 and an IPv6 address may share one",
-                    listener.port
+                return Err((
+                    format!("two listeners have port {}", listener.port),
+                    "use different ports, unless one address is IPv4 and the other is IPv6",
                 ));
             }
         }
         listeners.push(listener);
     }
     if listeners.is_empty() {
-        return Err("at least one listener is needed".to_owned());
+        let reason = "the list is empty".to_owned();
+        return Err((reason, "add at least one listener, or remove the key"));
     }
     Ok(listeners)
 }
@@ -129,12 +142,13 @@ fn split_host_port(text: &str) -> Option<(String, u16)> {
 }
 
 /// Parses `listener.security.protocol.map`: `NAME:PROTOCOL`, comma separated.
-pub(super) fn parse_protocols(entries: &[String]) -> Result<BTreeMap<String, String>, String> {
+pub(super) fn parse_protocols(entries: &[String]) -> Result<BTreeMap<String, String>, Invalid> {
     let mut protocols = BTreeMap::new();
-    for entry in entries {
-        let (name, protocol) = entry
-            .split_once(':')
-            .ok_or_else(|| format!("`{entry}` is not of the form NAME:PROTOCOL"))?;
+    for (number, entry) in (1..).zip(entries) {
+        let (name, protocol) = entry.split_once(':').ok_or_else(|| {
+            let reason = format!("entry {number} is not of the form NAME:PROTOCOL");
+            (reason, "write, for example, INTERNAL:PLAINTEXT")
+        })?;
         let name = name.trim().to_ascii_uppercase();
         protocols.insert(name, protocol.trim().to_ascii_uppercase());
     }

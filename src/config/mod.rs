@@ -1,49 +1,57 @@
-//! Configuration: ONE table of keys, and everything that is derived from it.
+//! Configuration: one table of keys, and everything that is derived from it.
 //!
-//! - [`table`]: the keys that Ringlog honours, by theme: name (Kafka's own), type, default, valid
-//!   values, scope, doc. A key stands in the table only if the broker acts on it, or with a note
-//!   that says what is not built yet.
-//! - [`kafka_names`]: the rest of Kafka's broker keys with the reason why they have no effect, so
-//!   that a file written for Kafka starts with one warning a key instead of an error.
-//! - [`properties`]: the syntax of `server.properties` (that of `java.util.Properties`).
-//! - [`Settings`]: file, then `-o key=value` overrides, checked against the table; errors name the
-//!   file, line, key, value and what to do.
-//! - [`BrokerConfig`] and [`TopicConfig`]: what the rest of the broker reads, typed.
-//! - [`DynamicBrokerConfig`]: the settings as they are now, after changes of the running broker;
-//!   what it describes ([`Described`]) is what clients are shown.
+//! - [`table`]: the keys that Ringlog implements, by theme, with type, default, valid values, scope
+//!   and description. A key that is only stored says why it has no effect.
+//! - [`kafka_names`]: Kafka's other broker keys, with the reason why each has no effect.
+//! - [`decode_properties`] and [`properties`]: the encoding and syntax of `server.properties`.
+//! - [`Settings`]: the file, the environment and the `-o` overrides, validated against the table.
+//! - [`BrokerConfig`] and [`TopicConfig`]: the typed values that the rest of the broker reads.
+//! - [`DynamicBrokerConfig`]: the current settings of a running broker, and their description for
+//!   clients ([`Described`]).
 //!
-//! Nothing here reads a file: the caller passes the text.
+//! This module performs no I/O. The caller supplies text, variables and a function to read files.
 //!
 //! # Non-obvious
-//! - Unknown keys are errors (Kafka only warns): a misspelt durability setting must not start.
-//! - Topic keys take their defaults from broker keys, the first synonym that is set wins
+//! - An unknown key in a file is a warning, as in Kafka, unless it resembles a key whose absence
+//!   could lose data or weaken security. An unknown key in `-o` is always an error.
+//! - A topic key takes its default from the first of its broker synonyms that is set
 //!   (`segment.ms`: `log.roll.ms`, then `log.roll.hours`), as in Kafka's
 //!   `ServerTopicConfigSynonyms`.
-//! - A topic's overrides are kept as text beside the metadata: [`TopicConfig::resolve`] may be
+//! - A topic's overrides are stored as text in the metadata, so [`TopicConfig::resolve`] can be
 //!   called again when the broker's defaults change.
 
 mod broker;
 mod describe;
 mod document;
 mod dynamic;
+mod encoding;
+mod environment;
 mod error;
+mod ineffective;
+mod inputs;
 pub mod kafka_names;
 mod key;
 mod listener;
+mod loader;
 pub mod properties;
+mod providers;
 mod settings;
 pub mod table;
 #[cfg(test)]
 mod tests;
 mod together;
 mod topic;
+mod unknown;
 mod value;
 
 pub use broker::{BrokerConfig, MetricsListener};
 pub use describe::{ConfigSource, Described, DescribedSynonym, TopicDescription};
 pub use document::document;
 pub use dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
+pub(crate) use dynamic::{alterable_broker_key, unclean_election_warning};
+pub use encoding::decode_properties;
 pub use error::{ConfigError, ConfigErrors, InvalidBrokerConfig, InvalidTopicConfig, Place};
+pub(crate) use inputs::{Host, Inputs, Variables};
 pub use key::{Key, Kind, Scope, Support, Synonym, Valid};
 pub use listener::{HostPort, Listener};
 pub use settings::{Setting, Settings, Source};

@@ -1,6 +1,7 @@
 //! The syntax of `server.properties`: that of `java.util.Properties.load`.
 //!
-//! - Blank lines, and lines whose first visible character is `#` or `!`, do not count.
+//! - A line ends at `\n`, `\r` or `\r\n`.
+//! - Blank lines, and lines whose first visible character is `#` or `!`, are ignored.
 //! - A line that ends in an odd number of backslashes continues on the next one, whose leading
 //!   white space is dropped. A comment does not continue.
 //! - The key ends at the first `=`, `:` or white space that no backslash precedes; white space
@@ -31,17 +32,17 @@ pub struct SyntaxError {
 /// Parses a whole file.
 pub fn parse(text: &str) -> Result<Vec<Property>, SyntaxError> {
     let mut properties = Vec::new();
-    let mut lines = text.split('\n').enumerate();
+    let mut lines = lines(text.strip_prefix('\u{feff}').unwrap_or(text)).enumerate();
     while let Some((index, line)) = lines.next() {
-        let line = without_carriage_return(line).trim_start_matches(is_blank);
-        if line.is_empty() || line.starts_with(['#', '!']) {
+        // Java treats a lone backslash as a blank line, so a comment may follow it.
+        if line.is_empty() || line == "\\" || line.starts_with(['#', '!']) {
             continue;
         }
         let mut logical = line.to_owned();
         while continues(&logical) {
             logical.pop();
             let Some((_, next)) = lines.next() else { break };
-            logical.push_str(without_carriage_return(next).trim_start_matches(is_blank));
+            logical.push_str(next);
         }
         let line = index + 1;
         let (key, value) = split(&logical).map_err(|reason| SyntaxError { line, reason })?;
@@ -50,8 +51,11 @@ pub fn parse(text: &str) -> Result<Vec<Property>, SyntaxError> {
     Ok(properties)
 }
 
-fn without_carriage_return(line: &str) -> &str {
-    line.strip_suffix('\r').unwrap_or(line)
+/// Splits `text` into lines without their terminators and leading white space.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.split('\n')
+        .flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
+        .map(|line| line.trim_start_matches(is_blank))
 }
 
 fn is_blank(c: char) -> bool {
@@ -98,25 +102,25 @@ fn escape(chars: &mut Peekable<Chars<'_>>) -> Result<char, &'static str> {
         Some('f') => '\x0c',
         Some('u') => unicode(chars)?,
         Some(c) => c,
-        None => return Err("a backslash at the end of the file escapes nothing"),
+        None => return Err("the file ends with a backslash; remove it"),
     })
 }
 
-/// `\uXXXX`, or two of them for a character beyond 16 bits.
+/// Reads the digits of `\uXXXX`, and a second escape if the two form a surrogate pair. Java accepts
+/// an unpaired surrogate, which becomes U+FFFD here.
 fn unicode(chars: &mut Peekable<Chars<'_>>) -> Result<char, &'static str> {
-    const MALFORMED: &str = "`\\u` needs four hexadecimal digits of a valid character";
-    let first = hexadecimal(chars).ok_or(MALFORMED)?;
-    if !(0xd800..0xdc00).contains(&first) {
-        return char::from_u32(first).ok_or(MALFORMED);
+    const MALFORMED: &str =
+        "`\\u` needs four hexadecimal digits; write a literal backslash as `\\\\`";
+    let mut code = hexadecimal(chars).ok_or(MALFORMED)?;
+    let mut ahead = chars.clone();
+    if (0xd800..0xdc00).contains(&code)
+        && (ahead.next(), ahead.next()) == (Some('\\'), Some('u'))
+        && let Some(low @ 0xdc00..0xe000) = hexadecimal(&mut ahead)
+    {
+        code = 0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00);
+        *chars = ahead;
     }
-    if chars.next() != Some('\\') || chars.next() != Some('u') {
-        return Err(MALFORMED);
-    }
-    let second = hexadecimal(chars).ok_or(MALFORMED)?;
-    if !(0xdc00..0xe000).contains(&second) {
-        return Err(MALFORMED);
-    }
-    char::from_u32(0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00)).ok_or(MALFORMED)
+    Ok(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER))
 }
 
 fn hexadecimal(chars: &mut Peekable<Chars<'_>>) -> Option<u32> {

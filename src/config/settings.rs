@@ -1,14 +1,13 @@
 //! Settings: a checked value for every key of a scope, and where it came from.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::error::{ConfigError, ConfigErrors, Place};
-use super::kafka_names::{self, Rest};
-use super::key::{Key, Kind, Scope, Support};
-use super::properties;
-use super::table;
+use super::error::{ConfigError, ConfigErrors, Place, printable};
+use super::inputs::Inputs;
+use super::key::{Key, Scope};
 use super::value::Value;
+use super::{loader, table};
 
 /// Where a value came from; DescribeConfigs shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +38,8 @@ pub struct Setting {
 pub struct Settings {
     values: Arc<BTreeMap<&'static str, Setting>>,
     warnings: Vec<String>,
+    /// The text as written, for the keys whose values came from a config provider.
+    provided: BTreeMap<&'static str, String>,
 }
 
 impl Settings {
@@ -57,35 +58,24 @@ impl Settings {
         Settings {
             values: Arc::new(named.collect()),
             warnings: Vec::new(),
+            provided: BTreeMap::new(),
         }
     }
 
     /// Reads a properties file, given as its name and text, then the `key=value` overrides, which
-    /// win over it. All mistakes are reported together.
+    /// take precedence. All errors are reported together.
     pub fn load(
         file: Option<(&str, &str)>,
         overrides: &[String],
     ) -> Result<Settings, ConfigErrors> {
-        let mut loader = Loader {
-            settings: Settings::defaults(),
-            errors: Vec::new(),
-            written_as: BTreeMap::new(),
-            warned: BTreeSet::new(),
-        };
-        if let Some((name, text)) = file {
-            loader.file(name, text);
-        }
-        for text in overrides {
-            loader.command_line(text);
-        }
-        if loader.errors.is_empty() {
-            Ok(loader.settings)
-        } else {
-            Err(ConfigErrors(loader.errors))
-        }
+        loader::load(Inputs {
+            file,
+            host: None,
+            overrides,
+        })
     }
 
-    /// One sentence each for what was accepted but has no effect; for the log at start-up.
+    /// One message for each setting that was ignored or has no effect, to be logged at startup.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -151,27 +141,44 @@ impl Settings {
         Arc::make_mut(&mut self.values).insert(setting.key.name, setting);
     }
 
-    /// A mistake in the value of a key that only shows together with others.
-    pub(super) fn mistake(&self, name: &str, reason: String) -> ConfigErrors {
+    pub(super) fn warn(&mut self, text: String) {
+        self.warnings.push(text);
+    }
+
+    /// Records that `key` was written as `text`, which contains a config provider reference.
+    pub(super) fn mark_provided(&mut self, key: &'static Key, text: &str) {
+        self.provided.insert(key.name, text.to_owned());
+    }
+
+    /// Returns the text to show instead of a value that came from a config provider.
+    pub(super) fn provider_reference(&self, name: &str) -> Option<&str> {
+        self.provided.get(name).map(String::as_str)
+    }
+
+    /// Returns whether the key was set, as opposed to having its default.
+    pub(super) fn is_set(&self, name: &str) -> bool {
+        self.values[name].source != Source::Default
+    }
+
+    /// Builds the error for a value that is valid for its type but cannot be used.
+    pub(super) fn mistake(&self, name: &str, reason: String, advice: &str) -> ConfigErrors {
         let setting = &self.values[name];
         let place = match &setting.source {
             Source::Broker(place) => place.clone(),
             _ => Place::Whole,
         };
+        let value = setting.value.as_ref().map(Value::to_string);
+        let shown = self.provider_reference(name).or(value.as_deref());
         ConfigErrors::from(ConfigError::InvalidValue {
             place,
             key: name.to_owned(),
-            value: setting
-                .value
-                .as_ref()
-                .map(Value::to_string)
-                .unwrap_or_default(),
+            value: printable(shown.unwrap_or_default()),
             reason,
-            advice: format!("expected {}", setting.key.expected()),
+            advice: advice.to_owned(),
         })
     }
 
-    fn value(&self, name: &str) -> Option<&Value> {
+    pub(super) fn value(&self, name: &str) -> Option<&Value> {
         match self.values.get(name) {
             Some(setting) => setting.value.as_ref(),
             None => panic!("{name} is not in the table of configuration keys"),
@@ -186,161 +193,4 @@ pub(super) fn default_of(key: &Key) -> Option<Value> {
         Ok(value) => Some(value),
         Err(reason) => panic!("default of {}: {reason}", key.name),
     }
-}
-
-struct Loader {
-    settings: Settings,
-    errors: Vec<ConfigError>,
-    /// The name that a key was written with, and the place; keys have aliases.
-    written_as: BTreeMap<&'static str, (String, Place)>,
-    warned: BTreeSet<String>,
-}
-
-impl Loader {
-    fn file(&mut self, name: &str, text: &str) {
-        let place = |line| Place::File {
-            name: name.to_owned(),
-            line,
-        };
-        match properties::parse(text) {
-            Ok(properties) => {
-                for property in properties {
-                    self.set(place(property.line), &property.key, &property.value);
-                }
-            }
-            Err(error) => self.errors.push(ConfigError::Syntax {
-                place: place(error.line),
-                reason: error.reason.to_owned(),
-            }),
-        }
-    }
-
-    fn command_line(&mut self, text: &str) {
-        match text.split_once('=') {
-            Some((key, value)) => self.set(Place::Override, key.trim(), value),
-            None => self.errors.push(ConfigError::Syntax {
-                place: Place::Override,
-                reason: format!("`{text}` has no `=`; write it as -o key=value"),
-            }),
-        }
-    }
-
-    fn set(&mut self, place: Place, name: &str, text: &str) {
-        let Some(key) = table::broker_key(name) else {
-            self.not_in_table(place, name);
-            return;
-        };
-        let value = match Value::parse(key, text) {
-            Ok(value) => value,
-            Err(reason) => {
-                let shown = if key.kind == Kind::Password {
-                    "[hidden]"
-                } else {
-                    text
-                };
-                self.errors.push(ConfigError::InvalidValue {
-                    place,
-                    key: name.to_owned(),
-                    value: shown.to_owned(),
-                    reason,
-                    advice: format!("expected {}", key.expected()),
-                });
-                return;
-            }
-        };
-        self.check_repeated(key, name, &value, &place);
-        if let Support::Stored(missing) = key.support
-            && default_of(key).as_ref() != Some(&value)
-        {
-            self.warn(
-                name,
-                format!("{place}: `{name}` is kept without effect so far: {missing}"),
-            );
-        }
-        let setting = Setting {
-            key,
-            value: Some(value),
-            source: Source::Broker(place),
-        };
-        self.settings.put(setting);
-    }
-
-    /// The last one of a key wins, with a warning if both are in the file; two names of one key
-    /// must agree (Kafka: "You must set `node.id` to the same value as `broker.id`").
-    fn check_repeated(&mut self, key: &'static Key, name: &str, value: &Value, place: &Place) {
-        let written = (name.to_owned(), place.clone());
-        let Some((other_name, other_place)) = self.written_as.insert(key.name, written) else {
-            return;
-        };
-        if other_name != name {
-            if self.settings.value(key.name) != Some(value) {
-                self.errors.push(ConfigError::InvalidValue {
-                    place: place.clone(),
-                    key: name.to_owned(),
-                    value: value.to_string(),
-                    reason: format!("`{other_name}` ({other_place}) is the same key"),
-                    advice: format!("keep only `{}`", key.name),
-                });
-            }
-        } else if other_place != Place::Override && *place != Place::Override {
-            self.settings.warnings.push(format!(
-                "{place}: `{name}` is also set at {other_place}; this one counts"
-            ));
-        }
-    }
-
-    fn not_in_table(&mut self, place: Place, name: &str) {
-        let advice = match kafka_names::group_of(name) {
-            Some(group) if group.rest == Rest::Refused => {
-                format!(
-                    "Kafka has it, and {}; remove it to accept that",
-                    group.reason
-                )
-            }
-            Some(group) => {
-                let reason = group.reason;
-                let text =
-                    format!("{place}: `{name}` is a key of Kafka that has no effect: {reason}");
-                return self.warn(name, text);
-            }
-            None => advice_for_unknown(name).unwrap_or_else(|| "remove the line".to_owned()),
-        };
-        self.errors.push(ConfigError::UnknownKey {
-            place,
-            key: name.to_owned(),
-            advice,
-        });
-    }
-
-    fn warn(&mut self, name: &str, text: String) {
-        if self.warned.insert(name.to_owned()) {
-            self.settings.warnings.push(text);
-        }
-    }
-}
-
-/// What may have been meant by a name that is no broker key of ours or Kafka's.
-pub(super) fn advice_for_unknown(name: &str) -> Option<String> {
-    if let Some(Scope::Topic(synonyms)) = table::topic_key(name).map(|key| key.scope) {
-        return Some(match synonyms.first() {
-            Some(broker) => format!(
-                "it is a topic's; the default for all topics is `{}`",
-                broker.name
-            ),
-            None => "it is a topic's, set it there".to_owned(),
-        });
-    }
-    nearest(name).map(|nearest| format!("did you mean `{nearest}`?"))
-}
-
-/// The known name with the fewest edits, if they are few for its length.
-fn nearest(name: &str) -> Option<&'static str> {
-    let ours = table::keys()
-        .filter(|key| key.scope == Scope::Broker)
-        .flat_map(|key| std::iter::once(key.name).chain(key.aliases.iter().copied()));
-    ours.chain(kafka_names::names())
-        .map(|known| (strsim::osa_distance(name, known), known))
-        .filter(|(edits, known)| *edits <= known.len() / 4 + 1)
-        .min_by_key(|(edits, _)| *edits)
-        .map(|(_, known)| known)
 }

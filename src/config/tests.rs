@@ -1,4 +1,6 @@
 mod dynamic;
+mod kafka_files;
+mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -289,6 +291,11 @@ fn properties_are_read_as_java_reads_them() {
         ("a = = b", &[("a", "= b")]),
         ("a=b\\", &[("a", "b")]),
         ("a=1\na=2", &[("a", "1"), ("a", "2")]),
+        ("# c\ra=1\rb=2\r", &[("a", "1"), ("b", "2")]),
+        ("a=1,\\\r 2,\\\r\n 3\n\rb=2", &[("a", "1,2,3"), ("b", "2")]),
+        ("a=1\\\r\rb=2", &[("a", "1"), ("b", "2")]),
+        ("\\\n# c\na=1", &[("a", "1")]),
+        ("a=\\ud83d\\u0041\\udc00", &[("a", "\u{fffd}A\u{fffd}")]),
     ];
     for (text, expected) in cases {
         let parsed = properties::parse(text).unwrap();
@@ -298,19 +305,20 @@ fn properties_are_read_as_java_reads_them() {
             .collect();
         assert_eq!(pairs, *expected, "{text:?}");
     }
-    for bad in ["a=\\u12", "a=\\ud83d", "a=\\ud83d\\u0041", "a=\\udc00"] {
+    for bad in ["a=\\u12", "a=\\ud83d\\u12", "a=C:\\users"] {
         assert!(properties::parse(bad).is_err(), "{bad}");
     }
 }
 
 #[test]
 fn errors_name_the_line_where_the_key_stands() {
-    let text = "# comment\nnum.partitions=\\\n  3\n\nlog.segment.bytes=12\nnodeid=\\\n4\n";
+    let text = "# comment\nnum.partitions=\\\n  3\n\nlog.segment.bytes=12\nlogdirs=\\\n4\n";
     assert_eq!(
         load(text).unwrap_err(),
         "server.properties:5: log.segment.bytes=12: Value must be at least 1048576; \
          expected INT of at least 1048576 (default 1073741824)\n\
-         server.properties:6: unknown key `nodeid`; did you mean `node.id`?"
+         server.properties:6: unknown key `logdirs`; ignoring it could lose data; \
+         did you mean `log.dirs`?"
     );
     let error = load("a=\\u12").unwrap_err();
     assert!(
@@ -330,14 +338,14 @@ fn unknown_keys_say_what_to_do() {
         ("zookeper.connect=x", "did you mean `zookeeper.connect`?"),
         (
             "segment.bytes=1",
-            "it is a topic's; the default for all topics is `log.segment.bytes`",
+            "it is a topic setting, and its broker default is `log.segment.bytes`",
         ),
         (
             "remote.storage.enable=false",
-            "it is a topic's, set it there",
+            "it is a topic setting, so set it on the topic",
         ),
-        ("something.quite.different=1", "remove the line"),
-        ("authorizer.class.name=x", "remove it to accept that"),
+        ("something.quite.different=1", "correct or remove it"),
+        ("max.request.size=1", "so set it in the client"),
     ];
     for (option, advice) in cases {
         let error = with_options(&[option]).unwrap_err();
@@ -444,8 +452,8 @@ fn a_comma_too_many_names_no_directory() {
 fn a_repeated_key_counts_last_and_the_command_line_wins() {
     let config = load("num.partitions=2\nnum.partitions=3\n").unwrap();
     assert_eq!(config.num_partitions, 3);
-    let warning = "server.properties:2: `num.partitions` is also set at server.properties:1; \
-                   this one counts";
+    let warning = "server.properties:2: `num.partitions` overrides the value at \
+                   server.properties:1";
     assert_eq!(config.settings.warnings(), [warning]);
 
     let file = Some(("f", "num.partitions=2"));
@@ -461,8 +469,8 @@ fn aliases_must_agree() {
     let error = load("broker.id=7\nnode.id=8").unwrap_err();
     assert_eq!(
         error,
-        "server.properties:2: node.id=8: `broker.id` (server.properties:1) is the same key; \
-         keep only `node.id`"
+        "server.properties:2: node.id=8: its alias `broker.id` has a different value at \
+         server.properties:1; keep only `node.id`"
     );
 }
 
@@ -505,7 +513,7 @@ fn listeners_that_cannot_work_are_refused() {
         (&["listeners=PLAINTEXT://a:1,B://a:1", map], "have port 1"),
         (
             &["listeners=SSL://h:1"],
-            "asks for SSL, and only PLAINTEXT is built",
+            "uses SSL, but Ringlog supports only PLAINTEXT",
         ),
         (&["listeners=FOO://h:1"], "add `FOO:PLAINTEXT`"),
         (
@@ -518,9 +526,12 @@ fn listeners_that_cannot_work_are_refused() {
         ),
         (
             &["advertised.listeners=B://h:9092", map],
-            "`listeners` has none called B",
+            "`listeners` has no listener called B",
         ),
-        (&["controller.listener.names=plaintext"], "clients need one"),
+        (
+            &["controller.listener.names=plaintext"],
+            "add a listener for clients",
+        ),
     ];
     for (options, reason) in bad {
         let error = with_options(options).unwrap_err();
@@ -545,23 +556,26 @@ fn listeners_that_work() {
 
 #[test]
 fn keys_are_checked_against_each_other() {
-    let cases = [
+    let unflushed = "log.unflushed.bytes.max=16777216";
+    let memory = "shard.request.memory.bytes=268435456";
+    let cases: [(&[&str], &str); 3] = [
         (
-            "message.max.bytes=20000000",
+            &["message.max.bytes=20000000", unflushed],
             "less than `message.max.bytes`",
         ),
         (
-            "socket.request.max.bytes=300000000",
+            &["socket.request.max.bytes=300000000", memory],
             "less than `socket.request.max.bytes`",
         ),
-        ("log.retention.ms=0", "must be -1 (never) or at least 1"),
+        (&["log.retention.ms=0"], "use -1 for unlimited retention"),
     ];
-    for (option, reason) in cases {
-        let error = with_options(&[option]).unwrap_err();
+    for (options, reason) in cases {
+        let error = with_options(options).unwrap_err();
         assert!(error.contains(reason), "{error}");
     }
     let large = overrides(&[("max.message.bytes", "20000000")]);
-    let error = TopicConfig::resolve(&Settings::defaults(), &large).unwrap_err();
+    let broker = with_options(&[unflushed]).unwrap();
+    let error = TopicConfig::resolve(&broker.settings, &large).unwrap_err();
     assert!(
         error
             .to_string()

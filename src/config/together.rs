@@ -1,17 +1,36 @@
 //! Rules between broker keys.
 
-use super::settings::Settings;
+use super::settings::{Setting, Settings};
+use super::value::Value;
 
-/// What does not go together.
+/// A violated rule.
 pub(super) struct Mistake {
     /// The key that is reported.
     pub(super) name: &'static str,
-    /// The key that it does not go with; for a rule of one key that key.
+    /// The conflicting key. For a rule about a single key, the same as `name`.
     pub(super) other: &'static str,
     pub(super) reason: String,
+    pub(super) advice: &'static str,
 }
 
-/// The first rule that is broken.
+/// Raises the default of the request budget, so that the largest permitted request fits.
+///
+/// `log.unflushed.bytes.max` keeps its default however large batches may be. The log writes and
+/// flushes a larger batch in several steps, and a higher limit would widen the range in which
+/// recovery cannot distinguish corruption from a torn write.
+pub(super) fn follow_size_keys(settings: &mut Settings) {
+    let name = "shard.request.memory.bytes";
+    let needed = settings.number("socket.request.max.bytes");
+    if !settings.is_set(name)
+        && settings.number(name) < needed
+        && let Some(setting) = settings.get(name).cloned()
+    {
+        let value = Some(Value::Number(needed));
+        settings.put(Setting { value, ..setting });
+    }
+}
+
+/// Returns the first rule that is violated.
 pub(super) fn first_mistake(settings: &Settings) -> Option<Mistake> {
     zero_retention(settings)
         .or_else(|| too_small(settings))
@@ -19,6 +38,7 @@ pub(super) fn first_mistake(settings: &Settings) -> Option<Mistake> {
         .or_else(|| nobody_let_in(settings))
 }
 
+/// Checks only the key that takes effect, as Kafka does.
 fn zero_retention(settings: &Settings) -> Option<Mistake> {
     let names = [
         "log.retention.ms",
@@ -27,27 +47,30 @@ fn zero_retention(settings: &Settings) -> Option<Mistake> {
     ];
     let name = names
         .into_iter()
-        .find(|name| settings.number_if_set(name) == Some(0))?;
-    Some(Mistake {
+        .find(|name| settings.number_if_set(name).is_some())?;
+    (settings.number(name) == 0).then(|| Mistake {
         name,
         other: name,
-        reason: "must be -1 (never) or at least 1".to_owned(),
+        reason: "the retention time cannot be 0".to_owned(),
+        advice: "use -1 for unlimited retention, or at least 1",
     })
 }
 
+/// Ringlog's own limits restrict Kafka's size keys only if they are set explicitly.
 fn too_small(settings: &Settings) -> Option<Mistake> {
     let not_below = [
         ("log.unflushed.bytes.max", "message.max.bytes"),
         ("shard.request.memory.bytes", "socket.request.max.bytes"),
     ];
-    let (name, other) = not_below
-        .into_iter()
-        .find(|(large, small)| settings.number(large) < settings.number(small))?;
+    let (name, other) = not_below.into_iter().find(|(large, small)| {
+        settings.is_set(large) && settings.number(large) < settings.number(small)
+    })?;
     let limit = settings.number(other);
     Some(Mistake {
         name,
         other,
-        reason: format!("less than `{other}`, which is {limit}"),
+        reason: format!("the value is less than `{other}` ({limit})"),
+        advice: "raise it, or remove it to use the default",
     })
 }
 
@@ -60,7 +83,8 @@ fn compaction_lags(settings: &Settings) -> Option<Mistake> {
     (settings.number(name) > limit).then(|| Mistake {
         name,
         other,
-        reason: format!("more than `{other}`, which is {limit}"),
+        reason: format!("the value is greater than `{other}` ({limit})"),
+        advice: "lower the minimum or raise the maximum",
     })
 }
 
@@ -70,6 +94,7 @@ fn nobody_let_in(settings: &Settings) -> Option<Mistake> {
     (settings.number(name) == 0 && names_nobody).then(|| Mistake {
         name,
         other,
-        reason: format!("0 lets nobody in unless `{other}` names who may"),
+        reason: format!("no client could connect, because `{other}` is empty"),
+        advice: "raise the limit or add an override",
     })
 }

@@ -9,6 +9,10 @@ use super::settings::{Setting, Settings, Source, default_of};
 use super::table;
 use super::value::Value;
 
+/// The size of the largest batch that recovery reads, in bytes. A larger `max.message.bytes` is
+/// accepted and has this effect.
+const BATCH_SIZE_MAX: u32 = 1 << 30;
+
 /// When a record may be acknowledged; a property of the topic, whatever the producer asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AckClass {
@@ -89,10 +93,11 @@ impl TopicConfig {
         check_lags(&settings)?;
         let config = TopicConfig::from_settings(&settings);
         let unflushed_max = broker.number("log.unflushed.bytes.max");
-        if i64::from(config.max_message_bytes) > unflushed_max {
+        let max_message_bytes = settings.number("max.message.bytes");
+        if broker.is_set("log.unflushed.bytes.max") && max_message_bytes > unflushed_max {
             return Err(InvalidTopicConfig::InvalidValue {
                 name: "max.message.bytes".to_owned(),
-                value: config.max_message_bytes.to_string(),
+                value: max_message_bytes.to_string(),
                 reason: format!(
                     "Value must be no more than the broker's log.unflushed.bytes.max \
                      ({unflushed_max})"
@@ -173,7 +178,7 @@ impl TopicConfig {
                 ms => Some(milliseconds(ms)),
             },
             index_interval_bytes: size(settings, "index.interval.bytes"),
-            max_message_bytes: size(settings, "max.message.bytes"),
+            max_message_bytes: size(settings, "max.message.bytes").min(BATCH_SIZE_MAX),
             message_timestamp_type: match settings.text("message.timestamp.type") {
                 "LogAppendTime" => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
@@ -262,7 +267,7 @@ fn inherited(key: &'static Key, broker: &Settings) -> Setting {
         };
         return Setting {
             key,
-            value: Some(converted(value, synonym.factor)),
+            value: Some(converted(value, synonym.factor, synonyms.len() > 1)),
             source: setting.source.clone(),
         };
     }
@@ -273,10 +278,11 @@ fn inherited(key: &'static Key, broker: &Settings) -> Setting {
     }
 }
 
-/// Any negative time in another unit is "never" (-1), as in Kafka's `getLogRetentionTimeMillis`.
-fn converted(value: &Value, factor: i64) -> Value {
+/// Converts a value to the topic key's unit. For a time that has several units, any negative value
+/// means unlimited (-1), as in Kafka's `getLogRetentionTimeMillis`.
+fn converted(value: &Value, factor: i64, has_units: bool) -> Value {
     match value {
-        Value::Number(number) if factor != 1 && *number < 0 => Value::Number(-1),
+        Value::Number(number) if has_units && *number < 0 => Value::Number(-1),
         Value::Number(number) => Value::Number(number.saturating_mul(factor)),
         other => other.clone(),
     }

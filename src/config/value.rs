@@ -175,7 +175,7 @@ fn check_built(support: Support, value: &Value) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "Ringlog supports only {} so far: {reason}",
+        "Ringlog supports only {} because {reason}",
         built.join(", ")
     ))
 }

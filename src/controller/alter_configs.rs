@@ -15,7 +15,9 @@ use super::request::{
     AlterConfigs, AlterResource, AlterResult, ConfigChange, ConfigOperation, ControllerReply,
     Outcome,
 };
-use crate::config::{BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, table};
+use crate::config::{
+    BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, alterable_broker_key, table,
+};
 use crate::metadata::{
     ConfigRecord, ConfigResource, ConfigResourceType, MetadataRecord, validate_topic_name,
 };
@@ -80,7 +82,7 @@ impl Controller {
             }
             Target::Broker(target, level) => {
                 let current = self.overrides(&target);
-                let wanted = wanted(&resource.change, &current, table::broker_key)?;
+                let wanted = wanted(&resource.change, &current, alterable_broker_key)?;
                 self.check_broker(level, &current, &wanted)?;
                 (target, current, wanted)
             }

@@ -18,7 +18,7 @@ use super::core::Core;
 use super::error::ShardError;
 use super::message::leads;
 use super::replica::Replica;
-use crate::config::{AckClass, BrokerConfig, Overrides, TopicConfig};
+use crate::config::{AckClass, BrokerConfig, Overrides, TopicConfig, unclean_election_warning};
 use crate::controller::LogsAhead;
 use crate::io::{Notify, Semaphore, Task};
 use crate::log::{
@@ -222,6 +222,9 @@ impl Core {
         let (cluster, node) = image.broker_configs(self.config.node_id);
         let (dynamic, left_out) = self.dynamic.borrow().with(cluster, node);
         if self.tells() {
+            for warning in dynamic.warnings_since(&self.dynamic.borrow()) {
+                tracing::warn!("{warning}");
+            }
             for reason in left_out {
                 tracing::warn!("a setting of the running broker does not count any more: {reason}");
             }
@@ -242,6 +245,7 @@ impl Core {
         let none = Overrides::new();
         let dynamic = Arc::clone(&self.dynamic.borrow());
         let mut newly_compacted = Vec::new();
+        let mut unclean = Vec::new();
         for topic in topics.iter().filter_map(|topic_id| image.topic(*topic_id)) {
             let resource = ConfigResource::topic(Arc::clone(&topic.name));
             let overrides = image.config(&resource).map_or(&none, |values| &**values);
@@ -252,6 +256,7 @@ impl Core {
                     tracing::warn!(%topic, %error, "the setting does not count any more");
                 }
             }
+            unclean.extend(unclean_election_warning(overrides).map(|text| (&topic.name, text)));
             let is_compacted = config.cleanup_policy.compact && !is_internal_topic(&topic.name);
             let mut configs = self.topic_configs.borrow_mut();
             let before = configs.insert(topic.topic_id, Arc::new(config));
@@ -261,6 +266,9 @@ impl Core {
         }
         if self.tells() {
             warn_of_compaction(&newly_compacted);
+            if let Some((topic, warning)) = unclean.first() {
+                tracing::warn!(%topic, other_topics = unclean.len() - 1, "{warning}");
+            }
         }
     }
 

@@ -362,14 +362,10 @@ const REFUSALS: [Refusal; 11] = [
     ),
     (
         |path| {
-            let key = "unclean.leader.election.enable";
+            let key = "remote.storage.enable";
             append_metadata(path, &config_record(2, PLAIN, key, "true"));
         },
-        &[
-            "topic plain",
-            "unclean.leader.election.enable",
-            "kafka-configs",
-        ],
+        &["topic plain", "remote.storage.enable", "kafka-configs"],
     ),
     (
         |path| append_metadata(path, &[1, 99, 0, 0]),

@@ -55,6 +55,7 @@ mod full_disk;
 mod heavy_requests;
 mod hostile_requests;
 mod idempotence;
+mod kafka_configurations;
 mod kafkas_directories;
 mod kill;
 mod leader_epochs;

@@ -91,7 +91,7 @@ impl BrokerProcess {
         BrokerProcess::spawn(command(directory, more), level, stderr)
     }
 
-    fn spawn(mut command: Command, level: &str, stderr: Stdio) -> BrokerProcess {
+    pub(crate) fn spawn(mut command: Command, level: &str, stderr: Stdio) -> BrokerProcess {
         let mut child = command
             .env("RINGLOG_LOG", level)
             .env("NO_COLOR", "1")

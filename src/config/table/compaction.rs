@@ -3,17 +3,18 @@
 
 use super::super::key::{Key, Kind, Support, Valid, same};
 
-const COMPACTION: Support = Support::Stored("compaction");
-const TIERED: Support = Support::Stored("tiered storage");
+const COMPACTION: Support = Support::Stored("log compaction is not implemented");
+const TIERED: Support = Support::Stored("tiered storage is not implemented");
 
-const DELETE_RETENTION_DOC: &str =
-    "Time for which a compacted topic keeps the mark of a deleted key.";
-const DIRTY_RATIO_DOC: &str = "Share of a log that must be uncompacted before it is compacted.";
-const MIN_LAG_DOC: &str = "Age before which a record is not compacted.";
-const MAX_LAG_DOC: &str = "Age at which a record must become compactable.";
+const DELETE_RETENTION_DOC: &str = "How long a compacted topic retains tombstones.";
+const DIRTY_RATIO_DOC: &str =
+    "The fraction of a log that must be uncompacted before it is eligible for compaction.";
+const MIN_LAG_DOC: &str = "The minimum time that a record stays uncompacted.";
+const MAX_LAG_DOC: &str = "The maximum time before a record becomes eligible for compaction.";
 const LOCAL_TIME_DOC: &str =
-    "Age at which a tiered segment leaves the local disk; -2: as `retention.ms`.";
-const LOCAL_SIZE_DOC: &str = "Local size of a tiered partition; -2: as `retention.bytes`.";
+    "The age at which a tiered segment is deleted from the local disk. -2 uses `retention.ms`.";
+const LOCAL_SIZE_DOC: &str =
+    "The maximum local size of a tiered partition. -2 uses `retention.bytes`.";
 
 pub(super) const KEYS: &[Key] = &[
     Key::broker("log.cleaner.delete.retention.ms", Kind::Long)
@@ -78,7 +79,10 @@ pub(super) const KEYS: &[Key] = &[
     .doc(MAX_LAG_DOC),
     Key::topic("remote.storage.enable", Kind::Boolean, &[])
         .default("false")
-        .support(Support::Only(&["false"], "tiered storage is not built"))
+        .support(Support::Only(
+            &["false"],
+            "tiered storage is not implemented",
+        ))
         .doc("Whether old segments move to tiered storage."),
     Key::topic("remote.log.copy.disable", Kind::Boolean, &[])
         .default("false")
@@ -87,7 +91,7 @@ pub(super) const KEYS: &[Key] = &[
     Key::topic("remote.log.delete.on.disable", Kind::Boolean, &[])
         .default("false")
         .support(TIERED)
-        .doc("Whether switching tiered storage off deletes what it holds."),
+        .doc("Whether disabling tiered storage deletes the topic's remote data."),
     Key::broker("log.local.retention.ms", Kind::Long)
         .dynamic()
         .default("-2")

@@ -8,33 +8,37 @@ const NEVER: &str = "9223372036854775807";
 const TIMESTAMP_TYPES: Valid = Valid::OneOf(&["CreateTime", "LogAppendTime"]);
 const COMPRESSION_TYPES: Valid =
     Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]);
-const JITTER: Support = Support::Stored("rolling early at random");
-const PREPARED: Support = Support::Stored("nothing: the log always writes into prepared blocks");
+const JITTER: Support = Support::Stored("segments are rolled without jitter");
+const LZ4_LEVEL: Support = Support::Stored("Ringlog always uses the fast lz4 level");
+const PREPARED: Support = Support::Stored("Ringlog manages preallocation itself");
 
-const SEGMENT_BYTES_DOC: &str = "A segment is rolled before it grows beyond this size.";
+const SEGMENT_BYTES_DOC: &str = "The maximum size of a segment file.";
 const INDEX_INTERVAL_DOC: &str =
-    "An entry is added to the offset and time index after this many bytes of log.";
-const INDEX_SIZE_DOC: &str = "Size of an index at which its segment is rolled.";
-const PREALLOCATE_DOC: &str = "Kafka's switch for preallocated segments.";
-const FLUSH_BEFORE_ACK_DOC: &str = "Class P: an append is flushed to the device before acks=all is \
-    answered, on every replica in sync, so that acknowledged records survive a power cut. false \
-    (class K): the write is completed, which survives the death of the process.";
-const FLUSH_MESSAGES_DOC: &str =
-    "Records appended between two flushes of a class K log; 1 makes the topic class P.";
-const FLUSH_MS_DOC: &str = "Longest time that a record of a class K log stays unflushed.";
-const MAX_MESSAGE_DOC: &str = "Size of the largest record batch, as stored.";
-const TIMESTAMP_TYPE_DOC: &str =
-    "CreateTime keeps the producer's timestamps, LogAppendTime sets the broker's.";
+    "The number of log bytes between two entries of the offset and time indexes.";
+const INDEX_SIZE_DOC: &str =
+    "The maximum size of an index. A segment is rolled when its index is full.";
+const PREALLOCATE_DOC: &str = "Whether Kafka preallocates new segment files.";
+const FLUSH_BEFORE_ACK_DOC: &str = "With `true` (power-safe), acks=all is acknowledged after the \
+    records are flushed to the device, so they survive power loss. With `false` (kill-safe), it \
+    is acknowledged after the write completes, so they survive a broker crash but not power loss.";
+const FLUSH_MESSAGES_DOC: &str = "The number of records between two flushes of a kill-safe \
+    partition. 1 makes the topic power-safe.";
+const FLUSH_MS_DOC: &str =
+    "The maximum time that a record in a kill-safe partition stays unflushed.";
+const MAX_MESSAGE_DOC: &str = "The maximum size of a record batch, after compression. A batch \
+    never exceeds 1 GiB, whatever the value.";
+const TIMESTAMP_TYPE_DOC: &str = "`CreateTime` keeps the producer's timestamps. `LogAppendTime` \
+    replaces them with the broker's time.";
 const TIMESTAMP_BEFORE_DOC: &str =
-    "A record's CreateTime may be this much earlier than the broker's clock.";
+    "How far a record's CreateTime may be earlier than the broker's clock.";
 const TIMESTAMP_AFTER_DOC: &str =
-    "A record's CreateTime may be this much later than the broker's clock.";
-const COMPRESSION_DOC: &str = "Compression of stored batches; `producer` keeps the producer's, any \
-    other compresses batches with another codec anew.";
+    "How far a record's CreateTime may be later than the broker's clock.";
+const COMPRESSION_DOC: &str = "The codec of stored batches. `producer` keeps the producer's \
+    codec. With any other value, batches that arrive in a different codec are recompressed.";
 const GZIP_LEVEL_DOC: &str =
-    "Level of gzip where `compression.type` is gzip; -1 is its own default.";
-const LZ4_LEVEL_DOC: &str = "Level of lz4 where `compression.type` is lz4.";
-const ZSTD_LEVEL_DOC: &str = "Level of zstd where `compression.type` is zstd.";
+    "The compression level when `compression.type` is `gzip`. -1 selects gzip's default.";
+const LZ4_LEVEL_DOC: &str = "The compression level when `compression.type` is `lz4`.";
+const ZSTD_LEVEL_DOC: &str = "The compression level when `compression.type` is `zstd`.";
 
 pub(super) const KEYS: &[Key] = &[
     Key::broker("log.segment.bytes", Kind::Int)
@@ -49,11 +53,11 @@ pub(super) const KEYS: &[Key] = &[
     Key::broker("log.roll.ms", Kind::Long)
         .dynamic()
         .valid(Valid::AtLeast(1))
-        .doc("Age at which a segment is rolled. Not set: `log.roll.hours`."),
+        .doc("The age at which a segment is rolled. If not set, `log.roll.hours` applies."),
     Key::broker("log.roll.hours", Kind::Int)
         .default("168")
         .valid(Valid::AtLeast(1))
-        .doc("Age at which a segment is rolled, when `log.roll.ms` is not set."),
+        .doc("The age at which a segment is rolled, if `log.roll.ms` is not set."),
     Key::topic(
         "segment.ms",
         Kind::Long,
@@ -61,17 +65,23 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("604800000")
     .valid(Valid::AtLeast(1))
-    .doc("Age at which a segment is rolled, by the timestamps of its records."),
+    .doc("The age at which a segment is rolled, measured by the timestamps of its records."),
     Key::broker("log.roll.jitter.ms", Kind::Long)
         .dynamic()
         .valid(Valid::AtLeast(0))
         .support(JITTER)
-        .doc("Largest random time that is taken off it. Not set: `log.roll.jitter.hours`."),
+        .doc(
+            "The maximum random time subtracted from the roll time. If not set, \
+             `log.roll.jitter.hours` applies.",
+        ),
     Key::broker("log.roll.jitter.hours", Kind::Int)
         .default("0")
         .valid(Valid::AtLeast(0))
         .support(JITTER)
-        .doc("Largest random time that is taken off it, when `log.roll.jitter.ms` is not set."),
+        .doc(
+            "The maximum random time subtracted from the roll time, if `log.roll.jitter.ms` is \
+             not set.",
+        ),
     Key::topic(
         "segment.jitter.ms",
         Kind::Long,
@@ -83,7 +93,7 @@ pub(super) const KEYS: &[Key] = &[
     .default("0")
     .valid(Valid::AtLeast(0))
     .support(JITTER)
-    .doc("Largest random time that is taken off `segment.ms`."),
+    .doc("The maximum random time subtracted from `segment.ms`."),
     Key::broker("log.index.interval.bytes", Kind::Int)
         .dynamic()
         .default("4096")
@@ -148,7 +158,10 @@ pub(super) const KEYS: &[Key] = &[
     Key::broker("log.flush.interval.ms", Kind::Long)
         .dynamic()
         .valid(Valid::AtLeast(0))
-        .doc("Longest time that a record of a class K log stays unflushed. Not set: no limit."),
+        .doc(
+            "The maximum time that a record in a kill-safe partition stays unflushed. If not set, \
+             there is no limit.",
+        ),
     Key::topic("flush.ms", Kind::Long, &[same("log.flush.interval.ms")])
         .default(NEVER)
         .valid(Valid::AtLeast(0))
@@ -158,24 +171,26 @@ pub(super) const KEYS: &[Key] = &[
         .default("16777216")
         .valid(Valid::AtLeast(1_048_576))
         .doc(
-            "A class P partition never has more bytes than this written but not flushed. \
-             Recovery tells a torn tail from corruption by it. Not below `message.max.bytes`.",
+            "The maximum number of bytes that a power-safe partition has written but not flushed. \
+             Recovery uses it to distinguish a torn write from corruption. The default does not \
+             limit batch size, because a larger batch is flushed in several steps. An explicit \
+             value is also the upper limit of `message.max.bytes` and `max.message.bytes`.",
         ),
     Key::broker("log.verify.bytes.per.second", Kind::Long)
         .own()
         .default("1048576")
         .valid(Valid::AtLeast(0))
         .doc(
-            "Rate at which the broker reads its sealed segments again and checks every batch, to \
-             find damage before a reader does. 0: it does not.",
+            "The rate at which the broker rereads closed segments and verifies every batch, to \
+             find corruption before a consumer does. 0 disables verification.",
         ),
     Key::broker("log.verify.interval.ms", Kind::Long)
         .own()
         .default("604800000")
         .valid(Valid::AtLeast(1))
         .doc(
-            "A pass over all sealed segments begins at most once in this time; the first no later \
-             than ten minutes after the start.",
+            "The minimum time between the starts of two verification passes. The first pass \
+             starts within ten minutes of startup.",
         ),
     Key::broker("message.max.bytes", Kind::Int)
         .dynamic()
@@ -255,7 +270,7 @@ pub(super) const KEYS: &[Key] = &[
         .dynamic()
         .default("9")
         .valid(Valid::Between(1, 17))
-        .support(Support::Stored("lz4's slower levels: its fast one is used"))
+        .support(LZ4_LEVEL)
         .doc(LZ4_LEVEL_DOC),
     Key::topic(
         "compression.lz4.level",
@@ -264,7 +279,7 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("9")
     .valid(Valid::Between(1, 17))
-    .support(Support::Stored("lz4's slower levels: its fast one is used"))
+    .support(LZ4_LEVEL)
     .doc(LZ4_LEVEL_DOC),
     Key::broker("compression.zstd.level", Kind::Int)
         .dynamic()
@@ -284,12 +299,12 @@ pub(super) const KEYS: &[Key] = &[
         .default("86400000")
         .valid(Valid::AtLeast(1))
         .doc(
-            "A partition forgets an idempotent producer that has been silent for this long, by its \
-             last timestamp and by the time since the broker has heard of it. No less than \
-             producers retry for.",
+            "The idle time after which a partition discards an idempotent producer's state. Both \
+             the producer's last timestamp and its last request must be this old. Keep it at or \
+             above the producers' `delivery.timeout.ms`.",
         ),
     Key::broker("producer.id.expiration.check.interval.ms", Kind::Int)
         .default("600000")
         .valid(Valid::AtLeast(1))
-        .doc("How often a partition looks for producers to forget."),
+        .doc("How often the broker checks for expired producer IDs."),
 ];

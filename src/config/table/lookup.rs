@@ -8,10 +8,10 @@ static THEMES: &[Theme] = &[
     theme("Node and directories", node::KEYS),
     theme("Connections and requests", network::KEYS),
     theme("Topics and replication", topics::KEYS),
-    theme("Segments, batches, flushing", log::KEYS),
+    theme("Segments, batches and flushing", log::KEYS),
     theme("Retention", retention::KEYS),
     theme("Compaction and tiered storage", compaction::KEYS),
-    theme("Reading", fetch::KEYS),
+    theme("Fetching", fetch::KEYS),
     theme("Cores and memory", shard::KEYS),
 ];
 

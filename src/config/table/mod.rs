@@ -11,3 +11,4 @@ mod shard;
 mod topics;
 
 pub use lookup::{Theme, broker_key, keys, themes, topic_key};
+pub(super) use topics::UNCLEAN_ELECTION_REASON;

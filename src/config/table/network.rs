@@ -6,70 +6,86 @@ pub(super) const KEYS: &[Key] = &[
     Key::broker("listeners", Kind::StringList)
         .default("PLAINTEXT://127.0.0.1:9092")
         .doc(
-            "Addresses to listen on, `NAME://host:port`, comma separated. No host: every \
-             interface. There is no authentication yet, so the default is loopback only.",
+            "The addresses to listen on, as a comma-separated list of `NAME://host:port`. An \
+             empty host means all interfaces. The default is loopback only, because Ringlog has \
+             no authentication.",
         ),
     Key::broker("advertised.listeners", Kind::StringList).doc(
-        "Addresses that clients are told, by the names of `listeners`. Not set: as `listeners`.",
+        "The addresses that clients are given, with the same names as in `listeners`. If not \
+             set or empty, `listeners` applies.",
     ),
     Key::broker("listener.security.protocol.map", Kind::StringList)
         .default("PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL")
-        .doc("Security protocol of each listener name, `NAME:PROTOCOL`; only PLAINTEXT is built."),
+        .doc(
+            "The security protocol of each listener, as `NAME:PROTOCOL`. Client listeners must \
+             use PLAINTEXT.",
+        ),
     Key::broker("controller.listener.names", Kind::StringList).doc(
-        "Names in `listeners` that are for Kafka's controller. Ringlog's needs no listener of its \
-         own: these are not opened.",
+        "The names of the controller's listeners. Ringlog does not open them, because its \
+             controller runs inside the broker.",
     ),
     Key::broker("socket.request.max.bytes", Kind::Int)
         .default("104857600")
         .valid(Valid::AtLeast(1))
         .doc(
-            "Size of the largest request, without its size prefix; a larger one closes the \
-              connection.",
+            "The maximum size of a request, excluding its size prefix. The broker closes a \
+             connection that sends a larger one.",
         ),
     Key::broker("connections.max.idle.ms", Kind::Long)
         .default("600000")
-        .doc("A connection without a request for this long is closed. Negative: never."),
+        .doc(
+            "The time without a request after which a connection is closed. A negative value \
+             keeps idle connections open.",
+        ),
     Key::broker("max.connections", Kind::Int)
         .dynamic()
         .default("2147483647")
         .valid(Valid::AtLeast(0))
-        .doc("Connections of the whole broker; more wait until one has gone."),
+        .doc(
+            "The maximum number of connections to the broker. Further connections wait until one \
+             closes.",
+        ),
     Key::broker("max.connections.per.ip", Kind::Int)
         .dynamic()
         .default("2147483647")
         .valid(Valid::AtLeast(0))
-        .doc("Connections from one address; one more is closed at once."),
+        .doc(
+            "The maximum number of connections from one address. Further connections are closed \
+             immediately.",
+        ),
     Key::broker("max.connections.per.ip.overrides", Kind::String)
         .default("")
         .doc(
-            "Other limits for some addresses or host names, `name:count`, comma separated. Names \
-             are looked up at start.",
+            "Connection limits for individual addresses or host names, as a comma-separated list \
+             of `host:count`. Names are resolved at startup.",
         ),
     Key::broker("socket.send.buffer.bytes", Kind::Int)
         .default("-1")
         .valid(Valid::AtLeast(-1))
         .doc(
-            "SO_SNDBUF of connections; -1: the kernel adapts it. Kafka's default is 102400, which \
-             holds large answers back.",
+            "The SO_SNDBUF size of connections. -1 lets the kernel tune it. Kafka's default of \
+             102400 slows down large responses.",
         ),
     Key::broker("socket.receive.buffer.bytes", Kind::Int)
         .default("-1")
         .valid(Valid::AtLeast(-1))
-        .doc("SO_RCVBUF of connections; -1: the kernel adapts it. Kafka's default is 102400."),
+        .doc(
+            "The SO_RCVBUF size of connections. -1 lets the kernel tune it. Kafka's default is \
+             102400.",
+        ),
     Key::broker("queued.max.request.bytes", Kind::Long)
         .default("-1")
         .doc(
-            "Bytes of requests in flight in the whole broker, beyond which connections are not \
-             read; split evenly over the shards, and never more than \
-             `shard.request.memory.bytes` each. A larger request passes when it is alone. Below 1: \
-             only that limit.",
+            "The total size of in-flight requests at which the broker stops reading from \
+             connections. It is divided evenly among the shards, each of which is also limited by \
+             `shard.request.memory.bytes`. A larger request is admitted when it is the only one. \
+             A value below 1 disables this limit.",
         ),
     Key::broker("metrics.listener", Kind::String)
         .own()
         .default("127.0.0.1:9640")
         .doc(
-            "Where the broker's own pages are served over HTTP, `host:port`: `/metrics` for \
-             Prometheus, `/status` as JSON. Empty: nowhere. There is no authentication: whoever \
-             reaches it can read them.",
+            "The `host:port` of the HTTP server for `/metrics` (Prometheus) and `/status` (JSON). \
+             An empty value disables the server. It has no authentication.",
         ),
 ];

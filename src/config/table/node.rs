@@ -8,18 +8,18 @@ pub(super) const KEYS: &[Key] = &[
         .default("1")
         .valid(Valid::AtLeast(0))
         .doc(
-            "Id of this node, unique in its cluster. Written to `meta.properties` at format; a \
-             directory of another node is refused.",
+            "The ID of this broker. Formatting writes it to `meta.properties`, and the broker \
+             rejects a directory with a different ID. -1 means not set.",
         ),
     Key::broker("cluster.id", Kind::String).own().doc(
-        "Id of the cluster. Not set: the one in `meta.properties`, or a random one when an empty \
-         directory is formatted. Set: must agree with `meta.properties`.",
+        "The ID of the cluster. If set, it must match `meta.properties`. If not set, it is \
+             read from there, or generated when an empty directory is formatted.",
     ),
     Key::broker("log.dirs", Kind::StringList).doc(
-        "Directories for partitions, comma separated, each on a disk of its own. Not set: \
-         `log.dir`.",
+        "The directories that hold partitions, comma-separated, each on its own disk. If not \
+             set, `log.dir` applies.",
     ),
     Key::broker("log.dir", Kind::StringList)
         .default("./ringlog-data")
-        .doc("The same, when `log.dirs` is not set."),
+        .doc("The directories that hold partitions, if `log.dirs` is not set."),
 ];

@@ -2,13 +2,16 @@
 
 use super::super::key::{Key, Kind, Support, Valid, same, times};
 
-const COMPACTION: Support = Support::Stored("compaction");
+const COMPACTION: Support =
+    Support::Stored("`compact` does not compact, because log compaction is not implemented");
 const POLICIES: Valid = Valid::ListOf(&["compact", "delete"]);
 
-const POLICY_DOC: &str =
-    "`delete` drops old segments; `compact` keeps the last record of each key.";
-const BYTES_DOC: &str = "Size of a partition above which old segments are deleted. -1: no limit.";
-const DELETE_DELAY_DOC: &str = "Time between taking a file out of use and removing it from disk.";
+const POLICY_DOC: &str = "`delete` removes segments according to the retention settings. In \
+    Kafka, `compact` keeps only the latest record of each key.";
+const BYTES_DOC: &str =
+    "The partition size above which the oldest segments are deleted. -1 means unlimited.";
+const DELETE_DELAY_DOC: &str =
+    "The time between deleting a segment from the log and removing its files from disk.";
 
 pub(super) const KEYS: &[Key] = &[
     Key::broker("log.cleanup.policy", Kind::List)
@@ -22,15 +25,17 @@ pub(super) const KEYS: &[Key] = &[
         .valid(POLICIES)
         .support(COMPACTION)
         .doc(POLICY_DOC),
-    Key::broker("log.retention.ms", Kind::Long)
-        .dynamic()
-        .valid(Valid::AtLeast(-1))
-        .doc("Age at which a segment is deleted; -1: never. Not set: `log.retention.minutes`."),
-    Key::broker("log.retention.minutes", Kind::Int)
-        .doc("Age at which a segment is deleted; negative: never. Not set: `log.retention.hours`."),
+    Key::broker("log.retention.ms", Kind::Long).dynamic().doc(
+        "The age at which a segment is deleted. A negative value means unlimited. If not set, \
+             `log.retention.minutes` applies.",
+    ),
+    Key::broker("log.retention.minutes", Kind::Int).doc(
+        "The age at which a segment is deleted. A negative value means unlimited. If not set, \
+             `log.retention.hours` applies.",
+    ),
     Key::broker("log.retention.hours", Kind::Int)
         .default("168")
-        .doc("Age at which a segment is deleted; negative: never."),
+        .doc("The age at which a segment is deleted. A negative value means unlimited."),
     Key::topic(
         "retention.ms",
         Kind::Long,
@@ -42,7 +47,10 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("604800000")
     .valid(Valid::AtLeast(-1))
-    .doc("Age at which a segment is deleted, by its newest timestamp; -1: never."),
+    .doc(
+        "The age at which a segment is deleted, measured by its newest timestamp. -1 means \
+             unlimited.",
+    ),
     Key::broker("log.retention.bytes", Kind::Long)
         .dynamic()
         .default("-1")
@@ -57,7 +65,7 @@ pub(super) const KEYS: &[Key] = &[
     Key::broker("log.retention.check.interval.ms", Kind::Long)
         .default("300000")
         .valid(Valid::AtLeast(1))
-        .doc("How often it is looked for segments that retention deletes."),
+        .doc("How often the broker checks for segments to delete."),
     Key::broker("log.segment.delete.delay.ms", Kind::Long)
         .dynamic()
         .default("60000")

@@ -8,8 +8,8 @@ pub(super) const KEYS: &[Key] = &[
         .default("0")
         .valid(Valid::Between(0, 1024))
         .doc(
-            "Number of shards, one thread and core each. 0: as many as the affinity mask and the \
-              cgroup's CPU quota allow. At most 16 for each of those.",
+            "The number of shards, each of which is one thread. 0 uses one for each CPU that the \
+             affinity mask and the cgroup CPU quota allow. The maximum is 16 for each such CPU.",
         ),
     Key::broker("shard.request.memory.bytes", Kind::Long)
         .own()
@@ -38,7 +38,8 @@ pub(super) const KEYS: &[Key] = &[
         .default("-1")
         .valid(Valid::Between(-1, 1_000_000))
         .doc(
-            "Time for which an idle shard polls before it sleeps: latency across cores against \
-             idle CPU. -1: 50 on four cores and more, 0 on fewer or with more shards than cores.",
+            "How long an idle shard polls before it sleeps. Polling lowers cross-shard latency \
+             and costs CPU time. -1 selects 50 with four or more cores, and 0 with fewer cores or \
+             with more shards than cores.",
         ),
 ];

@@ -2,34 +2,35 @@
 
 use super::super::key::{Key, Kind, Support, Valid, same};
 
-const MIN_INSYNC_DOC: &str = "Replicas that must have a record before acks=all is answered; with \
-    fewer in sync the answer is NOT_ENOUGH_REPLICAS.";
+const MIN_INSYNC_DOC: &str = "The minimum number of in-sync replicas for a write with acks=all. \
+    With fewer, the write fails with NOT_ENOUGH_REPLICAS.";
 
 const UNCLEAN_DOC: &str = "Whether a replica outside the ISR may become leader.";
-const NEVER_UNCLEAN: Support = Support::Only(
-    &["false"],
-    "a replica outside the ISR never leads, or acknowledged records would be lost",
-);
+const UNCLEAN: Support = Support::Stored(UNCLEAN_ELECTION_REASON);
+
+pub(in crate::config) const UNCLEAN_ELECTION_REASON: &str = "a single broker holds no leader \
+    elections; in a cluster, `true` lets an out-of-sync replica become leader, which loses \
+    acknowledged records";
 
 pub(super) const KEYS: &[Key] = &[
     Key::broker("num.partitions", Kind::Int)
         .default("1")
         .valid(Valid::AtLeast(1))
-        .doc("Partitions of a topic that is created without a number."),
+        .doc("The default number of partitions of a new topic."),
     Key::broker("default.replication.factor", Kind::Int)
         .default("1")
         .valid(Valid::Between(1, i16::MAX as i64))
-        .doc("Replicas of a topic that is created without a number."),
+        .doc("The default replication factor of a new topic."),
     Key::broker("auto.create.topics.enable", Kind::Boolean)
         .default("true")
-        .doc("Whether asking for the metadata of an unknown topic may create it."),
+        .doc("Whether a Metadata request for an unknown topic may create it."),
     Key::broker("delete.topic.enable", Kind::Boolean)
         .default("true")
-        .doc("Whether DeleteTopics is allowed."),
+        .doc("Whether topics can be deleted."),
     Key::broker("max.request.partition.size.limit", Kind::Int)
         .default("2000")
         .valid(Valid::AtLeast(1))
-        .doc("Partitions that one answer to DescribeTopicPartitions has at most."),
+        .doc("The maximum number of partitions in one DescribeTopicPartitions response."),
     Key::broker("min.insync.replicas", Kind::Int)
         .dynamic()
         .default("1")
@@ -44,8 +45,9 @@ pub(super) const KEYS: &[Key] = &[
     .valid(Valid::AtLeast(1))
     .doc(MIN_INSYNC_DOC),
     Key::broker("unclean.leader.election.enable", Kind::Boolean)
+        .dynamic()
         .default("false")
-        .support(NEVER_UNCLEAN)
+        .support(UNCLEAN)
         .doc(UNCLEAN_DOC),
     Key::topic(
         "unclean.leader.election.enable",
@@ -53,16 +55,16 @@ pub(super) const KEYS: &[Key] = &[
         &[same("unclean.leader.election.enable")],
     )
     .default("false")
-    .support(NEVER_UNCLEAN)
+    .support(UNCLEAN)
     .doc(UNCLEAN_DOC),
     Key::topic("leader.replication.throttled.replicas", Kind::List, &[])
         .default("")
         .valid(Valid::ReplicaList)
-        .support(Support::Stored("replication quotas"))
-        .doc("Replicas whose replication is throttled at the leader."),
+        .support(Support::Stored("replication is not implemented"))
+        .doc("The replicas whose replication is throttled on the leader."),
     Key::topic("follower.replication.throttled.replicas", Kind::List, &[])
         .default("")
         .valid(Valid::ReplicaList)
-        .support(Support::Stored("replication quotas"))
-        .doc("Replicas whose replication is throttled at the follower."),
+        .support(Support::Stored("replication is not implemented"))
+        .doc("The replicas whose replication is throttled on the follower."),
 ];

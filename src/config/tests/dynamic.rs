@@ -54,7 +54,7 @@ fn a_brokers_own_setting_counts_before_that_of_all_and_that_of_the_file() {
 
 #[test]
 fn what_is_not_valid_any_more_does_not_count_and_the_rest_does() {
-    let config = started(&[]);
+    let config = started(&["log.unflushed.bytes.max=16777216"]);
     let all = [
         ("log.segment.bytes", "1"),
         ("num.partitions", "3"),
@@ -230,4 +230,52 @@ fn a_stored_override_that_is_not_valid_any_more_is_left_out_alone() {
     ]);
     let (_, left_out) = TopicConfig::resolve_stored(&broker.settings, &lags);
     assert_eq!(left_out.len(), 1);
+}
+
+#[test]
+fn every_ineffective_key_is_stored_described_and_warned_about_once() {
+    let before = started(&[]);
+    let per_listener = ["max.connections", "max.connection.creation.rate"];
+    let per_listener = per_listener.map(|key| format!("listener.name.plaintext.{key}"));
+    let names = super::super::ineffective::KEYS.iter().map(|key| key.name);
+    for name in names.chain(per_listener.iter().map(String::as_str)) {
+        let text = if name.ends_with("enable") {
+            "false"
+        } else {
+            "7"
+        };
+        let set = [(name, text)];
+        assert_eq!(before.check(BrokerLevel::Node, &overrides(&set)), Ok(()));
+        let (config, left_out) = changed(&before, &[], &set);
+        assert_eq!(left_out, [""; 0], "{name}");
+        assert_eq!(config.settings().number("max.connections"), 2_147_483_647);
+        let warnings = config.warnings_since(&before);
+        assert!(
+            matches!(&warnings[..], [one] if one.contains(name)),
+            "{warnings:?}"
+        );
+        assert_eq!(config.warnings_since(&config), [""; 0]);
+        let described = &config.describe_ineffective(BrokerLevel::Node)[name];
+        assert_eq!(described.value.as_deref(), Some(text));
+        assert_eq!(described.source, ConfigSource::DynamicBroker);
+        assert!(config.describe_ineffective(BrokerLevel::Cluster).is_empty());
+    }
+}
+
+#[test]
+fn stored_secrets_of_unsupported_keys_are_neither_logged_nor_described() {
+    let before = started(&[]);
+    let stored = [
+        ("listener.name.plaintext.ssl.key.password", "hunter2"),
+        ("plugin.token", "hunter2"),
+    ];
+    let (config, left_out) = changed(&before, &stored, &stored);
+    let shown = format!(
+        "{left_out:?} {:?} {:?} {:?} {:?}",
+        config.warnings_since(&before),
+        config.describe_broker(),
+        config.describe_cluster(),
+        config.describe_ineffective(BrokerLevel::Node),
+    );
+    assert!(!shown.contains("hunter2"), "{shown}");
 }

@@ -363,13 +363,13 @@ fn what_a_broker_cannot_have_is_refused() {
         (
             ("log.retention.ms", "0"),
             InvalidRequest,
-            "Invalid value 0 for configuration log.retention.ms: must be -1 (never) or at least 1",
+            "Invalid value 0 for configuration log.retention.ms: the retention time cannot be 0; \
+             use -1 for unlimited retention, or at least 1",
         ),
         (
-            ("message.max.bytes", "20000000"),
+            ("queued.max.requests", "9"),
             InvalidRequest,
-            "Invalid value 16777216 for configuration log.unflushed.bytes.max: less than \
-             `message.max.bytes`, which is 20000000",
+            "Cannot update these configs dynamically: Set(queued.max.requests)",
         ),
         (
             ("log.retentoin.ms", "1"),
@@ -379,14 +379,13 @@ fn what_a_broker_cannot_have_is_refused() {
         (
             ("retention.ms", "1"),
             InvalidConfig,
-            "Unknown config name: retention.ms; it is a topic's; the default for all topics is \
+            "Unknown config name: retention.ms; it is a topic setting, and its broker default is \
              `log.retention.ms`",
         ),
         (
-            ("num.io.threads", "9"),
-            InvalidConfig,
-            "Unknown config name: num.io.threads; it is a key of Kafka that has no effect: a \
-             shard is one thread with its own event loop, and takes requests as memory allows",
+            ("num.io.threads", "0"),
+            InvalidRequest,
+            "Invalid value 0 for configuration num.io.threads: Value must be at least 1",
         ),
     ];
     for ((name, value), code, message) in cases {
@@ -405,6 +404,26 @@ fn what_a_broker_cannot_have_is_refused() {
         driven.operate((BROKER, ""), ("num.partitions", DELETE, None)),
         DONE
     );
+}
+
+#[test]
+fn security_keys_and_keys_of_missing_listeners_are_not_stored() {
+    let mut driven = Driven::new();
+    let node = driven.controller.config.node_id.to_string();
+    for (name, reason) in [
+        ("authorizer.class.name", "no authorizer"),
+        ("ssl.client.auth", "only PLAINTEXT"),
+        ("listener.name.plaintext.ssl.key.password", "only PLAINTEXT"),
+        ("listener.name.other.max.connections", "broker's listeners"),
+    ] {
+        let (code, message) = driven.operate((BROKER, &node), (name, SET, Some("31337")));
+        let message = message.unwrap();
+        assert_eq!(code, ErrorCode::InvalidConfig, "{name}");
+        assert!(
+            message.contains(reason) && !message.contains("31337"),
+            "{message}"
+        );
+    }
 }
 
 #[test]

@@ -16,7 +16,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::config::{Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription};
+use crate::config::{
+    BrokerLevel, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
+};
 use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage, validate_topic_name};
 use crate::metrics::Stage;
 use crate::protocol::messages::DescribeConfigsRequest;
@@ -87,7 +89,7 @@ async fn results(call: &Call, request: &DescribeConfigsRequest) -> Result<Vec<By
         let described = match is_described {
             true => describer.describe(resource),
             false => Err(invalid(format!(
-                "One request may ask for {RESOURCES_MAX} resources."
+                "A request may describe at most {RESOURCES_MAX} resources."
             ))),
         };
         let result = encode_described_configs(version, &result(call, resource, described))?;
@@ -152,7 +154,7 @@ impl Describer<'_> {
     ) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
         let name = resource.resource_name.as_str();
         let described = match resource.resource_type {
-            number if number == ConfigResourceType::Topic as i8 => self.topic(name)?,
+            number if number == ConfigResourceType::Topic as i8 => named(self.topic(name)?),
             number if number == ConfigResourceType::Broker as i8 => self.broker(name)?,
             number => return Err(invalid(format!("Unknown resource type {number}"))),
         };
@@ -161,12 +163,14 @@ impl Describer<'_> {
             .as_ref()
             .filter(|keys| !keys.is_empty())
             .map(|keys| keys.iter().map(|key| key.as_str()).collect());
-        let shown = described.into_iter().filter(|one| {
+        let shown = described.into_iter().filter(|(name, _)| {
             asked
                 .as_ref()
-                .is_none_or(|asked| asked.contains(one.key.name))
+                .is_none_or(|asked| asked.contains(name.as_str()))
         });
-        Ok(shown.map(|one| self.form.result(one)).collect())
+        Ok(shown
+            .map(|(name, one)| self.form.result(name, one))
+            .collect())
     }
 
     fn topic(&self, name: &str) -> Result<Vec<Described>, Failure> {
@@ -181,29 +185,43 @@ impl Describer<'_> {
         Ok(self.topics.with(overrides))
     }
 
-    fn broker(&self, name: &str) -> Result<Vec<Described>, Failure> {
-        if name.is_empty() {
-            return Ok(self.settings.describe_cluster());
-        }
-        match name.parse::<i32>() {
-            Ok(id) if id == self.node_id => Ok(self.settings.describe_broker()),
-            Ok(_) => Err(invalid(format!(
-                "Unexpected broker id, expected {} or empty string, but received {name}",
-                self.node_id
-            ))),
-            Err(_) => Err(invalid(format!(
-                "Broker id must be an integer, but it is: {name}"
-            ))),
-        }
+    fn broker(&self, name: &str) -> Result<Vec<Named>, Failure> {
+        let (described, level) = match name.parse::<i32>() {
+            _ if name.is_empty() => (self.settings.describe_cluster(), BrokerLevel::Cluster),
+            Ok(id) if id == self.node_id => (self.settings.describe_broker(), BrokerLevel::Node),
+            Ok(_) => {
+                return Err(invalid(format!(
+                    "Unexpected broker id, expected {} or empty string, but received {name}",
+                    self.node_id
+                )));
+            }
+            Err(_) => {
+                let message = format!("Broker id must be an integer, but it is: {name}");
+                return Err(invalid(message));
+            }
+        };
+        let mut described = named(described);
+        let ineffective = self.settings.describe_ineffective(level).into_iter();
+        described.extend(ineffective.map(|(name, one)| (StrBytes::from_string(name), one)));
+        described.sort_by(|(one, _), (other, _)| one.cmp(other));
+        Ok(described)
     }
 }
 
+/// A setting with its full name, which for a per-listener key is longer than the name of its row.
+type Named = (StrBytes, Described);
+
+fn named(described: Vec<Described>) -> Vec<Named> {
+    let named = |one: Described| (StrBytes::from_static_str(one.key.name), one);
+    described.into_iter().map(named).collect()
+}
+
 impl Form {
-    fn result(self, described: Described) -> DescribeConfigsResourceResult {
+    fn result(self, name: StrBytes, described: Described) -> DescribeConfigsResourceResult {
         let key = described.key;
         let text = |value: Option<String>| value.map(StrBytes::from_string);
         let mut result = DescribeConfigsResourceResult::default()
-            .with_name(StrBytes::from_static_str(key.name))
+            .with_name(name.clone())
             .with_value(text(described.value))
             .with_read_only(key.is_read_only())
             .with_config_source(described.source as i8)
@@ -215,8 +233,12 @@ impl Form {
         }
         if self.synonyms {
             let synonyms = described.synonyms.into_iter().map(|synonym| {
+                let name = match synonym.name == key.name {
+                    true => name.clone(),
+                    false => StrBytes::from_static_str(synonym.name),
+                };
                 DescribeConfigsSynonym::default()
-                    .with_name(StrBytes::from_static_str(synonym.name))
+                    .with_name(name)
                     .with_value(text(synonym.value))
                     .with_source(synonym.source as i8)
             });

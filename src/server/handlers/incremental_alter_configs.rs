@@ -2,8 +2,8 @@
 //!
 //! A key is set, taken away, appended to or subtracted from. The controller decides, with Kafka's
 //! codes and messages; the answer comes when the change is durable and every shard works by it.
-//! Names that neither Kafka nor Ringlog has are INVALID_CONFIG for brokers too, where Kafka keeps
-//! them for its plugins.
+//! Kafka's dynamic broker keys that have no effect here are stored. Security keys and unknown
+//! broker keys are INVALID_CONFIG, although Kafka stores the latter for its plugins.
 //!
 //! Left out: resources of other types (loggers, client metrics, groups).
 

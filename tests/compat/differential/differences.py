@@ -93,6 +93,12 @@ PURPOSE = (
         "docs/decisions/0012-settings-of-a-running-broker.md",
     ),
     Difference(
+        "IncrementalAlterConfigs: .*: no effect here, (a throttle|of a listener)",
+        r"1\.Results\..*\.(ReadOnly|Synonyms)",
+        "Kafka describes these keys as read-only although they can be altered, and lists other "
+        "defaults among their synonyms",
+    ),
+    Difference(
         rows("Fetch", "the same partition twice"), r"0\.Responses",
         "docs/decisions/0005-fetch-sessions.md",
     ),
@@ -107,10 +113,6 @@ PURPOSE = (
     ),
     Difference(
         rows("ListOffsets", "isolation level 2"), r"0\.",
-        "docs/decisions/0014-where-administration-differs.md",
-    ),
-    Difference(
-        rows("CreateTopics", "config unclean.leader.election.enable=true"), r"\d\.",
         "docs/decisions/0014-where-administration-differs.md",
     ),
     Difference(

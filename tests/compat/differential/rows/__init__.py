@@ -26,3 +26,15 @@ def spoilt(api, body, versions):
 
 for api, (body, versions) in list(NORMAL.items()):
     spoilt(api, body, versions)
+
+
+def latin1(encoded: bytes) -> bytes:
+    """Replaces a marker in an encoded body with text of the same length that is not UTF-8."""
+    return encoded.replace(b"gr??e", b"gr\xf6\xdfe")
+
+
+cluster.row("not UTF-8: software name", lambda w: cluster.client("gr??e"), since=3, change=latin1)
+cluster.finds("not UTF-8: key", lambda w: cluster.find("gr??e"), change=latin1)
+topics.row("not UTF-8: topic name", lambda w: topics.metadata("gr??e"), change=latin1)
+reading.row("not UTF-8: rack", lambda w: reading.fetch(w, reading.filled(w), RackId="gr??e"),
+            since=11, change=latin1)

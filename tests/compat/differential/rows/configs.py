@@ -205,6 +205,14 @@ for word, node in (("a broker", NODE), ("all brokers", "")):
                   validate_only=True)
     change_broker(f"{word}: append", node, ("log.cleanup.policy", APPEND, "compact"))
     change_broker(f"{word}: delete", node, ("log.retention.ms", DELETE, None))
+    change_broker(f"{word}: no effect here", node, ("num.io.threads", SET, "9"),
+                  ("log.cleaner.backoff.ms", SET, "20000"))
+    change_broker(f"{word}: no effect here, a throttle", node,
+                  ("leader.replication.throttled.rate", SET, "1000000"))
+    change_broker(f"{word}: no effect here, of a listener", node,
+                  ("listener.name.plaintext.max.connections", SET, "1000"))
+    change_broker(f"{word}: no effect here, unclean election", node,
+                  ("unclean.leader.election.enable", SET, "true"))
 
 
 def inherited(world):

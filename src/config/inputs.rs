@@ -1,0 +1,31 @@
+//! The inputs of a broker's configuration. The caller supplies all access to the machine.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::Path;
+
+/// Environment variables by name.
+pub(crate) type Variables = BTreeMap<String, OsString>;
+
+/// Reads a whole file. The error is the cause, without the path.
+pub(crate) type ReadFile<'a> = &'a dyn Fn(&Path) -> Result<Vec<u8>, String>;
+
+/// The sources of settings, in increasing order of precedence: file, environment, overrides.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Inputs<'a> {
+    /// The name and text of a properties file.
+    pub(crate) file: Option<(&'a str, &'a str)>,
+    /// Without a host there is no environment, and config provider references are errors.
+    pub(crate) host: Option<Host<'a>>,
+    /// `key=value` arguments of `-o`.
+    pub(crate) overrides: &'a [String],
+}
+
+/// The environment and files of the machine.
+#[derive(Clone, Copy)]
+pub(crate) struct Host<'a> {
+    pub(crate) variables: &'a Variables,
+    /// Whether `KAFKA_*` variables are settings (`--env`). Config providers read variables anyway.
+    pub(crate) variables_are_settings: bool,
+    pub(crate) read_file: ReadFile<'a>,
+}

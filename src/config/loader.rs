@@ -1,0 +1,298 @@
+//! Builds [`Settings`] from a file, the environment and `-o` overrides.
+//!
+//! As in Kafka, only the last value of each key is validated.
+//!
+//! **Invariant:** messages contain neither the value of a key that is missing from the table nor
+//! a value from a config provider. Either may be a secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::error::{ConfigError, ConfigErrors, Place, printable};
+use super::inputs::{Host, Inputs};
+use super::kafka_names::{self, Group, Rest};
+use super::key::{Key, Kind, Support};
+use super::providers::{self, Providers, Unresolved};
+use super::settings::{Setting, Settings, Source, default_of};
+use super::value::Value;
+use super::{environment, properties, table, unknown};
+
+/// Shown in place of a value that may be a secret.
+const HIDDEN: &str = "[hidden]";
+
+/// Loads the settings, or returns all errors together.
+pub(super) fn load(inputs: Inputs<'_>) -> Result<Settings, ConfigErrors> {
+    let mut loader = Loader {
+        settings: Settings::defaults(),
+        errors: Vec::new(),
+        written_as: BTreeMap::new(),
+    };
+    let mut entries = Vec::new();
+    if let Some((name, text)) = inputs.file {
+        let found = loader.file(name, text);
+        entries.extend(loader.without_duplicates(found));
+    }
+    if let Some(host) = inputs.host {
+        entries.extend(loader.environment(host));
+    }
+    for text in inputs.overrides {
+        entries.extend(loader.command_line(text));
+    }
+    let entries = last_of_each(entries);
+    let (of_providers, others): (Vec<&Entry>, Vec<&Entry>) = entries
+        .iter()
+        .partition(|entry| providers::is_provider_key(&entry.name));
+    let of_providers = of_providers.into_iter();
+    let providers = Providers {
+        settings: of_providers.map(|e| (&*e.name, &*e.text)).collect(),
+        host: inputs.host,
+    };
+    for entry in others {
+        if let Err(error) = loader.apply(entry, &providers) {
+            loader.errors.push(*error);
+        }
+    }
+    match loader.errors.is_empty() {
+        true => Ok(loader.settings),
+        false => Err(ConfigErrors(loader.errors)),
+    }
+}
+
+/// One key and its value, as written.
+struct Entry {
+    place: Place,
+    name: String,
+    text: String,
+}
+
+type Applied = Result<(), Box<ConfigError>>;
+
+impl Entry {
+    fn invalid(&self, shown: &str, reason: String, advice: String) -> Box<ConfigError> {
+        Box::new(ConfigError::InvalidValue {
+            place: self.place.clone(),
+            key: self.name.clone(),
+            value: printable(shown),
+            reason,
+            advice,
+        })
+    }
+
+    /// Resolves the config provider references in the value, if it has any.
+    fn resolved(
+        &self,
+        shown: &str,
+        providers: &Providers<'_>,
+    ) -> Result<Option<String>, Box<ConfigError>> {
+        let resolved = providers.resolve(&self.text);
+        resolved.map_err(|Unresolved { reason, advice }| self.invalid(shown, reason, advice))
+    }
+}
+
+fn last_of_each(mut entries: Vec<Entry>) -> Vec<Entry> {
+    let mut seen = BTreeSet::new();
+    entries.reverse();
+    entries.retain(|entry| seen.insert(entry.name.clone()));
+    entries.reverse();
+    entries
+}
+
+struct Loader {
+    settings: Settings,
+    errors: Vec<ConfigError>,
+    /// The name and place with which each key was set. Keys may have aliases.
+    written_as: BTreeMap<&'static str, (String, Place)>,
+}
+
+impl Loader {
+    fn file(&mut self, name: &str, text: &str) -> Vec<Entry> {
+        let place = |line| Place::File {
+            name: name.to_owned(),
+            line,
+        };
+        let properties = properties::parse(text).unwrap_or_else(|error| {
+            self.errors.push(ConfigError::Syntax {
+                place: place(error.line),
+                reason: error.reason.to_owned(),
+            });
+            Vec::new()
+        });
+        let entries = properties.into_iter().map(|property| Entry {
+            place: place(property.line),
+            name: property.key,
+            text: property.value,
+        });
+        entries.collect()
+    }
+
+    /// Keeps the last entry of each key, and warns about those that it replaces.
+    fn without_duplicates(&mut self, entries: Vec<Entry>) -> Vec<Entry> {
+        let mut places = BTreeMap::new();
+        for Entry { place, name, .. } in &entries {
+            if let Some(earlier) = places.insert(name, place)
+                && table::broker_key(name).is_some()
+            {
+                let text = format!("{place}: `{name}` overrides the value at {earlier}");
+                self.settings.warn(text);
+            }
+        }
+        last_of_each(entries)
+    }
+
+    fn environment(&mut self, host: Host<'_>) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        if !host.variables_are_settings {
+            if let Some(text) = environment::unread_warning(host.variables) {
+                self.settings.warn(text);
+            }
+            return entries;
+        }
+        for variable in environment::settings(host.variables) {
+            let place = Place::variable(variable.name);
+            if variable.value.to_str().is_none() && table::broker_key(&variable.key).is_some() {
+                let reason = "the value is not valid UTF-8; correct it".to_owned();
+                self.errors.push(ConfigError::Syntax { place, reason });
+                continue;
+            }
+            entries.push(Entry {
+                place,
+                name: variable.key,
+                text: variable.value.to_string_lossy().into_owned(),
+            });
+        }
+        self.without_duplicates(entries)
+    }
+
+    fn command_line(&mut self, text: &str) -> Option<Entry> {
+        let Some((name, value)) = text.split_once('=') else {
+            self.errors.push(ConfigError::Syntax {
+                place: Place::Override,
+                reason: format!("`{}` has no `=`; write it as -o key=value", printable(text)),
+            });
+            return None;
+        };
+        Some(Entry {
+            place: Place::Override,
+            name: name.trim().to_owned(),
+            text: value.to_owned(),
+        })
+    }
+
+    fn apply(&mut self, entry: &Entry, providers: &Providers<'_>) -> Applied {
+        if let Some(key) = table::broker_key(&entry.name) {
+            return self.set(key, entry, providers);
+        }
+        match kafka_names::group_of(&entry.name) {
+            Some(group) => self.unsupported(group, entry, providers),
+            None => self.unknown(entry),
+        }
+    }
+
+    fn set(&mut self, key: &'static Key, entry: &Entry, providers: &Providers<'_>) -> Applied {
+        let Entry { place, name, .. } = entry;
+        let shown = match key.is_sensitive() {
+            true => HIDDEN,
+            false => &entry.text,
+        };
+        let resolved = entry.resolved(shown, providers)?;
+        let text = resolved.as_deref().unwrap_or(&entry.text).trim();
+        if means_unset(key, text) {
+            return Ok(());
+        }
+        let value = Value::parse(key, text).map_err(|reason| {
+            entry.invalid(shown, reason, format!("expected {}", key.expected()))
+        })?;
+        // Kafka: "You must set `node.id` to the same value as `broker.id`".
+        let written = (name.clone(), place.clone());
+        if let Some((alias, at)) = self.written_as.insert(key.name, written)
+            && self.settings.value(key.name) != Some(&value)
+        {
+            let reason = format!("its alias `{alias}` has a different value at {at}");
+            return Err(entry.invalid(shown, reason, format!("keep only `{}`", key.name)));
+        }
+        if let Support::Stored(reason) = key.support
+            && default_of(key).as_ref() != Some(&value)
+        {
+            let text = format!("{place}: `{name}` is stored but has no effect: {reason}");
+            self.settings.warn(text);
+        }
+        if resolved.is_some() {
+            self.settings.mark_provided(key, shown.trim());
+        } else if key.is_free_text() && has_shell_syntax(text) {
+            self.settings.warn(format!(
+                "{place}: `{name}` is set to `{}` literally; quotes, `~`, `$NAME` and trailing \
+                 comments are not interpreted",
+                printable(shown.trim())
+            ));
+        }
+        self.settings.put(Setting {
+            key,
+            value: Some(value),
+            source: Source::Broker(place.clone()),
+        });
+        Ok(())
+    }
+
+    /// Handles one of Kafka's broker keys that Ringlog does not implement. References are resolved
+    /// only if the value matters, so a provider is never asked for an unused secret.
+    fn unsupported(&mut self, group: &Group, entry: &Entry, providers: &Providers<'_>) -> Applied {
+        let (place, name, reason) = (&entry.place, printable(&entry.name), group.reason);
+        if group.rest != Rest::Refused {
+            if !entry.text.trim().is_empty() {
+                let text = format!("{place}: `{name}` has no effect: {reason}");
+                self.settings.warn(text);
+            }
+            return Ok(());
+        }
+        let resolved = entry.resolved(HIDDEN, providers)?;
+        if resolved.as_deref().unwrap_or(&entry.text).trim().is_empty() {
+            return Ok(());
+        }
+        let advice = "remove the key to start without this protection".to_owned();
+        Err(entry.invalid(HIDDEN, reason.to_owned(), advice))
+    }
+
+    fn unknown(&mut self, entry: &Entry) -> Applied {
+        let (place, name) = (&entry.place, printable(&entry.name));
+        let unknown::Unknown { advice, risk } = unknown::classify(&entry.name, &entry.text);
+        if risk.is_some() || *place == Place::Override {
+            let advice = advice.unwrap_or_else(|| "correct or remove it".to_owned());
+            return Err(Box::new(ConfigError::UnknownKey {
+                place: place.clone(),
+                key: name,
+                advice: match risk {
+                    Some(risk) => format!("{risk}; {advice}"),
+                    None => advice,
+                },
+            }));
+        }
+        self.settings.warn(match advice {
+            Some(advice) => format!("{place}: ignoring unknown key `{name}`; {advice}"),
+            None if place.is_variable() || unknown::looks_like_a_key(&entry.name) => {
+                format!("{place}: ignoring unknown key `{name}`")
+            }
+            None => format!("{place}: ignoring an unknown key (not shown: it may be a secret)"),
+        });
+        Ok(())
+    }
+}
+
+/// Returns whether `text` is how Kafka's tools and templates write "not set". An empty `log.dirs`
+/// is an error, as in Kafka, because records would go to a directory that nobody chose.
+fn means_unset(key: &Key, text: &str) -> bool {
+    match key.name {
+        "node.id" => text == "-1",
+        "log.dirs" => false,
+        _ => {
+            let is_text = matches!(key.kind, Kind::String | Kind::StringList | Kind::Password);
+            text.is_empty() && is_text && key.default.is_none()
+        }
+    }
+}
+
+/// Returns whether the author probably expected a shell to process `text`.
+fn has_shell_syntax(text: &str) -> bool {
+    text.starts_with(['"', '\'', '“', '‘', '~'])
+        || text.contains('$')
+        || text.contains(" #")
+        || text.contains("\t#")
+}
