@@ -103,6 +103,7 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "listener.security.protocol.map",
     "controller.listener.names",
     "producer.id.expiration.ms",
+    "log.disk.reserve.bytes",
 ];
 
 #[test]

@@ -283,6 +283,12 @@ impl Disk {
         )
     }
 
+    /// Creates an empty file, or empties one, and allocates `size` bytes of disk space to it.
+    pub(crate) fn allocate(&self, path: &Path, size: u64) -> Task<Result<()>> {
+        let (disk, path) = (self.clone(), path.to_owned());
+        self.change(async move { on_disk!(disk, handle => handle.allocate(&path, size).await) })
+    }
+
     /// Takes the lock file of a directory for as long as the guard lives; `WouldBlock` when another
     /// process has it.
     pub fn lock_file(&self, path: &Path) -> Task<Result<FileLock>> {

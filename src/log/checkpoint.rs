@@ -453,15 +453,29 @@ async fn append_to_index(
         create: true,
         lock_within: None,
     };
-    let file = disk.open(&path, options).await.map_err(failed)?;
+    let opened = log.space_wait().retry(|| disk.open(&path, options.clone()));
+    let file = opened.await.map_err(failed)?;
     let position = align_down(from as u64);
-    let new = &bytes[position as usize..];
-    let mut buffer = disk.buffer(new.len().next_multiple_of(WRITE_UNIT));
-    buffer.as_mut_slice()[..new.len()].copy_from_slice(new);
-    let written = file.write_at(buffer, position, IoClass::Background).await;
+    let written = write_padded(log, &file, &bytes[position as usize..], position).await;
     written.map_err(failed)?;
     let synced = file.sync_all().await;
     synced.map_err(|error| LogError::flush(&path, error))
+}
+
+/// Writes `bytes` and zeros up to the end of their last unit.
+async fn write_padded(
+    log: &LogInner,
+    file: &File,
+    bytes: &[u8],
+    position: u64,
+) -> std::io::Result<()> {
+    let write = || {
+        let size = bytes.len().next_multiple_of(WRITE_UNIT);
+        let mut buffer = log.directory.disk().buffer(size);
+        buffer.as_mut_slice()[..bytes.len()].copy_from_slice(bytes);
+        file.write_at(buffer, position, IoClass::Background)
+    };
+    log.space_wait().retry(write).await.map(drop)
 }
 
 /// Writes the next slot and makes it durable; from then on it counts.
@@ -489,12 +503,9 @@ pub(super) async fn write_slot(
     if bytes.len() > own.slot_size.get() || is_copied {
         replace_file(log, &bytes).await?;
     } else {
-        let disk = log.directory.disk();
         let slot = own.next_slot.get();
-        let mut buffer = disk.buffer(bytes.len().next_multiple_of(WRITE_UNIT));
-        buffer.as_mut_slice()[..bytes.len()].copy_from_slice(&bytes);
         let position = (slot * own.slot_size.get()) as u64;
-        let written = file.write_at(buffer, position, IoClass::Background).await;
+        let written = write_padded(log, &file, &bytes, position).await;
         written.map_err(failed)?;
         make_durable(&log.directory, &file).await?;
         // Another flush may have failed in the meantime: what this one has kept is not known.
@@ -528,7 +539,13 @@ pub(super) async fn make_durable(directory: &LogDirectory, file: &File) -> Resul
 /// Replaces the file by one with larger slots, the checkpoint in the first.
 async fn replace_file(log: &Rc<LogInner>, bytes: &[u8]) -> Result<(), LogError> {
     let _names = log.names.acquire(1).await;
-    let (file, slot_size) = new_file(&log.directory, log.path.join(CHECKPOINT_FILE), bytes).await?;
+    let mut wait = log.space_wait();
+    let (file, slot_size) = loop {
+        match new_file(&log.directory, log.path.join(CHECKPOINT_FILE), bytes).await {
+            Err(error) if wait.should_repeat(&error).await => {}
+            created => break created?,
+        }
+    };
     let own = &log.checkpoint;
     own.file.replace(Some(file));
     own.has_own_blocks.set(true);

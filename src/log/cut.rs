@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::LogError;
 use super::segment::{align_down, align_up};
+use super::space_wait::is_out_of_space;
 use crate::io::{Disk, File, IoClass, WRITE_UNIT};
 
 /// Cuts a file at `position`, durably: zeros up to byte `end`, the last one that may not be zero,
@@ -40,7 +41,10 @@ pub(super) async fn zero_behind(
     let unit_start = align_down(position);
     let head_end = align_up(end).min(unit_start + 2 * WRITE_UNIT as u64);
     if align_up(end) > head_end {
-        let zeroed = file.write_zeros(head_end, align_up(end), class).await;
+        let zeroed = match file.write_zeros(head_end, align_up(end), class).await {
+            Err(error) if is_out_of_space(&error) => zero_data(file, head_end, align_up(end)).await,
+            zeroed => zeroed,
+        };
         zeroed.map_err(failed)?;
         let synced = file.sync_all().await;
         synced.map_err(|error| LogError::flush(path, error))?;
@@ -53,6 +57,19 @@ pub(super) async fn zero_behind(
     written.map_err(failed)?;
     let synced = file.sync_all().await;
     synced.map_err(|error| LogError::flush(path, error))
+}
+
+/// Zeros only the units that hold data. A failed write can leave holes in a file, and a full disk
+/// has no blocks to fill them with.
+async fn zero_data(file: &File, position: u64, end: u64) -> std::io::Result<()> {
+    let (class, unit) = (IoClass::Background, WRITE_UNIT as u64);
+    for at in (position..end).step_by(WRITE_UNIT) {
+        let bytes = file.read_at(at, WRITE_UNIT, class).await?;
+        if bytes.iter().any(|&byte| byte != 0) {
+            file.write_zeros(at, at + unit, class).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes files of the log in `directory`, durably; one that is gone is no error.

@@ -12,11 +12,16 @@ use super::cold_reads::ColdReads;
 use super::committer::Committer;
 use super::corruption::Corruptions;
 use super::failed_flush::{check_failed_flush, note_failed_flush};
+use super::flush_file::{
+    FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, is_replaceable_flush_file,
+    make_device_flush,
+};
 use super::log::LogInner;
 use super::reader::AheadData;
 use super::recovery::SMALL_FILE_SIZE_MAX;
 use super::removal::{self, Removals, Target};
 use super::segment::{LOCK_WAIT_MAX, Segment};
+use super::space_budget::{ShardSpace, SpaceBudget};
 use super::spare_buffers::SpareBuffers;
 use super::unwritten::{OwnUnwritten, UnwrittenBytes};
 use super::write_window::{SmallWrites, WindowShare, WriteWindow};
@@ -27,22 +32,11 @@ use super::{
 };
 use crate::io::{
     BufferFiller, DeviceFlush, Disk, DiskFacts, DiskSpace, FileSystem, Notify, OpenOptions, Permit,
-    Reactor, Semaphore, Task, WRITE_UNIT, WriteBuffer,
+    Reactor, Semaphore, Task, WriteBuffer,
 };
 use crate::log_state::{decode_offsets, encode_offsets};
 use crate::metrics::ShardMetrics;
-use crate::types::{Monotonic, Offset, ShardId, TopicPartition};
-
-/// The file whose fdatasync flushes the device (rule 5); the shard follows. One per log directory
-/// and shard: several at once could not replace the same.
-const FLUSH_FILE_PREFIX: &str = ".ringlog-flush-";
-
-/// How old the flush file may become. ext4 tells by the number of the transaction that last changed
-/// a file whether its sync has to flush the device, and the numbers come round: before Linux 6.14,
-/// 2^31 transactions later, it flushes nothing and reports success (`fs/jbd2/journal.c`,
-/// `jbd2_trans_will_send_data_barrier`). With a thousand transactions a second that is after 25
-/// days.
-const FLUSH_FILE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+use crate::types::{Monotonic, Offset, TopicPartition};
 
 /// Kafka's checkpoint files of a log directory.
 const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
@@ -149,6 +143,7 @@ struct DirectoryInner {
     dirty_changed: Notify,
     write_window: WriteWindow,
     unwritten: OwnUnwritten,
+    space: ShardSpace,
     delete_delay: Cell<Duration>,
     spare_buffers: RefCell<SpareBuffers>,
     zeroed_ahead: Cell<u64>,
@@ -172,35 +167,10 @@ struct DirectoryInner {
     corruptions: Corruptions,
 }
 
-/// Makes the shard's flush file, and flushes for the first time since a crash.
-async fn first_device_flush(
-    disk: &Disk,
-    shard: ShardId,
-    options: &DirectoryOptions,
-    facts: &DiskFacts,
-) -> Result<DeviceFlush, LogError> {
-    let made = make_device_flush(disk, &flush_file(options, shard)).await;
-    if let Err(error @ LogError::Flush { .. }) = &made {
-        // There is no directory yet that could fail.
-        options.fault.report(error);
-        note_failed_flush(disk, &options.path, facts).await;
-    }
-    made
-}
-
-/// Makes the flush file anew, and flushes.
-async fn make_device_flush(disk: &Disk, path: &Path) -> Result<DeviceFlush, LogError> {
-    let written = disk.write_file(path, vec![0; WRITE_UNIT]).await;
-    written.map_err(|error| LogError::replacing(path, error))?;
-    let opened = disk.device_flush(path).await;
-    let device_flush = opened.map_err(|error| LogError::io(path, error))?;
-    let flushed = device_flush.flush().await;
-    flushed.map_err(|error| LogError::flush(path, error))?;
-    Ok(device_flush)
-}
-
-fn flush_file(options: &DirectoryOptions, shard: ShardId) -> PathBuf {
-    options.path.join(format!("{FLUSH_FILE_PREFIX}{shard}"))
+/// Returns whether a file in a log directory is one that the broker writes again by itself.
+pub(crate) fn is_rewritten_file(name: &str, facts: &DiskFacts) -> bool {
+    is_replaceable_flush_file(name, facts)
+        || [RECOVERY_POINT_CHECKPOINT, LOG_START_CHECKPOINT].contains(&name)
 }
 
 impl LogDirectory {
@@ -208,6 +178,15 @@ impl LogDirectory {
     pub async fn open(
         reactor: &Reactor,
         options: DirectoryOptions,
+    ) -> Result<LogDirectory, LogError> {
+        LogDirectory::open_with_budget(reactor, options, SpaceBudget::unmanaged()).await
+    }
+
+    /// Opens a directory whose free space is managed by `budget`.
+    pub(crate) async fn open_with_budget(
+        reactor: &Reactor,
+        options: DirectoryOptions,
+        budget: SpaceBudget,
     ) -> Result<LogDirectory, LogError> {
         let disk = reactor.disk().for_directory(options.metrics.clone());
         let path = options.path.clone();
@@ -233,6 +212,7 @@ impl LogDirectory {
                     options.small_writes.clone(),
                 ),
                 unwritten: OwnUnwritten::new(reactor.clone(), options.unwritten.clone()),
+                space: ShardSpace::new(budget),
                 delete_delay: Cell::new(options.delete_delay),
                 spare_buffers: RefCell::default(),
                 zeroed_ahead: Cell::new(0),
@@ -273,6 +253,10 @@ impl LogDirectory {
         &self.inner.unwritten
     }
 
+    pub(super) fn space(&self) -> &ShardSpace {
+        &self.inner.space
+    }
+
     pub(super) fn metrics(&self) -> &ShardMetrics {
         &self.inner.options.metrics
     }
@@ -290,7 +274,7 @@ impl LogDirectory {
         let space = disk.space(path).await;
         let space = space.map_err(|error| LogError::io(path, error))?;
         if space.directory != self.facts().directory {
-            let what = "another directory has taken its place; is its disk mounted?";
+            let what = "the directory was replaced by another one; check that its disk is mounted";
             let error = std::io::Error::new(std::io::ErrorKind::NotFound, what);
             return Err(LogError::io(path, error));
         }
@@ -467,7 +451,7 @@ impl LogDirectory {
             Ok(made) => drop(self.inner.device_flush.replace(made)),
             Err(error) => {
                 self.fail_if_flush(&error);
-                tracing::warn!(%error, "the flush file could not be made anew; the old one does");
+                tracing::warn!(%error, "failed to recreate the flush file; using the old one");
             }
         }
     }
@@ -543,12 +527,13 @@ impl LogDirectory {
             let (path, is_full) = (path.display(), error.is_no_space());
             let outcome = match is_full {
                 true => {
-                    "no room: this log directory takes no records until there is some and the \
-                         broker is started again; what it holds is read on"
+                    "a write failed for lack of space and cannot be retried; this log directory is \
+                     read-only until you free space (or raise the file size limit) and restart the \
+                     broker"
                 }
                 false => {
-                    "a write or flush failed; this log directory stays offline until the \
-                          broker restarts"
+                    "a write or flush failed; this log directory is offline until the broker \
+                     restarts"
                 }
             };
             tracing::error!(%path, error = %cause, "{outcome}");

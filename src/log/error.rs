@@ -43,10 +43,9 @@ pub enum LogError {
         path: PathBuf,
         error: Rc<std::io::Error>,
     },
-    /// There was no room for a write: final for all writes to the log directory.
+    /// A write failed for lack of space and is not retried: final for all writes to the directory.
     #[error(
-        "log directory is full and takes no records until there is room and the broker is started \
-         again: {}: {error}",
+        "log directory is full and read-only; free some space and restart the broker: {}: {error}",
         path.display()
     )]
     Full {

@@ -8,8 +8,8 @@
 //! # Non-obvious
 //! - A failed write concerns its directory, a failed flush every directory that shares a disk with
 //!   it: of a volume on several disks nobody knows which one has failed.
-//! - A write that found no room has lost nothing that was there: the directory takes no more
-//!   records, and what it holds is read on. A failure of another kind may still come after it.
+//! - A write that fails for lack of space is reported here only when `space_wait` does not retry
+//!   it. It has lost nothing, so the directory remains readable. Another failure may follow.
 
 use std::io::{Error, ErrorKind};
 use std::path::PathBuf;

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::io::{Notify, Permit, Reactor, Semaphore};
 use crate::log_state::LogState;
-use crate::types::{Offset, Timestamp, TopicId, TopicPartition};
+use crate::types::{Monotonic, Offset, Timestamp, TopicId, TopicPartition};
 
 /// What a log is opened with.
 pub struct OpenLog {
@@ -168,6 +168,7 @@ impl Drop for LogInner {
             self.directory.release_zeros(reserved);
         }
         self.directory.unwritten().dropped(unwritten);
+        self.directory.space().settle(unwritten);
         if let Some(share) = share {
             self.directory.release_window(share);
         }
@@ -368,6 +369,7 @@ impl Log {
         core.appended_bytes += size;
         drop(core);
         inner.directory.unwritten().appended(size);
+        inner.directory.space().charge(size);
         inner.directory.mark_dirty(inner);
     }
 
@@ -411,7 +413,11 @@ impl Log {
     /// something.
     pub fn is_directory_stuck(&self, time: Duration) -> bool {
         let directory = &self.inner.directory;
-        let changed_at = directory.disk().last_changed_at();
+        let changed_at = match self.is_directory_out_of_space() {
+            // Failed retries are no progress.
+            true => Monotonic(0),
+            false => directory.disk().last_changed_at(),
+        };
         directory.unwritten().is_stuck(time, changed_at)
     }
 

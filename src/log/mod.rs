@@ -22,6 +22,7 @@
 //! | a torn end, or corruption? | `remainder`, `judgement` (8) |
 //! | is what is read what was written? | `continuity`, `corruption`, `verification` |
 //! | what does the disk owe? | `unwritten`, `cold_reads` |
+//! | what if the disk fills up? | `space_budget`, `space_monitor`, `space_wait`, `trim` |
 //! | what if the disk fails? | `LogDirectory::fail`, `fault` (10) |
 //! | what may a simulation break, and count? | `broken_rule`, `landmark` |
 
@@ -39,6 +40,7 @@ mod directory;
 mod error;
 mod failed_flush;
 mod fault;
+mod flush_file;
 mod hardening;
 mod index_files;
 mod judgement;
@@ -60,6 +62,9 @@ mod roll;
 mod sealed_index;
 mod segment;
 mod segment_index;
+mod space_budget;
+mod space_monitor;
+mod space_wait;
 mod spare;
 mod spare_buffers;
 mod stop;
@@ -67,6 +72,7 @@ mod tail;
 #[cfg(test)]
 mod tests;
 mod time_lookup;
+mod trim;
 mod truncation;
 mod unwritten;
 mod verification;
@@ -80,6 +86,7 @@ pub use append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
 pub use broken_rule::BrokenRule;
 pub use checkpoint::CHECKPOINT_FILE;
 pub use config::LogConfig;
+pub(crate) use directory::is_rewritten_file;
 pub use directory::{CheckpointEntry, DirectoryOptions, LogDirectory};
 pub use error::{LogError, may_be_of_flush};
 pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
@@ -94,6 +101,8 @@ pub(crate) use remainder::end_of_nonzero;
 pub use remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
 pub use replay::{ScanStop, discontinuity, replay_batch};
 pub use segment::{extension, parse_segment_name, segment_path};
+pub(crate) use space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, default_reserve};
+pub(crate) use space_monitor::RESERVE_FILE;
 pub use stop::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
 pub use tail::TailBudget;
 pub use unwritten::UnwrittenBytes;

@@ -333,7 +333,7 @@ impl Opening<'_> {
         {
             dropped.push(first.remove());
         }
-        let renamed = retention::rename_files(self.directory.disk(), &self.path, &dropped).await?;
+        let renamed = retention::rename_files(self.directory, &self.path, &dropped).await?;
         self.leftovers.extend(renamed.into_iter().flatten());
         Ok(())
     }
@@ -587,7 +587,7 @@ impl Opening<'_> {
         state: &LogState,
     ) -> Result<(), LogError> {
         let files = IndexFiles::of(index);
-        files.write(self.directory.disk(), &self.path).await?;
+        files.write_or_remove(self.directory, &self.path).await?;
         let end = state.log_end_offset;
         if self.snapshots.contains(&end) {
             return Ok(());

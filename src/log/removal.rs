@@ -29,6 +29,9 @@ const STEP_SIZE: u64 = 1 << 20;
 /// left alone for half of the time. 4 GB take 3.5 s (measured).
 const PAUSE_MIN: Duration = Duration::from_micros(600);
 
+/// How often a delayed removal checks whether disk space is low, which ends the delay.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
 /// Files whose names go in one go: those of a few segments.
 const REMOVED_TOGETHER_MAX: usize = 16;
 
@@ -109,8 +112,9 @@ pub(super) async fn run(directory: LogDirectory) {
         let now = reactor.now();
         match removals.next_due() {
             None => changed.await,
-            Some(at) if at > now => {
-                reactor.timeout(at - now, changed).await;
+            Some(at) if at > now && !directory.is_low_on_space() => {
+                let wait = (at - now).min(SPACE_CHECK_INTERVAL);
+                reactor.timeout(wait, changed).await;
             }
             Some(_) => {
                 let next = removals.due.borrow_mut().pop_first();
@@ -162,11 +166,19 @@ async fn remove(directory: &LogDirectory, removal: Removal) {
         }
         remove_files(directory, some).await;
     }
-    if let Some(path) = path
-        && let Err(error) = disk.remove_dir_all(&path).await
+    if let Some(path) = &path
+        && let Err(error) = disk.remove_dir_all(path).await
         && error.kind() != ErrorKind::NotFound
     {
-        tracing::warn!(path = %path.display(), %error, "a deleted log stays on disk");
+        tracing::warn!(path = %path.display(), %error,
+            "failed to remove a deleted log's directory; the next startup will retry");
+    }
+    let removed = path.as_ref().or(files.first().map(|(file, _)| file));
+    if let Some(parent) = removed.and_then(|removed| removed.parent())
+        && directory.is_low_on_space()
+        && !directory.removes_nothing()
+    {
+        directory.commit_freed_space(parent).await;
     }
 }
 
@@ -231,7 +243,8 @@ async fn remove_files(directory: &LogDirectory, files: &[(PathBuf, u64)]) {
 
 fn stays(path: &Path, error: &std::io::Error) {
     if error.kind() != ErrorKind::NotFound {
-        tracing::warn!(path = %path.display(), %error, "a deleted file stays on disk");
+        tracing::warn!(path = %path.display(), %error,
+            "failed to remove a deleted file; the next startup will retry");
     }
 }
 

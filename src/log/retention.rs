@@ -19,8 +19,7 @@ use super::log::LogInner;
 use super::removal::Target;
 use super::segment::{Segment, extension, segment_path};
 use super::time_lookup::{segment_max_timestamp, sure_max_timestamp};
-use super::{BrokenRule, LogError, checkpoint, roll};
-use crate::io::Disk;
+use super::{BrokenRule, LogDirectory, LogError, checkpoint, roll};
 use crate::types::{Offset, Timestamp};
 
 /// Segments whose files are renamed in one go.
@@ -46,7 +45,12 @@ pub(super) async fn apply(
     log.check_open()?;
     let segments = live_segments(log);
     let count = count_too_much(log, &segments, high_watermark);
-    let count = add_too_old(log, &segments, count, high_watermark, now).await?;
+    let count = count.max(count_deleted(log, &segments, high_watermark));
+    let mut count = add_too_old(log, &segments, count, high_watermark, now).await?;
+    if log.directory.is_low_on_space() && log.core.borrow().segments.len() > 1 {
+        // Rolling needs space, so the active segment waits until the older ones are gone.
+        count = count.min(segments.len() - 1);
+    }
     let Some((last, end)) = count.checked_sub(1).and_then(|at| segments.get(at)) else {
         return Ok(false);
     };
@@ -61,6 +65,10 @@ pub(super) async fn apply(
             return Ok(false);
         }
         roll::roll(log, &active, now);
+        if *end <= log.checkpoint.log_start_offset() {
+            // The start does not move, but recovery must no longer begin in the rolled segment.
+            checkpoint::advance(log).await?;
+        }
     }
     raise_log_start(log, *end).await
 }
@@ -100,6 +108,14 @@ fn count_too_much(log: &LogInner, segments: &[Bounded], high_watermark: Offset) 
         rest.is_some() && is_deletable(bounded, high_watermark)
     };
     segments.iter().take_while(goes).count()
+}
+
+/// Returns 1 if space is low and the active segment holds only deleted records. Kafka would keep
+/// that segment until it is rolled, which a full disk prevents.
+fn count_deleted(log: &LogInner, segments: &[Bounded], high_watermark: Offset) -> usize {
+    let start = log.state.borrow().log_start_offset;
+    let is_deleted = |first: &Bounded| first.1 <= start && is_deletable(first, high_watermark);
+    usize::from(log.directory.is_low_on_space() && segments.first().is_some_and(is_deleted))
 }
 
 /// `count` and the segments behind them that are too old.
@@ -178,7 +194,7 @@ pub(super) async fn drop_old_segments(
     log.check_open()?;
     let dropped = take_out(log, below);
     let delay = log.config.borrow().file_delete_delay;
-    let renamed = rename_files(log.directory.disk(), &log.path, &dropped).await;
+    let renamed = rename_files(&log.directory, &log.path, &dropped).await;
     let renamed = renamed.inspect_err(|error| log.directory.fail(error))?;
     for (segment, files) in dropped.iter().zip(renamed) {
         let target = Target::Segment {
@@ -227,9 +243,26 @@ fn drops_ahead(log: &LogInner, segment: &Segment) -> bool {
         && segment.end_offset.get() <= log.state.borrow().log_start_offset
 }
 
+/// Renames files in order, and waits briefly for free space if a new name needs it.
+async fn rename_each(
+    directory: &LogDirectory,
+    names: &[(PathBuf, PathBuf)],
+) -> Vec<std::io::Result<()>> {
+    let disk = directory.disk();
+    let mut wait = directory.space_wait();
+    let mut outcomes = disk.rename_each(names.to_vec()).await;
+    while let Some(Err(error)) = outcomes.last()
+        && wait.should_retry(error).await
+    {
+        outcomes.pop();
+        outcomes.extend(disk.rename_each(names[outcomes.len()..].to_vec()).await);
+    }
+    outcomes
+}
+
 /// Renames the files of segments out of use; the new names and sizes of each segment's.
 pub(super) async fn rename_files(
-    disk: &Disk,
+    directory: &LogDirectory,
     log_path: &Path,
     segments: &[Rc<Segment>],
 ) -> Result<Vec<Vec<(PathBuf, u64)>>, LogError> {
@@ -243,7 +276,7 @@ pub(super) async fn rename_files(
             })
         });
         let names: Vec<_> = names.collect();
-        let outcomes = disk.rename_each(names.clone()).await;
+        let outcomes = rename_each(directory, &names).await;
         let mut named = names.into_iter().zip(outcomes);
         for segment in some {
             let mut files = Vec::new();

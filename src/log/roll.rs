@@ -106,8 +106,7 @@ pub(super) async fn create(
     log.directory.mark_dirty(&log);
     zero_ahead::zero_if_needed(&log, &segment);
     let path = segment_path(&log.path, segment.base_offset, extension::SNAPSHOT);
-    let written = disk.write_file(&path, snapshot).await;
-    written.map_err(|error| LogError::replacing(&path, error))?;
+    log.space_wait().write_file(&path, &snapshot).await?;
     let synced = disk.sync_dir(&log.path).await;
     synced.map_err(|error| LogError::flush(&log.path, error))?;
     segment.names_synced.set(true);
@@ -118,7 +117,8 @@ pub(super) async fn create(
 async fn make_file(log: &LogInner, path: &Path) -> Result<File, LogError> {
     let failed = |error| LogError::io(path, error);
     let options = log.directory.locked_for_writing(true);
-    let opened = log.directory.disk().open(path, options).await;
+    let open = || log.directory.disk().open(path, options.clone());
+    let opened = log.space_wait().retry(open).await;
     let file = opened.map_err(failed)?;
     if file.size() > 0 {
         // Left over from a log that was longer before it was cut.
@@ -143,7 +143,10 @@ async fn seal(
         .await?;
     log.directory.check_works()?;
     finish_file(&log, &segment).await?;
-    write_indexes(&log, &segment).await?;
+    let files = index_files(&segment);
+    let names = log.names.acquire(1).await;
+    files.write_or_remove(&log.directory, &log.path).await?;
+    drop(names);
     segment.is_sealed.set(true);
     segment.file.replace(None);
     segment.changed.notify_all();
@@ -175,10 +178,13 @@ pub(super) async fn finish_file(log: &LogInner, segment: &Segment) -> Result<(),
 
 /// Writes both index files of a segment as they are in memory.
 pub(super) async fn write_indexes(log: &LogInner, segment: &Segment) -> Result<(), LogError> {
-    let index = segment
-        .loaded_index()
-        .expect("the index of a segment is loaded until sealed");
-    let files = IndexFiles::of(&index.borrow());
+    let files = index_files(segment);
     let _names = log.names.acquire(1).await;
-    files.write(log.directory.disk(), &log.path).await
+    files.write_with_retries(&log.directory, &log.path).await
+}
+
+fn index_files(segment: &Segment) -> IndexFiles {
+    let index = segment.loaded_index();
+    let index = index.expect("the index of a segment is loaded until sealed");
+    IndexFiles::of(&index.borrow())
 }

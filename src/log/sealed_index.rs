@@ -135,7 +135,10 @@ pub(super) async fn make_anew(
         // A truncation has made it the active one.
         return Ok(index);
     }
-    if let Err(error) = files.write(log.directory.disk(), &log.path).await {
+    // Deletions need the last free blocks more than this index does.
+    if !log.directory.is_low_on_space()
+        && let Err(error) = files.write(log.directory.disk(), &log.path).await
+    {
         // Without room they are made again the next time.
         log.directory.fail_if_flush(&error);
         tracing::warn!(%error, "an index could not be written anew");

@@ -68,8 +68,7 @@ async fn write_state_files(log: &LogInner) -> Result<(), LogError> {
         (snapshot_path, snapshot),
         (epochs_path, epochs.into_bytes()),
     ] {
-        let written = log.directory.disk().write_file(&path, contents).await;
-        written.map_err(|error| LogError::replacing(&path, error))?;
+        log.space_wait().write_file(&path, &contents).await?;
     }
     Ok(())
 }
@@ -124,7 +123,8 @@ async fn put_aside(
     let aside = directory.path_aside(&name, DELETED_SUFFIX);
     let disk = directory.disk();
     let failed = |error| LogError::io(&path, error);
-    disk.rename(&path, &aside).await.map_err(failed)?;
+    let renamed = directory.space_wait().retry(|| disk.rename(&path, &aside));
+    renamed.await.map_err(failed)?;
     let synced = disk.sync_dir(directory.path()).await;
     synced.map_err(|error| LogError::flush(directory.path(), error))?;
     directory.removals().forget_below(&path);

@@ -8,8 +8,11 @@
 //! - A write is a task of its own that is never dropped; what it covers counts only when it has
 //!   completed, and only as part of the gap-free prefix.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use super::log::{Core, LogInner};
 use super::segment::{Segment, align_down, align_up, extension, segment_path};
@@ -214,9 +217,62 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
             } else {
                 task.await
             };
+            let result = match result {
+                Err(error) => Box::pin(rewrite(&log, &segment, start..end, error)).await,
+                written => written,
+            };
             completed(&log, &segment, end, share, is_covered, result);
         })
         .detach();
+}
+
+/// Repeats a write that failed with `error` for as long as the cause is a full disk.
+async fn rewrite(
+    log: &LogInner,
+    segment: &Rc<Segment>,
+    range: Range<u64>,
+    mut error: std::io::Error,
+) -> std::io::Result<WriteBuffer> {
+    let mut wait = log.space_wait();
+    let position = align_down(range.start);
+    while wait.should_retry(&error).await
+        && let Some(file) = segment.open_file()
+    {
+        // The failed write took its buffer. An earlier write completed the bytes before the range.
+        let head_size = (range.start - position) as usize;
+        let head = match head_size {
+            0 => Bytes::new(),
+            size => file.read_at(position, size, IoClass::Commit).await?,
+        };
+        if head.len() != head_size || log.directory.has_failed() {
+            break;
+        }
+        let buffer = refill(log, segment, &head, &range);
+        match file.write_at(buffer, position, IoClass::Commit).await {
+            Err(again) => error = again,
+            written => return written,
+        }
+    }
+    Err(error)
+}
+
+/// Builds the buffer of a write in flight again: `head`, then `range` from the tail.
+fn refill(log: &LogInner, segment: &Rc<Segment>, head: &[u8], range: &Range<u64>) -> WriteBuffer {
+    let size = align_up(range.end) - align_down(range.start);
+    let mut buffer = log.directory.write_buffer(size as usize);
+    buffer.extend(head);
+    let core = log.core.borrow();
+    let (mut at, mut number) = (range.start, core.written_number);
+    while at < range.end {
+        let batch = core.tail.get(number);
+        let batch = batch.expect("unwritten batches are in the tail");
+        if Rc::ptr_eq(&batch.segment, segment) && batch.end_position() > at {
+            let (from, missing) = (at - batch.position, range.end - at);
+            at += batch.copy_from(from as usize, &mut buffer, missing as usize) as u64;
+        }
+        number += 1;
+    }
+    buffer.finish()
 }
 
 /// What zeros ahead and the write window go by.
@@ -289,6 +345,7 @@ fn completed(
     let charges = advance_written(&mut core);
     let written = core.written_bytes - before;
     log.directory.unwritten().written(written);
+    log.directory.space().settle(written);
     drop(core);
     if !waits_for_flush {
         log.directory.committer().cached(share.size);

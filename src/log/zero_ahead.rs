@@ -120,7 +120,7 @@ pub(super) fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     segment
         .zero_reserved
         .set(segment.zero_reserved.get() - passed);
-    let granted = align_down(log.directory.reserve_zeros(to - from));
+    let granted = reserve(log, to - from);
     if granted == 0 {
         return;
     }
@@ -137,11 +137,22 @@ pub(super) fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
                 log.directory.fail(&error);
             }
             drop(turn);
+            log.directory.space().settle(granted);
             segment.zeroing.set(None);
             segment.changed.notify_all();
             log.directory.mark_dirty(&log);
         })
         .detach();
+}
+
+/// Takes up to `size` bytes from the budget for zeros and from the free disk space.
+fn reserve(log: &LogInner, size: u64) -> u64 {
+    let granted = align_down(log.directory.reserve_zeros(size));
+    if granted == 0 || log.directory.space().claim_optional(granted) {
+        return granted;
+    }
+    log.directory.release_zeros(granted);
+    0
 }
 
 /// Zeros chunk after chunk, then syncs the size that contains them. Begins behind what the appender
@@ -160,11 +171,13 @@ async fn zero(
     let mut at = from;
     while at < end {
         let chunk_end = (at + CHUNK_SIZE).min(end);
-        if segment.submitted_position.get() > at || log.is_closed.get() {
+        let is_overtaken = segment.submitted_position.get() > at;
+        if is_overtaken || log.is_closed.get() || log.directory.is_low_on_space() {
             break;
         }
         segment.zeroing.set(Some((at, chunk_end)));
-        let zeroed = file.write_zeros(at, chunk_end, IoClass::Background).await;
+        let write = || file.write_zeros(at, chunk_end, IoClass::Background);
+        let zeroed = log.space_wait().retry(write).await;
         zeroed.map_err(|error| LogError::io(&path, error))?;
         at = chunk_end;
         // The writer may enter what is zeroed; nothing is being zeroed while the size is synced.

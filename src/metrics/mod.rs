@@ -30,6 +30,7 @@ mod tests;
 pub use histogram::Summary;
 pub use names::{Counter, Distribution, Gauge, Metric, Unit};
 pub use prometheus::{Broker, CONTENT_TYPE, prometheus_text};
+pub(crate) use prometheus::{LogDirSpace, log_dir_space_text};
 pub use shard_metrics::ShardMetrics;
 pub use snapshot::{ApiSnapshot, HistogramSnapshot, Snapshot};
 pub use stage::{Stage, StageClock};

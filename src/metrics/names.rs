@@ -174,6 +174,27 @@ pub const LOG_DIRECTORY_FREE: Metric = Metric {
     doc: "Free bytes of a log directory's file system.",
 };
 
+/// Labelled like [`LOG_DIRECTORY_ONLINE`].
+pub(super) const LOG_DIRECTORY_FULL: Metric = Metric {
+    name: "log_directory_full",
+    unit: Unit::Count,
+    doc: "1 while a log directory rejects produce requests for lack of disk space.",
+};
+
+/// Labelled like [`LOG_DIRECTORY_ONLINE`].
+pub(super) const LOG_DIRECTORY_RESERVE: Metric = Metric {
+    name: "log_directory_reserve",
+    unit: Unit::Bytes,
+    doc: "Free bytes below which a log directory rejects produce requests.",
+};
+
+/// Labelled like [`LOG_DIRECTORY_ONLINE`].
+pub(super) const LOG_DIRECTORY_REJECTED: Metric = Metric {
+    name: "log_directory_rejected_batches",
+    unit: Unit::Count,
+    doc: "Produced batches that a log directory rejected for lack of disk space.",
+};
+
 /// The rows that are not of a shard.
 pub const FAMILIES: &[Metric] = &[
     REQUEST_TIME,
@@ -183,4 +204,7 @@ pub const FAMILIES: &[Metric] = &[
     UPTIME,
     LOG_DIRECTORY_ONLINE,
     LOG_DIRECTORY_FREE,
+    LOG_DIRECTORY_FULL,
+    LOG_DIRECTORY_RESERVE,
+    LOG_DIRECTORY_REJECTED,
 ];

@@ -10,8 +10,9 @@ use std::time::Duration;
 use crate::types::ErrorCode;
 
 use super::names::{
-    BUILD_INFO, Counter, Distribution, Gauge, LOG_DIRECTORY_FREE, LOG_DIRECTORY_ONLINE, Metric,
-    REQUEST_ERRORS, REQUEST_TIME, STAGE_TIME, UPTIME, Unit,
+    BUILD_INFO, Counter, Distribution, Gauge, LOG_DIRECTORY_FREE, LOG_DIRECTORY_FULL,
+    LOG_DIRECTORY_ONLINE, LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE, Metric, REQUEST_ERRORS,
+    REQUEST_TIME, STAGE_TIME, UPTIME, Unit,
 };
 use super::snapshot::{HistogramSnapshot, Snapshot};
 
@@ -92,6 +93,31 @@ pub fn prometheus_text(broker: &Broker<'_>, shards: &[Snapshot]) -> String {
         text.histogram(&metric, &[], histogram);
     }
     text.apis(broker, &all);
+    text.out
+}
+
+/// The state of a log directory's disk reserve.
+#[derive(Clone, Debug)]
+pub(crate) struct LogDirSpace {
+    pub(crate) path: String,
+    pub(crate) is_full: bool,
+    pub(crate) reserve_bytes: u64,
+    pub(crate) rejected_batches: u64,
+}
+
+/// Returns the metrics of the disk reserves, to append to [`prometheus_text`].
+pub(crate) fn log_dir_space_text(directories: &[LogDirSpace]) -> String {
+    let mut text = Text::default();
+    let mut family = |metric: &Metric, kind: &str, value: fn(&LogDirSpace) -> u64| {
+        text.head(metric, kind);
+        let name = full_name(metric, kind == "counter");
+        for directory in directories {
+            text.sample(&name, &[("directory", &directory.path)], value(directory));
+        }
+    };
+    family(&LOG_DIRECTORY_FULL, "gauge", |of| of.is_full.into());
+    family(&LOG_DIRECTORY_RESERVE, "gauge", |of| of.reserve_bytes);
+    family(&LOG_DIRECTORY_REJECTED, "counter", |of| of.rejected_batches);
     text.out
 }
 

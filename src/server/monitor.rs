@@ -12,7 +12,10 @@ use crate::config::{BrokerConfig, HostPort, MetricsListener};
 use crate::http::{self, Request, Response, Status};
 use crate::io::{Listener, Mailbox, Reactor, SocketBuffers};
 use crate::metadata::Endpoint;
-use crate::metrics::{Broker, CONTENT_TYPE, Counter, Gauge, Snapshot, prometheus_text};
+use crate::metrics::{
+    Broker, CONTENT_TYPE, Counter, Gauge, LogDirSpace, Snapshot, log_dir_space_text,
+    prometheus_text,
+};
 use crate::protocol::ApiKey;
 use crate::shard::{LogDirState, Shard, ShardError};
 use crate::types::Monotonic;
@@ -111,7 +114,7 @@ impl Monitor {
             log_dirs: &log_dirs.collect::<Vec<_>>(),
             api_name: |key| ApiKey::from_code(key).map(ApiKey::name),
         };
-        prometheus_text(&broker, shards)
+        prometheus_text(&broker, shards) + &log_dir_space_text(&self.shard.log_dir_spaces())
     }
 
     fn status(&self, shards: &[Snapshot], log_directories: &[LogDirState]) -> String {
@@ -126,6 +129,8 @@ impl Monitor {
             }),
         });
         let log_dirs = self.config.log_dirs.iter();
+        let spaces = self.shard.log_dir_spaces();
+        let log_directories = log_directories.iter().zip(&spaces);
         let status = BrokerStatus {
             version: env!("CARGO_PKG_VERSION"),
             cluster_id: &self.cluster_id,
@@ -133,7 +138,7 @@ impl Monitor {
             uptime_s: self.reactor.now().since(self.started).as_secs(),
             listeners: listeners.collect(),
             log_dirs: log_dirs.map(|path| path.display().to_string()).collect(),
-            log_directories: log_directories.iter().map(LogDirStatus::new).collect(),
+            log_directories: log_directories.map(LogDirStatus::new).collect(),
             topics: self.shard.image().topics().count(),
             shards: shards.iter().map(ShardStatus::new).collect(),
         };
@@ -174,16 +179,21 @@ struct LogDirStatus {
     offline: Option<String>,
     free_bytes: u64,
     total_bytes: u64,
+    /// Whether it rejects produce requests for lack of disk space.
+    full: bool,
+    reserve_bytes: u64,
 }
 
 impl LogDirStatus {
-    fn new(state: &LogDirState) -> LogDirStatus {
+    fn new((state, space): (&LogDirState, &LogDirSpace)) -> LogDirStatus {
         LogDirStatus {
             path: state.path.display().to_string(),
             directory_id: state.directory_id.map(|id| id.to_string()),
             offline: state.offline.clone(),
             free_bytes: state.free_bytes,
             total_bytes: state.total_bytes,
+            full: space.is_full,
+            reserve_bytes: space.reserve_bytes,
         }
     }
 }

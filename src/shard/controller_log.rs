@@ -118,8 +118,8 @@ impl ControllerDriver {
         if !records.is_empty() {
             tracing::warn!(
                 partitions = records.len(),
-                "partitions are led in a later epoch than the metadata log says: clients may have \
-                 seen later ones, as when it was restored from an older copy"
+                "raising leader epochs above those in the metadata log, which may have been \
+                 restored from an older backup; clients may have seen later epochs"
             );
         }
         for some in records.chunks(RECORDS_PER_REQUEST_MAX) {
@@ -141,8 +141,8 @@ impl ControllerDriver {
         Ok(())
     }
 
-    /// Serves requests until the broker stops or the metadata log fails. While its disk is full,
-    /// what changes nothing is served, and the broker goes on for those who read.
+    /// Serves requests until the broker stops or the metadata log fails. If the log's directory
+    /// is read-only for lack of space, only requests that change nothing succeed.
     pub(super) async fn run(mut self) {
         let queue = ControllerQueue::default();
         *self.core.controller.borrow_mut() = Some(queue.clone());
@@ -192,8 +192,9 @@ impl ControllerDriver {
             return done(Ok(outcome.reply));
         }
         let made = partitions_made(&outcome.records);
-        if made > 0 && directories.is_empty() {
-            let message = "No log directory of the broker takes new partitions.";
+        if made as u64 > self.core.partitions_that_fit(&directories) {
+            let message = "No log directory can hold the new partitions: each is offline or has \
+                           too little free space. Free disk space, or check the broker's log.";
             let refused = outcome.reply.refused(ErrorCode::KafkaStorageError, message);
             return done(Ok(refused));
         }
@@ -202,7 +203,8 @@ impl ControllerDriver {
             && left < made
         {
             let message = format!(
-                "The broker has descriptors for {left} more partitions; raise RLIMIT_NOFILE."
+                "The broker's open file limit allows only {left} more partitions; raise \
+                 RLIMIT_NOFILE."
             );
             let refused = outcome.reply.refused(ErrorCode::PolicyViolation, &message);
             return done(Ok(refused));
@@ -260,7 +262,7 @@ impl ControllerDriver {
             delta: Arc::clone(&delta),
         }) {
             if let Some(Reply::Applied(Err(error))) = reply.await {
-                tracing::error!(%error, "a change of the metadata could not be carried out");
+                tracing::error!(%error, "failed to apply a metadata change");
             }
         }
         self.core.publish(Arc::clone(&image));

@@ -8,8 +8,9 @@
 //! # Non-obvious
 //! - With several directories the partitions of a failed one are gone, as Kafka's are. The broker
 //!   ends when the first, which has the metadata, fails; so it does with its only one.
-//! - One that is full takes nothing more, which is all: its partitions are read on, and while the
-//!   metadata's is full topics stay as they are.
+//! - A directory whose free space is down to its reserve rejects records and new partitions, and
+//!   does everything else ([`SpaceBudget`]).
+//! - A directory in which a write was abandoned for lack of space is read-only until a restart.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,9 +29,10 @@ use super::startup::PreparedDirectory;
 use crate::controller::DirectorySpace;
 use crate::log::{
     DirectoryFault, DirectoryOptions, DirectoryState, FlushFault, Landmark, LogDirectory, LogError,
-    SmallWrites, UnwrittenBytes,
+    SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes, default_reserve,
 };
 use crate::metadata::PartitionImage;
+use crate::metrics::LogDirSpace;
 use crate::types::{DirectoryId, ShardId};
 
 /// The place in `log.dirs` of the one with the metadata log.
@@ -45,6 +47,9 @@ const ZERO_AHEAD_BYTES_MAX: u64 = 256 << 20;
 
 /// How often somebody looks who waits for a directory in which no logs are made or deleted.
 const LOG_CHANGES_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Disk space of an empty partition after a clean stop: its directory and small files.
+const EMPTY_PARTITION_SIZE: u64 = 32 << 10;
 
 /// Whether logs are being made or deleted in a directory, by any shard. Clones are the same.
 #[derive(Clone, Default)]
@@ -81,6 +86,7 @@ pub(super) struct DirectoryPlan {
     pub(super) fault: DirectoryFault,
     pub(super) small_writes: SmallWrites,
     pub(super) unwritten: UnwrittenBytes,
+    pub(super) space: SpaceBudget,
     pub(super) log_changes: LogChanges,
     /// Why it could not be used at the start.
     pub(super) refused: Option<String>,
@@ -89,6 +95,10 @@ pub(super) struct DirectoryPlan {
 impl DirectoryPlan {
     fn is_online(&self) -> bool {
         self.refused.is_none() && !self.fault.has_failed()
+    }
+
+    fn accepts_partitions(&self) -> bool {
+        self.is_online() && self.space.level() != SpaceLevel::Full
     }
 
     /// Whether its partitions can be read.
@@ -207,6 +217,7 @@ impl Core {
         prepared: &[PreparedDirectory],
     ) -> Result<Arc<[DirectoryPlan]>, ShardError> {
         let mut by_disk: BTreeMap<u64, (FlushFault, SmallWrites)> = BTreeMap::new();
+        let mut claims = BTreeMap::new();
         let mut directories = Directories::default();
         for (index, prepared) in prepared.iter().enumerate() {
             let disks = prepared.facts.iter().flat_map(|facts| &facts.disks);
@@ -219,6 +230,7 @@ impl Core {
                 fault: DirectoryFault::on(flushes),
                 small_writes: small_writes.into_iter().next().unwrap_or_default(),
                 unwritten: UnwrittenBytes::default(),
+                space: self.space_budget(prepared, &mut claims),
                 log_changes: LogChanges::default(),
                 refused: prepared.refused.clone(),
             };
@@ -232,7 +244,7 @@ impl Core {
             }
             if let Some(reason) = &plan.refused {
                 tracing::error!(directory = %plan.path.display(), reason,
-                    "this log directory is offline; its partitions are not served");
+                    "the log directory is offline; its partitions are not served");
             }
             directories.plans.push(plan);
             directories.open.push(open);
@@ -240,6 +252,21 @@ impl Core {
         let plans = directories.plans.clone().into();
         self.have_directories(directories);
         Ok(plans)
+    }
+
+    /// Creates a directory's budget. Directories on one file system share their claims.
+    fn space_budget(
+        &self,
+        prepared: &PreparedDirectory,
+        claims_by_device: &mut BTreeMap<u64, SpaceClaims>,
+    ) -> SpaceBudget {
+        let Some(facts) = &prepared.facts else {
+            return SpaceBudget::unmanaged();
+        };
+        let configured = self.config.settings.number("log.disk.reserve.bytes");
+        let reserve = u64::try_from(configured).unwrap_or(default_reserve(facts.total_bytes));
+        let claims = claims_by_device.entry(facts.directory.0).or_default();
+        SpaceBudget::new(claims.clone(), reserve, facts.free_bytes)
     }
 
     /// Opens the directories on this shard, once.
@@ -312,7 +339,7 @@ impl Core {
             }),
             ..DirectoryOptions::new(plan.path.clone(), self.tail_budget.clone())
         };
-        LogDirectory::open(&self.reactor, options).await
+        LogDirectory::open_with_budget(&self.reactor, options, plan.space.clone()).await
     }
 
     /// A log directory has failed on this shard: every shard looks.
@@ -363,7 +390,7 @@ impl Core {
             return None;
         }
         Some(ShardError::Storage(format!(
-            "{reason}; the broker ends, for it keeps the metadata there"
+            "{reason}; the broker is stopping because this directory holds the metadata log"
         )))
     }
 
@@ -371,10 +398,12 @@ impl Core {
     /// made or deleted the disk hangs, and a deleted name may not be free.
     async fn free_directories(&self) -> Vec<(DirectoryId, LogDirectory)> {
         loop {
-            let is_free =
-                |plan: &DirectoryPlan| plan.is_online() && !plan.log_changes.are_under_way();
+            let is_free = |plan: &DirectoryPlan| {
+                plan.accepts_partitions() && !plan.log_changes.are_under_way()
+            };
             let free = self.directories_that(is_free);
-            if !free.is_empty() || self.online_directories().is_empty() {
+            let accepting = self.directories_that(DirectoryPlan::accepts_partitions);
+            if !free.is_empty() || accepting.is_empty() {
                 return free;
             }
             self.reactor.sleep(LOG_CHANGES_LOOK_INTERVAL).await;
@@ -399,7 +428,9 @@ impl Core {
                         has_lost_one = true;
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "no new partitions go where nothing is known");
+                        tracing::warn!(%error,
+                            "failed to measure a log directory's free space; it gets no new \
+                             partitions");
                     }
                 }
             }
@@ -408,6 +439,16 @@ impl Core {
                 return spaces;
             }
         }
+    }
+
+    /// Returns how many empty partitions fit into these directories above their reserves.
+    pub(super) fn partitions_that_fit(&self, spaces: &[DirectorySpace]) -> u64 {
+        let fitting = spaces.iter().filter_map(|space| {
+            let directory = self.opened_directory(space.directory_id)?;
+            let reserve = directory.space_budget().reserve();
+            Some(space.free_bytes.saturating_sub(reserve) / EMPTY_PARTITION_SIZE)
+        });
+        fitting.sum()
     }
 
     /// Waits until all failed flushes are noted on disk: before the process ends.
@@ -440,6 +481,19 @@ impl Shard {
         states
     }
 
+    /// Returns the state of each log directory's disk reserve, in the order of `log.dirs`.
+    pub(crate) fn log_dir_spaces(&self) -> Vec<LogDirSpace> {
+        let directories = self.core.directories.borrow();
+        let spaces = directories.plans.iter().map(|plan| LogDirSpace {
+            path: plan.path.display().to_string(),
+            is_full: plan.space.level() == SpaceLevel::Full
+                || plan.fault.state() == DirectoryState::Full,
+            reserve_bytes: plan.space.reserve(),
+            rejected_batches: plan.space.rejected_count(),
+        });
+        spaces.collect()
+    }
+
     /// Whether this node has a partition in a directory that is offline. With one directory never:
     /// the broker ends with it.
     pub fn has_lost(&self, partition: &PartitionImage) -> bool {
@@ -453,5 +507,15 @@ impl Shard {
 }
 
 pub(super) fn storage(error: LogError) -> ShardError {
-    ShardError::Storage(error.to_string())
+    ShardError::Storage(with_remedy(&error))
+}
+
+/// Returns an error's message, with the remedy if the cause is a full disk.
+pub(super) fn with_remedy(error: &LogError) -> String {
+    match error {
+        LogError::Io { .. } if error.is_no_space() => {
+            format!("{error}; the disk is full, so free some space and start the broker again")
+        }
+        error => error.to_string(),
+    }
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use super::broken_promise::{self, BrokenPromise};
 use super::core::Core;
+use super::directories::with_remedy;
 use super::error::ShardError;
 use super::message::leads;
 use super::replica::Replica;
@@ -22,7 +23,8 @@ use crate::config::{AckClass, BrokerConfig, Overrides, TopicConfig, unclean_elec
 use crate::controller::LogsAhead;
 use crate::io::{Notify, Semaphore, Task};
 use crate::log::{
-    CHECKPOINT_FILE, DamageReport, Landmark, Log, LogConfig, LogError, OpenLog, RecoveryReport,
+    CHECKPOINT_FILE, DamageReport, Landmark, Log, LogConfig, LogDirectory, LogError, OpenLog,
+    RecoveryReport,
 };
 use crate::metadata::{
     ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, TopicImage, is_internal_topic,
@@ -355,29 +357,10 @@ impl Core {
             self.not_opened(partition, &name, &reason);
             return Ok(());
         };
-        let open = self.open_log(partition, name.clone(), &config);
-        let fail = |reason: String| ShardError::Partition {
-            partition: name.to_string(),
-            reason,
-        };
-        let (log, report) = match Log::open(&directory, open).await {
+        let open = || self.open_log(partition, name.clone(), &config);
+        let (log, report) = match open_with_retries(&directory, open).await {
             Ok(opened) => opened,
-            Err(error @ (LogError::Corrupt { .. } | LogError::Elsewhere { .. })) => {
-                // Nothing is cut; the others are served.
-                self.report_offline(&name, &error);
-                self.offline.borrow_mut().insert(partition);
-                return Ok(());
-            }
-            // While it runs, one partition makes no end of a broker, nor does a disk without room;
-            // a start needs all, and some room.
-            Err(error) if self.can_do_without(&directory) || self.server.borrow().is_some() => {
-                if self.can_do_without(&directory) || error.is_no_space() {
-                    directory.fail(&error);
-                }
-                self.not_opened(partition, &name, &error);
-                return Ok(());
-            }
-            Err(error) => return Err(fail(error.to_string())),
+            Err(error) => return self.open_failed(partition, &name, &directory, &error),
         };
         log_missing(&name, &report);
         broken_promise::at_open(self, &log).await;
@@ -389,6 +372,36 @@ impl Core {
         if directory.is_lost() && self.has_several_directories() {
             // It was told before this partition was there to hear it.
             self.take_offline(&replica);
+        }
+        Ok(())
+    }
+
+    /// Takes a partition offline whose log failed to open, or returns an error to end startup.
+    fn open_failed(
+        &self,
+        partition: TopicIdPartition,
+        name: &TopicPartition,
+        directory: &LogDirectory,
+        error: &LogError,
+    ) -> Result<(), ShardError> {
+        if matches!(error, LogError::Corrupt { .. } | LogError::Elsewhere { .. }) {
+            // Nothing is truncated, and the other partitions are still served.
+            self.report_offline(name, error);
+            self.offline.borrow_mut().insert(partition);
+        } else if error.is_out_of_space() {
+            // The broker must run so that topics can be deleted to free space.
+            self.not_opened(partition, name, &with_remedy(error));
+        } else if self.can_do_without(directory) || self.server.borrow().is_some() {
+            // One partition does not end a running broker.
+            if self.can_do_without(directory) || error.is_no_space() {
+                directory.fail(error);
+            }
+            self.not_opened(partition, name, error);
+        } else {
+            return Err(ShardError::Partition {
+                partition: name.to_string(),
+                reason: error.to_string(),
+            });
         }
         Ok(())
     }
@@ -557,6 +570,21 @@ impl Core {
             }
         }
         hardened
+    }
+}
+
+/// Opens a log, and waits briefly for free space if the disk is full. A failed attempt leaves the
+/// files as a crash during recovery would.
+async fn open_with_retries(
+    directory: &LogDirectory,
+    options: impl Fn() -> OpenLog,
+) -> Result<(Log, RecoveryReport), LogError> {
+    let mut wait = directory.space_wait();
+    loop {
+        match Log::open(directory, options()).await {
+            Err(error) if wait.should_repeat(&error).await => {}
+            outcome => return outcome,
+        }
     }
 }
 

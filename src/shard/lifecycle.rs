@@ -126,7 +126,8 @@ impl Shard {
             latest_epoch::note(core, epoch).await;
         }
         core.reactor.spawn(driver.run()).detach();
-        for (index, _) in core.opened_directories() {
+        for (index, directory) in core.opened_directories() {
+            directory.start_space_monitor().await;
             let writing = write_checkpoints(Rc::clone(core), index);
             core.reactor.spawn(writing).detach();
             let retaining = retention::run(Rc::clone(core), index);

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::directories::with_remedy;
 use super::error::ShardError;
 use crate::batch::{
     BatchBuilder, BatchIter, BatchOptions, BatchView, CrcCheck, Decompressor, RecordIter,
@@ -54,8 +55,8 @@ impl MetadataLog {
         if start != 0 {
             // Nothing moves it: what was there said which topics there are.
             return Err(ShardError::Metadata(format!(
-                "the records before offset {start} are gone; restore {CLUSTER_METADATA_TOPIC}-0 \
-                 from a copy"
+                "the records before offset {start} are missing; restore {CLUSTER_METADATA_TOPIC}-0 \
+                 from a backup"
             )));
         }
         Ok(MetadataLog { log, progress })
@@ -85,7 +86,8 @@ impl MetadataLog {
             let read = self.log.read_cold(request).await.map_err(metadata_error)?;
             if read.pieces.is_empty() {
                 return Err(ShardError::Metadata(format!(
-                    "offset {offset} cannot be read"
+                    "no records were found at offset {offset}; restore {CLUSTER_METADATA_TOPIC}-0 \
+                     from a backup"
                 )));
             }
             replay_batches(&read.pieces, controller, &mut deleted)?;
@@ -161,10 +163,10 @@ impl MetadataLog {
 fn metadata_error(error: LogError) -> ShardError {
     ShardError::Metadata(match error {
         LogError::Corrupt { .. } => format!(
-            "{error}; restore {CLUSTER_METADATA_TOPIC}-0 from a copy (docs/operations.md says what \
-             to do without one)"
+            "{error}; restore {CLUSTER_METADATA_TOPIC}-0 from a backup (see docs/operations.md if \
+             you have none)"
         ),
-        error => error.to_string(),
+        error => with_remedy(&error),
     })
 }
 
@@ -192,7 +194,7 @@ fn replay_batches(
             let record = record.map_err(|e| corrupt(&e))?;
             let value = record
                 .value
-                .ok_or_else(|| corrupt(&"a record without a value"))?;
+                .ok_or_else(|| corrupt(&"a record has no value"))?;
             let record = MetadataRecord::decode(value).map_err(|e| corrupt(&e))?;
             if let MetadataRecord::RemoveTopic(removed) = &record {
                 deleted.insert(removed.topic_id);

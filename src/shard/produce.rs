@@ -24,7 +24,26 @@ const OWN_DISK_TIME_MIN: Duration = Duration::from_secs(1);
 /// A batch that is a smaller part of its request is copied.
 const SLICES_OF_REQUEST_MAX: usize = 16;
 
-const BEHIND: &str = "The disk is behind with what it has to write; try again later.";
+/// Says that nothing was stored, which REQUEST_TIMED_OUT does not: after a timeout, librdkafka
+/// treats an out-of-order error for the next batch as fatal.
+const BACKLOG: Rejection = (
+    ErrorCode::NotEnoughReplicas,
+    "The log directory's disk has too many pending writes; retry later.",
+);
+
+const DISK_FULL: Rejection = (
+    ErrorCode::KafkaStorageError,
+    "The log directory's disk is full. Writes resume when space is freed: delete topics or \
+     records, shorten retention, or add disk space.",
+);
+
+const AFTER_REJECTED: Rejection = (
+    ErrorCode::OutOfOrderSequenceNumber,
+    "An earlier batch of this producer was rejected; send that batch again first.",
+);
+
+/// A retriable error and its message.
+type Rejection = (ErrorCode, &'static str);
 
 /// The part of a Produce request that one shard owns, until all of it is answered.
 pub(super) struct ProduceCall {
@@ -166,7 +185,7 @@ pub(super) fn start(
     for (slot, item) in items.into_iter().enumerate() {
         let outcome = match (core.serving(&item.partition), Acks::from_wire(acks)) {
             (Ok(replica), Ok(acks)) => match core.refusal(&replica, &item) {
-                Some(error) => ProduceOutcome::failed(error, Some(BEHIND.into())),
+                Some((error, message)) => ProduceOutcome::failed(error, Some(message.into())),
                 None => {
                     replica.produce(core, item, acks, deadline, (Rc::clone(&call), slot));
                     continue;
@@ -182,15 +201,21 @@ pub(super) fn start(
 }
 
 impl Core {
-    /// Why a batch is to come again later.
-    fn refusal(&self, replica: &Replica, item: &ProduceItem) -> Option<ErrorCode> {
-        let has_room = !self.has_too_much_unwritten(replica);
-        if !has_room {
+    /// Returns why a batch cannot be appended now, if it cannot.
+    fn refusal(&self, replica: &Replica, item: &ProduceItem) -> Option<Rejection> {
+        let log = replica.log();
+        // The leader rejects batches for a log that is closed or has failed.
+        let rejection = if !log.admit(item.batch.size_in_bytes()) && log.takes_batches() {
+            Some(DISK_FULL)
+        } else if self.has_too_much_unwritten(replica) {
             self.metrics.increment(Counter::ProducesExpired);
-        }
-        let known = &replica.log().state().producers;
-        let refused = &replica.refused_producers;
-        refused.refusal(item.batch.producer(), known, has_room)
+            Some(BACKLOG)
+        } else {
+            None
+        };
+        let (known, refused) = (&log.state().producers, &replica.refused_producers);
+        let has_gap = refused.has_gap(item.batch.producer(), known, rejection.is_some());
+        rejection.or(has_gap.then_some(AFTER_REJECTED))
     }
 
     /// Whether the disk of a partition owes more than all requests in flight can be, those of all

@@ -9,48 +9,41 @@ use std::collections::VecDeque;
 
 use crate::batch::Producer;
 use crate::log_state::ProducerState;
-use crate::types::ErrorCode;
 
 /// Of one partition. More forget the oldest: most of its batches have come by then.
 const REFUSED_PRODUCERS_MAX: usize = 256;
-
-/// Says that nothing was stored, as REQUEST_TIMED_OUT does not: when the next batch of a producer
-/// is out of order after that, librdkafka gives up for good.
-const NO_ROOM: ErrorCode = ErrorCode::NotEnoughReplicas;
 
 /// The first batch that was refused of each, oldest first.
 #[derive(Default)]
 pub(super) struct RefusedProducers(RefCell<VecDeque<Producer>>);
 
 impl RefusedProducers {
-    /// Why a batch is to come again later: there is no room for it now; or it is behind the first
-    /// of its producer, who is told so as of any gap. Clients send it again then, or begin anew
-    /// under another epoch, when they have given that one up.
-    pub(super) fn refusal(
+    /// Returns whether a batch follows a rejected first batch of its producer. The client then
+    /// sends that batch again, or starts a new epoch. Remembers a first batch that `is_rejected`.
+    pub(super) fn has_gap(
         &self,
         producer: Option<Producer>,
         known: &ProducerState,
-        has_room: bool,
-    ) -> Option<ErrorCode> {
+        is_rejected: bool,
+    ) -> bool {
         let mut refused = self.0.borrow_mut();
-        if has_room && refused.is_empty() {
-            return None;
+        if !is_rejected && refused.is_empty() {
+            return false;
         }
-        let no_room = (!has_room).then_some(NO_ROOM);
         let Some(producer) = producer.filter(|producer| known.get(producer.id).is_none()) else {
-            return no_room;
+            return false;
         };
         if refused.iter().any(|first| is_behind(first, &producer)) {
-            return no_room.or(Some(ErrorCode::OutOfOrderSequenceNumber));
+            return true;
         }
         refused.retain(|first| first.id != producer.id);
-        if !has_room {
+        if is_rejected {
             if refused.len() == REFUSED_PRODUCERS_MAX {
                 refused.pop_front();
             }
             refused.push_back(producer);
         }
-        no_room
+        false
     }
 }
 

@@ -42,6 +42,8 @@ pub(super) struct Replica {
     /// Where the log started when a round of retention last looked: no segment at or behind it goes
     /// before the directory's file has a start that is not below.
     pub(super) noted_start: Cell<Offset>,
+    /// A retention step is running, possibly from an earlier round.
+    pub(super) is_in_retention: Cell<bool>,
 }
 
 impl Replica {
@@ -72,6 +74,7 @@ impl Replica {
             timer: Cell::new(None),
             is_noted: Cell::new(false),
             noted_start: Cell::new(0),
+            is_in_retention: Cell::new(false),
         });
         replica.step(
             core,

@@ -6,12 +6,14 @@ use std::time::Duration;
 use super::core::Core;
 use super::message::{Reply, Request};
 use super::replica::Replica;
-use crate::io::Semaphore;
-use crate::log::LogError;
-use crate::types::Timestamp;
+use crate::io::{Reactor, Semaphore};
+use crate::log::{LogDirectory, LogError};
 
 /// The first round comes no later than this after the start (Kafka's `log.initial.task.delay.ms`).
 const FIRST_ROUND: Duration = Duration::from_secs(30);
+
+/// The time between rounds while disk space is low.
+const LOW_SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Logs of a shard whose starts move at the same time, in each directory.
 const LOGS_AT_ONCE_MAX: usize = 32;
@@ -21,9 +23,24 @@ const LOGS_AT_ONCE_MAX: usize = 32;
 /// let the others fill up.
 pub(super) async fn run(core: Rc<Core>, directory: usize) {
     let interval = core.config.log_retention_check_interval;
-    core.reactor.sleep(interval.min(FIRST_ROUND)).await;
+    pause(&core, directory, interval.min(FIRST_ROUND)).await;
     while round(&core, directory).await {
-        core.reactor.sleep(interval).await;
+        pause(&core, directory, interval).await;
+    }
+}
+
+/// Sleeps for `time`, or until the directory is low on space.
+async fn pause(core: &Core, directory: usize, time: Duration) {
+    let (directory, began) = (core.directory_at(directory), core.reactor.now());
+    loop {
+        let left = time.saturating_sub(core.reactor.now().since(began));
+        core.reactor.sleep(left.min(LOW_SPACE_INTERVAL)).await;
+        let is_low = directory
+            .as_ref()
+            .is_some_and(LogDirectory::is_low_on_space);
+        if is_low || left <= LOW_SPACE_INTERVAL {
+            return;
+        }
     }
 }
 
@@ -56,9 +73,9 @@ pub(super) async fn apply(core: &Core, directory: usize) -> usize {
     let mut applying = Vec::new();
     for replica in replicas(core, directory) {
         let turn = turns.acquire(1).await;
-        let now = core.reactor.wall_clock();
+        let reactor = core.reactor.clone();
         applying.push(core.reactor.spawn(async move {
-            let moved = apply_to(&replica, now).await;
+            let moved = apply_to(&reactor, &replica).await;
             drop(turn);
             moved
         }));
@@ -70,12 +87,11 @@ pub(super) async fn apply(core: &Core, directory: usize) -> usize {
     moved_count
 }
 
-async fn apply_to(replica: &Replica, now: Timestamp) -> bool {
+async fn apply_to(reactor: &Reactor, replica: &Rc<Replica>) -> bool {
+    let (log, now) = (replica.log().clone(), reactor.wall_clock());
     let high_watermark = replica.leader().high_watermark();
-    let applied = replica.log().apply_retention(high_watermark, now).await;
-    if let Err(error) = applied {
-        report(replica, &error);
-    }
+    let step = async move { log.apply_retention(high_watermark, now).await.map(drop) };
+    run_step(reactor, replica, step).await;
     let start = replica.log().state().log_start_offset;
     replica.noted_start.replace(start) < start
 }
@@ -84,8 +100,39 @@ pub(super) async fn drop_old_segments(core: &Core, directory: usize) {
     for replica in replicas(core, directory) {
         // The start may have moved since: the directory's file does not say so yet.
         let noted_start = replica.noted_start.get();
-        if let Err(error) = replica.log().drop_old_segments(noted_start).await {
-            report(&replica, &error);
+        let log = replica.log().clone();
+        let step = async move {
+            log.drop_old_segments(noted_start).await?;
+            log.trim_if_low_on_space().await
+        };
+        run_step(&core.reactor, &replica, step).await;
+    }
+}
+
+/// Runs a retention step on one log. If the step waits for disk space, the round continues without
+/// it, because the other logs may free that space.
+async fn run_step(
+    reactor: &Reactor,
+    replica: &Rc<Replica>,
+    step: impl Future<Output = Result<(), LogError>> + 'static,
+) {
+    if replica.is_in_retention.replace(true) {
+        return;
+    }
+    let stepping = Rc::clone(replica);
+    let mut task = reactor.spawn(async move {
+        if let Err(error) = step.await {
+            report(&stepping, &error);
+        }
+        stepping.is_in_retention.set(false);
+    });
+    while reactor
+        .timeout(LOW_SPACE_INTERVAL, &mut task)
+        .await
+        .is_none()
+    {
+        if replica.log().is_directory_out_of_space() {
+            return task.detach();
         }
     }
 }
@@ -105,6 +152,6 @@ fn report(replica: &Replica, error: &LogError) {
         LogError::Closed | LogError::Failed { .. } | LogError::Full { .. }
     ) {
         let partition = replica.log().partition();
-        tracing::warn!(%partition, %error, "retention could not be applied");
+        tracing::warn!(%partition, %error, "failed to apply retention; the next round will retry");
     }
 }

@@ -109,6 +109,7 @@ pub(super) struct Driver {
     /// The last life ended by a kill or a power cut.
     was_interrupted: bool,
     is_network_cut: bool,
+    is_disk_full: bool,
     /// Operations that were stuck and have ended since: by a power cut, or by themselves.
     once_stuck_count: u64,
 }
@@ -150,6 +151,7 @@ impl Driver {
             shard_count: 0,
             was_interrupted: false,
             is_network_cut: false,
+            is_disk_full: false,
             once_stuck_count: 0,
         }
     }
@@ -386,6 +388,9 @@ impl Driver {
         if self.is_network_cut && self.chaos.coin() {
             self.heal();
         }
+        if self.is_disk_full && self.chaos.coin() {
+            self.free_disk();
+        }
         let drawn = self.chaos.below(24);
         let fault = match drawn {
             0..=2 => Fault::ConnectionReset,
@@ -435,6 +440,7 @@ impl Driver {
             }
             Fault::FullDisk => {
                 self.ledger.reached(State::DiskFull);
+                self.is_disk_full = true;
                 self.sim.set_disk_capacity(BROKER, FULL_DISK_SIZE);
             }
             Fault::HalfOpen => self.sim.forget_a_connection(self.clients),
@@ -446,6 +452,11 @@ impl Driver {
         self.ledger.reached(State::DiskSlow);
         let factor = 1 << self.chaos.below(7);
         self.sim.set_disk_slowness(BROKER, factor);
+    }
+
+    fn free_disk(&mut self) {
+        self.is_disk_full = false;
+        self.sim.set_disk_capacity(BROKER, DISK_SIZE);
     }
 
     fn heal(&mut self) {
@@ -473,7 +484,7 @@ impl Driver {
                 }
             }
         }
-        self.sim.set_disk_capacity(BROKER, DISK_SIZE);
+        self.free_disk();
         self.note_disk(life);
         let flush_errors = self.sim.fault_counts().flush_errors - life.faults.flush_errors;
         // What a failed flush has dropped is still read but never becomes durable: only a machine

@@ -80,7 +80,7 @@ impl Doomed {
         let lines = |what: &str| said.lines().filter(|line| line.contains(what)).count();
         assert_eq!(lines("a write or flush failed"), 1, "{said}");
         assert_eq!(lines("ringlog: the broker ended"), 1, "{said}");
-        assert_eq!(lines("keeps the metadata there"), 1, "{said}");
+        assert_eq!(lines("holds the metadata log"), 1, "{said}");
         assert!(said.contains(self.data.to_str().unwrap()), "{said}");
     }
 }

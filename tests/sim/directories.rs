@@ -232,7 +232,7 @@ fn the_broker_ends_with_the_metadatas_directory_and_with_the_device_below_it() {
         let ends = ends.borrow();
         let error = ends.iter().find_map(|end| end.clone().err());
         let said = error.expect("it is an error").to_string();
-        assert!(said.contains("keeps the metadata there"), "{said}");
+        assert!(said.contains("holds the metadata log"), "{said}");
         assert!(said.contains(failing), "{said}");
     }
 }

@@ -19,6 +19,7 @@ mod directories;
 mod exposition;
 mod fetch_sessions;
 mod frames;
+mod full_disk;
 mod hanging_disk;
 mod list_offsets;
 mod log_model;

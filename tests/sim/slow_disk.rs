@@ -174,8 +174,11 @@ fn a_disk_that_became_full_under_load_says_so() {
         world.set_disk_capacity(MachineId::FIRST, 1);
         owe(&reactor, &mut client).await;
         for _ in 0..10 {
-            assert_eq!(client.produced().await, ErrorCode::KafkaStorageError);
+            let error = client.produced().await;
+            let expected = [ErrorCode::RequestTimedOut, ErrorCode::KafkaStorageError];
+            assert!(expected.contains(&error), "{error:?}");
         }
+        // The appended batches still wait for space, which must not look like a slow disk.
         let error = client.try_produce(client.near, 100).await;
         assert_eq!(error, ErrorCode::KafkaStorageError);
     });

@@ -66,6 +66,15 @@ pub(super) const KEYS: &[Key] = &[
         .default("300000")
         .valid(Valid::AtLeast(1))
         .doc("How often the broker checks for segments to delete."),
+    Key::broker("log.disk.reserve.bytes", Kind::Long)
+        .own()
+        .default("-1")
+        .valid(Valid::AtLeast(-1))
+        .doc(
+            "Free space that produce requests must leave on the disk of each log directory, so \
+             that retention and deletions keep working. A reserve file holds half as much again, \
+             up to 64 MiB. -1: 2% of the file system, between 8 MiB and 256 MiB.",
+        ),
     Key::broker("log.segment.delete.delay.ms", Kind::Long)
         .dynamic()
         .default("60000")

@@ -6,7 +6,7 @@ use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, fcntl};
+use nix::fcntl::{FallocateFlags, FcntlArg, fallocate, fcntl};
 use nix::libc;
 
 use super::file::parent_of;
@@ -97,6 +97,20 @@ impl Handle {
         self.blocking(move || replace(&path, &contents)).await
     }
 
+    pub(in crate::io) async fn allocate(&self, path: &Path, size: u64) -> Result<()> {
+        let path = path.to_owned();
+        self.blocking(move || {
+            let file = File::create(path)?;
+            if size > 0 {
+                // The size stays 0, so copies and backups do not include the blocks.
+                let size = i64::try_from(size).map_err(Error::other)?;
+                fallocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, size)?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
     pub(in crate::io) async fn lock_file(&self, path: &Path) -> Result<UringFileLock> {
         let path = path.to_owned();
         self.blocking(move || {
@@ -178,8 +192,21 @@ fn replace(path: &Path, contents: &[u8]) -> Result<()> {
     aside.push(ASIDE_SUFFIX);
     let aside = PathBuf::from(aside);
     let mut file = File::create(&aside)?;
-    file.write_all(contents)?;
-    file.sync_all()?;
+    if let Err(error) = file.write_all(contents) {
+        // On a full disk the partial file holds the last free blocks.
+        let _ = fs::remove_file(&aside);
+        return Err(error);
+    }
+    file.sync_all().map_err(of_sync)?;
     fs::rename(&aside, path)?;
-    File::open(parent_of(path))?.sync_all()
+    File::open(parent_of(path))?.sync_all().map_err(of_sync)
+}
+
+/// Removes the system code from a sync's out-of-space error. Callers retry operations that fail
+/// with that code, and a failed sync must never be retried.
+fn of_sync(error: Error) -> Error {
+    match error.kind() {
+        kind @ (ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => Error::new(kind, error),
+        _ => error,
+    }
 }

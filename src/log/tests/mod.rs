@@ -8,6 +8,7 @@ mod reading;
 mod recycling;
 mod retention;
 mod sealing;
+mod space;
 mod strays;
 mod truncation;
 mod write_window;

@@ -44,10 +44,24 @@ fn what_was_deleted_is_no_reason_to_refuse_a_start() {
     assert!(is_there("/data/ringlog-flush-failed.boot-0"));
     prepared(&sim).unwrap();
     assert_eq!(files.map(is_there), [false, false, true]);
-    sim.set_disk_capacity(MachineId::FIRST, 25 * MIB);
-    let refused = prepared(&sim).unwrap_err().to_string();
-    assert!(refused.contains("free some space"), "{refused}");
-    assert!(is_there(files[2]));
+}
+
+/// Each segment has 1 MiB of records and 1 MiB of indexes, and the disk has no free block.
+#[test]
+fn startup_on_a_full_disk_removes_only_the_oldest_indexes() {
+    let sim = Simulation::new(SimOptions::with_seed(1));
+    prepared(&sim).unwrap();
+    let path = |base: u8, extension| PathBuf::from(format!("/data/t-0/{base:020}.{extension}"));
+    let files = [0, 1, 2].map(|base| [path(base, "log"), path(base, "index")]);
+    for path in files.as_flattened() {
+        let put = sim.put_file(MachineId::FIRST, path, &vec![7; MIB as usize]);
+        put.unwrap();
+    }
+    sim.set_disk_capacity(MachineId::FIRST, 6 * MIB + 4096);
+    prepared(&sim).unwrap();
+    let exists = |path: PathBuf| sim.file_contents(MachineId::FIRST, &path).is_some();
+    let kept = files.map(|of_segment| of_segment.map(exists));
+    assert_eq!(kept, [[true, false], [true, true], [true, true]]);
 }
 
 #[test]

@@ -49,18 +49,23 @@ def lose_power(run):
 
 
 def fill(run):
-    """The disk is filled; what was read is read again meanwhile. Then there is room again, and a
-    restart brings all back."""
+    """Another file fills the disk, and the readers read everything again. The broker may be killed
+    and started on the full disk. When the file is removed, writes resume without a restart."""
     run.place.fill(run.moments.randrange(REST_SIZE_MAX))
     wait_until_refused(run)
     run.load.look_back()
     run.target.check_alive()
+    if run.moments.random() < 0.5:
+        kill(run)
+        wait_until_refused(run)
+        run.load.look_back()
     run.place.free()
+    run.load.wait_for_progress()
+    run.target.check_alive()
     if run.moments.random() < 0.5:
         run.target.kill()
     else:
-        # It says that its stop was not a clean one.
-        run.target.end(expected_code=1)
+        run.target.end()
     run.target.start()
 
 

@@ -174,6 +174,17 @@ impl Handle {
         .await
     }
 
+    pub(in crate::io) async fn allocate(&self, path: &Path, size: u64) -> Result<()> {
+        let options = OpenOptions {
+            write: true,
+            create: true,
+            lock_within: None,
+        };
+        let _file = self.open_file(path, options).await?;
+        let mut world = self.world().lock();
+        world.machine(self.machine()).disk.allocate(path, size)
+    }
+
     pub(in crate::io) async fn lock_file(&self, path: &Path) -> Result<SimFileLock> {
         let options = OpenOptions {
             write: true,

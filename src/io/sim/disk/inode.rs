@@ -157,6 +157,8 @@ pub(super) struct Inode {
     pub(super) in_flight: Vec<WriteInFlight>,
     pub(super) locked_by: Option<u64>,
     pub(super) open_count: u32,
+    /// Units that are allocated to the file and hold no contents.
+    pub(super) allocated_unit_count: u64,
 }
 
 impl Inode {
@@ -193,7 +195,7 @@ impl Inode {
     }
 
     pub(super) fn unit_count(&self) -> u64 {
-        self.units.count()
+        self.units.count() + self.allocated_unit_count
     }
 
     /// How many of these units would take new blocks.

@@ -71,7 +71,7 @@ pub(in crate::io::sim) struct DiskState {
     /// Counts what lands, completes or changes: what a sync covers is a comparison of it.
     sequence: u64,
     pub(in crate::io::sim) capacity_size: u64,
-    used_unit_count: u64,
+    pub(super) used_unit_count: u64,
     power_cut_count: u64,
     /// What is below each is on a device of its own. The capacity and the power they share.
     pub(in crate::io::sim) mounts: Vec<PathBuf>,
