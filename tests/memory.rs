@@ -2,7 +2,7 @@
 //! takes no more than the length check says; a broker that was killed in a simulation leaves
 //! nothing, so that a million seeds are one process.
 
-#[path = "../fuzz/src/memory.rs"]
+#[path = "fuzz/src/memory.rs"]
 mod counting;
 
 use std::sync::{Mutex, PoisonError};
