@@ -1,8 +1,8 @@
 //! Log directories of other releases: what an earlier one wrote opens for ever, what a newer one
 //! wrote is refused, and so is what Kafka wrote, with nothing changed.
 //!
-//! `tests/data/format-1` was written by [`fill`]. A release that raises the format adds a directory
-//! of its own; what stands there already is never made anew.
+//! The samples `tests/data/format-1*` were written by [`fill`]. A release that raises the format
+//! adds its own samples; existing ones are never regenerated.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,8 +20,11 @@ use crate::wire::Wire;
 
 pub(crate) const FORMAT_1: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-1");
 
-/// Written by the maker into the directory beside the log directory.
+/// Where this release's samples are copied, with the suffixes in [`ENDINGS`].
 const SAMPLE_VARIABLE: &str = "RINGLOG_SAMPLE";
+
+/// How the broker that wrote a sample ended, and the suffix of the sample's directory.
+const ENDINGS: [(Signal, &str); 2] = [(Signal::SIGKILL, "-killed"), (Signal::SIGTERM, "-clean")];
 
 /// 2100-01-01, in ms: later than any clock that this is read by, so that neither retention nor the
 /// expiry of producers ever takes anything away.
@@ -112,8 +115,8 @@ fn produce_rounds(wire: &mut Wire, topics: &BTreeMap<&str, Topic>, rounds: std::
     }
 }
 
-/// Two lives of a broker: one that was stopped, one that was killed.
-fn fill(directory: &Path) {
+/// Runs a broker twice: the first run stops cleanly, and the second ends with `last_signal`.
+fn fill(directory: &Path, last_signal: Signal) {
     let mut broker = BrokerProcess::start(directory, &SETTINGS);
     let mut wire = broker.connect();
     let topics: BTreeMap<&str, Topic> = TOPICS
@@ -128,7 +131,8 @@ fn fill(directory: &Path) {
     broker.wait();
     let mut broker = BrokerProcess::start(directory, &SETTINGS);
     produce_rounds(&mut broker.connect(), &topics, ROUNDS..2 * ROUNDS);
-    broker.kill();
+    broker.signal(last_signal);
+    assert_eq!(broker.wait().success(), last_signal == Signal::SIGTERM);
 }
 
 pub(crate) fn topic(wire: &mut Wire, name: &'static str, partition_count: i32) -> Topic {
@@ -229,15 +233,28 @@ fn format_1_opens() {
     check(copy_of(Path::new(FORMAT_1)).path());
 }
 
-/// The sample as this release makes it; with `RINGLOG_SAMPLE` a copy is left there.
+#[test]
+fn released_format_1_opens_after_a_kill_and_after_a_clean_stop() {
+    for (_, suffix) in ENDINGS {
+        let sample = PathBuf::from(format!("{FORMAT_1}{suffix}"));
+        let ran = log("verify", &["--deep"], &sample);
+        assert_eq!(ran.code, Some(0), "{suffix}: {}", ran.stdout);
+        check(copy_of(&sample).path());
+    }
+}
+
+/// Writes and opens both samples with this release; `RINGLOG_SAMPLE` keeps copies.
 #[test]
 fn the_sample_of_this_release_opens() {
-    let directory = directory();
-    fill(directory.path());
-    if let Some(to) = std::env::var_os(SAMPLE_VARIABLE) {
-        copy(directory.path(), Path::new(&to));
+    for (last_signal, suffix) in ENDINGS {
+        let directory = directory();
+        fill(directory.path(), last_signal);
+        if let Some(mut to) = std::env::var_os(SAMPLE_VARIABLE) {
+            to.push(suffix);
+            copy(directory.path(), Path::new(&to));
+        }
+        check(directory.path());
     }
-    check(directory.path());
 }
 
 #[test]
