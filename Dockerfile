@@ -1,37 +1,41 @@
-# The broker in a container, small and unprivileged:
+# An unprivileged image with `ringlog` and `bench`:
 #
 #     docker build -t ringlog .
-#     docker run --security-opt seccomp=tuning/seccomp.json --ulimit memlock=-1 --ulimit nofile=1000000 \
-#         -v ringlog:/var/lib/ringlog -p 9092:9092 ringlog start \
-#         -o log.dirs=/var/lib/ringlog -o listeners=PLAINTEXT://:9092 \
-#         -o advertised.listeners=PLAINTEXT://HOST:9092
+#     docker run --security-opt seccomp=tuning/seccomp.json \
+#         --ulimit memlock=-1 --ulimit nofile=1000000 -v ringlog:/var/lib/ringlog -p 9092:9092 \
+#         -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://HOST:9092 ringlog
 #
-# Why each option: docs/containers.md, which also says what of this has been run and what has not.
+# docs/containers.md explains these options.
 
 FROM rust:1.95.0-slim-bookworm AS build
-# The image has a C compiler; the build of glommio calls git, that of jemalloc make.
+# The base image has a C compiler. glommio's build also needs git, and jemalloc's needs make.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends git make \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
-# What rust-toolchain.toml would add (rustfmt, clippy) is not needed here.
+# rust-toolchain.toml is not copied, because it would install rustfmt and clippy.
 ENV RUSTUP_TOOLCHAIN=1.95.0
 COPY Cargo.toml Cargo.lock ./
+COPY .cargo .cargo
 COPY src src
 COPY bench bench
-RUN cargo build --release --locked -p ringlog --bin ringlog
+RUN cargo build --profile dist --locked --workspace --bins
 
 FROM debian:bookworm-slim
 RUN groupadd --gid 10001 ringlog \
     && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /var/lib/ringlog \
         --shell /usr/sbin/nologin ringlog \
-    && install -d -o ringlog -g ringlog -m 0750 /var/lib/ringlog
-COPY --from=build /src/target/release/ringlog /usr/local/bin/ringlog
+    && install -d -o ringlog -g ringlog -m 0750 /var/lib/ringlog \
+    && install -d /etc/ringlog \
+    && printf '%s\n' log.dirs=/var/lib/ringlog listeners=PLAINTEXT://:9092 \
+        >/etc/ringlog/server.properties
+COPY --from=build /src/target/dist/ringlog /src/target/dist/bench /usr/local/bin/
 USER 10001:10001
-# The log needs a real disk: the image's own layers and tmpfs are refused or slow.
+# Logs need a real disk: the broker refuses tmpfs, and the container's own layer is slow.
 VOLUME /var/lib/ringlog
 EXPOSE 9092
-# Answers what was read, flushes, writes the marker of a clean stop; give it 30 s (`docker stop -t 30`).
+# A clean shutdown finishes pending requests and flushes the logs. Allow it 30 s: docker stop -t 30.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/ringlog"]
-CMD ["start", "-o", "log.dirs=/var/lib/ringlog", "-o", "listeners=PLAINTEXT://:9092"]
+# KAFKA_* environment variables override the file.
+CMD ["start", "--env", "-c", "/etc/ringlog/server.properties"]
