@@ -10,6 +10,7 @@ use tracing_subscriber::EnvFilter;
 use super::completions::{self, CompletionsArgs};
 use super::config::{self, ConfigCommand};
 use super::consume::{self, ConsumeArgs};
+use super::escapes::escape_control;
 use super::log::{self, LogArgs};
 use super::log_output::LogOutput;
 use super::produce::{self, ProduceArgs};
@@ -20,7 +21,7 @@ use super::topic::{self, TopicArgs};
 use super::{format, start};
 
 #[derive(Parser)]
-#[command(name = "ringlog", version, about = "A Kafka-wire-compatible event log")]
+#[command(name = "ringlog", version, about = "A Kafka-compatible event log")]
 #[command(max_term_width = 100)]
 struct Arguments {
     #[command(subcommand)]
@@ -33,19 +34,19 @@ enum Command {
     Format(ConfigArgs),
     /// Run the broker until SIGTERM or Ctrl-C
     Start(ConfigArgs),
-    /// Create, list, describe, grow, alter and delete topics
+    /// Create, list, describe, alter and delete topics
     Topic(TopicArgs),
-    /// Show and change settings of topics and brokers
+    /// Describe and alter topic and broker configurations
     Config(ConfigCommand),
-    /// Send records from standard input, one a line
+    /// Send records from standard input, one per line
     Produce(ProduceArgs),
     /// Print records to standard output
     Consume(ConsumeArgs),
-    /// Look at log files on disk, ours or Kafka's
+    /// Inspect and verify Ringlog or Kafka log files on disk
     Log(LogArgs),
-    /// Play a seed: the whole broker in a simulated world, with every fault
+    /// Run the broker in a deterministic simulation with injected faults
     Sim(SimArgs),
-    /// Print what a shell needs to complete commands and options
+    /// Print a shell completion script
     Completions(CompletionsArgs),
 }
 
@@ -59,23 +60,47 @@ impl Command {
             _ => "warn",
         }
     }
+
+    /// Returns whether an error can be a list with one item per line.
+    fn has_multiline_errors(&self) -> bool {
+        !matches!(
+            self,
+            Command::Topic(_) | Command::Config(_) | Command::Produce(_) | Command::Consume(_)
+        )
+    }
 }
 
 /// Runs the process. What fails is one sentence on stderr and exit code 1, or what a shell makes of
 /// the signal that came too early.
 pub fn main() -> ExitCode {
-    let command = Arguments::parse().command;
+    let command = parse_arguments::<Arguments>().command;
     log_to_stderr(command.log_level());
+    let has_multiline_errors = command.has_multiline_errors();
     match run(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            // Not by `eprintln!`, which panics where nothing can be written.
-            let _ = LogOutput.write_all(format!("ringlog: {error:#}\n").as_bytes());
+            let message = format!("{error:#}");
+            let lines = message.split(|c| c == '\n' && has_multiline_errors);
+            let message = lines.map(escape_control).collect::<Vec<_>>().join("\n");
+            // `eprintln!` would panic if standard error cannot be written.
+            let _ = LogOutput.write_all(format!("ringlog: {message}\n").as_bytes());
             let stopped = error.downcast_ref::<Stopped>();
             stopped.map_or(ExitCode::FAILURE, Stopped::exit_code)
         }
     }
+}
+
+/// Parses the process's arguments, or exits with clap's message. Control characters in the
+/// arguments that the message quotes are escaped.
+pub fn parse_arguments<P: Parser>() -> P {
+    P::try_parse().unwrap_or_else(|error| {
+        let escaped = std::env::args_os().map(|it| escape_control(&it.to_string_lossy()));
+        // The escaped arguments are invalid in the same way, so clap builds the same message.
+        let repeated = P::try_parse_from(escaped).err();
+        let repeated = repeated.filter(|repeated| repeated.kind() == error.kind());
+        repeated.unwrap_or(error).exit()
+    })
 }
 
 fn run(command: Command) -> Result<()> {
@@ -116,4 +141,14 @@ fn log_to_stderr(default_level: &str) {
 /// <https://no-color.org>: set, and not empty.
 fn wants_no_color() -> bool {
     std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn argument_definitions_are_consistent() {
+        Arguments::command().debug_assert();
+    }
 }

@@ -10,7 +10,7 @@ use super::output::Output;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct CompletionsArgs {
-    /// For which shell
+    /// Shell to generate the script for
     shell: KnownShell,
 }
 

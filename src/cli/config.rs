@@ -6,9 +6,10 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use super::client_properties::WithProperties;
 use super::output::Output;
 use super::session::{self, ServerArgs, Session};
-use crate::client::{Admin, ConfigEdit, ConfigEntry, ConfigTarget};
+use crate::client::{Admin, ClientRole, ConfigEdit, ConfigEntry, ConfigTarget};
 use crate::config::ConfigSource;
 
 /// The arguments of `ringlog config`.
@@ -17,14 +18,14 @@ pub(super) struct ConfigCommand {
     #[command(flatten)]
     server: ServerArgs,
     #[command(subcommand)]
-    action: Action,
+    action: WithProperties<Action>,
 }
 
 #[derive(Subcommand, Clone, Debug)]
 enum Action {
-    /// Print what is set, a key a line, and where
+    /// Show each configured key with its value and source
     Describe(DescribeArgs),
-    /// Change settings: all that are given, or none
+    /// Alter a configuration; either all changes apply or none does
     Alter(AlterArgs),
 }
 
@@ -32,10 +33,10 @@ enum Action {
 #[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = false)]
 struct TargetArgs {
-    /// A topic
+    /// Name of a topic
     #[arg(short, long)]
     topic: Option<String>,
-    /// A broker by its id, or `default` for what is set for all brokers
+    /// ID of a broker, or `default` for the cluster-wide broker defaults
     #[arg(long, value_name = "ID", value_parser = parse_broker)]
     broker: Option<ConfigTarget>,
 }
@@ -44,13 +45,13 @@ struct TargetArgs {
 struct DescribeArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// Keys that have their default, too
+    /// Also show keys that have their default value
     #[arg(short, long)]
     all: bool,
-    /// One JSON object a line, with all that is set of the key and its documentation
+    /// Print one JSON object per key, with its synonyms and documentation
     #[arg(long)]
     json: bool,
-    /// Only these keys, whatever they are set to
+    /// Show only these keys, even if they have their default value
     keys: Vec<String>,
 }
 
@@ -65,7 +66,7 @@ struct AlterArgs {
 /// What is changed.
 #[derive(Args, Clone, Debug)]
 pub(super) struct EditArgs {
-    /// Give a key a value; may be given several times
+    /// Set a key (repeatable)
     #[arg(
         short,
         long = "set",
@@ -73,19 +74,19 @@ pub(super) struct EditArgs {
         value_name = "KEY=VALUE"
     )]
     set: Vec<String>,
-    /// Let a key have its default again
+    /// Reset a key to its default (repeatable)
     #[arg(short, long, value_name = "KEY")]
     delete: Vec<String>,
-    /// Append items to a list
+    /// Append items to a list value
     #[arg(long, value_name = "KEY=ITEM,...")]
     append: Vec<String>,
-    /// Take items out of a list
+    /// Remove items from a list value
     #[arg(long, value_name = "KEY=ITEM,...")]
     subtract: Vec<String>,
-    /// Only find out whether it could be done
+    /// Validate the changes without applying them
     #[arg(long)]
     validate_only: bool,
-    /// Say as one JSON object what was done
+    /// Print the changes as one JSON object
     #[arg(long)]
     json: bool,
 }
@@ -95,7 +96,7 @@ fn parse_broker(text: &str) -> Result<ConfigTarget, String> {
         "default" => Ok(ConfigTarget::AllBrokers),
         text => match text.parse() {
             Ok(id) => Ok(ConfigTarget::Broker(id)),
-            Err(_) => Err("a broker's id is a number; `default` is all brokers".to_owned()),
+            Err(_) => Err("expected a broker ID, or `default` for all brokers".to_owned()),
         },
     }
 }
@@ -111,8 +112,9 @@ impl TargetArgs {
 }
 
 pub(super) fn run(command: &ConfigCommand) -> Result<()> {
-    let action = command.action.clone();
-    session::run(&command.server, false, move |session| {
+    let properties = command.server.load(&command.action.properties, &[])?;
+    let action = command.action.action.clone();
+    session::run(&properties, ClientRole::Admin, move |session| {
         let action = action.clone();
         async move { act(&session, &action).await }
     })
@@ -139,7 +141,7 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
     let mut entries = admin.describe_configs(&target, asked).await?;
     for key in &keys {
         if !entries.iter().any(|entry| entry.name == *key) {
-            bail!("{target} has no key `{key}`");
+            bail!("{target} has no key `{key}`; list the keys with --all");
         }
     }
     if !args.all && asked.is_none() {
@@ -167,7 +169,7 @@ fn line(entry: &ConfigEntry) -> String {
     });
     let others: Vec<_> = others.collect();
     if !others.is_empty() {
-        line.push_str(&format!("\t(over {})", others.join(", ")));
+        line.push_str(&format!("\t(overrides {})", others.join(", ")));
     }
     line
 }
@@ -228,7 +230,7 @@ impl EditArgs {
         for (settings, edit) in with_value {
             for setting in settings {
                 let Some((key, value)) = setting.split_once('=') else {
-                    bail!("`{setting}` is not KEY=VALUE");
+                    bail!("invalid change `{setting}`; expected KEY=VALUE");
                 };
                 edits.push((key.trim().to_owned(), edit(value.trim().to_owned())));
             }
@@ -236,7 +238,7 @@ impl EditArgs {
         let deleted = self.delete.iter();
         edits.extend(deleted.map(|key| (key.trim().to_owned(), ConfigEdit::Delete)));
         if edits.is_empty() {
-            bail!("nothing to change: give --set, --delete, --append or --subtract");
+            bail!("nothing to change; specify --set, --delete, --append or --subtract");
         }
         Ok(edits)
     }

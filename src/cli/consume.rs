@@ -12,51 +12,56 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures_lite::future::or;
 
-use super::escapes::unescape;
+use super::client_properties::{PropertyArgs, PropertyOption};
+use super::escapes::{escape_control, unescape};
 use super::output::Output;
 use super::record_format::RecordFormat;
 use super::session::{self, ServerArgs, Session};
+use super::time_options::PointInTime;
 use crate::batch::Decompressor;
 use crate::client::{
-    Admin, ClientError, FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset,
-    OffsetSpec, StartOffset,
+    Admin, ClientError, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher,
+    OffsetReset, OffsetSpec, StartOffset,
 };
-use crate::types::{Offset, PartitionIndex, Timestamp};
+use crate::types::{Offset, PartitionIndex};
 
 /// The arguments of `ringlog consume`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ConsumeArgs {
     #[command(flatten)]
     server: ServerArgs,
+    /// Topic to read
     #[arg(short, long)]
     topic: String,
-    /// Only this partition; may be given several times
+    /// Partition to read (repeatable) [default: all]
     #[arg(short, long = "partition", value_name = "PARTITION")]
     partitions: Vec<PartitionIndex>,
-    /// Where to start: beginning, end, an offset, -N (the last N of each partition), or
-    /// s@MS (the first record at or after that time)
-    #[arg(short, long, default_value = "beginning", allow_hyphen_values = true)]
-    offset: Start,
-    /// Stop after so many records
+    /// Where to start: beginning, end, an offset, -N (the last N records of each partition), or
+    /// s@TIME (the first record at or after TIME). TIME is milliseconds since 1970, an ISO 8601
+    /// date such as 2026-12-25T10:30 (UTC unless it has an offset), or an age such as 90m
+    /// [default: beginning]
+    #[arg(short, long, allow_hyphen_values = true)]
+    offset: Option<Start>,
+    /// Exit after this many records
     #[arg(short, long)]
     count: Option<u64>,
-    /// Stop at the end of all partitions
+    /// Exit after reaching the end of every partition
     #[arg(short = 'e', long)]
     exit_at_end: bool,
-    /// How to print a record: %t topic, %p partition, %o offset, %T timestamp (ms), %k key,
-    /// %K its size, %s value, %S its size, %R its size as four bytes, %h headers, \n \t \xHH ...
+    /// Output format: %t topic, %p partition, %o offset, %T timestamp (ms), %k key, %K key size,
+    /// %s value, %S value size, %R value size as four bytes, %h headers; escapes \n \t \xHH
     #[arg(short, long, conflicts_with_all = ["delimiter", "key_delimiter"])]
     format: Option<String>,
-    /// Print this behind each record
+    /// Delimiter to print after each record
     #[arg(short = 'D', long, default_value = r"\n")]
     delimiter: String,
-    /// Print the key and this before each value
+    /// Print each record's key and this delimiter before its value
     #[arg(short = 'K', long)]
     key_delimiter: Option<String>,
-    /// Print a null key or value as NULL rather than as nothing
+    /// Print null keys and values as NULL instead of as empty
     #[arg(short = 'Z', long)]
     null: bool,
-    /// Only records of committed transactions and those before open ones
+    /// Skip aborted transactions and stop at the last stable offset
     #[arg(long)]
     read_committed: bool,
 }
@@ -72,41 +77,49 @@ impl ConsumeArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
     At(StartOffset),
-    /// So many records before the end.
+    /// This many records before the end.
     Last(i64),
+    /// The first record at or after this time.
+    Time(PointInTime),
 }
 
 impl FromStr for Start {
-    type Err = String;
+    type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Start, String> {
-        let fail = || format!("`{text}` is not beginning, end, N, -N or s@MS");
+    fn from_str(text: &str) -> Result<Start, &'static str> {
+        const EXPECTED: &str = "expected beginning, end, N, -N, s@MILLISECONDS, \
+                                s@YYYY-MM-DD[THH:MM[:SS][+HH:MM]] or an age such as s@90m";
         match text {
             "beginning" | "earliest" => return Ok(Start::At(StartOffset::Earliest)),
             "end" | "latest" => return Ok(Start::At(StartOffset::Latest)),
             _ => {}
         }
-        if let Some(timestamp) = text.strip_prefix("s@") {
-            let timestamp: Timestamp = timestamp.parse().map_err(|_| fail())?;
-            return match timestamp {
-                0.. => Ok(Start::At(StartOffset::Timestamp(timestamp))),
-                _ => Err(fail()),
-            };
-        }
         match (text.strip_prefix('-'), text.parse::<i64>()) {
-            (Some(_), Ok(count)) => Ok(Start::Last(count.checked_neg().ok_or_else(fail)?)),
+            (Some(_), Ok(count)) => count.checked_neg().map(Start::Last).ok_or(EXPECTED),
             (None, Ok(offset)) => Ok(Start::At(StartOffset::Offset(offset))),
-            (_, Err(_)) => Err(fail()),
+            // A date or an age cannot be mistaken for an offset, so `s@` is optional for them.
+            (_, Err(_)) => {
+                let time = PointInTime::parse(text.strip_prefix("s@").unwrap_or(text));
+                time.map(Start::Time).ok_or(EXPECTED)
+            }
         }
     }
 }
 
 pub(super) fn run(args: &ConsumeArgs) -> Result<()> {
     let format = record_format(args)?;
-    let (server, args) = (&args.server, args.clone());
-    session::run(server, false, move |session| {
-        let (args, format) = (args.clone(), format.clone());
-        async move { consume(&session, &args, &format).await }
+    let isolation = args.read_committed.then_some("read_committed");
+    let isolation = PropertyOption::new("--read-committed", "isolation.level", isolation);
+    let properties = args.server.load(&PropertyArgs::default(), &[isolation])?;
+    if let Some(Start::Time(time)) = args.offset
+        && let Some(warning) = time.warning()
+    {
+        tracing::warn!("{warning}");
+    }
+    let (args, for_fetcher) = (args.clone(), properties.clone());
+    session::run(&properties, ClientRole::Consumer, move |session| {
+        let (args, properties, format) = (args.clone(), for_fetcher.clone(), format.clone());
+        async move { consume(&session, &args, &properties, &format).await }
     })
 }
 
@@ -123,45 +136,45 @@ fn record_format(args: &ConsumeArgs) -> Result<RecordFormat> {
     ))
 }
 
-async fn consume(session: &Session, args: &ConsumeArgs, format: &RecordFormat) -> Result<()> {
+async fn consume(
+    session: &Session,
+    args: &ConsumeArgs,
+    properties: &ClientProperties,
+    format: &RecordFormat,
+) -> Result<()> {
     if args.count == Some(0) {
         return Ok(());
     }
     let view = session.client.topic(&args.topic).await?;
     let mut partitions: BTreeSet<PartitionIndex> = args.partitions.iter().copied().collect();
     if partitions.is_empty() {
-        partitions = view
-            .partitions
-            .iter()
-            .map(|partition| partition.partition)
-            .collect();
+        partitions.extend(view.partitions.iter().map(|view| view.partition));
     }
-    let isolation = match args.read_committed {
-        true => Isolation::ReadCommitted,
-        false => Isolation::ReadUncommitted,
-    };
-    let options = FetchOptions {
-        isolation,
-        // Records that retention has deleted meanwhile are not worth an error here, nor are those
-        // that a broker has lost.
-        reset: match args.offset {
+    let now = session.reactor.wall_clock();
+    let start = args.offset.or(properties.start_offset(now).map(Start::At));
+    let start = start.unwrap_or(Start::At(StartOffset::Earliest));
+    let options = properties.fetch_options(FetchOptions {
+        // Unless an exact offset was requested, continue if retention has deleted the position.
+        reset: match start {
             Start::At(StartOffset::Offset(_)) => OffsetReset::Error,
             _ => OffsetReset::Nearest,
         },
-        // Or a partition that is offline would have no end.
+        // Otherwise the end of an offline partition would never be reached.
         refusal_timeout: args
             .exit_at_end
             .then(|| session.client.options().api_timeout),
         ..FetchOptions::default()
-    };
+    })?;
+    let isolation = options.isolation;
     let fetcher = Fetcher::new(&session.client, options);
     let mut failures = Failures {
         count: 0,
         partition_count: partitions.len(),
     };
     let assign = async |partition| {
-        let start = match args.offset {
+        let start = match start {
             Start::At(start) => start,
+            Start::Time(time) => StartOffset::Timestamp(time.timestamp(now)),
             Start::Last(count) => {
                 last(session, &args.topic, partition, count, isolation.end()).await?
             }
@@ -207,7 +220,7 @@ impl Failures {
             return Err(error);
         }
         self.count += 1;
-        tracing::error!("{error:#}");
+        tracing::error!("{}", escape_control(&format!("{error:#}")));
         Ok(())
     }
 
@@ -314,7 +327,9 @@ async fn last(
     let look_up = async |spec| {
         let offsets = admin.list_offsets(topic, &[(partition, spec)]).await?;
         let offset = offsets.first().copied().flatten();
-        offset.with_context(|| format!("{topic}-{partition} has no {spec:?} offset"))
+        offset.with_context(|| {
+            format!("the broker returned no {spec:?} offset for {topic}-{partition}")
+        })
     };
     let earliest = look_up(OffsetSpec::Earliest).await?;
     let end = look_up(end).await?;
@@ -369,11 +384,17 @@ mod tests {
             ("-5", Start::Last(5)),
             (
                 "s@1700000000000",
-                Start::At(StartOffset::Timestamp(1_700_000_000_000)),
+                Start::Time(PointInTime::Number(1_700_000_000_000)),
+            ),
+            ("s@1970-01-02", Start::Time(PointInTime::Date(86_400_000))),
+            ("1970-01-02", Start::Time(PointInTime::Date(86_400_000))),
+            (
+                "s@90m",
+                Start::Time(PointInTime::Ago(std::time::Duration::from_mins(90))),
             ),
         ];
         for (text, expected) in cases {
-            assert_eq!(text.parse(), Ok(expected), "{text}");
+            assert_eq!(text.parse::<Start>(), Ok(expected), "{text}");
         }
         for wrong in ["", "x", "s@", "s@-1", "5x", "--5", "-9223372036854775808"] {
             assert!(wrong.parse::<Start>().is_err(), "{wrong}");

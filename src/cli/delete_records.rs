@@ -11,11 +11,13 @@ use crate::types::Offset;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct DeleteRecordsArgs {
+    /// Name of the topic
     #[arg(long)]
     topic: String,
+    /// Partition number
     #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: i32,
-    /// The first offset that is kept, or `end` to delete all
+    /// First offset to keep, or `end` to delete all records
     #[arg(long, value_name = "OFFSET", value_parser = before)]
     before: Before,
     /// Print one JSON object
@@ -36,7 +38,7 @@ fn before(text: &str) -> Result<Before, String> {
         return Ok(Before::End);
     }
     let offset = text.parse().ok().filter(|&offset: &Offset| offset >= 0);
-    let offset = offset.ok_or("an offset from 0 on, or `end`")?;
+    let offset = offset.ok_or("expected a non-negative offset, or `end`")?;
     Ok(Before::Offset(offset))
 }
 
@@ -50,7 +52,7 @@ pub(super) async fn run(admin: &Admin, args: &DeleteRecordsArgs, out: &mut Outpu
     };
     let deleted = admin.delete_records(topic, &[(*partition, offset)]).await?;
     let start = deleted.into_iter().next();
-    let log_start_offset = start.context("one partition was asked for")??;
+    let log_start_offset = start.context("the broker's response omits the partition")??;
     if args.json {
         let line = serde_json::json!({
             "topic": topic,

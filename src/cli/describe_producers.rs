@@ -11,11 +11,13 @@ use crate::client::{Admin, ProducerView};
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct DescribeProducersArgs {
+    /// Name of the topic
     #[arg(long)]
     topic: String,
+    /// Partition number
     #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: i32,
-    /// One JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }

@@ -1,4 +1,4 @@
-//! Backslash escapes in delimiters and formats.
+//! Backslash escapes: read from delimiters and formats, and written in error messages.
 
 use anyhow::{Result, bail};
 
@@ -21,19 +21,45 @@ pub(super) fn unescape(text: &str) -> Result<Vec<u8>> {
                 let digits: String = rest.by_ref().take(2).collect();
                 match u8::from_str_radix(&digits, 16) {
                     Ok(byte) if digits.len() == 2 => bytes.push(byte),
-                    _ => bail!("`\\x{digits}` in `{text}` needs two hexadecimal digits"),
+                    _ => bail!("`\\x{digits}` in `{text}` must have two hexadecimal digits"),
                 }
             }
-            Some(other) => bail!("`\\{other}` in `{text}` is no escape; a backslash is `\\\\`"),
-            None => bail!("`{text}` ends with a lone backslash; a backslash is `\\\\`"),
+            Some(other) => {
+                bail!("unknown escape `\\{other}` in `{text}`; write a backslash as `\\\\`")
+            }
+            None => bail!("`{text}` ends with a backslash; write one as `\\\\`"),
         }
     }
     Ok(bytes)
 }
 
+/// Replaces control characters with escapes, so that a message that quotes user input or a
+/// broker's response stays on one line and cannot control the terminal.
+pub fn escape_control(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        // Zero-width, line separator and bidirectional formatting characters.
+        let is_invisible = matches!(
+            c,
+            '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
+        );
+        match c.is_control() || is_invisible {
+            true => escaped.extend(c.escape_default()),
+            false => escaped.push(c),
+        }
+    }
+    escaped
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_are_escaped_and_other_text_is_kept() {
+        let escaped = escape_control("a\r\n\t\x1b[2J\u{9b}\u{202e} größe \\ '");
+        assert_eq!(escaped, r"a\r\n\t\u{1b}[2J\u{9b}\u{202e} größe \ '");
+    }
 
     #[test]
     fn escapes_become_bytes_and_mistakes_are_named() {

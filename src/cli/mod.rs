@@ -13,6 +13,7 @@
     reason = "the command line talks to the terminal and reads files"
 )]
 
+mod client_properties;
 mod command;
 mod completions;
 mod config;
@@ -30,8 +31,18 @@ mod session;
 mod signals;
 mod sim;
 mod start;
+mod time_options;
 mod topic;
 mod topic_sizes;
 mod topic_text;
 
 pub use command::main;
+
+// Shared with `bench`, so that both programs treat their arguments alike. Not a stable API.
+#[doc(hidden)]
+pub use {
+    client_properties::{PropertyArgs, PropertyOption},
+    command::parse_arguments,
+    escapes::escape_control,
+    time_options::{parse_milliseconds, parse_seconds},
+};

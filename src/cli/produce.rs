@@ -11,18 +11,24 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use futures_lite::future::{or, pending};
 
+use super::client_properties::{PropertyArgs, PropertyOption};
 use super::escapes::unescape;
 use super::session::{self, ServerArgs, Session};
 use super::signals::SECOND_SIGNAL_AFTER;
-use crate::batch::{Codec, Header};
+use super::time_options::parse_milliseconds;
+use crate::batch::Header;
 use crate::client::{
-    Acks, BatchReport, ClientError, Producer, ProducerOptions, ProducerRecord, TopicProducer,
+    BatchReport, ClientError, ClientProperties, ClientRole, Producer, ProducerOptions,
+    ProducerRecord, TopicProducer,
 };
 use crate::types::PartitionIndex;
 
 /// Bytes read from standard input at once, and how many such pieces may wait.
 const CHUNK_SIZE: usize = 256 << 10;
 const CHUNK_COUNT_MAX: usize = 8;
+
+/// Larger than Kafka's default, because input from a file or pipe arrives in bulk.
+const DEFAULT_BATCH_SIZE: usize = 128 << 10;
 
 /// How often an idle standard input is looked at.
 const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -32,41 +38,44 @@ const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 pub(super) struct ProduceArgs {
     #[command(flatten)]
     server: ServerArgs,
+    /// Topic to produce to
     #[arg(short, long)]
     topic: String,
-    /// Into this partition; by the key, or evenly, when not given
+    /// Partition to produce to [default: chosen by key, or spread evenly without a key]
     #[arg(short, long)]
     partition: Option<PartitionIndex>,
-    /// What separates the key from the value in a record
+    /// Delimiter between the key and the value of each record
     #[arg(short = 'K', long)]
     key_delimiter: Option<String>,
-    /// One key for all records
+    /// Key for all records
     #[arg(short, long, conflicts_with = "key_delimiter")]
     key: Option<String>,
-    /// A header of every record; may be given several times
+    /// Header to add to every record (repeatable)
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE")]
     headers: Vec<String>,
-    /// What separates records
+    /// Delimiter between records
     #[arg(short = 'D', long, default_value = r"\n")]
     delimiter: String,
-    /// Send an empty value (or key) as null: a tombstone
+    /// Send empty keys and values as null; a null value is a tombstone
     #[arg(short = 'Z', long)]
     null: bool,
-    /// Compression of batches
-    #[arg(short = 'z', long, default_value = "none")]
-    compression: CodecName,
-    /// Who must have a record before it counts as delivered
-    #[arg(long, default_value = "all")]
-    acks: AcksName,
-    /// How long a batch waits for more records, in ms
-    #[arg(long, default_value_t = 5)]
-    linger: u64,
-    /// Bytes of a full batch
-    #[arg(long, default_value_t = 128 << 10)]
-    batch_size: usize,
-    /// Send each record at most this long, in ms
-    #[arg(long, default_value_t = 120_000)]
-    delivery_timeout: u64,
+    /// Compression codec for batches [default: none]
+    #[arg(short = 'z', long)]
+    compression: Option<CodecName>,
+    /// Acknowledgements required for a record to count as delivered [default: all]
+    #[arg(long, allow_negative_numbers = true)]
+    acks: Option<AcksName>,
+    /// Time that a batch waits for more records: milliseconds, or a duration such as 1s
+    /// [default: 5]
+    #[arg(long, value_name = "TIME", value_parser = parse_milliseconds)]
+    linger: Option<u64>,
+    /// Size of a full batch [default: 131072]
+    #[arg(long, value_name = "BYTES")]
+    batch_size: Option<usize>,
+    /// Time limit for delivering a record, retries included: milliseconds, or a duration such as
+    /// 30s [default: 2m]
+    #[arg(long, value_name = "TIME", value_parser = parse_milliseconds)]
+    delivery_timeout: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -90,23 +99,37 @@ enum AcksName {
 
 pub(super) fn run(args: &ProduceArgs) -> Result<()> {
     let layout = Layout::new(args)?;
-    let (server, args) = (&args.server, args.clone());
-    session::run(server, true, move |session| {
-        let (args, layout) = (args.clone(), layout.clone());
-        async move { produce(&session, &args, layout).await }
+    let properties = args
+        .server
+        .load(&PropertyArgs::default(), &property_options(args))?;
+    let (topic, for_producer) = (args.topic.clone(), properties.clone());
+    session::run(&properties, ClientRole::Producer, move |session| {
+        let (topic, properties, layout) = (topic.clone(), for_producer.clone(), layout.clone());
+        async move { produce(&session, &topic, &properties, layout).await }
     })
 }
 
-async fn produce(session: &Session, args: &ProduceArgs, layout: Layout) -> Result<()> {
+async fn produce(
+    session: &Session,
+    topic: &str,
+    properties: &ClientProperties,
+    layout: Layout,
+) -> Result<()> {
     let deliveries = Rc::new(RefCell::new(Deliveries::default()));
-    let options = options(args, &deliveries);
+    let counted = Rc::clone(&deliveries);
+    let options = properties.producer_options(ProducerOptions {
+        batch_size: DEFAULT_BATCH_SIZE,
+        on_batch: Some(Rc::new(move |batch| counted.borrow_mut().count(batch))),
+        ..ProducerOptions::default()
+    })?;
+    let delivery_timeout = options.delivery_timeout;
     let record_size_max = options.request_size_max;
     let producer = Producer::new(&session.client, options)?;
-    let topic = producer.topic(&args.topic).await?;
+    let topic = producer.topic(topic).await?;
     let sending = async {
         let sent = send_input(session, &topic, layout, record_size_max, &deliveries).await;
         // A second signal does not wait for this.
-        let waiting = tell_of_waiting(session, &deliveries, args.delivery_timeout);
+        let waiting = tell_of_waiting(session, &deliveries, delivery_timeout);
         or(producer.flush(), waiting).await;
         sent
     };
@@ -126,42 +149,36 @@ async fn produce(session: &Session, args: &ProduceArgs, layout: Layout) -> Resul
 }
 
 /// Says after a signal what keeps the command. Never ends.
-async fn tell_of_waiting(session: &Session, deliveries: &RefCell<Deliveries>, timeout_ms: u64) {
+async fn tell_of_waiting(session: &Session, deliveries: &RefCell<Deliveries>, timeout: Duration) {
     session.reactor.stopped(&session.stop).await;
     // From then on a second signal counts.
     session.reactor.sleep(SECOND_SIGNAL_AFTER).await;
     let count = deliveries.borrow().pending_count();
     tracing::warn!(
-        "waiting until {count} records are delivered, {timeout_ms} ms at most; a second signal \
-         gives them up"
+        "waiting up to {} ms for {count} records to be delivered; send the signal again to \
+         abandon them",
+        timeout.as_millis()
     );
     pending().await
 }
 
-fn options(args: &ProduceArgs, deliveries: &Rc<RefCell<Deliveries>>) -> ProducerOptions {
-    let deliveries = Rc::clone(deliveries);
-    let codec = match args.compression {
-        CodecName::None => Codec::None,
-        CodecName::Gzip => Codec::Gzip,
-        CodecName::Snappy => Codec::Snappy,
-        CodecName::Lz4 => Codec::Lz4,
-        CodecName::Zstd => Codec::Zstd,
-    };
-    let acks = match args.acks {
-        AcksName::None => Acks::None,
-        AcksName::Leader => Acks::Leader,
-        AcksName::All => Acks::All,
-    };
-    ProducerOptions {
-        acks,
-        is_idempotent: acks == Acks::All,
-        compression: codec.into(),
-        linger: Duration::from_millis(args.linger),
-        batch_size: args.batch_size,
-        delivery_timeout: Duration::from_millis(args.delivery_timeout),
-        on_batch: Some(Rc::new(move |batch| deliveries.borrow_mut().count(batch))),
-        ..ProducerOptions::default()
-    }
+fn property_options(args: &ProduceArgs) -> [PropertyOption; 5] {
+    [
+        PropertyOption::new("--compression", "compression.type", name(args.compression)),
+        PropertyOption::new("--acks", "acks", name(args.acks)),
+        PropertyOption::new("--linger", "linger.ms", args.linger),
+        PropertyOption::new("--batch-size", "batch.size", args.batch_size),
+        PropertyOption::new(
+            "--delivery-timeout",
+            "delivery.timeout.ms",
+            args.delivery_timeout,
+        ),
+    ]
+}
+
+/// Returns the command-line name of a value, which is also its name in Kafka's properties.
+fn name(value: Option<impl ValueEnum>) -> Option<String> {
+    Some(value?.to_possible_value()?.get_name().to_owned())
 }
 
 /// What became of the records.
@@ -187,15 +204,13 @@ impl Deliveries {
         }
     }
 
-    /// What whoever sends the rest again has to know.
+    /// Summarizes the outcome, so that the user knows where to resume.
     fn told(&self, is_all_sent: bool) -> String {
-        let (delivered, lost) = (self.delivered_count, self.lost_count);
+        let (delivered, failed) = (self.delivered_count, self.lost_count);
+        let counts = format!("records delivered: {delivered}, failed: {failed}");
         match is_all_sent {
-            true => format!("{delivered} records were delivered, {lost} not"),
-            false => format!(
-                "{delivered} records were delivered, {lost} not, and the rest of the input was \
-                 not sent"
-            ),
+            true => counts,
+            false => format!("{counts}; the rest of the input was not sent"),
         }
     }
 
@@ -217,7 +232,7 @@ async fn send_input(
     let mut records = Splitter::new(layout.delimiter.clone());
     loop {
         let chunk = match input.try_recv() {
-            Ok(chunk) => chunk.context("standard input")?,
+            Ok(chunk) => chunk.context("cannot read standard input")?,
             Err(TryRecvError::Disconnected) => break,
             Err(TryRecvError::Empty) => {
                 session.reactor.sleep(INPUT_POLL_INTERVAL).await;
@@ -235,7 +250,10 @@ async fn send_input(
             }
         }
         if records.rest().len() > record_size_max {
-            bail!("a record exceeds {record_size_max} bytes");
+            bail!(
+                "a record exceeds max.request.size ({record_size_max} bytes); increase it with \
+                 -X max.request.size=BYTES"
+            );
         }
     }
     // What follows the last delimiter is a record too.
@@ -323,12 +341,12 @@ impl Layout {
         let delimiter = unescape(&args.delimiter)?;
         let key_delimiter = args.key_delimiter.as_deref().map(unescape).transpose()?;
         if delimiter.is_empty() || key_delimiter.as_ref().is_some_and(Vec::is_empty) {
-            bail!("a delimiter must not be empty");
+            bail!("--delimiter and --key-delimiter must not be empty");
         }
         let headers = args.headers.iter().map(|header| {
             let (name, value) = header
                 .split_once('=')
-                .with_context(|| format!("`{header}` is not NAME=VALUE"))?;
+                .with_context(|| format!("invalid --header `{header}`; expected NAME=VALUE"))?;
             Ok((name.into(), value.into()))
         });
         Ok(Layout {

@@ -44,7 +44,7 @@ impl RecordFormat {
             let Some(token) = part.chars().next() else {
                 // `%%`: the part after this one is text. At the end it is a lone `%`.
                 let Some(rest) = parts.next() else {
-                    bail!("`{format}` ends with a lone %; a percent sign is %%");
+                    bail!("--format `{format}` ends with %; write a percent sign as %%");
                 };
                 text.push(b'%');
                 text.extend(unescape(rest)?);
@@ -62,7 +62,7 @@ impl RecordFormat {
                 'R' => Piece::ValueSizeBinary,
                 'h' => Piece::Headers,
                 other => {
-                    bail!("%{other} in `{format}` is not one of %t %p %o %T %k %K %s %S %R %h")
+                    bail!("unknown %{other} in `{format}`; use %t %p %o %T %k %K %s %S %R or %h")
                 }
             };
             if !text.is_empty() {

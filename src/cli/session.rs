@@ -7,9 +7,12 @@ use anyhow::{Context, Result};
 use clap::Args;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
+use super::client_properties::{PropertyArgs, PropertyOption};
 use super::signals::FirstSignal;
-use crate::client::{Client, ClientOptions};
+use crate::client::{Client, ClientOptions, ClientProperties, ClientRole};
 use crate::io::{Reactor, ReactorOptions, StopSignal, preflight, start};
+
+const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 
 /// How long a command waits for a topic or a broker before it gives up.
 const API_TIMEOUT: Duration = Duration::from_secs(15);
@@ -17,20 +20,30 @@ const API_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long no broker may answer before a command that goes on says so.
 const OUTAGE_TOLD_AFTER: Duration = Duration::from_secs(5);
 
-const FAREWELL: &str = "ringlog: ended at once by a second signal\n";
+const FAREWELL: &str = "ringlog: exiting immediately after a second signal\n";
 
-/// Where the cluster is.
+// Not a doc comment, because clap would use it as the description of the command.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ServerArgs {
-    /// Brokers to begin with, separated by commas
-    #[arg(
-        short,
-        long,
-        value_name = "HOST:PORT",
-        default_value = "127.0.0.1:9092",
-        global = true
-    )]
-    bootstrap_server: String,
+    /// Brokers to connect to first, separated by commas [default: 127.0.0.1:9092]
+    #[arg(short, long, value_name = "HOST:PORT", global = true)]
+    bootstrap_server: Option<String>,
+    #[command(flatten)]
+    properties: PropertyArgs,
+}
+
+impl ServerArgs {
+    /// Loads the client properties. `of_action` are the arguments after a subcommand's name.
+    pub(super) fn load(
+        &self,
+        of_action: &PropertyArgs,
+        options: &[PropertyOption],
+    ) -> Result<ClientProperties> {
+        let servers = self.bootstrap_server.as_ref();
+        let servers = PropertyOption::new("--bootstrap-server", "bootstrap.servers", servers);
+        let options = [options, &[servers]].concat();
+        self.properties.followed_by(of_action).load(&options)
+    }
 }
 
 /// What a command works with.
@@ -49,15 +62,15 @@ impl Session {
         let servers = self.client.options().bootstrap_servers.join(",");
         loop {
             self.client.lost(OUTAGE_TOLD_AFTER).await;
-            tracing::warn!("no broker answers at {servers}; trying on");
+            tracing::warn!("cannot reach a broker at {servers}; retrying");
             self.client.found().await;
-            tracing::warn!("a broker answers again");
+            tracing::warn!("reconnected to the cluster");
         }
     }
 }
 
 /// Runs `body` on one shard with a client that has reached the cluster.
-pub(super) fn run<F, Fut>(server: &ServerArgs, auto_create_topics: bool, body: F) -> Result<()>
+pub(super) fn run<F, Fut>(properties: &ClientProperties, role: ClientRole, body: F) -> Result<()>
 where
     F: Fn(Session) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = Result<()>> + 'static,
@@ -70,11 +83,12 @@ where
         spin_before_park: Duration::ZERO,
         ..ReactorOptions::default()
     };
-    let client_options = ClientOptions {
+    let defaults = ClientOptions {
         api_timeout: API_TIMEOUT,
-        allow_auto_create_topics: auto_create_topics,
-        ..ClientOptions::new(&server.bootstrap_server)
+        allow_auto_create_topics: role == ClientRole::Producer,
+        ..ClientOptions::new(DEFAULT_SERVER)
     };
+    let client_options = properties.client_options(role, defaults)?;
     let shards = start(options, move |reactor| {
         let (stop, signal) = (stop.clone(), signal.clone());
         let (options, body) = (client_options.clone(), body.clone());
@@ -93,5 +107,5 @@ where
     results
         .into_iter()
         .next()
-        .context("one shard was started")??
+        .context("the client thread returned no result")??
 }

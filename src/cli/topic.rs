@@ -7,6 +7,7 @@ use std::io::Write;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 
+use super::client_properties::WithProperties;
 use super::config::EditArgs;
 use super::delete_records::{self, DeleteRecordsArgs};
 use super::describe_producers::{self, DescribeProducersArgs};
@@ -14,7 +15,7 @@ use super::output::Output;
 use super::session::{self, ServerArgs, Session};
 use super::topic_sizes::Sizes;
 use super::topic_text;
-use crate::client::{Admin, ClientError, ConfigTarget, NewTopic, TopicResult};
+use crate::client::{Admin, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult};
 use crate::types::{ErrorCode, TopicId};
 
 /// The arguments of `ringlog topic`.
@@ -23,80 +24,83 @@ pub(super) struct TopicArgs {
     #[command(flatten)]
     server: ServerArgs,
     #[command(subcommand)]
-    action: Action,
+    action: WithProperties<Action>,
 }
 
 #[derive(Subcommand, Clone, Debug)]
 enum Action {
     /// Create topics
     Create(CreateArgs),
-    /// Print the names of all topics
+    /// List the names of all topics
     List {
-        /// One JSON object a line
+        /// Print one JSON object per line
         #[arg(long)]
         json: bool,
     },
-    /// Print id, partitions, leaders and replicas
+    /// Show the ID, partitions, leaders and replicas of topics
     Describe(DescribeArgs),
-    /// Give topics more partitions; records with keys go elsewhere from then on
+    /// Increase the partition count; this changes which partition a key maps to
     AddPartitions(AddPartitionsArgs),
-    /// Change settings of a topic
+    /// Alter the configuration of a topic
     Alter(AlterArgs),
-    /// Delete topics and everything in them
+    /// Delete topics and all their records
     Delete(DeleteArgs),
     /// Delete the oldest records of one partition
     DeleteRecords(DeleteRecordsArgs),
-    /// Print the idempotent producers that one partition remembers
+    /// Show the active idempotent producers of one partition
     DescribeProducers(DescribeProducersArgs),
 }
 
 #[derive(Args, Clone, Debug)]
 struct CreateArgs {
+    /// Names of the topics to create
     #[arg(required = true)]
     topics: Vec<String>,
-    /// How many partitions; num.partitions of the broker when not given
+    /// Number of partitions [default: the broker's num.partitions]
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// How many replicas; default.replication.factor of the broker when not given
+    /// Number of replicas [default: the broker's default.replication.factor]
     #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A setting of the topic, with Kafka's name; may be given several times
+    /// Topic configuration, with Kafka's key (repeatable)
     #[arg(short, long = "config", value_name = "KEY=VALUE")]
     configs: Vec<String>,
-    /// Succeed when the topic is there already
+    /// Succeed if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
 }
 
 #[derive(Args, Clone, Debug)]
 struct DescribeArgs {
-    /// All topics when none is named
+    /// Topics to describe [default: all]
     topics: Vec<String>,
-    /// Also the bytes of records of each replica, in the order of the replicas
+    /// Also show the size of each replica in bytes, in the order of the replica list
     #[arg(long)]
     sizes: bool,
-    /// One JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Args, Clone, Debug)]
 struct AddPartitionsArgs {
+    /// Names of the topics to extend
     #[arg(required = true)]
     topics: Vec<String>,
-    /// How many partitions each topic has then, with those that it has
+    /// New total number of partitions of each topic
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
-    /// Only say whether it could be done
+    /// Validate the request without applying it
     #[arg(long)]
     validate_only: bool,
 }
 
 #[derive(Args, Clone, Debug)]
 struct DeleteArgs {
+    /// Names of the topics to delete
     #[arg(required_unless_present = "ids")]
     topics: Vec<String>,
-    /// A topic by its id, as `topic describe` prints it; may be given several times
+    /// ID of a topic to delete, as shown by `topic describe` (repeatable)
     #[arg(long = "id", value_name = "TOPIC_ID", value_parser = topic_id)]
     // It may begin with a hyphen.
     #[arg(allow_hyphen_values = true)]
@@ -104,19 +108,21 @@ struct DeleteArgs {
 }
 
 fn topic_id(text: &str) -> Result<TopicId, String> {
-    TopicId::parse(text).ok_or_else(|| "22 characters of URL-safe base64".to_owned())
+    TopicId::parse(text).ok_or_else(|| "expected 22 characters of URL-safe base64".to_owned())
 }
 
 #[derive(Args, Clone, Debug)]
 struct AlterArgs {
+    /// Name of the topic
     topic: String,
     #[command(flatten)]
     edits: EditArgs,
 }
 
 pub(super) fn run(args: &TopicArgs) -> Result<()> {
-    let action = args.action.clone();
-    session::run(&args.server, false, move |session| {
+    let properties = args.server.load(&args.action.properties, &[])?;
+    let action = args.action.action.clone();
+    session::run(&properties, ClientRole::Admin, move |session| {
         let action = action.clone();
         async move { act(&session, &action).await }
     })
@@ -157,7 +163,7 @@ async fn create(admin: &Admin, args: &CreateArgs) -> Result<()> {
     let configs = args.configs.iter().map(|setting| {
         let (key, value) = setting
             .split_once('=')
-            .with_context(|| format!("`{setting}` is not KEY=VALUE"))?;
+            .with_context(|| format!("invalid --config `{setting}`; expected KEY=VALUE"))?;
         Ok((key.trim().to_owned(), value.trim().to_owned()))
     });
     let configs = configs.collect::<Result<BTreeMap<_, _>>>()?;
@@ -214,6 +220,6 @@ fn all_done(results: Vec<TopicResult>, accepted: Option<ErrorCode>) -> Result<()
     match failures.len() {
         0 => Ok(()),
         1 => bail!("{}", failures[0]),
-        count => bail!("{} (and {} more)", failures[0], count - 1),
+        count => bail!("{} (and {} more failed)", failures[0], count - 1),
     }
 }

@@ -30,9 +30,9 @@ const HIGH_WATERMARK: Offset = -1;
 /// First version of DeleteTopics that names topics in structs.
 pub(super) const DELETE_TOPICS_STATES_FROM: i16 = 6;
 
-/// Administrative calls. Those that only read are repeated while that may help. Those that change
-/// something are repeated only when the broker refused them; after a broken connection their fate
-/// is unknown and the error says so.
+/// Administrative calls. Reads are retried after any retriable error, up to `api_timeout`. Changes
+/// are retried only if they certainly had no effect: the broker rejected them or could not be
+/// reached. If the connection breaks after a change was sent, its outcome is unknown.
 #[derive(Clone)]
 pub struct Admin {
     pub(super) client: Client,
@@ -105,6 +105,15 @@ impl Admin {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<Vec<TopicResult>, ClientError> {
+        let call = async |topics: &[NewTopic]| self.send_create_topics(topics, validate_only).await;
+        self.retry_throttled(topics, call).await
+    }
+
+    async fn send_create_topics(
+        &self,
+        topics: &[NewTopic],
+        validate_only: bool,
+    ) -> Result<Vec<TopicResult>, ClientError> {
         let wanted = topics.iter().map(creatable_topic).collect();
         let request = CreateTopicsRequest::default()
             .with_topics(wanted)
@@ -117,7 +126,7 @@ impl Admin {
                 let version = connection.version(ApiKey::CreateTopics, i16::MAX)?;
                 let response = connection.call(version, request).await?;
                 let codes = response.topics.iter().map(|topic| topic.error_code);
-                check_controller("create topics", codes)?;
+                check_controller("CreateTopics request", codes)?;
                 Ok(response)
             })
             .await?;
@@ -138,6 +147,11 @@ impl Admin {
 
     /// Deletes topics by name; one result each, in the order of the arguments.
     pub async fn delete_topics(&self, names: &[&str]) -> Result<Vec<TopicResult>, ClientError> {
+        self.retry_throttled(names, async |names| self.send_delete_topics(names).await)
+            .await
+    }
+
+    async fn send_delete_topics(&self, names: &[&str]) -> Result<Vec<TopicResult>, ClientError> {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
@@ -154,7 +168,7 @@ impl Admin {
                 }
                 let response = connection.call(version, &request).await?;
                 let codes = response.responses.iter().map(|topic| topic.error_code);
-                check_controller("delete topics", codes)?;
+                check_controller("DeleteTopics request", codes)?;
                 Ok(response)
             })
             .await?;
@@ -190,7 +204,11 @@ impl Admin {
             let request = DescribeClusterRequest::default();
             let response = connection.call(version, &request).await?;
             let message = response.error_message.as_deref();
-            ClientError::check(response.error_code, || "describe cluster".into(), message)?;
+            ClientError::check(
+                response.error_code,
+                || "DescribeCluster request".into(),
+                message,
+            )?;
             let brokers = response.brokers.iter().filter_map(|broker| {
                 let port = u16::try_from(broker.port).ok()?;
                 let host = broker.host.to_string();
@@ -306,7 +324,7 @@ impl Admin {
         let missing = || ClientError::Broker {
             subject: format!("topic `{topic}`").into(),
             code: ErrorCode::UnknownServerError,
-            message: Some("the broker left a partition out of its answer".into()),
+            message: Some("the broker's response omits a requested partition".into()),
         };
         let starts = before
             .iter()
@@ -362,7 +380,7 @@ impl Admin {
                 .with_topics(topics)
                 .with_allow_auto_topic_creation(version < 4);
             let response = connection.call(version, &request).await?;
-            ClientError::check(response.error_code, || "metadata".into(), None)?;
+            ClientError::check(response.error_code, || "Metadata request".into(), None)?;
             Ok(ClusterView::default().updated(&response))
         })
         .await
@@ -399,6 +417,38 @@ impl Admin {
             )
         };
         self.retry(call, has_no_effect).await
+    }
+
+    /// Makes a change to several topics, and retries it up to `api_timeout` for those that the
+    /// controller's mutation quota rejected (KIP-599). The connection waits out the throttle time.
+    pub(super) async fn retry_throttled<T: Clone>(
+        &self,
+        topics: &[T],
+        call: impl AsyncFn(&[T]) -> Result<Vec<TopicResult>, ClientError>,
+    ) -> Result<Vec<TopicResult>, ClientError> {
+        let reactor = self.client.reactor();
+        let deadline = reactor.now() + self.client.options().api_timeout;
+        let mut backoff = self.client.retry_backoff();
+        let mut results = call(topics).await?;
+        loop {
+            let is_throttled = |&index: &usize| {
+                let error = results[index].result.as_ref().err();
+                error.and_then(ClientError::code) == Some(ErrorCode::ThrottlingQuotaExceeded)
+            };
+            let indexes: Vec<usize> = (0..results.len()).filter(is_throttled).collect();
+            if indexes.is_empty() || reactor.now() >= deadline {
+                return Ok(results);
+            }
+            reactor.sleep(backoff.next(reactor)).await;
+            let throttled: Vec<T> = indexes.iter().map(|&index| topics[index].clone()).collect();
+            let retried = call(&throttled).await;
+            for (position, index) in indexes.into_iter().enumerate() {
+                match &retried {
+                    Ok(retried) => results[index] = retried[position].clone(),
+                    Err(error) => results[index].result = Err(error.clone()),
+                }
+            }
+        }
     }
 
     /// Repeats `call` after retriable errors that `may_repeat` allows, up to `api_timeout`,
@@ -445,6 +495,8 @@ pub(super) fn leader_of(
         });
     }
     view.leader(topic, partition)
+        // Metadata can still name a leader that has left the cluster.
+        .filter(|leader| view.brokers.contains_key(leader))
         .ok_or_else(|| ClientError::Broker {
             subject: format!("{topic}-{partition}").into(),
             code: ErrorCode::LeaderNotAvailable,
@@ -517,7 +569,7 @@ pub(super) fn in_order<'a>(
                 result: Err(ClientError::Broker {
                     subject: format!("topic `{name}`").into(),
                     code: ErrorCode::UnknownServerError,
-                    message: Some("the broker left it out of its answer".into()),
+                    message: Some("the broker's response omits this topic".into()),
                 }),
             })
         })

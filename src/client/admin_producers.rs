@@ -50,7 +50,7 @@ impl Admin {
                 let described = partitions.next().ok_or_else(|| ClientError::Broker {
                     subject: subject().into(),
                     code: ErrorCode::UnknownServerError,
-                    message: Some("the broker left it out of its answer".into()),
+                    message: Some("the broker's response omits this partition".into()),
                 })?;
                 let message = described.error_message.as_deref();
                 ClientError::check(described.error_code, subject, message)?;

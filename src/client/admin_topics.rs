@@ -47,6 +47,17 @@ impl Admin {
         topics: &[(&str, i32)],
         validate_only: bool,
     ) -> Result<Vec<TopicResult>, ClientError> {
+        self.retry_throttled(topics, async |topics| {
+            self.send_create_partitions(topics, validate_only).await
+        })
+        .await
+    }
+
+    async fn send_create_partitions(
+        &self,
+        topics: &[(&str, i32)],
+        validate_only: bool,
+    ) -> Result<Vec<TopicResult>, ClientError> {
         let wanted = topics.iter().map(|(name, count)| {
             CreatePartitionsTopic::default()
                 .with_name(topic_name(name))
@@ -64,7 +75,7 @@ impl Admin {
                 let version = connection.version(ApiKey::CreatePartitions, i16::MAX)?;
                 let response = connection.call(version, request).await?;
                 let codes = response.results.iter().map(|topic| topic.error_code);
-                check_controller("create partitions", codes)?;
+                check_controller("CreatePartitions request", codes)?;
                 Ok(response)
             })
             .await?;
@@ -90,6 +101,16 @@ impl Admin {
         &self,
         topic_ids: &[TopicId],
     ) -> Result<Vec<TopicResult>, ClientError> {
+        self.retry_throttled(topic_ids, async |ids| {
+            self.send_delete_topics_by_id(ids).await
+        })
+        .await
+    }
+
+    async fn send_delete_topics_by_id(
+        &self,
+        topic_ids: &[TopicId],
+    ) -> Result<Vec<TopicResult>, ClientError> {
         let states = topic_ids.iter().map(|&topic_id| {
             DeleteTopicState::default()
                 .with_name(None)
@@ -108,7 +129,7 @@ impl Admin {
                 }
                 let response = connection.call(version, request).await?;
                 let codes = response.responses.iter().map(|topic| topic.error_code);
-                check_controller("delete topics", codes)?;
+                check_controller("DeleteTopics request", codes)?;
                 Ok(response)
             })
             .await?;
@@ -117,7 +138,7 @@ impl Admin {
             let name = topic.name.map(|name| name.0.to_string());
             let checked = ClientError::check(
                 topic.error_code,
-                || format!("topic id {topic_id}"),
+                || format!("topic ID {topic_id}"),
                 topic.error_message.as_deref(),
             );
             let result = TopicResult {

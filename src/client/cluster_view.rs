@@ -18,22 +18,28 @@ pub struct BrokerAddress {
 }
 
 impl BrokerAddress {
-    /// Reads `host:port`; an IPv6 address stands in brackets.
+    /// Parses `host:port` in the forms that Kafka accepts. A listener name such as `PLAINTEXT://`
+    /// is ignored, brackets around an IPv6 address are optional, and an empty host is `localhost`.
     pub fn parse(text: &str) -> Result<BrokerAddress, ClientError> {
-        let parts = text.rsplit_once(':');
-        let parsed = parts.and_then(|(host, port)| {
-            let host = host
-                .strip_prefix('[')
-                .and_then(|h| h.strip_suffix(']'))
-                .unwrap_or(host);
+        let address = text.split_once("://").map_or(text, |(_, address)| address);
+        let parsed = address.rsplit_once(':').and_then(|(host, port)| {
+            let bracketed = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
+            let host = match bracketed.unwrap_or(host) {
+                "" => "localhost",
+                host => host,
+            };
+            let is_valid = host
+                .chars()
+                .all(|c| c.is_alphanumeric() || "-._:%".contains(c));
             let port = port.parse().ok()?;
-            (!host.is_empty() && port != 0).then(|| BrokerAddress {
+            (is_valid && port != 0).then(|| BrokerAddress {
                 host: host.to_owned(),
                 port,
             })
         });
         parsed.ok_or_else(|| {
-            ClientError::Invalid(format!("`{text}` is not a broker's host:port").into())
+            let expected = "expected HOST:PORT, such as localhost:9092 or [::1]:9092";
+            ClientError::Invalid(format!("invalid broker address `{text}`; {expected}").into())
         })
     }
 }

@@ -10,10 +10,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures_lite::future::or;
 
 use super::cluster_view::BrokerAddress;
 use super::error::ClientError;
 use super::options::ClientOptions;
+use super::throttle;
 use crate::io::{
     Closer, Notify, OneshotReceiver, OneshotSender, Permit, Reactor, Reader, Semaphore, Stream,
     Writer, oneshot,
@@ -22,7 +24,7 @@ use crate::protocol::layout::Versions;
 use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::{
     ApiKey, EncodeError, FRAME_PREFIX_SIZE, StrBytes, decode_response, encode_request,
-    response_correlation_id, response_frame_size,
+    leading_throttle_time_ms, response_correlation_id, response_frame_size,
 };
 use crate::types::{ErrorCode, Monotonic};
 use kafka_protocol::protocol::Request;
@@ -75,6 +77,8 @@ struct State {
     in_flight: VecDeque<InFlight>,
     /// Whether a task watches the deadlines.
     is_watched: bool,
+    /// The end of the broker's throttle time. No request is written before it.
+    throttled_until: Monotonic,
     ended: Option<ClientError>,
 }
 
@@ -106,7 +110,7 @@ impl Connection {
             reason: reason.to_string().into(),
         };
         let resolved = reactor.resolve(&address.host, address.port).await;
-        let mut last = std::io::Error::other("the host name has no address");
+        let mut last = std::io::Error::other("the host name does not resolve to an address");
         for socket_address in resolved.map_err(failed)? {
             let connected = reactor.connect(socket_address, options.connect_timeout);
             match connected.await {
@@ -140,6 +144,7 @@ impl Connection {
                 outgoing: VecDeque::new(),
                 in_flight: VecDeque::new(),
                 is_watched: false,
+                throttled_until: Monotonic::default(),
                 ended: None,
             }),
         });
@@ -226,6 +231,17 @@ impl Connection {
         self.handle.shared.decode::<R>(version, frame)
     }
 
+    /// Honors the `throttle_time_ms` of a response. [`Connection::decode`] does this for every API
+    /// except Produce.
+    pub(super) fn throttle(&self, api: ApiKey, version: i16, throttle_time_ms: i32) {
+        self.handle.shared.throttle(api, version, throttle_time_ms);
+    }
+
+    /// Returns when requests may be sent again, if the broker is throttling this connection.
+    pub(super) fn throttled_until(&self) -> Option<Monotonic> {
+        self.handle.shared.throttled_until()
+    }
+
     /// A slot for one request in flight, if one is free.
     pub(super) fn try_slot(&self) -> Option<Permit> {
         self.handle.shared.slots.try_acquire(1)
@@ -262,7 +278,7 @@ impl Connection {
             Some(written) => written.is_some(),
             None => {
                 let ms = timeout.as_millis();
-                self.close(shared.broken(format_args!("it took no request for {ms} ms")));
+                self.close(shared.broken(format_args!("the broker read no request for {ms} ms")));
                 false
             }
         }
@@ -283,7 +299,7 @@ impl Shared {
         encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, EncodeError>,
     ) -> Result<Answer, ClientError> {
         let (sender, receiver) = oneshot();
-        let deadline = self.reactor.now() + timeout;
+        let deadline = self.throttled_until().unwrap_or(self.reactor.now()) + timeout;
         let in_flight = |correlation_id| {
             Some(InFlight {
                 correlation_id,
@@ -326,15 +342,40 @@ impl Shared {
     }
 
     fn decode<R: Request>(&self, version: i16, frame: Bytes) -> Result<R::Response, ClientError> {
+        let api = api_of::<R>();
+        if let Some(throttle_time_ms) = leading_throttle_time_ms(api, version, &frame) {
+            self.throttle(api, version, throttle_time_ms);
+        }
         decode_response::<R>(version, frame).map_err(|fault| {
             let error = ClientError::Malformed {
                 peer: Arc::clone(&self.peer),
-                api: api_of::<R>(),
+                api,
                 reason: fault.to_string().into(),
             };
             self.end(error.clone());
             error
         })
+    }
+
+    fn throttle(&self, api: ApiKey, version: i16, throttle_time_ms: i32) {
+        let wait_time = throttle::wait_time(api, version, throttle_time_ms);
+        if wait_time.is_zero() {
+            return;
+        }
+        let now = self.reactor.now();
+        let mut state = self.state.borrow_mut();
+        let previous_end = state.throttled_until.max(now);
+        let added = (now + wait_time).since(previous_end);
+        state.throttled_until = previous_end + added;
+        // The broker does not read the requests that are already in flight either.
+        for request in &mut state.in_flight {
+            request.deadline = request.deadline + added;
+        }
+    }
+
+    fn throttled_until(&self) -> Option<Monotonic> {
+        let until = self.state.borrow().throttled_until;
+        (until != Monotonic::default() && until > self.reactor.now()).then_some(until)
     }
 
     fn broken(&self, reason: impl ToString) -> ClientError {
@@ -378,12 +419,12 @@ impl Shared {
                 response_correlation_id(&frame).map_err(|fault| self.broken(fault))?;
             let request = self.state.borrow_mut().in_flight.pop_front();
             let Some(request) = request else {
-                return Err(self.broken("a response that nothing was asked for"));
+                return Err(self.broken("received a response with no request in flight"));
             };
             if request.correlation_id != correlation_id {
                 let expected = request.correlation_id;
                 let error = self.broken(format_args!(
-                    "response to request {correlation_id} where {expected} was due"
+                    "expected correlation ID {expected}, received {correlation_id}"
                 ));
                 request.answer.send(Err(error.clone()));
                 return Err(error);
@@ -420,7 +461,7 @@ async fn read_loop(shared: Rc<Shared>, mut reader: Reader) {
         buffer.reserve(missing.max(READ_SIZE_MIN));
         let size = missing.clamp(READ_SIZE_MIN, READ_SIZE_MAX);
         match reader.read(&mut buffer, size).await {
-            Ok(0) => break shared.broken("closed by the broker"),
+            Ok(0) => break shared.broken("the broker closed the connection"),
             Ok(_) => {}
             Err(error) => break shared.broken(error),
         }
@@ -435,6 +476,11 @@ async fn read_loop(shared: Rc<Shared>, mut reader: Reader) {
 async fn write_loop(shared: Rc<Shared>, mut writer: Writer) {
     loop {
         let woken = shared.work.notified();
+        let is_open = shared.state.borrow().ended.is_none();
+        if is_open && let Some(until) = shared.throttled_until() {
+            or(woken, shared.reactor.sleep(until - shared.reactor.now())).await;
+            continue;
+        }
         let outgoing = std::mem::take(&mut shared.state.borrow_mut().outgoing);
         if outgoing.is_empty() {
             if shared.state.borrow().ended.is_some() {
@@ -516,6 +562,7 @@ async fn handshake(shared: &Rc<Shared>) -> Result<Vec<(ApiKey, Versions)>, Clien
     };
     let response = shared.decode::<ApiVersionsRequest>(answer_version, frame)?;
     ClientError::check(response.error_code, || format!("{}", shared.peer), None)?;
+    shared.throttle(api, answer_version, response.throttle_time_ms);
     Ok(versions_of(&response))
 }
 

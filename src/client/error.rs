@@ -10,22 +10,22 @@ use crate::types::{ErrorCode, NodeId};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
     /// No address of the list could be connected to.
-    #[error("cannot reach a broker at {servers}: {reason}")]
+    #[error("cannot reach a broker at {servers}: {reason}; check the address and the broker")]
     Unreachable { servers: Arc<str>, reason: Arc<str> },
     /// A connection that could not be opened, or ended with requests in flight.
-    #[error("connection to {peer}: {reason}")]
+    #[error("connection to {peer} failed: {reason}")]
     Connection { peer: Arc<str>, reason: Arc<str> },
-    #[error("{peer} did not answer {api} within {} ms", .timeout.as_millis())]
+    #[error("{peer} did not respond to {api} within {} ms", .timeout.as_millis())]
     RequestTimeout {
         peer: Arc<str>,
         api: ApiKey,
         timeout: Duration,
     },
     /// The broker and we have no version of this API in common.
-    #[error("{peer} has no version of {api} that this client speaks")]
+    #[error("{peer} supports no version of {api} that this client can use")]
     UnsupportedApi { peer: Arc<str>, api: ApiKey },
     /// Bytes that are not a response. The connection was closed.
-    #[error("{peer} answered {api} with bytes that cannot be read: {reason}")]
+    #[error("{peer} sent a malformed {api} response: {reason}")]
     Malformed {
         peer: Arc<str>,
         api: ApiKey,
@@ -38,28 +38,31 @@ pub enum ClientError {
         code: ErrorCode,
         message: Option<Arc<str>>,
     },
-    #[error("the cluster's metadata names no broker {0}")]
+    #[error("the cluster has no active broker with ID {0}")]
     UnknownBroker(NodeId),
-    #[error("{topic} has {count} partitions, there is no partition {partition}")]
+    #[error("topic `{topic}` has no partition {partition}; its partition count is {count}")]
     UnknownPartition {
         topic: Arc<str>,
         partition: i32,
         count: usize,
     },
     /// The last reason is why it was not delivered earlier.
-    #[error("not delivered within {} ms (last reason: {reason})", .timeout.as_millis())]
+    #[error("not delivered within delivery.timeout.ms ({} ms): {reason}", .timeout.as_millis())]
     DeliveryTimeout { timeout: Duration, reason: Arc<str> },
-    #[error("no room in buffer.memory within {} ms", .0.as_millis())]
+    #[error(
+        "the producer's buffer stayed full for {} ms; increase buffer.memory or max.block.ms",
+        .0.as_millis()
+    )]
     BufferFull(Duration),
-    #[error("a record of {size} bytes exceeds max.request.size ({max})")]
+    #[error("a record of {size} bytes exceeds max.request.size ({max}); increase that property")]
     RecordTooLarge { size: usize, max: usize },
     /// A fetched batch that is damaged.
-    #[error("{subject}: damaged batch: {reason}")]
+    #[error("{subject}: corrupt batch: {reason}")]
     Corrupt { subject: Arc<str>, reason: Arc<str> },
     /// An option or an argument that makes no sense.
     #[error("{0}")]
     Invalid(Arc<str>),
-    #[error("the client was closed")]
+    #[error("the client is closed")]
     Closed,
 }
 

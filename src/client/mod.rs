@@ -10,6 +10,7 @@
 //! | [`Producer`], [`TopicProducer`] | accumulator, partitioner, sender; idempotent by default |
 //! | [`Fetcher`] | batches of assigned partitions, by long poll |
 //! | [`Admin`] | topics, settings, offsets, the cluster |
+//! | [`ClientProperties`] | options from Kafka's client properties |
 //!
 //! # Non-obvious
 //! - **Invariant: a response goes to the oldest request in flight**, and its correlation id must be
@@ -30,9 +31,11 @@ mod error;
 mod fetcher;
 mod options;
 mod producer;
+mod properties;
 mod routing;
 #[cfg(test)]
 pub(crate) mod tests;
+mod throttle;
 
 pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
 pub use admin_producers::ProducerView;
@@ -48,4 +51,5 @@ pub use producer::{
     Acks, BatchReport, Delivery, OnBatch, Producer, ProducerOptions, ProducerRecord,
     RecordMetadata, TopicProducer, murmur2, partition_for_key,
 };
+pub use properties::{ClientProperties, ClientRole};
 pub use routing::Client;

@@ -33,9 +33,10 @@ pub struct ClientOptions {
 }
 
 impl ClientOptions {
-    /// Defaults with these servers (`host:port`, separated by commas).
+    /// Returns the defaults with these servers, separated by commas or white space. See
+    /// [`BrokerAddress::parse`](super::BrokerAddress::parse) for the form of each.
     pub fn new(bootstrap_servers: &str) -> ClientOptions {
-        let servers = bootstrap_servers.split(',').map(str::trim);
+        let servers = bootstrap_servers.split(|c: char| c == ',' || c.is_whitespace());
         ClientOptions {
             bootstrap_servers: servers
                 .filter(|server| !server.is_empty())

@@ -58,7 +58,9 @@ impl Client {
             .map(|server| BrokerAddress::parse(server))
             .collect::<Result<Vec<_>, _>>()?;
         if bootstrap.is_empty() {
-            return Err(ClientError::Invalid("no bootstrap server was given".into()));
+            return Err(ClientError::Invalid(
+                "bootstrap.servers is empty; specify at least one HOST:PORT".into(),
+            ));
         }
         let renew_backoff = Backoff::new(options.retry_backoff, options.retry_backoff_max);
         let client = Client {
@@ -191,7 +193,7 @@ impl Client {
                 version < 4 || self.inner.options.allow_auto_create_topics,
             );
         let response = connection.call(version, &request).await?;
-        ClientError::check(response.error_code, || "metadata".into(), None)?;
+        ClientError::check(response.error_code, || "Metadata request".into(), None)?;
         let known = self.view();
         let view = known.updated(&response);
         self.inner.refreshed_at.set(self.inner.reactor.now());
@@ -227,6 +229,18 @@ impl Client {
     /// A topic that exists and all of whose partitions are known, waiting for it (and its
     /// creation, where that is allowed) up to `api_timeout`.
     pub async fn topic(&self, name: &str) -> Result<TopicView, ClientError> {
+        let may_appear = self.inner.options.allow_auto_create_topics;
+        self.wait_for_topic(name, may_appear).await
+    }
+
+    /// Waits up to `api_timeout` for a topic that is known to exist, such as one that was just
+    /// created. Brokers learn of a new topic at different times and report it as unknown until
+    /// then, which [`Client::topic`] takes to mean that it does not exist.
+    pub async fn created_topic(&self, name: &str) -> Result<TopicView, ClientError> {
+        self.wait_for_topic(name, true).await
+    }
+
+    async fn wait_for_topic(&self, name: &str, may_appear: bool) -> Result<TopicView, ClientError> {
         let deadline = self.inner.reactor.now() + self.inner.options.api_timeout;
         let mut backoff = self.retry_backoff();
         // An error may have gone since: nobody else need have asked.
@@ -251,8 +265,8 @@ impl Client {
                 },
             };
             must_refresh = true;
-            let is_hopeless = error.code() == Some(ErrorCode::UnknownTopicOrPartition)
-                && !self.inner.options.allow_auto_create_topics;
+            let is_hopeless =
+                error.code() == Some(ErrorCode::UnknownTopicOrPartition) && !may_appear;
             let pause = backoff.next(&self.inner.reactor);
             let is_late = self.inner.reactor.now() + pause > deadline;
             if !error.is_retriable() || is_late || (is_hopeless && backoff.attempts() > 1) {
@@ -281,7 +295,8 @@ impl Client {
         }
     }
 
-    /// A shared connection to one broker, for short calls.
+    /// Returns a shared connection to one broker, for short calls. A failure to connect is
+    /// [`ClientError::Unreachable`], which tells the caller that its request was not sent.
     pub(super) async fn connection(&self, node: NodeId) -> Result<Connection, ClientError> {
         let _turn = self.inner.opening.acquire(1).await;
         if let Some(known) = self.inner.by_node.borrow().get(&node)
@@ -289,7 +304,15 @@ impl Client {
         {
             return Ok(known.clone());
         }
-        let connection = self.open(node).await?;
+        let connection = self.open(node).await.map_err(|error| match &error {
+            ClientError::Connection { peer, .. }
+            | ClientError::RequestTimeout { peer, .. }
+            | ClientError::Malformed { peer, .. } => ClientError::Unreachable {
+                servers: Arc::clone(peer),
+                reason: connect_failure(&error),
+            },
+            _ => error,
+        })?;
         self.inner
             .by_node
             .borrow_mut()
@@ -313,14 +336,14 @@ impl Client {
             return Ok(known.clone());
         }
         let view = self.view();
-        let mut last: Arc<str> = "no address".into();
+        let mut last: Arc<str> = "no address is known".into();
         for address in view.brokers.values().chain(&self.inner.bootstrap) {
             match Connection::open(&self.inner.reactor, address, &self.inner.options).await {
                 Ok(connection) => {
                     self.inner.any.replace(Some(connection.clone()));
                     return Ok(connection);
                 }
-                Err(error) => last = error.to_string().into(),
+                Err(error) => last = connect_failure(&error),
             }
         }
         Err(ClientError::Unreachable {
@@ -337,5 +360,13 @@ impl Client {
     pub(super) fn reconnect_backoff(&self) -> Backoff {
         let options = &self.inner.options;
         Backoff::new(options.reconnect_backoff, options.reconnect_backoff_max)
+    }
+}
+
+/// Returns the reason for [`ClientError::Unreachable`], which already names the addresses.
+fn connect_failure(error: &ClientError) -> Arc<str> {
+    match error {
+        ClientError::Connection { reason, .. } => Arc::clone(reason),
+        other => other.to_string().into(),
     }
 }

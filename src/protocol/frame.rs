@@ -125,3 +125,14 @@ pub(super) fn response_body_position(
     }
     Ok(walk.position())
 }
+
+/// Returns the `throttle_time_ms` of a response frame whose body starts with that field. Only
+/// Produce and ApiVersions responses have it in another position.
+pub(crate) fn leading_throttle_time_ms(key: ApiKey, version: i16, frame: &[u8]) -> Option<i32> {
+    let first = key.row().response.fields.first()?;
+    if first.name != "throttle_time_ms" || !first.versions.contains(version) {
+        return None;
+    }
+    let body = frame.get(response_body_position(key, version, frame).ok()?..)?;
+    body.first_chunk().copied().map(i32::from_be_bytes)
+}

@@ -46,6 +46,7 @@ pub use codec::{EncodeError, decode_request, decode_response, encode_request, en
 pub use coordinator_key::{coordinator_partition, java_hash};
 pub use describe_configs_response::{describe_configs_response, encode_described_configs};
 pub use fetch_response::{FetchResponseParts, FetchTopicParts, FetchedPartition};
+pub(crate) use frame::leading_throttle_time_ms;
 pub use frame::{
     FRAME_PREFIX_SIZE, FrameError, Incoming, REQUEST_HEADER_SIZE_MIN, RequestHeader, parse_request,
     request_frame_size, response_correlation_id, response_frame_size,

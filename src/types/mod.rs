@@ -1,8 +1,9 @@
-//! Newtypes of the field. No logic, no IO.
+//! Basic types of the domain, and their text forms. No IO.
 
 mod error_code;
 mod ids;
 mod time;
+mod time_text;
 
 pub use error_code::ErrorCode;
 pub use ids::{
@@ -10,3 +11,4 @@ pub use ids::{
     ProducerId, ShardId, TOPIC_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition,
 };
 pub use time::{Monotonic, Timestamp};
+pub(crate) use time_text::{parse_date_time, parse_duration};

@@ -32,7 +32,7 @@ fn topics_are_described_and_altered() {
     create(&mut broker.connect(), "t", 1, &[]);
     let describe = ["config", "describe", "--topic", "t"];
     let in_file = "segment.bytes=1048576\tSTATIC_BROKER_CONFIG\t\
-        (over log.segment.bytes=1073741824 DEFAULT_CONFIG)\n";
+        (overrides log.segment.bytes=1073741824 DEFAULT_CONFIG)\n";
     assert_eq!(done(&broker, &describe), in_file);
     let alter = ["config", "alter", "--topic", "t"];
     let edits = [
@@ -150,7 +150,7 @@ fn what_cannot_be_done_is_one_sentence() {
         (
             &["config", "alter", "--topic", "t", "--set", "x"],
             1,
-            "`x` is not KEY=VALUE",
+            "invalid change `x`; expected KEY=VALUE",
         ),
         (
             &["config", "describe", "--topic", "t", "nope"],
@@ -160,7 +160,7 @@ fn what_cannot_be_done_is_one_sentence() {
         (
             &["config", "describe", "--broker", "x"],
             2,
-            "a broker's id is a number",
+            "expected a broker ID",
         ),
     ];
     for (arguments, expected, reason) in cases {

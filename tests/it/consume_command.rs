@@ -223,7 +223,7 @@ fn records_that_cannot_be_unpacked_hide_no_other_partition() {
     let printed: BTreeSet<&str> = printed.lines().collect();
     let told = reading.told();
     assert_eq!(printed, BTreeSet::from(["a", "b", "d"]), "{told}");
-    assert!(told.contains("t-1 at offset 1: damaged batch"), "{told}");
+    assert!(told.contains("t-1 at offset 1: corrupt batch"), "{told}");
     assert!(told.ends_with("1 of 3 partitions failed\n"), "{told}");
 }
 
@@ -254,14 +254,14 @@ fn who_finds_no_broker_any_more_says_so_once_or_ends() {
         let is_told = || running.told().ends_with(&format!("{line}\n")).then_some(());
         eventually("it is told", is_told);
     };
-    let lost = format!("no broker answers at {address}; trying on");
+    let lost = format!("cannot reach a broker at {address}; retrying");
     told(&reading, &lost);
     told(&writing, &lost);
     let listener = format!("listeners=PLAINTEXT://{address}");
     let _broker = BrokerProcess::start(directory.path(), &[&listener]);
     reading.prints("a\nb\n");
     for running in [&reading, &writing] {
-        told(running, "a broker answers again");
+        told(running, "reconnected to the cluster");
         let all = running.told();
         assert_eq!(all.lines().count(), 2, "{all}");
     }

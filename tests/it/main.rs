@@ -31,6 +31,7 @@ mod wire;
 mod api_versions;
 mod bad_bodies;
 mod bad_frames;
+mod client_properties;
 mod cluster;
 mod config_changes;
 mod config_commands;

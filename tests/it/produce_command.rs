@@ -109,7 +109,7 @@ fn whoever_sends_the_rest_again_learns_that_it_was_not_sent() {
     let (producing, mut input) = start();
     writeln!(input, "a\nb\n{}", "x".repeat(5000)).unwrap();
     let said = end(producing);
-    let told = "2 records were delivered, 1 not, and the rest of the input was not sent: ";
+    let told = "records delivered: 2, failed: 1; the rest of the input was not sent: ";
     assert!(said.contains(told), "{said}");
     assert!(said.contains("t-0: MESSAGE_TOO_LARGE"), "{said}");
 
@@ -117,7 +117,7 @@ fn whoever_sends_the_rest_again_learns_that_it_was_not_sent() {
     let (producing, mut input) = start();
     write!(input, "a\n{}", "x".repeat(TOO_LARGE_SIZE)).unwrap();
     let said = end(producing);
-    let told = "1 records were delivered, 0 not, and the rest of the input was not sent: ";
+    let told = "records delivered: 1, failed: 0; the rest of the input was not sent: ";
     assert!(said.contains(told), "{said}");
     assert!(said.contains("a record exceeds"), "{said}");
 }
@@ -148,11 +148,11 @@ fn after_a_signal_it_says_what_it_waits_for_and_a_second_one_gives_up() {
     let mut line = String::new();
     kill(pid, Signal::SIGINT).unwrap();
     said.read_line(&mut line).unwrap();
-    assert!(line.contains("records are delivered, 120000 ms"), "{line}");
+    assert!(line.contains("waiting up to 120000 ms for"), "{line}");
     kill(pid, Signal::SIGINT).unwrap();
     let ended = eventually("the client ends", || producing.try_wait().unwrap());
     assert_eq!(ended.code(), Some(128 + Signal::SIGINT as i32));
     line.clear();
     said.read_line(&mut line).unwrap();
-    assert_eq!(line, "ringlog: ended at once by a second signal\n");
+    assert_eq!(line, "ringlog: exiting immediately after a second signal\n");
 }

@@ -90,16 +90,16 @@ impl FetchedPartition {
         // A log that does not lead on would be asked for the same for ever.
         if size > 0 && next_offset <= self.fetch_offset {
             self.records.clear();
-            let reason = format!("batches end at {next_offset}");
+            let reason = format!("the fetched batches end at offset {next_offset}");
             return Some(self.corrupt(self.fetch_offset, reason));
         }
         self.records.truncate(size);
         self.next_offset = next_offset;
         let reason = match end {
             Some(ScanEnd::Truncated { needed }) if size == 0 => {
-                format!("{given} of {needed} bytes")
+                format!("only {given} of {needed} bytes were received")
             }
-            Some(ScanEnd::Zeros) => "zeros".to_owned(),
+            Some(ScanEnd::Zeros) => "found zeros instead of a batch header".to_owned(),
             Some(ScanEnd::Corrupt(fault)) => fault.to_string(),
             Some(ScanEnd::Complete | ScanEnd::Truncated { .. }) | None => return None,
         };

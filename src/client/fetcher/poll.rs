@@ -148,9 +148,10 @@ impl Shared {
             {
                 let request = shared.request(version, &plan, &[]);
                 let request = request.with_max_wait_ms(0).with_min_bytes(0);
-                // Whatever comes of it, the connection ends.
+                // The connection closes whatever the result. The outer timeout also covers a
+                // throttle time.
                 let ended = connection.call_within(version, &request, SESSION_END_TIMEOUT);
-                drop(ended.await);
+                drop(shared.reactor.timeout(SESSION_END_TIMEOUT, ended).await);
             }
             connection.close(ClientError::Closed);
             if let Some(broker) = shared.brokers.borrow_mut().get_mut(&node) {
@@ -549,6 +550,9 @@ impl Shared {
         match result {
             Ok(connection) => {
                 broker.backoff.reset();
+                if let Some(until) = connection.throttled_until() {
+                    broker.retry_at = until;
+                }
                 broker.connection = Some(connection);
             }
             Err(_) => {
@@ -590,7 +594,8 @@ fn aborted(transactions: Option<Vec<AbortedTransaction>>) -> Vec<Aborted> {
 /// Asking again would give the same for ever, though the code says that one may: it is made for
 /// records on their way to a broker. As Kafka's `FetchCollector.handleInitializeErrors`.
 fn damaged(part: &Wanted) -> ClientError {
-    let told = "damaged on the broker's disk; its log names the file. Read on from a later offset";
+    let told = "the batch is corrupt on the broker's disk; see the broker's log for the file, or \
+                resume from a later offset";
     ClientError::Broker {
         subject: part.place().into(),
         code: ErrorCode::CorruptMessage,
@@ -602,7 +607,7 @@ fn replaced(part: &Wanted) -> ClientError {
     ClientError::Broker {
         subject: part.place().into(),
         code: ErrorCode::UnknownTopicId,
-        message: Some("the topic was deleted and made anew".into()),
+        message: Some("the topic was deleted and recreated".into()),
     }
 }
 
@@ -649,7 +654,7 @@ async fn poll(
             // The next poll opens another one.
             return Ok(connection);
         }
-        ClientError::check(response.error_code, || "fetch".into(), None)?;
+        ClientError::check(response.error_code, || "Fetch request".into(), None)?;
         session.answered(response.session_id);
         shared.received(version, session, &wanted, response);
         Ok(connection)

@@ -264,6 +264,10 @@ async fn init_producer_id(shared: &Shared) -> Result<(ProducerId, ProducerEpoch)
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
     let response = connection.call(version, &request).await?;
-    ClientError::check(response.error_code, || "producer id".into(), None)?;
+    ClientError::check(
+        response.error_code,
+        || "InitProducerId request".into(),
+        None,
+    )?;
     Ok((response.producer_id.0, response.producer_epoch))
 }

@@ -87,13 +87,13 @@ impl Default for ProducerOptions {
 impl ProducerOptions {
     pub(super) fn check(&self, in_flight_max: usize) -> Result<(), ClientError> {
         let fault = if self.is_idempotent && self.acks != Acks::All {
-            "enable.idempotence needs acks=all"
+            "enable.idempotence=true requires acks=all; change one of them"
         } else if self.is_idempotent && in_flight_max > IDEMPOTENT_IN_FLIGHT_MAX {
-            "enable.idempotence allows at most 5 requests in flight"
+            "max.in.flight.requests.per.connection must be at most 5 with enable.idempotence=true"
         } else if self.batch_size == 0 || self.request_size_max == 0 {
-            "batch.size and max.request.size must be above 0"
+            "batch.size and max.request.size must be greater than 0"
         } else if in_flight_max == 0 {
-            "max.in.flight.requests.per.connection must be above 0"
+            "max.in.flight.requests.per.connection must be greater than 0"
         } else {
             return Ok(());
         };

@@ -194,7 +194,7 @@ impl TopicProducer {
             .unwrap_or_else(|| shared.reactor.wall_clock());
         if timestamp < 0 {
             return Err(ClientError::Invalid(
-                format!("timestamp {timestamp} is negative").into(),
+                format!("record timestamp {timestamp} must not be negative").into(),
             ));
         }
         let (partition, is_sticky) = self.partition(record, size_max)?;

@@ -169,6 +169,13 @@ impl Shared {
                 self.offered(*leader, now, false);
                 continue;
             };
+            if let Some(until) = connection.throttled_until() {
+                // Batches stay queued, where they can fill up or expire.
+                self.obstruct(&"the broker is throttling this client because of a quota");
+                self.offered(*leader, now, false);
+                wake.before(until);
+                continue;
+            }
             let sent_before = sent_count;
             while let Some(slot) = connection.try_slot() {
                 let batches = self.gather(ready, id, now);
@@ -247,7 +254,8 @@ impl Shared {
             .or_else(|| self.obstacle.borrow().clone());
         ClientError::DeliveryTimeout {
             timeout: self.options.delivery_timeout,
-            reason: reason.unwrap_or_else(|| "earlier requests are not answered".into()),
+            reason: reason
+                .unwrap_or_else(|| "the broker has not responded to earlier requests".into()),
         }
     }
 

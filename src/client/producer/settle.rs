@@ -88,6 +88,7 @@ impl Shared {
             Ok(response) => response,
             Err(error) => return self.settle_all(batches, || Verdict::Retry(error.clone())),
         };
+        connection.throttle(ApiKey::Produce, version, response.throttle_time_ms);
         let mut answers = Answers::new(&response, version);
         let mut has_failed = false;
         for (sent, id) in batches.into_iter().zip(ids) {
@@ -95,7 +96,7 @@ impl Shared {
                 let error = ClientError::Malformed {
                     peer: connection.peer(),
                     api: ApiKey::Produce,
-                    reason: "a partition is missing".into(),
+                    reason: "a requested partition is missing".into(),
                 };
                 // Without it nothing else of this broker can be relied on.
                 connection.close(error.clone());

@@ -75,7 +75,7 @@ fn a_silent_broker_is_given_up_and_all_in_flight_with_it() {
         );
         assert_eq!(
             error.to_string(),
-            "127.0.0.1:9999 did not answer ApiVersions within 2000 ms"
+            "127.0.0.1:9999 did not respond to ApiVersions within 2000 ms"
         );
     });
 }
@@ -155,10 +155,36 @@ fn nobody_there_is_one_sentence() {
             .map(|_| ())
             .unwrap_err();
         assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
-        for wrong in ["", "host", "host:", "host:0", ":9092", "host:99999"] {
+        for wrong in [
+            "",
+            "host",
+            "host:",
+            "host:0",
+            "host:1/",
+            "a/b:1",
+            "host:99999",
+        ] {
             let opened = Client::connect(&reactor, ClientOptions::new(wrong)).await;
             let error = opened.map(|_| ()).unwrap_err();
             assert!(matches!(error, ClientError::Invalid(_)), "{wrong}: {error}");
         }
     });
+}
+
+#[test]
+fn bootstrap_lists_are_accepted_in_kafkas_forms() {
+    let list = " a:1 ,PLAINTEXT://b_2:2,,my-listener://[::1]:3 ::1:4\n:5,[fe80::1%eth0]:6,";
+    let servers = ClientOptions::new(list).bootstrap_servers;
+    let addresses = servers
+        .iter()
+        .map(|server| BrokerAddress::parse(server).unwrap().to_string());
+    let expected = [
+        "a:1",
+        "b_2:2",
+        "[::1]:3",
+        "[::1]:4",
+        "localhost:5",
+        "[fe80::1%eth0]:6",
+    ];
+    assert_eq!(addresses.collect::<Vec<_>>(), expected);
 }

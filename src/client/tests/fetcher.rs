@@ -292,7 +292,7 @@ fn what_a_broker_calls_damaged_is_not_asked_for_again() {
         assert_eq!(offsets(&fetcher.next().await.unwrap()), [0, 1, 2, 3]);
         let error = fetcher.next().await.unwrap_err();
         assert_eq!(error.code(), Some(ErrorCode::CorruptMessage));
-        let told = format!("{TOPIC}-0 at offset 4: CORRUPT_MESSAGE (2): damaged on the broker");
+        let told = format!("{TOPIC}-0 at offset 4: CORRUPT_MESSAGE (2): the batch is corrupt");
         assert!(error.to_string().starts_with(&told), "{error}");
         assert_eq!(fetcher.position(TOPIC, 0), None, "it is no longer assigned");
     });
@@ -337,7 +337,7 @@ fn what_is_sound_before_damage_is_read() {
             fetcher.assign(TOPIC, 0, start).await.unwrap();
             assert_eq!(offsets(&fetcher.next().await.unwrap()), [0, 1, 2, 3]);
             let error = fetcher.next().await.unwrap_err().to_string();
-            assert!(error.starts_with("logs-0 at offset 4: damaged"), "{error}");
+            assert!(error.starts_with("logs-0 at offset 4: corrupt"), "{error}");
         });
     }
 }

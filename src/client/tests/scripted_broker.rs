@@ -12,6 +12,7 @@ use crate::batch::{BatchHeader, BatchIter, CrcCheck, Decompressor, RecordIter};
 use crate::client::{Client, ClientOptions};
 use crate::io::sim::{MachineId, SimOptions, Simulation};
 use crate::io::{Accepted, Notify, Reactor};
+use crate::protocol::messages::create_topics_response::CreatableTopicResult;
 use crate::protocol::messages::fetch_response::{
     AbortedTransaction, FetchableTopicResponse, PartitionData,
 };
@@ -27,7 +28,7 @@ use crate::protocol::{
     ApiKey, FRAME_PREFIX_SIZE, Incoming, RequestHeader, StrBytes, api_versions_response,
     decode_request, encode_response, from_uuid, parse_request, to_uuid, unknown_version_reply,
 };
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{ErrorCode, Monotonic, TopicId};
 
 pub(super) const ADDRESS: &str = "127.0.0.1:9092";
 /// Of the other node, where there are two.
@@ -117,6 +118,17 @@ pub(crate) struct State {
     /// What Metadata says of the topic.
     pub(super) topic_error: ErrorCode,
     pub(super) metadata_count: usize,
+    /// The number of Metadata responses that advertise a port on which nothing listens.
+    pub(super) closed_port_count: usize,
+    /// Reported once, by the next Produce, Fetch or CreateTopics response. The broker then stops
+    /// reading that connection for this long, as Kafka does.
+    pub(super) throttle_time_ms: i32,
+    /// The topics of each CreateTopics request.
+    pub(super) creations: Vec<Vec<String>>,
+    /// When each Produce, Fetch and CreateTopics request was handled.
+    pub(super) request_times: Vec<Monotonic>,
+    /// The end of the throttle time that the connection being served must wait for.
+    muted_until: Option<Monotonic>,
 }
 
 impl State {
@@ -139,6 +151,7 @@ impl State {
 #[derive(Clone)]
 pub(crate) struct Broker {
     pub(crate) state: Rc<RefCell<State>>,
+    reactor: Reactor,
     released: Notify,
     partition_count: Rc<Cell<i32>>,
     /// 1, or 2: then odd partitions are led by the other node.
@@ -172,7 +185,7 @@ fn with_nodes<T: 'static, F: Future<Output = T> + 'static>(
 ) -> T {
     let sim = Simulation::new(SimOptions::with_seed(seed));
     sim.run(MachineId::FIRST, move |reactor| async move {
-        let broker = Broker::new(node_count, partition_count);
+        let broker = Broker::new(&reactor, node_count, partition_count);
         let addresses = [ADDRESS, OTHER_ADDRESS];
         for (node, address) in addresses.into_iter().take(node_count).enumerate() {
             let listener = reactor.listen(address.parse().unwrap()).await.unwrap();
@@ -212,7 +225,7 @@ fn values(batch: &[u8]) -> Vec<String> {
 }
 
 impl Broker {
-    fn new(node_count: usize, partition_count: i32) -> Broker {
+    fn new(reactor: &Reactor, node_count: usize, partition_count: i32) -> Broker {
         Broker {
             state: Rc::new(RefCell::new(State {
                 logs: (0..partition_count)
@@ -238,7 +251,13 @@ impl Broker {
                 is_swapped: false,
                 topic_error: ErrorCode::None,
                 metadata_count: 0,
+                closed_port_count: 0,
+                throttle_time_ms: 0,
+                creations: Vec::new(),
+                request_times: Vec::new(),
+                muted_until: None,
             })),
+            reactor: reactor.clone(),
             released: Notify::new(),
             partition_count: Rc::new(Cell::new(partition_count)),
             node_count,
@@ -301,8 +320,12 @@ impl Broker {
                 let Some(answer) = self.answer(node, frame).await else {
                     return closer.close();
                 };
+                let muted_until = self.state.borrow_mut().muted_until.take();
                 if writer.send(&[answer]).await.is_err() {
                     return;
+                }
+                if let Some(until) = muted_until {
+                    reactor.sleep(until - reactor.now()).await;
                 }
             }
             if !matches!(reader.read(&mut buffer, 64 << 10).await, Ok(1..)) {
@@ -352,15 +375,52 @@ impl Broker {
             ApiKey::Produce => return self.produce(node, &header, body).await,
             ApiKey::Fetch => {
                 let response = self.fetch(&header, body);
+                let response = response.with_throttle_time_ms(self.throttle());
                 let released = self.released.notified();
                 if node == 0 && self.state.borrow().is_first_reading_slowly {
                     released.await;
                 }
                 encode_response(&header, &response).unwrap()
             }
+            ApiKey::CreateTopics => {
+                encode_response(&header, &self.create_topics(&header, body)).unwrap()
+            }
             other => panic!("no script for {other}"),
         };
         Some(answer)
+    }
+
+    /// Records the time of a request and returns the throttle time of its response.
+    fn throttle(&self) -> i32 {
+        let (mut state, now) = (self.state.borrow_mut(), self.reactor.now());
+        state.request_times.push(now);
+        let ms = std::mem::take(&mut state.throttle_time_ms);
+        state.muted_until = (ms > 0).then(|| now + Duration::from_millis(ms as u64));
+        ms
+    }
+
+    /// Accepts every topic. A throttled response accepts only the first.
+    fn create_topics(&self, header: &RequestHeader, body: Bytes) -> CreateTopicsResponse {
+        let request: CreateTopicsRequest = decode_request(header, body).unwrap();
+        let names = request.topics.iter().map(|topic| topic.name.0.to_string());
+        self.state.borrow_mut().creations.push(names.collect());
+        let throttle_time_ms = self.throttle();
+        let topics = request
+            .topics
+            .into_iter()
+            .enumerate()
+            .map(|(index, topic)| {
+                let code = match index > 0 && throttle_time_ms > 0 {
+                    true => ErrorCode::ThrottlingQuotaExceeded,
+                    false => ErrorCode::None,
+                };
+                CreatableTopicResult::default()
+                    .with_name(topic.name)
+                    .with_error_code(code.code())
+            });
+        CreateTopicsResponse::default()
+            .with_throttle_time_ms(throttle_time_ms)
+            .with_topics(topics.collect())
     }
 
     /// Of the topics that are asked for: there is one.
@@ -375,7 +435,10 @@ impl Broker {
                 .with_name(Some(name))
                 .with_error_code(ErrorCode::UnknownTopicOrPartition.code()),
         });
-        let brokers = (1..).zip(PORTS).map(|(node_id, port)| {
+        let closed_port_count = self.state.borrow().closed_port_count;
+        self.state.borrow_mut().closed_port_count = closed_port_count.saturating_sub(1);
+        let ports = if closed_port_count > 0 { [1, 2] } else { PORTS };
+        let brokers = (1..).zip(ports).map(|(node_id, port)| {
             MetadataResponseBroker::default()
                 .with_node_id(i32::into(node_id))
                 .with_host(StrBytes::from_static_str("127.0.0.1"))
@@ -435,7 +498,9 @@ impl Broker {
         let topic = TopicProduceResponse::default()
             .with_topic_id(request.topic_data[0].topic_id)
             .with_partition_responses(answers);
-        let response = ProduceResponse::default().with_responses(vec![topic]);
+        let response = ProduceResponse::default()
+            .with_responses(vec![topic])
+            .with_throttle_time_ms(self.throttle());
         match request.acks {
             _ if fault == Fault::Mute => Some(Bytes::new()),
             0 => Some(Bytes::new()),

@@ -1,0 +1,130 @@
+//! `--command-config` and `-X`: Kafka client properties for the client commands and `bench`.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail};
+use clap::error::ErrorKind;
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
+
+use super::escapes::escape_control;
+use crate::client::ClientProperties;
+
+/// The largest properties file that is read, in bytes.
+const FILE_SIZE_MAX: u64 = 1 << 20;
+
+// Not a doc comment, because clap would use it as the description of each subcommand.
+#[derive(Args, Clone, Debug, Default)]
+pub struct PropertyArgs {
+    /// File of Kafka client properties, as for Kafka's tools (repeatable)
+    #[arg(long, value_name = "FILE", aliases = ["producer.config", "consumer.config"])]
+    command_config: Vec<PathBuf>,
+    /// Kafka client property; overrides the file, and is overridden by specific options
+    /// (repeatable)
+    #[arg(short = 'X', long, value_name = "KEY=VALUE")]
+    #[arg(aliases = ["producer-property", "consumer-property"])]
+    command_property: Vec<String>,
+}
+
+impl PropertyArgs {
+    /// Reads the files, then `-X`, then `options`, validates the result and logs its warnings.
+    pub fn load(&self, options: &[PropertyOption]) -> Result<ClientProperties> {
+        let mut properties = ClientProperties::default();
+        for path in &self.command_config {
+            let name = path.display().to_string();
+            let contents = read(path);
+            let contents = contents.with_context(|| format!("cannot read --command-config {name}"));
+            properties.add_file(&name, &contents?)?;
+        }
+        for assignment in &self.command_property {
+            properties.add_assignment("-X", assignment)?;
+        }
+        for option in options {
+            if let Some(value) = &option.value {
+                properties.set(option.flag, option.key, value);
+            }
+        }
+        for warning in properties.check()? {
+            tracing::warn!("{}", escape_control(&warning));
+        }
+        Ok(properties)
+    }
+
+    /// Returns these arguments followed by `later`.
+    pub(super) fn followed_by(&self, later: &PropertyArgs) -> PropertyArgs {
+        let mut all = self.clone();
+        all.command_config.extend_from_slice(&later.command_config);
+        all.command_property
+            .extend_from_slice(&later.command_property);
+        all
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    let mut contents = Vec::new();
+    File::open(path)?
+        .take(FILE_SIZE_MAX + 1)
+        .read_to_end(&mut contents)?;
+    if contents.len() as u64 > FILE_SIZE_MAX {
+        bail!("the file is larger than {FILE_SIZE_MAX} bytes; specify a client properties file");
+    }
+    Ok(contents)
+}
+
+/// A command-line option that stands for a client property.
+#[derive(Clone, Debug)]
+pub struct PropertyOption {
+    flag: &'static str,
+    key: &'static str,
+    value: Option<String>,
+}
+
+impl PropertyOption {
+    /// Maps `flag` to the property `key`. `value` is `None` if the flag was not given.
+    pub fn new(flag: &'static str, key: &'static str, value: Option<impl ToString>) -> Self {
+        let value = value.map(|value| value.to_string());
+        PropertyOption { flag, key, value }
+    }
+}
+
+/// Subcommands that each accept [`PropertyArgs`].
+///
+/// A clap `global` option would not do: its values after the subcommand silently replace those
+/// before it.
+#[derive(Clone, Debug)]
+pub(super) struct WithProperties<A> {
+    pub(super) action: A,
+    pub(super) properties: PropertyArgs,
+}
+
+impl<A: Subcommand> FromArgMatches for WithProperties<A> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let Some((_, inner)) = matches.subcommand() else {
+            return Err(clap::Error::new(ErrorKind::MissingSubcommand));
+        };
+        Ok(WithProperties {
+            properties: PropertyArgs::from_arg_matches(inner)?,
+            action: A::from_arg_matches(matches)?,
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl<A: Subcommand> Subcommand for WithProperties<A> {
+    fn augment_subcommands(command: Command) -> Command {
+        A::augment_subcommands(command).mut_subcommands(PropertyArgs::augment_args)
+    }
+
+    fn augment_subcommands_for_update(command: Command) -> Command {
+        Self::augment_subcommands(command)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        A::has_subcommand(name)
+    }
+}

@@ -1,0 +1,228 @@
+//! Client options from Kafka's client properties, as in `kafka-topics.sh --command-config`.
+
+mod names;
+mod values;
+
+use std::collections::BTreeMap;
+
+use self::values::Options;
+use super::error::ClientError;
+use super::fetcher::{FetchOptions, StartOffset};
+use super::options::ClientOptions;
+use super::producer::{Acks, ProducerOptions};
+use crate::config::{decode_properties, properties};
+use crate::types::Timestamp;
+
+/// The kind of Kafka client whose properties apply. Properties of the other kinds are ignored, so
+/// that one file can serve all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClientRole {
+    Admin,
+    Producer,
+    Consumer,
+}
+
+/// Kafka client properties from files and command-line options. The last value of a key wins.
+///
+/// Call [`ClientProperties::check`] after adding all of them.
+///
+/// ```
+/// use ringlog::client::{ClientProperties, ProducerOptions};
+///
+/// let mut properties = ClientProperties::default();
+/// properties.add_file("client.properties", b"acks=1\nlinger.ms=20\n")?;
+/// properties.add_assignment("-X", "max.request.size=3000000")?;
+/// assert!(properties.check()?.is_empty());
+/// let options = properties.producer_options(ProducerOptions::default())?;
+/// assert_eq!(options.request_size_max, 3_000_000);
+/// # Ok::<(), ringlog::client::ClientError>(())
+/// ```
+#[derive(Clone, Default)]
+pub struct ClientProperties {
+    entries: BTreeMap<String, Entry>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    value: String,
+    /// The file and line, or the command-line option, for messages.
+    origin: String,
+    /// Files are shared with other clients, so an unknown key in a file is only a warning.
+    is_from_file: bool,
+}
+
+/// Shows only the keys, because values can be passwords.
+impl std::fmt::Debug for ClientProperties {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.entries.keys()).finish()
+    }
+}
+
+impl ClientProperties {
+    /// Adds the contents of a Java properties file. `name` identifies the file in messages.
+    pub fn add_file(&mut self, name: &str, contents: &[u8]) -> Result<(), ClientError> {
+        let text = decode_properties(contents);
+        let text = text.map_err(|reason| invalid(format!("{name}: {reason}")))?;
+        let parsed = properties::parse(&text);
+        let parsed = parsed.map_err(|error| invalid(format!("{name}:{}: {error}", error.line)))?;
+        for property in parsed {
+            let origin = format!("{name}:{}", property.line);
+            self.insert(origin, &property.key, &property.value, true);
+        }
+        Ok(())
+    }
+
+    /// Adds one `key=value`. `origin` names the command-line option in messages.
+    pub fn add_assignment(&mut self, origin: &str, assignment: &str) -> Result<(), ClientError> {
+        let Some((key, value)) = assignment.split_once('=') else {
+            return Err(invalid(format!(
+                "{origin} `{assignment}`: expected KEY=VALUE, such as linger.ms=20"
+            )));
+        };
+        self.set(origin, key, value);
+        Ok(())
+    }
+
+    /// Sets one property. `origin` names the command-line option in messages.
+    pub fn set(&mut self, origin: &str, key: &str, value: impl ToString) {
+        self.insert(origin.to_owned(), key, &value.to_string(), false);
+    }
+
+    fn insert(&mut self, origin: String, key: &str, value: &str, is_from_file: bool) {
+        let entry = Entry {
+            value: value.trim().to_owned(),
+            origin,
+            is_from_file,
+        };
+        let key = names::canonical(key.trim());
+        self.entries.insert(key.to_owned(), entry);
+    }
+
+    /// Returns the value of a property.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.entries.get(key).map(|entry| entry.value.as_str())
+    }
+
+    /// Validates all properties and returns warnings about those that have no effect.
+    ///
+    /// # Errors
+    /// A value is invalid, a property asks for security that this client does not have, or a key
+    /// that was not read from a file is unknown.
+    pub fn check(&self) -> Result<Vec<String>, ClientError> {
+        self.resolve(ClientRole::Admin, Options::default())?;
+        let (mut warnings, mut unused) = (Vec::new(), Vec::new());
+        for (key, entry) in &self.entries {
+            if names::SUPPORTED.contains(&key.as_str()) {
+                continue;
+            }
+            if names::has_no_effect(key) {
+                unused.push(key.as_str());
+                continue;
+            }
+            let suggestion = names::suggestion(key);
+            let unknown = format!("{}: unknown client property `{key}`", entry.origin);
+            let advice = match suggestion {
+                Some(name) => format!("did you mean `{name}`?"),
+                None => "use Kafka's producer, consumer or admin property names".to_owned(),
+            };
+            // Ignoring a misspelled `security.protocol=SSL` would send plaintext.
+            if !entry.is_from_file || names::resembles_security_protocol(key) {
+                return Err(invalid(format!("{unknown}; {advice}")));
+            }
+            warnings.push(format!("{unknown} is ignored; {advice}"));
+        }
+        if !unused.is_empty() {
+            let keys = unused.join(", ");
+            warnings.push(format!(
+                "these client properties have no effect in this client: {keys}"
+            ));
+        }
+        warnings.extend(self.secure_prefix_warning());
+        Ok(warnings)
+    }
+
+    fn secure_prefix_warning(&self) -> Option<String> {
+        let entry = self.entries.get("bootstrap.servers")?;
+        let servers = ClientOptions::new(&entry.value).bootstrap_servers;
+        let mut prefixes = servers.iter().filter_map(|server| server.split_once("://"));
+        let (prefix, _) = prefixes.find(|(prefix, _)| {
+            let prefix = prefix.to_ascii_uppercase();
+            ["SSL", "SASL", "TLS", "HTTPS"]
+                .iter()
+                .any(|word| prefix.contains(word))
+        })?;
+        Some(format!(
+            "{}: the prefix `{prefix}://` is ignored, as in Kafka; the connection is plaintext",
+            entry.origin
+        ))
+    }
+
+    /// Applies the connection properties of `role` to `defaults`.
+    pub fn client_options(
+        &self,
+        role: ClientRole,
+        defaults: ClientOptions,
+    ) -> Result<ClientOptions, ClientError> {
+        let options = Options {
+            client: defaults,
+            ..Options::default()
+        };
+        let mut client = self.resolve(role, options)?.client;
+        // As in Kafka, the retry backoff also limits how often metadata is refreshed.
+        client.metadata_max_age = client.metadata_max_age.max(client.retry_backoff);
+        Ok(client)
+    }
+
+    /// Applies the producer properties to `defaults`. As in Kafka, `acks` other than `all` turns
+    /// idempotence off unless `enable.idempotence` is set.
+    pub fn producer_options(
+        &self,
+        defaults: ProducerOptions,
+    ) -> Result<ProducerOptions, ClientError> {
+        let options = Options {
+            producer: defaults,
+            ..Options::default()
+        };
+        let mut producer = self.resolve(ClientRole::Producer, options)?.producer;
+        if self.get("enable.idempotence").is_none() {
+            producer.is_idempotent &= producer.acks == Acks::All;
+        }
+        let level_key = format!("compression.{}.level", producer.compression.codec.name());
+        if let Some(level) = self.get(&level_key).and_then(|level| level.parse().ok()) {
+            // -1 selects gzip's default level, but is a real level for zstd.
+            let is_default = level == -1 && level_key == "compression.gzip.level";
+            producer.compression.level = (!is_default).then_some(level);
+        }
+        Ok(producer)
+    }
+
+    /// Applies the consumer properties to `defaults`.
+    pub fn fetch_options(&self, defaults: FetchOptions) -> Result<FetchOptions, ClientError> {
+        let options = Options {
+            fetch: defaults,
+            ..Options::default()
+        };
+        Ok(self.resolve(ClientRole::Consumer, options)?.fetch)
+    }
+
+    /// Returns where `auto.offset.reset` starts a consumer that has no position, if it says.
+    pub(crate) fn start_offset(&self, now: Timestamp) -> Option<StartOffset> {
+        values::start_offset(self.get("auto.offset.reset")?, now)
+    }
+
+    fn resolve(&self, role: ClientRole, mut options: Options) -> Result<Options, ClientError> {
+        for (key, Entry { value, origin, .. }) in &self.entries {
+            let applied = options.apply(role, key, value);
+            applied.map_err(|reason| invalid(format!("{origin}: {key}={value}: {reason}")))?;
+        }
+        Ok(options)
+    }
+}
+
+fn invalid(message: String) -> ClientError {
+    ClientError::Invalid(message.into())
+}
+
+#[cfg(test)]
+mod tests;

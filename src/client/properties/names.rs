@@ -1,0 +1,132 @@
+//! The names of Kafka 4.1's producer, consumer and admin properties.
+
+/// Properties that the client applies, or rejects when it cannot honor them.
+pub(super) const SUPPORTED: &[&str] = &[
+    "acks",
+    "allow.auto.create.topics",
+    "auto.offset.reset",
+    "batch.size",
+    "bootstrap.controllers",
+    "bootstrap.servers",
+    "buffer.memory",
+    "check.crcs",
+    "client.id",
+    "compression.gzip.level",
+    "compression.type",
+    "compression.zstd.level",
+    "default.api.timeout.ms",
+    "delivery.timeout.ms",
+    "enable.idempotence",
+    "fetch.max.bytes",
+    "fetch.max.wait.ms",
+    "fetch.min.bytes",
+    "isolation.level",
+    "linger.ms",
+    "max.block.ms",
+    "max.in.flight.requests.per.connection",
+    "max.partition.fetch.bytes",
+    "max.request.size",
+    "metadata.max.age.ms",
+    "partitioner.adaptive.partitioning.enable",
+    "partitioner.availability.timeout.ms",
+    "reconnect.backoff.max.ms",
+    "reconnect.backoff.ms",
+    "request.timeout.ms",
+    "retry.backoff.max.ms",
+    "retry.backoff.ms",
+    "security.protocol",
+    "socket.connection.setup.timeout.ms",
+    "transactional.id",
+];
+
+/// Kafka's remaining properties.
+const NO_EFFECT: &[&str] = &[
+    "auto.commit.interval.ms",
+    "client.dns.lookup",
+    "client.rack",
+    "compression.lz4.level",
+    "connections.max.idle.ms",
+    "enable.auto.commit",
+    "enable.metrics.push",
+    "exclude.internal.topics",
+    "group.id",
+    "group.instance.id",
+    "group.protocol",
+    "group.remote.assignor",
+    "heartbeat.interval.ms",
+    "interceptor.classes",
+    "key.deserializer",
+    "key.serializer",
+    "max.poll.interval.ms",
+    "max.poll.records",
+    "metadata.max.idle.ms",
+    "metadata.recovery.rebootstrap.trigger.ms",
+    "metadata.recovery.strategy",
+    "metric.reporters",
+    "metrics.num.samples",
+    "metrics.recording.level",
+    "metrics.sample.window.ms",
+    "partition.assignment.strategy",
+    "partitioner.class",
+    "partitioner.ignore.keys",
+    "receive.buffer.bytes",
+    "retries",
+    "security.providers",
+    "send.buffer.bytes",
+    "session.timeout.ms",
+    "share.acknowledgement.mode",
+    "socket.connection.setup.timeout.max.ms",
+    "transaction.timeout.ms",
+    "transaction.two.phase.commit.enable",
+    "value.deserializer",
+    "value.serializer",
+];
+
+/// Kafka also ignores `ssl.` and `sasl.` properties while `security.protocol` is `PLAINTEXT`.
+const NO_EFFECT_PREFIXES: &[&str] = &["config.providers", "internal.", "sasl.", "ssl."];
+
+/// The largest edit distance that counts as a misspelling.
+const TYPO_DISTANCE_MAX: usize = 2;
+
+/// Translates librdkafka's name of a property, which kcat users pass to `-X`, to Kafka's.
+pub(super) fn canonical(key: &str) -> &str {
+    match key {
+        "compression.codec" => "compression.type",
+        "fetch.message.max.bytes" => "max.partition.fetch.bytes",
+        "fetch.wait.max.ms" => "fetch.max.wait.ms",
+        "max.in.flight" => "max.in.flight.requests.per.connection",
+        "message.max.bytes" => "max.request.size",
+        "message.timeout.ms" => "delivery.timeout.ms",
+        "metadata.broker.list" => "bootstrap.servers",
+        "queue.buffering.max.ms" => "linger.ms",
+        "request.required.acks" => "acks",
+        other => other,
+    }
+}
+
+pub(super) fn has_no_effect(key: &str) -> bool {
+    NO_EFFECT.contains(&key) || NO_EFFECT_PREFIXES.iter().any(|it| key.starts_with(it))
+}
+
+/// Returns the known property that `key` most likely misspells.
+pub(super) fn suggestion(key: &str) -> Option<&'static str> {
+    if resembles_security_protocol(key) {
+        return Some("security.protocol");
+    }
+    let key = normalized(key);
+    let known = SUPPORTED.iter().chain(NO_EFFECT);
+    let distances = known.map(|name| (strsim::damerau_levenshtein(&key, name), *name));
+    let (distance, name) = distances.min()?;
+    (distance <= TYPO_DISTANCE_MAX).then_some(name)
+}
+
+/// Returns whether `key` is `security.protocol` misspelled, quoted or with a framework's prefix.
+pub(super) fn resembles_security_protocol(key: &str) -> bool {
+    const NAME: &str = "security.protocol";
+    let key = normalized(key);
+    key.ends_with(NAME) || strsim::damerau_levenshtein(&key, NAME) <= TYPO_DISTANCE_MAX
+}
+
+fn normalized(key: &str) -> String {
+    key.to_ascii_lowercase().replace(['_', '-'], ".")
+}

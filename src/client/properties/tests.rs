@@ -1,0 +1,209 @@
+use std::time::Duration;
+
+use super::*;
+use crate::batch::Codec;
+use crate::client::{Isolation, OffsetReset};
+
+fn from_file(text: &str) -> ClientProperties {
+    let mut properties = ClientProperties::default();
+    properties
+        .add_file("c.properties", text.as_bytes())
+        .unwrap();
+    properties
+}
+
+fn producer(text: &str) -> ProducerOptions {
+    let options = from_file(text).producer_options(ProducerOptions::default());
+    options.unwrap()
+}
+
+fn error(properties: &ClientProperties) -> String {
+    properties.check().unwrap_err().to_string()
+}
+
+#[test]
+fn every_supported_property_is_validated() {
+    // Any text is a valid client ID, and only producers reject a transactional ID.
+    let free_text = ["client.id", "transactional.id"];
+    for key in names::SUPPORTED
+        .iter()
+        .filter(|key| !free_text.contains(key))
+    {
+        let message = error(&from_file(&format!("\n{key}=?")));
+        assert!(
+            message.starts_with(&format!("c.properties:2: {key}=?: ")),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn connection_properties_apply_by_role() {
+    let properties = from_file(
+        "bootstrap.servers=a:1, b:2\nclient.id=me\nrequest.timeout.ms=1\n\
+         socket.connection.setup.timeout.ms=2\nretry.backoff.ms=3\nretry.backoff.max.ms=4\n\
+         reconnect.backoff.ms=5\nreconnect.backoff.max.ms=6\nmetadata.max.age.ms=7\n\
+         max.block.ms=8\ndefault.api.timeout.ms=9s\nallow.auto.create.topics=FALSE\n\
+         max.in.flight.requests.per.connection=2",
+    );
+    assert_eq!(properties.check().unwrap(), [""; 0]);
+    let options = |role| {
+        properties
+            .client_options(role, ClientOptions::default())
+            .unwrap()
+    };
+    let producer = options(ClientRole::Producer);
+    assert_eq!(producer.bootstrap_servers, ["a:1", "b:2"]);
+    assert_eq!(
+        (producer.client_id.as_str(), producer.in_flight_max),
+        ("me", 2)
+    );
+    let times = [
+        producer.request_timeout,
+        producer.connect_timeout,
+        producer.retry_backoff,
+        producer.retry_backoff_max,
+        producer.reconnect_backoff,
+        producer.reconnect_backoff_max,
+        producer.metadata_max_age,
+        producer.api_timeout,
+    ];
+    assert_eq!(times.map(|time| time.as_millis()), [1, 2, 3, 4, 5, 6, 7, 8]);
+    let (admin, consumer) = (options(ClientRole::Admin), options(ClientRole::Consumer));
+    assert_eq!((admin.api_timeout.as_secs(), admin.in_flight_max), (9, 5));
+    assert!(admin.allow_auto_create_topics && !consumer.allow_auto_create_topics);
+}
+
+#[test]
+fn producer_properties_apply() {
+    let options = producer(
+        "batch.size=0\nbuffer.memory=7\nmax.request.size=8\nlinger.ms=9\ncompression.type=zstd\n\
+         compression.zstd.level=-1\ncompression.gzip.level=9\n\
+         delivery.timeout.ms=9223372036854775807",
+    );
+    let sizes = (
+        options.batch_size,
+        options.buffer_memory,
+        options.request_size_max,
+    );
+    assert_eq!(
+        (sizes, options.linger),
+        ((1, 7, 8), Duration::from_millis(9))
+    );
+    assert_eq!(
+        (options.compression.codec, options.compression.level),
+        (Codec::Zstd, Some(-1))
+    );
+    assert_eq!(options.delivery_timeout.as_secs() / 86_400, 3650);
+    let gzip = producer("compression.codec=gzip\ncompression.gzip.level=-1").compression;
+    assert_eq!((gzip.codec, gzip.level), (Codec::Gzip, None));
+}
+
+#[test]
+fn weaker_acks_disable_idempotence_unless_it_is_requested() {
+    assert!(producer("acks=-1").is_idempotent);
+    assert!(!producer("acks=1").is_idempotent);
+    assert!(producer("acks=1\nenable.idempotence=true").is_idempotent);
+}
+
+#[test]
+fn carriage_returns_end_a_comment() {
+    assert_eq!(producer("# comment\racks=1\r").acks, Acks::Leader);
+}
+
+#[test]
+fn consumer_properties_apply() {
+    let properties = from_file(
+        "fetch.min.bytes=1\nfetch.max.bytes=2\nmax.partition.fetch.bytes=3\nfetch.max.wait.ms=4\n\
+         check.crcs=false\nisolation.level=read_committed\nauto.offset.reset=by_duration:PT1M",
+    );
+    let options = properties.fetch_options(FetchOptions::default()).unwrap();
+    assert_eq!(
+        (
+            options.min_bytes,
+            options.max_bytes,
+            options.partition_max_bytes
+        ),
+        (1, 2, 3)
+    );
+    assert_eq!(
+        (options.max_wait.as_millis(), options.check_crcs),
+        (4, false)
+    );
+    assert_eq!(options.isolation, Isolation::ReadCommitted);
+    assert_eq!(options.reset, OffsetReset::Nearest);
+    assert_eq!(
+        properties.start_offset(61_000),
+        Some(StartOffset::Timestamp(1000))
+    );
+}
+
+#[test]
+fn unsupported_security_is_an_error() {
+    for protocol in ["SSL", "sasl_ssl", "SASL_PLAINTEXT"] {
+        let mut properties = from_file(&format!("security.protocol={protocol}"));
+        assert!(error(&properties).contains("neither TLS nor SASL"));
+        let options = properties.client_options(ClientRole::Admin, ClientOptions::default());
+        assert!(options.is_err());
+        properties
+            .add_assignment("-X", "security.protocol=plaintext")
+            .unwrap();
+        assert_eq!(properties.check().unwrap(), [""; 0]);
+    }
+    for key in [
+        "security.protocl",
+        "SECURITY_PROTOCOL",
+        "producer.security.protocol",
+    ] {
+        let message = error(&from_file(&format!("{key}=SSL")));
+        assert!(
+            message.ends_with("did you mean `security.protocol`?"),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn only_producers_reject_a_transactional_id() {
+    let properties = from_file("transactional.id=t");
+    assert!(properties.check().is_ok());
+    assert!(
+        properties
+            .producer_options(ProducerOptions::default())
+            .is_err()
+    );
+}
+
+#[test]
+fn unknown_keys_warn_in_files_and_fail_on_the_command_line() {
+    let mut properties = from_file("lingr.ms=5\ngroup.id=g\nssl.key.password=secret");
+    let warnings = [
+        "c.properties:1: unknown client property `lingr.ms` is ignored; did you mean `linger.ms`?",
+        "these client properties have no effect in this client: group.id, ssl.key.password",
+    ];
+    assert_eq!(properties.check().unwrap(), warnings);
+    assert!(!format!("{properties:?}").contains("secret"));
+    assert!(properties.add_assignment("-X", "acks").is_err());
+    properties.add_assignment("-X", "ack=1").unwrap();
+    assert_eq!(
+        error(&properties),
+        "-X: unknown client property `ack`; did you mean `acks`?"
+    );
+}
+
+#[test]
+fn a_secure_looking_address_prefix_is_reported() {
+    let warnings = from_file("bootstrap.servers=SASL_SSL://a:1")
+        .check()
+        .unwrap();
+    assert!(
+        warnings[0].ends_with("the connection is plaintext"),
+        "{warnings:?}"
+    );
+    assert!(
+        from_file("bootstrap.servers=PLAINTEXT://a:1")
+            .check()
+            .unwrap()
+            .is_empty()
+    );
+}

@@ -1,0 +1,36 @@
+//! Client-side throttling (KIP-219).
+//!
+//! A broker that enforces a quota responds at once, reports `throttle_time_ms`, and then stops
+//! reading the connection for that long. The client must wait too: otherwise its requests time out
+//! and it reconnects, which repeats requests and evades the quota.
+
+use std::time::Duration;
+
+use crate::protocol::ApiKey;
+
+/// The longest wait that one response can impose.
+pub(super) const THROTTLE_TIME_MAX: Duration = Duration::from_secs(300);
+
+/// Returns how long the client must wait after a response that reports `throttle_time_ms`.
+pub(super) fn wait_time(api: ApiKey, version: i16, throttle_time_ms: i32) -> Duration {
+    // For older versions the broker delayed the response itself, so the time has already passed.
+    let first_version = match api {
+        ApiKey::Fetch => 8,
+        ApiKey::Produce | ApiKey::Metadata => 6,
+        ApiKey::ListOffsets | ApiKey::CreateTopics => 3,
+        ApiKey::ApiVersions
+        | ApiKey::FindCoordinator
+        | ApiKey::DeleteTopics
+        | ApiKey::DescribeConfigs => 2,
+        ApiKey::DeleteRecords
+        | ApiKey::InitProducerId
+        | ApiKey::AlterConfigs
+        | ApiKey::DescribeLogDirs
+        | ApiKey::CreatePartitions => 1,
+        _ => 0,
+    };
+    match u64::try_from(throttle_time_ms) {
+        Ok(ms) if version >= first_version => Duration::from_millis(ms).min(THROTTLE_TIME_MAX),
+        _ => Duration::ZERO,
+    }
+}

@@ -1,0 +1,168 @@
+//! Client properties, bootstrap lists, time options and error output of the client commands.
+
+use std::io::{Seek, Write};
+use std::process::Command;
+
+use crate::broker::{TestBroker, directory};
+use crate::topics::create;
+
+struct Output {
+    code: Option<i32>,
+    stdout: String,
+    stderr: String,
+}
+
+impl Output {
+    /// Returns the standard output of a command that succeeded without warnings.
+    fn success(self) -> String {
+        assert_eq!((self.code, self.stderr.as_str()), (Some(0), ""));
+        self.stdout
+    }
+
+    fn assert_error(&self, code: i32, message: &str) {
+        assert_eq!(self.code, Some(code), "{}", self.stderr);
+        assert!(self.stderr.contains(message), "{}", self.stderr);
+    }
+}
+
+/// Runs `ringlog` with arguments that are separated by single spaces.
+fn ringlog(arguments: &str, input: &str) -> Output {
+    let mut file = tempfile::tempfile().unwrap();
+    file.write_all(input.as_bytes()).unwrap();
+    file.rewind().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let output = command
+        .args(arguments.split(' '))
+        .stdin(file)
+        .output()
+        .unwrap();
+    Output {
+        code: output.status.code(),
+        stdout: String::from_utf8(output.stdout).unwrap(),
+        stderr: String::from_utf8(output.stderr).unwrap(),
+    }
+}
+
+#[test]
+fn max_request_size_allows_a_2_mb_record() {
+    let broker = TestBroker::start(&[]);
+    let limits = [
+        ("max.message.bytes", "3000000"),
+        ("segment.bytes", "8388608"),
+    ];
+    create(&mut broker.connect(), "t", 1, &limits);
+    let target = format!("-t t -b {}", broker.address());
+    let record = "x".repeat(2_000_000) + "\n";
+    ringlog(&format!("produce {target}"), &record).assert_error(1, "-X max.request.size=");
+    ringlog(
+        &format!("produce {target} -X max.request.size=3000000"),
+        &record,
+    )
+    .success();
+    assert!(ringlog(&format!("consume {target} -e"), "").success() == record);
+}
+
+#[test]
+fn every_client_command_reads_a_properties_file() {
+    let broker = TestBroker::start(&[]);
+    let directory = directory();
+    let path = directory.path().join("client.properties");
+    let servers = format!("bootstrap.servers = PLAINTEXT://{},\r\n", broker.address());
+    std::fs::write(
+        &path,
+        [b"# gr\xf6\xdfe\r\nacks: 1\r\n", servers.as_bytes()].concat(),
+    )
+    .unwrap();
+    let run = |command: &str, input| {
+        ringlog(
+            &format!("{command} --command-config {}", path.display()),
+            input,
+        )
+        .success()
+    };
+    run("topic create t -c retention.ms=9999999", "");
+    run("produce -t t --linger 1ms --delivery-timeout PT1M", "a\n");
+    assert_eq!(run("consume -t t -e", ""), "a\n");
+    assert_eq!(run("consume -t t -e -X auto.offset.reset=latest", ""), "");
+    assert_eq!(
+        run("consume -t t -e -X auto.offset.reset=latest -o 0", ""),
+        "a\n"
+    );
+    let described = run("config describe -t t retention.ms", "");
+    assert!(described.starts_with("retention.ms=9999999"), "{described}");
+}
+
+#[test]
+fn options_override_properties_and_properties_override_files() {
+    let broker = TestBroker::start(&[]);
+    let directory = directory();
+    let path = directory.path().join("client.properties");
+    std::fs::write(&path, "bootstrap.servers=invalid\n").unwrap();
+    let (file, port) = (
+        format!("--command-config {}", path.display()),
+        broker.address().port(),
+    );
+    ringlog(&format!("topic list {file}"), "").assert_error(1, "client.properties:1: ");
+    ringlog(
+        &format!("topic -X bootstrap.servers=:{port} list {file}"),
+        "",
+    )
+    .success();
+    ringlog(
+        &format!("topic -b :{port} list -X bootstrap.servers=invalid"),
+        "",
+    )
+    .success();
+}
+
+#[test]
+fn unsupported_security_stops_every_client_command() {
+    let broker = TestBroker::start(&[]);
+    for command in [
+        "topic -X security.protocol=SSL list -X client.id=other",
+        "config describe -t t -X security.protocol=SASL_SSL",
+        "produce -t t -X security.protocol=SSL",
+        "consume -t t -e -X security.protocol=SASL_PLAINTEXT",
+    ] {
+        let output = ringlog(&format!("{command} -b {}", broker.address()), "secret\n");
+        output.assert_error(1, "neither TLS nor SASL");
+    }
+}
+
+#[test]
+fn consume_starts_at_a_date_or_an_age() {
+    let broker = TestBroker::start(&[]);
+    create(&mut broker.connect(), "t", 1, &[]);
+    let target = format!("-t t -b {}", broker.address());
+    ringlog(&format!("produce {target}"), "a\n").success();
+    let from = |start| ringlog(&format!("consume {target} -e -o {start}"), "");
+    assert_eq!(from("s@2020-01-01T10:30+01:00").success(), "a\n");
+    assert_eq!(from("s@2999-01-01").success(), "");
+    assert_eq!(from("s@1d").success(), "a\n");
+    let output = from("s@20271225");
+    assert_eq!((output.code, output.stdout.as_str()), (Some(0), "a\n"));
+    assert!(
+        output.stderr.contains("did you mean s@2027-12-25?"),
+        "{}",
+        output.stderr
+    );
+}
+
+#[test]
+fn control_characters_in_errors_are_escaped() {
+    let broker = TestBroker::start(&[]);
+    let server = broker.address();
+    for (command, code) in [
+        (format!("topic -b {server} create a\x1b[2J\r\nb"), 1),
+        (format!("topic -b {server} list -X a\x1b[2J\r\nb=1"), 1),
+        (format!("consume -b {server} -t t -o a\x1b[2J\r\nb"), 2),
+    ] {
+        let output = ringlog(&command, "");
+        output.assert_error(code, r"a\u{1b}[2J\r\nb");
+        assert!(
+            !output.stderr.contains(['\x1b', '\r']),
+            "{:?}",
+            output.stderr
+        );
+    }
+}
