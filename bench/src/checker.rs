@@ -146,14 +146,30 @@ impl Checker {
             Seen::Late => {
                 self.faults.reordered += 1;
                 self.faults
-                    .describe(|| format!("{} stands behind later ones", what()));
+                    .describe(|| format!("{} is out of order", what()));
             }
             Seen::Again => {
                 self.faults.doubled += 1;
                 self.faults
-                    .describe(|| format!("{} is there a second time", what()));
+                    .describe(|| format!("{} is a duplicate", what()));
             }
         }
+    }
+
+    /// Returns whether every record that was written to `partition` has been seen.
+    pub(crate) fn has_all(&self, partition: u32, written: &Written) -> bool {
+        (0..).zip(&written.counts).all(|(producer, counts)| {
+            let count = counts.get(partition as usize).copied().unwrap_or(0);
+            let source = Source {
+                partition,
+                run: written.run,
+                producer,
+            };
+            let seen = self.sequences.get(&source);
+            seen.map_or(count == 0, |seen| {
+                seen.next >= count && seen.gaps.is_empty()
+            })
+        })
     }
 
     /// The faults, with what is missing in `partitions`: gaps, and when it is known what was

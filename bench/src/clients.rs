@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
-use ringlog::client::{Admin, Client, ClientError, ClientOptions, NewTopic, OffsetSpec};
+use anyhow::{Context, Result, anyhow};
+use ringlog::cli::escape_control;
+use ringlog::client::{
+    Admin, Client, ClientError, ClientOptions, ClientProperties, ClientRole, NewTopic, OffsetSpec,
+};
 use ringlog::io::{self, Reactor, ReactorOptions};
 use ringlog::types::ErrorCode;
 
@@ -45,7 +48,7 @@ where
 {
     let results = start(1, body)?.join();
     let first = results.into_iter().next();
-    first.ok_or_else(|| anyhow!("the client thread has given no result"))??
+    first.ok_or_else(|| anyhow!("the client thread returned no result"))??
 }
 
 /// The client's errors stay on its thread; what they say goes on.
@@ -55,91 +58,139 @@ pub(crate) fn failed(error: ClientError) -> anyhow::Error {
 
 pub(crate) async fn connect(
     reactor: &Reactor,
-    bootstrap_server: &str,
-    in_flight_max: usize,
+    properties: &ClientProperties,
+    role: ClientRole,
 ) -> Result<Client> {
-    let options = ClientOptions {
-        client_id: "ringlog-bench".to_owned(),
-        in_flight_max,
-        api_timeout: API_TIMEOUT,
-        allow_auto_create_topics: false,
-        ..ClientOptions::new(bootstrap_server)
-    };
-    Client::connect(reactor, options).await.map_err(failed)
+    Ok(Client::connect(reactor, options(properties, role)?).await?)
 }
 
-/// Creates the topic of a run. The class is asked for by our own key; a broker that does not know
-/// it is Kafka, whose class K is the default and whose class P is `flush.messages=1`.
+/// Applies the client properties to the defaults of `bench`.
+pub(crate) fn options(properties: &ClientProperties, role: ClientRole) -> Result<ClientOptions> {
+    let defaults = ClientOptions {
+        client_id: "ringlog-bench".to_owned(),
+        api_timeout: API_TIMEOUT,
+        allow_auto_create_topics: false,
+        ..ClientOptions::default()
+    };
+    Ok(properties.client_options(role, defaults)?)
+}
+
+/// Creates the topic of a run and waits until its leaders accept requests. If that fails, deletes
+/// the topic again.
 pub(crate) fn create_topic(
-    bootstrap_server: &str,
+    properties: &ClientProperties,
     name: &str,
     partition_count: usize,
     class: Option<AckClass>,
 ) -> Result<()> {
-    let (bootstrap_server, name) = (bootstrap_server.to_owned(), name.to_owned());
+    let (properties, name) = (properties.clone(), name.to_owned());
+    let partition_count = i32::try_from(partition_count).context("--partitions is too large")?;
     run(move |reactor| {
-        let (bootstrap_server, name) = (bootstrap_server.clone(), name.clone());
+        let (properties, name) = (properties.clone(), name.clone());
         async move {
-            let client = connect(&reactor, &bootstrap_server, 1).await?;
-            let admin = Admin::new(&client);
-            let own = class.map(|class| ("flush.before.ack", class.flushes_before_ack()));
-            let created = create(&admin, &name, partition_count, own).await;
-            let is_foreign = own.is_some()
-                && created.as_ref().err().and_then(ClientError::code)
-                    == Some(ErrorCode::InvalidConfig);
-            if is_foreign {
-                let kafkas = (class == Some(AckClass::P)).then_some(("flush.messages", "1"));
-                create(&admin, &name, partition_count, kafkas)
-                    .await
-                    .map_err(failed)?;
-            } else {
-                created.map_err(failed)?;
+            let client = connect(&reactor, &properties, ClientRole::Admin).await?;
+            let ready = match create(&client, &name, partition_count, class).await {
+                Ok(()) => wait_for_leaders(&client, &name, partition_count).await,
+                // A topic of this name, if there is one, is not this run's to delete.
+                Err(error)
+                    if error
+                        .code()
+                        .is_some_and(|it| it != ErrorCode::RequestTimedOut) =>
+                {
+                    return Err(error.into());
+                }
+                Err(error) => Err(error),
+            };
+            if ready.is_err() {
+                warn_if_failed(delete(&client, &name).await);
             }
-            wait_for_leaders(&admin, &name, partition_count).await
+            ready.with_context(|| format!("cannot prepare topic `{name}`"))
         }
     })
 }
 
-/// A new topic's leaders can be named before they lead, and refuse for a moment: a run would begin
-/// with refused batches. ListOffsets is answered by leaders only, and repeated until it is.
-async fn wait_for_leaders(admin: &Admin, topic: &str, partition_count: usize) -> Result<()> {
-    let all = 0..i32::try_from(partition_count)?;
-    let specs: Vec<_> = all.map(|index| (index, OffsetSpec::Latest)).collect();
-    let offsets = admin.list_offsets(topic, &specs).await;
-    offsets.map(drop).map_err(failed)
-}
-
-async fn create(
-    admin: &Admin,
-    name: &str,
-    partition_count: usize,
-    config: Option<(&str, &str)>,
+/// Waits until every leader responds to ListOffsets. Metadata can name a leader before it is ready,
+/// and the run would then start with rejected batches.
+async fn wait_for_leaders(
+    client: &Client,
+    topic: &str,
+    partition_count: i32,
 ) -> Result<(), ClientError> {
-    let config = config.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let topic = NewTopic {
-        name: name.to_owned(),
-        partition_count: i32::try_from(partition_count).ok(),
-        replication_factor: None,
-        configs: BTreeMap::from_iter(config),
-    };
-    let results = admin.create_topics(&[topic], false).await?;
-    results
-        .into_iter()
-        .try_for_each(|topic| topic.result.map(drop))
+    client.created_topic(topic).await?;
+    let specs = (0..partition_count).map(|index| (index, OffsetSpec::Latest));
+    let specs: Vec<_> = specs.collect();
+    Admin::new(client)
+        .list_offsets(topic, &specs)
+        .await
+        .map(drop)
 }
 
-/// Deletes the topic of a run.
-pub(crate) fn delete_topic(bootstrap_server: &str, name: &str) -> Result<()> {
-    let (bootstrap_server, name) = (bootstrap_server.to_owned(), name.to_owned());
-    run(move |reactor| {
-        let (bootstrap_server, name) = (bootstrap_server.clone(), name.clone());
-        async move {
-            let client = connect(&reactor, &bootstrap_server, 1).await?;
-            let deleted = Admin::new(&client).delete_topics(&[&name]).await;
-            for topic in deleted.map_err(failed)? {
-                topic.result.map_err(failed)?;
-            }
-            Ok(())
+/// Requests the durability mode with Ringlog's key. Kafka rejects that key; there, kill-safe is the
+/// default and power-safe is `flush.messages=1`.
+async fn create(
+    client: &Client,
+    name: &str,
+    partition_count: i32,
+    class: Option<AckClass>,
+) -> Result<(), ClientError> {
+    let create_with = async |config: Option<(&str, &str)>| {
+        let config = config.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let topic = NewTopic {
+            name: name.to_owned(),
+            partition_count: Some(partition_count),
+            replication_factor: None,
+            configs: BTreeMap::from_iter(config),
+        };
+        let results = Admin::new(client).create_topics(&[topic], false).await?;
+        results
+            .into_iter()
+            .try_for_each(|topic| topic.result.map(drop))
+    };
+    let own = class.map(|class| ("flush.before.ack", class.flushes_before_ack()));
+    match create_with(own).await {
+        Err(error) if own.is_some() && error.code() == Some(ErrorCode::InvalidConfig) => {
+            create_with((class == Some(AckClass::P)).then_some(("flush.messages", "1"))).await
         }
-    })
+        created => created,
+    }
+}
+
+/// Deletes the topic of a run and returns the run's `outcome`. If both fail, the run's error is
+/// returned and the other one is logged.
+pub(crate) fn delete_topic_after<T>(
+    outcome: Result<T>,
+    properties: &ClientProperties,
+    name: &str,
+) -> Result<T> {
+    let (properties, name) = (properties.clone(), name.to_owned());
+    let deleted = run(move |reactor| {
+        let (properties, name) = (properties.clone(), name.clone());
+        async move {
+            let client = connect(&reactor, &properties, ClientRole::Admin).await;
+            delete(&client.with_context(|| deletion_advice(&name))?, &name).await
+        }
+    });
+    if outcome.is_ok() {
+        return deleted.and(outcome);
+    }
+    warn_if_failed(deleted);
+    outcome
+}
+
+async fn delete(client: &Client, name: &str) -> Result<()> {
+    let results = Admin::new(client).delete_topics(&[name]).await;
+    match results.and_then(|results| results.into_iter().try_for_each(|it| it.result.map(drop))) {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
+        deleted => deleted.with_context(|| deletion_advice(name)),
+    }
+}
+
+fn deletion_advice(name: &str) -> String {
+    format!("cannot delete the run's topic; delete it with `ringlog topic delete {name}`")
+}
+
+fn warn_if_failed(deleted: Result<()>) {
+    if let Err(error) = deleted {
+        tracing::warn!("{}", escape_control(&format!("{error:#}")));
+    }
 }

@@ -1,13 +1,15 @@
 //! Reading back: every record by assignment, checked.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use ringlog::batch::Decompressor;
 use ringlog::client::{
-    Admin, Client, FetchOptions, FetchedPartition, Fetcher, OffsetSpec, StartOffset,
+    Admin, Client, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher,
+    OffsetSpec, StartOffset,
 };
 use ringlog::io::Reactor;
 
@@ -20,10 +22,10 @@ use crate::options::{ConsumeArgs, ReadingArgs};
 use crate::raw;
 use crate::report::{self, ConsumeReport, CpuReport, RateReport};
 use crate::target::Target;
-use crate::workspace::Workspace;
+use crate::workspace::{Manifest, Workspace};
 
-/// Polls that a consumer may wait without a record before the rest counts as lost.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How often a consumer that receives nothing checks whether it must stop.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// What to read.
@@ -38,26 +40,23 @@ pub(crate) struct Reading {
 
 /// `bench consume`.
 pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
+    let properties = args.properties()?;
     let interrupt = Interrupt::install()?;
-    let external = Target::external(&args.broker)?;
-    let (target, topic, written, workspace) = match (external, &args.dir) {
-        (Some(target), _) => {
-            let topic = args.topic.clone();
-            let topic = topic.ok_or_else(|| anyhow!("name the topic with --topic"))?;
-            (target, topic, None, None)
+    let external = Target::external(&args.broker, args.dir.as_deref(), &properties)?;
+    let (target, topic, written, workspace) = match (external, &args.dir, &args.topic) {
+        (Some(target), _, Some(topic)) => {
+            if let Some(count) = args.records {
+                wait_for_records(&target, topic, count, &interrupt)?;
+            }
+            (target, topic.clone(), None, None)
         }
-        (None, Some(dir)) => {
-            let (workspace, manifest) = Workspace::open(dir)?;
-            let data = workspace.data();
-            let target = Target::embedded(&args.broker, &data, args.reading.consumers)?;
-            (
-                target,
-                manifest.topic,
-                Some(manifest.written),
-                Some(workspace),
-            )
+        (None, Some(dir), _) => {
+            let (workspace, Manifest { topic, written }) = Workspace::open(dir)?;
+            let (data, count) = (workspace.data(), args.reading.consumers);
+            let target = Target::embedded(&args.broker, &properties, &data, count)?;
+            (target, topic, Some(written), Some(workspace))
         }
-        (None, None) => bail!("name a broker with --bootstrap-server, or what was kept with --dir"),
+        _ => bail!("specify either --bootstrap-server and --topic, or --dir"),
     };
     let reading = Reading {
         args: args.reading.clone(),
@@ -70,8 +69,10 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
     let mut report = read?;
     stopped?;
     report.host = Some(host::facts(workspace.as_ref().map(Workspace::path)));
-    if args.report.raw_seconds > 0.0 {
-        let duration = Duration::from_secs_f64(args.report.raw_seconds);
+    report
+        .warnings
+        .extend(workspace.as_ref().and_then(Workspace::durability_warning));
+    if let Some(duration) = args.report.baseline_duration() {
         report.loopback_mb_per_s = Some(raw::loopback_rate(duration)?);
     }
     report::print(&report, args.report.json)?;
@@ -79,7 +80,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
         && report.rate.records != expected
     {
         let found = report.rate.records;
-        bail!("{found} records were read and {expected} must be there");
+        bail!("read {found} records, but --records expects {expected}");
     }
     verdict(&report)
 }
@@ -88,7 +89,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
 pub(crate) fn verdict(report: &ConsumeReport) -> Result<()> {
     match report.faults.count() {
         0 => Ok(()),
-        count => bail!("{count} records are not as they were written"),
+        count => bail!("verification failed for {count} records; see the report"),
     }
 }
 
@@ -102,7 +103,7 @@ pub(crate) fn read_back(
     let mut meter = CpuMeter::new(target.cpu());
     let plan = ReaderPlan {
         reading: reading.clone(),
-        bootstrap_server: target.bootstrap_server().to_owned(),
+        properties: target.properties().clone(),
         state: Arc::clone(&state),
     };
     let count = reading.args.consumers;
@@ -120,7 +121,7 @@ pub(crate) fn read_back(
         faults.merge(result??);
     }
     if watched.is_interrupted {
-        bail!("interrupted before everything was read");
+        bail!("interrupted before all records were read");
     }
     let elapsed_s = watched.elapsed.as_secs_f64();
     let (records, bytes) = (watched.records, watched.bytes);
@@ -139,7 +140,7 @@ pub(crate) fn read_back(
 #[derive(Clone)]
 struct ReaderPlan {
     reading: Reading,
-    bootstrap_server: String,
+    properties: ClientProperties,
     state: Arc<LoadState>,
 }
 
@@ -156,92 +157,141 @@ async fn run_reader(reactor: Reactor, plan: ReaderPlan) -> Result<Faults> {
 }
 
 /// Reads every `consumers`-th partition.
+///
+/// With `acks=0` or `acks=1`, the high watermark can lag acknowledged records. So a partition that
+/// lacks some at its high watermark is read further, and they count as lost only when no record
+/// has arrived for `default.api.timeout.ms`.
 async fn read(reactor: &Reactor, plan: &ReaderPlan) -> Result<Faults> {
     let reading = &plan.reading;
-    let client = clients::connect(reactor, &plan.bootstrap_server, 1).await?;
-    let parts = bounds(reactor, &client, reading).await?;
-    let options = FetchOptions {
-        max_bytes: reading.args.fetch_max_bytes,
-        partition_max_bytes: reading.args.partition_fetch_bytes,
-        check_crcs: !reading.args.no_check,
-        ..FetchOptions::default()
+    let client = clients::connect(reactor, &plan.properties, ClientRole::Consumer).await?;
+    let topic = match reading.written {
+        Some(_) => client.created_topic(&reading.topic).await?,
+        None => client.topic(&reading.topic).await?,
     };
-    let fetcher = Fetcher::new(&client, options);
-    plan.state.set_ready();
-    while !plan.state.is_started() {
-        reactor.sleep(POLL_INTERVAL).await;
-    }
-    let mut left = parts.len();
-    for part in &parts {
-        if part.start >= part.end {
-            left -= 1;
-            continue;
-        }
-        let start = StartOffset::Offset(part.start);
-        fetcher
-            .assign(&reading.topic, part.partition, start)
-            .await
-            .map_err(failed)?;
-    }
+    let own = (0..topic.partitions.len() as i32).skip(reactor.shard().index());
+    let own: Vec<i32> = own.step_by(reactor.shard_count()).collect();
+    let mut unfinished = bounds(&client, &reading.topic, &own).await?;
+    let fetcher = Fetcher::new(
+        &client,
+        plan.properties.fetch_options(FetchOptions::default())?,
+    );
     let mut reader = Reader {
         checker: (!reading.args.no_check).then(Checker::default),
         decompressor: Decompressor::new(),
     };
-    while left > 0 && !plan.state.must_stop() {
-        let Some(fetched) = reactor.timeout(SILENCE_MAX, fetcher.next()).await else {
-            bail!("nothing more was read for {} s", SILENCE_MAX.as_secs());
+    plan.state.set_ready();
+    while !plan.state.is_started() {
+        reactor.sleep(POLL_INTERVAL).await;
+    }
+    let written = reading.written.as_ref();
+    unfinished.retain(|&partition, part| !reader.has_finished(partition, part, written));
+    for (&partition, part) in &unfinished {
+        let start = StartOffset::Offset(part.position);
+        fetcher.assign(&reading.topic, partition, start).await?;
+    }
+    let timeout = client.options().api_timeout;
+    let mut last_progress = reactor.now();
+    while !unfinished.is_empty() && !plan.state.must_stop() {
+        let Some(fetched) = reactor.timeout(STOP_CHECK_INTERVAL, fetcher.next()).await else {
+            if reactor.now() - last_progress >= timeout {
+                drop_exhausted(&client, &reading.topic, &mut unfinished).await?;
+                last_progress = reactor.now();
+            }
+            continue;
         };
-        let fetched = fetched.map_err(failed)?;
+        let fetched = fetched?;
         let (records, bytes) = reader.take(&fetched)?;
         plan.state.add(records, bytes);
-        let end = parts
-            .iter()
-            .find(|part| part.partition == fetched.partition);
-        if end.is_some_and(|part| fetched.next_offset >= part.end) {
-            fetcher.unassign(&reading.topic, fetched.partition);
-            left -= 1;
+        last_progress = reactor.now();
+        let partition = fetched.partition;
+        if let Some(part) = unfinished.get_mut(&partition) {
+            part.position = fetched.next_offset;
+            if reader.has_finished(partition, part, written) {
+                fetcher.unassign(&reading.topic, partition);
+                unfinished.remove(&partition);
+            }
         }
     }
-    let own: Vec<u32> = parts.iter().map(|part| part.partition as u32).collect();
-    Ok(reader
-        .checker
-        .map(|checker| checker.finish(&own, reading.written.as_ref()))
-        .unwrap_or_default())
+    let own: Vec<u32> = own.iter().map(|&partition| partition as u32).collect();
+    let faults = reader.checker.map(|checker| checker.finish(&own, written));
+    Ok(faults.unwrap_or_default())
 }
 
+/// Handles a timeout: gives up on the partitions that have been read to their high watermark. The
+/// high watermarks are looked up again, so that an unreachable cluster is not mistaken for loss.
+async fn drop_exhausted(
+    client: &Client,
+    topic: &str,
+    unfinished: &mut BTreeMap<i32, Part>,
+) -> Result<()> {
+    if let Some((partition, part)) = unfinished.iter().find(|(_, part)| part.position < part.end) {
+        bail!(
+            "no records arrived for {:?}, although {topic}-{partition} has more after offset {}; \
+             check the broker's log",
+            client.options().api_timeout,
+            part.position
+        );
+    }
+    let partitions: Vec<i32> = unfinished.keys().copied().collect();
+    let latest = bounds(client, topic, &partitions).await?;
+    unfinished.retain(|partition, part| {
+        part.end = latest[partition].end;
+        part.position < part.end
+    });
+    Ok(())
+}
+
+/// The offsets of a partition that remain to be read.
 struct Part {
-    partition: i32,
-    start: i64,
+    position: i64,
+    /// The high watermark when it was last looked up.
     end: i64,
 }
 
-/// This thread's partitions, with their first offset and the one behind their last.
-async fn bounds(reactor: &Reactor, client: &Client, reading: &Reading) -> Result<Vec<Part>> {
-    let count = client
-        .topic(&reading.topic)
-        .await
-        .map_err(failed)?
-        .partitions
-        .len();
-    let own = (0..count as i32).skip(reactor.shard().index());
-    let own: Vec<i32> = own.step_by(reactor.shard_count()).collect();
+/// Looks up the log start offset and the high watermark of each partition.
+async fn bounds(client: &Client, topic: &str, partitions: &[i32]) -> Result<BTreeMap<i32, Part>> {
     let admin = Admin::new(client);
-    let ask = async |spec| {
-        let specs: Vec<_> = own.iter().map(|&partition| (partition, spec)).collect();
-        admin.list_offsets(&reading.topic, &specs).await
+    let list = async |spec| {
+        let specs: Vec<_> = partitions
+            .iter()
+            .map(|&partition| (partition, spec))
+            .collect();
+        admin.list_offsets(topic, &specs).await
     };
-    let starts = ask(OffsetSpec::Earliest).await.map_err(failed)?;
-    let ends = ask(OffsetSpec::Latest).await.map_err(failed)?;
-    let bounds = starts.into_iter().zip(ends);
-    let parts = own
-        .iter()
-        .zip(bounds)
-        .map(|(&partition, (start, end))| Part {
-            partition,
-            start: start.unwrap_or(0),
-            end: end.unwrap_or(0),
-        });
-    Ok(parts.collect())
+    let starts = list(OffsetSpec::Earliest).await?;
+    let ends = list(OffsetSpec::Latest).await?;
+    let parts = starts.into_iter().zip(ends).map(|(start, end)| Part {
+        position: start.unwrap_or(0),
+        end: end.unwrap_or(0),
+    });
+    Ok(partitions.iter().copied().zip(parts).collect())
+}
+
+/// Waits up to `default.api.timeout.ms` until the high watermarks cover `count` records.
+fn wait_for_records(target: &Target, topic: &str, count: u64, interrupt: &Interrupt) -> Result<()> {
+    let shared = (
+        target.properties().clone(),
+        topic.to_owned(),
+        interrupt.clone(),
+    );
+    clients::run(move |reactor| {
+        let (properties, topic, interrupt) = shared.clone();
+        async move {
+            let client = clients::connect(&reactor, &properties, ClientRole::Consumer).await?;
+            let partition_count = client.topic(&topic).await?.partitions.len();
+            let partitions: Vec<i32> = (0..partition_count as i32).collect();
+            let deadline = reactor.now() + client.options().api_timeout;
+            while reactor.now() < deadline && !interrupt.is_set() {
+                let parts = bounds(&client, &topic, &partitions).await?;
+                let sizes = parts.values().map(|part| part.end.abs_diff(part.position));
+                if sizes.sum::<u64>() >= count {
+                    break;
+                }
+                reactor.sleep(STOP_CHECK_INTERVAL).await;
+            }
+            Ok(())
+        }
+    })
 }
 
 struct Reader {
@@ -251,6 +301,13 @@ struct Reader {
 }
 
 impl Reader {
+    /// Returns whether a partition is read to its high watermark and no written record is missing.
+    fn has_finished(&self, partition: i32, part: &Part, written: Option<&Written>) -> bool {
+        let expected = self.checker.as_ref().zip(written);
+        part.position >= part.end
+            && expected.is_none_or(|(checker, written)| checker.has_all(partition as u32, written))
+    }
+
     /// Records and bytes of their values; without a look at them, bytes of their batches.
     fn take(&mut self, fetched: &FetchedPartition) -> Result<(u64, u64)> {
         let (mut records, mut bytes) = (0, 0);

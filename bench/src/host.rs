@@ -25,7 +25,7 @@ pub(crate) fn facts(directory: Option<&Path>) -> HostFacts {
         cpu_model: field("/proc/cpuinfo", "model name").unwrap_or_else(|| "unknown".to_owned()),
         core_count: ringlog::io::available_cpus().len(),
         kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
-        memory_bytes: memory_bytes(),
+        memory_bytes: memory_bytes("MemTotal"),
         file_system: directory.and_then(file_system),
     }
 }
@@ -42,10 +42,16 @@ fn field(path: &str, name: &str) -> Option<String> {
     })
 }
 
-fn memory_bytes() -> u64 {
-    let kib = field("/proc/meminfo", "MemTotal");
+fn memory_bytes(name: &str) -> u64 {
+    let kib = field("/proc/meminfo", name);
     let kib = kib.and_then(|text| text.trim_end_matches(" kB").parse::<u64>().ok());
     kib.unwrap_or(0) * 1024
+}
+
+/// Returns the memory that is available without swapping, within the container's limit.
+pub(crate) fn available_memory_bytes() -> u64 {
+    let limit = read("/sys/fs/cgroup/memory.max").trim().parse();
+    memory_bytes("MemAvailable").min(limit.unwrap_or(u64::MAX))
 }
 
 /// Type, device and options of the mount that holds `directory`.

@@ -23,7 +23,7 @@ impl Interrupt {
             // In this order: the first signal finds the flag unset, the second one set.
             signal_hook::flag::register_conditional_shutdown(signal, QUIT_CODE, quit)
                 .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&flag)))
-                .context("cannot handle signals")?;
+                .context("cannot install signal handlers")?;
         }
         Ok(Interrupt { flag })
     }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use ringlog::batch::Decompressor;
 use ringlog::client::{
-    FetchOptions, Fetcher, Producer, ProducerOptions, ProducerRecord, StartOffset,
+    Acks, ClientProperties, ClientRole, FetchOptions, Fetcher, Producer, ProducerOptions,
+    ProducerRecord, StartOffset,
 };
 use ringlog::io::Reactor;
 
@@ -15,14 +16,14 @@ use crate::clients::{self, failed};
 use crate::host::{self, StealClock};
 use crate::interrupt::Interrupt;
 use crate::latency_log::{LatencyLog, LatencySummary};
-use crate::options::{AcksArg, LatencyArgs};
+use crate::options::{AckClass, LatencyArgs};
 use crate::payload::{PayloadHeader, PayloadWriter};
 use crate::produce::{acks_text, class_text};
 use crate::progress::Phase;
 use crate::raw::{self, DiskProbe};
 use crate::report::{self, LatencyReport};
 use crate::target::Target;
-use crate::workspace::{self, Workspace};
+use crate::workspace::{Base, Workspace};
 
 /// Longest wait for one record.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,38 +31,55 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 const BYTES_PER_RECORD: u64 = 16 << 10;
 
 pub(crate) fn run(args: &LatencyArgs) -> Result<()> {
-    if args.acks == AcksArg::None {
-        bail!("acks=0 has no acknowledgement to wait for; use --acks 1 or all");
+    let properties = args.properties()?;
+    if producer_options(&properties)?.acks == Acks::None {
+        bail!("latency cannot be measured with acks=0; use --acks 1 or --acks all");
     }
     let interrupt = Interrupt::install()?;
-    let report = match Target::external(&args.broker)? {
+    let report = match Target::external(&args.broker, args.dir.as_deref(), &properties)? {
         Some(target) => {
             let mut report = measure_on(args, &target, &interrupt)?;
             report.host = host::facts(None);
             report
         }
-        None => run_embedded(args, &interrupt)?,
+        None => run_embedded(args, &properties, &interrupt)?,
     };
     report::print(&report, args.report.json)
 }
 
-fn run_embedded(args: &LatencyArgs, interrupt: &Interrupt) -> Result<LatencyReport> {
-    let base = args.dir.clone().unwrap_or_else(workspace::default_base);
+fn producer_options(properties: &ClientProperties) -> Result<ProducerOptions> {
+    Ok(properties.producer_options(ProducerOptions {
+        linger: Duration::ZERO,
+        ..ProducerOptions::default()
+    })?)
+}
+
+fn run_embedded(
+    args: &LatencyArgs,
+    properties: &ClientProperties,
+    interrupt: &Interrupt,
+) -> Result<LatencyReport> {
+    let base = Base::create(args.dir.as_deref())?;
+    let probe_duration = args
+        .report
+        .baseline_duration()
+        .filter(|_| !base.is_in_memory());
     let records = args.records.saturating_add(args.warmup_records);
     let size = (args.record_size as u64).saturating_add(BYTES_PER_RECORD);
-    let needed = records.saturating_mul(size).saturating_add(raw::FILE_SIZE);
-    let workspace = Workspace::create(&base, needed)?;
+    let probe_size = probe_duration.map_or(0, |_| raw::FILE_SIZE);
+    let needed = records.saturating_mul(size).saturating_add(probe_size);
+    let workspace = Workspace::create(base.path(), needed)?;
     // One client that waits for one record: it takes no core from the broker.
-    let target = Target::embedded(&args.broker, &workspace.data(), 0)?;
+    let target = Target::embedded(&args.broker, properties, &workspace.data(), 0)?;
     let mut report = measure_on(args, &target, interrupt)?;
     target.stop()?;
-    if args.report.raw_seconds > 0.0 {
-        let _phase = Phase::start("probing the bare disk");
-        let duration = Duration::from_secs_f64(args.report.raw_seconds);
+    if let Some(duration) = probe_duration {
+        let _phase = Phase::start("measuring the disk");
         let probe = DiskProbe::create(workspace.path(), duration)?;
         report.write_us = Some(probe.small_write_latency(false)?);
         report.write_flush_us = Some(probe.small_write_latency(true)?);
     }
+    report.warnings.extend(workspace.durability_warning());
     report.host = host::facts(Some(workspace.path()));
     Ok(report)
 }
@@ -69,20 +87,17 @@ fn run_embedded(args: &LatencyArgs, interrupt: &Interrupt) -> Result<LatencyRepo
 /// On a topic of its own, and beside it the echo.
 fn measure_on(args: &LatencyArgs, target: &Target, interrupt: &Interrupt) -> Result<LatencyReport> {
     let topic = format!("ringlog-bench-latency-{}", std::process::id());
-    let bootstrap_server = target.bootstrap_server();
-    clients::create_topic(bootstrap_server, &topic, 1, args.class)?;
+    let properties = target.properties();
+    clients::create_topic(properties, &topic, 1, args.class)?;
     let steal = StealClock::now();
-    let measured = measure(args, target, &topic, interrupt);
+    let mut measured = measure(args, target, &topic, interrupt);
     let steal_percent = StealClock::now().percent_since(steal);
     if !target.is_embedded() {
-        let deleted = clients::delete_topic(bootstrap_server, &topic);
-        if measured.is_ok() {
-            deleted?;
-        }
+        measured = clients::delete_topic_after(measured, properties, &topic);
     }
     let (acknowledged_us, consumed_us) = measured?;
     let echo_us = if args.report.raw_seconds > 0.0 {
-        let _phase = Phase::start("measuring the echo");
+        let _phase = Phase::start("measuring the loopback round trip");
         let duration = Duration::from_secs_f64(args.report.raw_seconds);
         Some(raw::echo_latency(args.record_size, duration)?)
     } else {
@@ -91,7 +106,8 @@ fn measure_on(args: &LatencyArgs, target: &Target, interrupt: &Interrupt) -> Res
     Ok(LatencyReport {
         broker: target.describe(),
         class: class_text(args.class, target),
-        acks: acks_text(args.acks).to_owned(),
+        mode: target.class(args.class).map(AckClass::name),
+        acks: acks_text(producer_options(properties)?.acks).to_owned(),
         record_size: args.record_size,
         acknowledged_us,
         consumed_us,
@@ -107,10 +123,10 @@ fn measure(
     topic: &str,
     interrupt: &Interrupt,
 ) -> Result<(LatencySummary, LatencySummary)> {
-    let _phase = Phase::start("one record at a time");
+    let _phase = Phase::start("sending one record at a time");
     let plan = Arc::new(LatencyPlan {
         args: args.clone(),
-        bootstrap_server: target.bootstrap_server().to_owned(),
+        properties: target.properties().clone(),
         topic: topic.to_owned(),
         interrupt: interrupt.clone(),
     });
@@ -119,7 +135,7 @@ fn measure(
 
 struct LatencyPlan {
     args: LatencyArgs,
-    bootstrap_server: String,
+    properties: ClientProperties,
     topic: String,
     interrupt: Interrupt,
 }
@@ -129,16 +145,15 @@ async fn one_by_one(
     plan: Arc<LatencyPlan>,
 ) -> Result<(LatencySummary, LatencySummary)> {
     let args = &plan.args;
-    let client = clients::connect(&reactor, &plan.bootstrap_server, 1).await?;
-    let options = ProducerOptions {
-        acks: args.acks.into(),
-        linger: Duration::ZERO,
-        is_idempotent: args.acks == AcksArg::All,
-        ..ProducerOptions::default()
-    };
+    let client = clients::connect(&reactor, &plan.properties, ClientRole::Producer).await?;
+    client.created_topic(&plan.topic).await?;
+    let options = producer_options(&plan.properties)?;
     let producer = Producer::new(&client, options).map_err(failed)?;
     let sender = producer.topic(&plan.topic).await.map_err(failed)?;
-    let fetcher = Fetcher::new(&client, FetchOptions::default());
+    let fetcher = Fetcher::new(
+        &client,
+        plan.properties.fetch_options(FetchOptions::default())?,
+    );
     fetcher
         .assign(&plan.topic, 0, StartOffset::Earliest)
         .await
@@ -179,7 +194,7 @@ async fn read_until(
     let mut found = false;
     while !found {
         let Some(fetched) = reactor.timeout(RECORD_TIMEOUT, fetcher.next()).await else {
-            bail!("an acknowledged record was not read within {RECORD_TIMEOUT:?}");
+            bail!("an acknowledged record could not be fetched within {RECORD_TIMEOUT:?}");
         };
         fetched
             .map_err(failed)?

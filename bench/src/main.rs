@@ -8,7 +8,8 @@
 //! | `consume`, `checker`, `payload` | reading back, and checking every record |
 //! | `latency` | one record at a time |
 //! | `target`, `workspace`, `clients` | the broker, its directory, the client threads |
-//! | `raw`, `host`, `latency_log` | the bare disk and network, CPU times, histograms |
+//! | `appends`, `raw` | the disk limit for appends; other disk and network baselines |
+//! | `host`, `latency_log` | CPU times, histograms |
 //! | `report` | what is printed |
 
 #![allow(
@@ -18,6 +19,7 @@
     reason = "a program of its own, outside the determinism fence"
 )]
 
+mod appends;
 mod checker;
 mod clients;
 mod consume;
@@ -37,9 +39,10 @@ mod stages;
 mod target;
 mod workspace;
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use clap::Parser;
+use ringlog::cli::{escape_control, parse_arguments};
 
 use options::{Cli, Command};
 
@@ -53,10 +56,11 @@ fn main() -> ExitCode {
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
+        .with_ansi(std::io::stderr().is_terminal())
         // A line that cannot be written is lost; the complaint about it would be a panic.
         .log_internal_errors(false)
         .init();
-    let outcome = match Cli::parse().command {
+    let outcome = match parse_arguments::<Cli>().command {
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
         Command::Latency(args) => latency::run(&args),
@@ -64,7 +68,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("bench: {error:#}");
+            eprintln!("bench: {}", escape_control(&format!("{error:#}")));
             ExitCode::FAILURE
         }
     }

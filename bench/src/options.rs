@@ -1,14 +1,18 @@
 //! The command line.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use anyhow::Result;
+use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use ringlog::batch::Codec;
-use ringlog::client::Acks;
+use ringlog::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_seconds};
+use ringlog::client::ClientProperties;
 
 use crate::payload::PAYLOAD_SIZE_MIN;
 
-/// Loads a broker and tells what it does with this machine's disk and cores.
+/// Benchmark an embedded Ringlog broker or any Kafka cluster, and compare the result with the
+/// limits of this machine
 #[derive(Parser, Debug)]
 #[command(name = "bench", version, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -18,51 +22,74 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Writes as fast as it can, or at a fixed rate, and reports rate, latency and CPU time
+    /// Produce at full speed or at a fixed rate, and report throughput, latency and CPU time
     Produce(Box<ProduceArgs>),
-    /// Reads back what `produce --keep` has written, and checks every record
+    /// Read and verify the records that `produce --keep` wrote
     Consume(ConsumeArgs),
-    /// Sends one record at a time: how long until it is acknowledged, and until it is read
+    /// Send one record at a time, and report acknowledgement and end-to-end latency
     Latency(LatencyArgs),
 }
 
-/// Which broker.
+/// The options that can name an external cluster.
+const EXTERNAL: [&str; 3] = ["bootstrap_server", "command_config", "command_property"];
+
+/// Selects the broker.
 #[derive(Args, Clone, Debug)]
+#[command(group = ArgGroup::new("external").args(EXTERNAL).multiple(true))]
 pub(crate) struct BrokerArgs {
-    /// Load this broker, any Kafka; without it one is started in this process
-    #[arg(long, value_name = "HOST:PORT")]
+    /// Brokers of a Ringlog or Kafka cluster, separated by commas [default: start a broker in this
+    /// process]
+    #[arg(short, long, value_name = "HOST:PORT")]
     pub(crate) bootstrap_server: Option<String>,
-    /// Process of that broker on this machine, to report its CPU time
-    #[arg(long, value_name = "PID", requires = "bootstrap_server")]
+    #[command(flatten)]
+    properties: PropertyArgs,
+    /// Process ID of the external broker, to report its CPU time
+    #[arg(long, value_name = "PID", requires = "external")]
     pub(crate) broker_pid: Option<u32>,
-    /// Shards (threads) of the embedded broker; as many as there are cores without it
+    /// Number of shards (threads) of the embedded broker [default: one per core]
     #[arg(long, value_name = "N", conflicts_with = "bootstrap_server")]
     pub(crate) shards: Option<usize>,
-    /// A setting of the embedded broker; may be repeated
+    /// Configuration override for the embedded broker (repeatable)
     #[arg(short = 'o', long = "override", value_name = "KEY=VALUE")]
     #[arg(conflicts_with = "bootstrap_server")]
     pub(crate) overrides: Vec<String>,
 }
 
-/// How the run reports, and what it measures beside.
+impl BrokerArgs {
+    fn load(&self, options: &[PropertyOption]) -> Result<ClientProperties> {
+        let servers = self.bootstrap_server.as_ref();
+        let servers = PropertyOption::new("--bootstrap-server", "bootstrap.servers", servers);
+        self.properties.load(&[options, &[servers]].concat())
+    }
+}
+
+/// Selects the report format and the baselines.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ReportArgs {
     /// Print the report as JSON
     #[arg(long)]
     pub(crate) json: bool,
-    /// Seconds for each probe of the bare disk and the loopback interface; 0 leaves them out
-    #[arg(long, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
+    /// Length of each disk and loopback baseline: seconds, or a duration such as 500ms; 0 skips
+    /// the baselines
+    #[arg(long, value_name = "TIME", default_value_t = 1.0, value_parser = seconds)]
     pub(crate) raw_seconds: f64,
 }
 
-/// When a record is acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, serde::Serialize)]
+impl ReportArgs {
+    /// Returns the length of each baseline, or `None` if they are skipped.
+    pub(crate) fn baseline_duration(&self) -> Option<Duration> {
+        (self.raw_seconds > 0.0).then(|| Duration::from_secs_f64(self.raw_seconds))
+    }
+}
+
+/// The durability mode. The variant names are the values of the JSON field `class`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum AckClass {
-    /// Power-safe: after the flush of the device
-    #[serde(rename = "P")]
+    /// Acknowledge after the device is flushed; survives power loss
+    #[value(name = "power-safe", alias = "p")]
     P,
-    /// Kill-safe: after the write
-    #[serde(rename = "K")]
+    /// Acknowledge after the write; survives a broker crash
+    #[value(name = "kill-safe", alias = "k")]
     K,
 }
 
@@ -74,34 +101,23 @@ impl AckClass {
             AckClass::K => "false",
         }
     }
-}
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum AcksArg {
-    #[value(name = "0")]
-    None,
-    #[value(name = "1")]
-    Leader,
-    #[value(alias = "-1")]
-    All,
-}
-
-impl From<AcksArg> for Acks {
-    fn from(acks: AcksArg) -> Acks {
-        match acks {
-            AcksArg::None => Acks::None,
-            AcksArg::Leader => Acks::Leader,
-            AcksArg::All => Acks::All,
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            AckClass::P => "power-safe",
+            AckClass::K => "kill-safe",
         }
     }
 }
 
+const ACKS: [&str; 4] = ["0", "1", "all", "-1"];
+
 /// Reading back in the same run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Verify {
-    /// From the broker that has just written it
+    /// Read from the running broker
     Hot,
-    /// After a restart of the embedded broker
+    /// Restart the embedded broker first
     Cold,
 }
 
@@ -111,81 +127,94 @@ pub(crate) struct ProduceArgs {
     pub(crate) broker: BrokerArgs,
     #[command(flatten)]
     pub(crate) report: ReportArgs,
-    /// Base directory of the embedded broker's data [default: target/bench-data, or bench-data]
+    /// Parent directory for the embedded broker's data [default: target/bench-data if ./target
+    /// exists, otherwise bench-data]
     #[arg(long, value_name = "DIR", conflicts_with = "bootstrap_server")]
     pub(crate) dir: Option<PathBuf>,
-    /// Leave data (or, at another broker, the topic) for `bench consume`
+    /// Keep the data, or the topic on an external cluster, for `bench consume`
     #[arg(long)]
     pub(crate) keep: bool,
-    /// Read everything back afterwards and check it
+    /// Read back and verify every record afterwards
     #[arg(long, value_name = "HOW", num_args = 0..=1, default_missing_value = "hot")]
     pub(crate) verify: Option<Verify>,
 
-    /// Who must have a record before it is acknowledged
-    #[arg(long, value_enum, default_value = "all", allow_hyphen_values = true)]
-    pub(crate) acks: AcksArg,
-    /// Acknowledgement class of the topic; without it the broker's default
-    #[arg(long, value_enum, ignore_case = true)]
+    /// Acknowledgements required for each batch [default: all]
+    #[arg(long, value_parser = ACKS, allow_hyphen_values = true)]
+    acks: Option<String>,
+    /// Durability mode of the topic [default: the broker's]
+    #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
     pub(crate) class: Option<AckClass>,
-    /// Partitions of the topic [default: 8 for each core]
+    /// Number of partitions [default: 8 per core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) partitions: Option<u32>,
-    /// Bytes of a record's value
+    /// Size of each record's value
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = record_size)]
     pub(crate) record_size: usize,
-    /// batch.size, bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 128 << 10)]
-    pub(crate) batch_size: usize,
-    /// linger.ms
-    #[arg(long, value_name = "MS", default_value_t = 5)]
-    pub(crate) linger_ms: u64,
-    /// max.request.size, bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 1 << 20)]
-    pub(crate) request_size: usize,
-    /// buffer.memory of each producer, bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 32 << 20)]
-    pub(crate) buffer_memory: usize,
-    /// none, gzip, snappy, lz4 or zstd
-    #[arg(long, value_name = "CODEC", default_value = "none", value_parser = codec)]
-    pub(crate) compression: Codec,
-    /// Client threads, a producer and its connection each
+    /// The producers' batch.size [default: 131072]
+    #[arg(long, value_name = "BYTES")]
+    batch_size: Option<usize>,
+    /// The producers' linger.ms: milliseconds, or a duration such as 1s [default: 5]
+    #[arg(long, value_name = "TIME", value_parser = parse_milliseconds)]
+    linger_ms: Option<u64>,
+    /// The producers' max.request.size [default: 1048576]
+    #[arg(long, value_name = "BYTES")]
+    request_size: Option<usize>,
+    /// Each producer's buffer.memory [default: 33554432]
+    #[arg(long, value_name = "BYTES")]
+    buffer_memory: Option<usize>,
+    /// Compression codec: none, gzip, snappy, lz4 or zstd [default: none]
+    #[arg(long, value_name = "CODEC", value_parser = codec)]
+    compression: Option<Codec>,
+    /// Number of producers, each with its own thread and connections
     #[arg(long, value_name = "N", default_value_t = 1)]
     #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=256))]
     pub(crate) producers: usize,
-    /// Requests in flight on each connection
-    #[arg(long, value_name = "N", default_value_t = 5)]
-    pub(crate) in_flight: usize,
-    /// Idempotent producers [default: true with acks=all]
+    /// Maximum requests in flight per connection [default: 5]
+    #[arg(long, value_name = "N")]
+    in_flight: Option<usize>,
+    /// Use idempotent producers [default: true with acks=all]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    pub(crate) idempotent: Option<bool>,
-    /// Records a second of all producers together, at fixed times: latency then counts from when a
-    /// record was due, whether or not it could be sent
+    idempotent: Option<bool>,
+    /// Total records per second, on a fixed schedule; latency is then measured from each record's
+    /// scheduled time [default: full speed]
     #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rate: Option<u64>,
-    /// Give records one of N keys, which decides the partition
+    /// Give each record one of N keys, and partition by key
     #[arg(long, value_name = "N", conflicts_with = "spread")]
     pub(crate) keys: Option<u32>,
-    /// Change the partition with each record instead of with each batch
+    /// Switch partitions after every record instead of after every batch
     #[arg(long)]
     pub(crate) spread: bool,
 
-    /// Seconds to measure
-    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = seconds)]
+    /// Length of the measurement: seconds, or a duration such as 5m
+    #[arg(long, value_name = "TIME", default_value_t = 10.0, value_parser = seconds)]
     pub(crate) seconds: f64,
-    /// Seconds before, that are not counted
-    #[arg(long, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
+    /// Length of the warm-up, which is not measured: seconds, or a duration such as 5m
+    #[arg(long, value_name = "TIME", default_value_t = 1.0, value_parser = seconds)]
     pub(crate) warmup_seconds: f64,
-    /// Stop after so many records
+    /// Stop after this many records
     #[arg(long, value_name = "N")]
     pub(crate) records: Option<u64>,
-    /// Stop after so many bytes [default: 8 GiB, at most half of what is free]
+    /// Stop after this many bytes [default: 8 GiB, or half of the free space if that is less]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_bytes: Option<u64>,
 }
 
 impl ProduceArgs {
-    pub(crate) fn is_idempotent(&self) -> bool {
-        self.idempotent.unwrap_or(self.acks == AcksArg::All)
+    /// Loads the client properties, overridden by the options that stand for one.
+    pub(crate) fn properties(&self) -> Result<ClientProperties> {
+        let codec = self.compression.map(Codec::name);
+        let in_flight_key = "max.in.flight.requests.per.connection";
+        self.broker.load(&[
+            PropertyOption::new("--acks", "acks", self.acks.as_ref()),
+            PropertyOption::new("--batch-size", "batch.size", self.batch_size),
+            PropertyOption::new("--linger-ms", "linger.ms", self.linger_ms),
+            PropertyOption::new("--request-size", "max.request.size", self.request_size),
+            PropertyOption::new("--buffer-memory", "buffer.memory", self.buffer_memory),
+            PropertyOption::new("--compression", "compression.type", codec),
+            PropertyOption::new("--in-flight", in_flight_key, self.in_flight),
+            PropertyOption::new("--idempotent", "enable.idempotence", self.idempotent),
+        ])
     }
 }
 
@@ -195,36 +224,56 @@ pub(crate) struct ConsumeArgs {
     pub(crate) broker: BrokerArgs,
     #[command(flatten)]
     pub(crate) report: ReportArgs,
-    /// Directory that `bench produce --keep` has left: read cold by an embedded broker
-    #[arg(long, value_name = "DIR", required_unless_present = "bootstrap_server")]
-    #[arg(conflicts_with = "bootstrap_server")]
+    /// Directory kept by `bench produce --keep`, to read with a newly started embedded broker
+    #[arg(long, value_name = "DIR", required_unless_present_any = EXTERNAL)]
+    #[arg(conflicts_with_all = ["bootstrap_server", "topic"])]
     pub(crate) dir: Option<PathBuf>,
-    /// The topic to read
-    #[arg(long, requires = "bootstrap_server", required_unless_present = "dir")]
+    /// Topic to read from an external cluster
+    #[arg(long, requires = "external", required_unless_present = "dir")]
     pub(crate) topic: Option<String>,
-    /// Records that must be there
+    /// Fail unless the topic has exactly this many records
     #[arg(long, value_name = "N")]
     pub(crate) records: Option<u64>,
     #[command(flatten)]
     pub(crate) reading: ReadingArgs,
+    /// The consumers' fetch.max.bytes [default: 52428800]
+    #[arg(long, value_name = "BYTES")]
+    fetch_max_bytes: Option<i32>,
+    /// The consumers' max.partition.fetch.bytes [default: 1048576]
+    #[arg(long, value_name = "BYTES")]
+    partition_fetch_bytes: Option<i32>,
+}
+
+impl ConsumeArgs {
+    /// Loads the client properties, overridden by the options that stand for one.
+    pub(crate) fn properties(&self) -> Result<ClientProperties> {
+        let partition_bytes = self.partition_fetch_bytes;
+        self.broker.load(&[
+            PropertyOption::new("--fetch-max-bytes", "fetch.max.bytes", self.fetch_max_bytes),
+            PropertyOption::new(
+                "--partition-fetch-bytes",
+                "max.partition.fetch.bytes",
+                partition_bytes,
+            ),
+            PropertyOption::new(
+                "--no-check",
+                "check.crcs",
+                self.reading.no_check.then_some(false),
+            ),
+        ])
+    }
 }
 
 /// How records are read.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ReadingArgs {
-    /// Client threads; the partitions are shared out
+    /// Number of consumer threads; the partitions are divided among them
     #[arg(long, value_name = "N", default_value_t = 1)]
     #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=256))]
     pub(crate) consumers: usize,
-    /// Only count: neither records nor CRCs are looked at
+    /// Only count records, without verifying their contents or CRCs
     #[arg(long)]
     pub(crate) no_check: bool,
-    /// fetch.max.bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 50 << 20)]
-    pub(crate) fetch_max_bytes: i32,
-    /// max.partition.fetch.bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 1 << 20)]
-    pub(crate) partition_fetch_bytes: i32,
 }
 
 impl Default for ReadingArgs {
@@ -232,8 +281,6 @@ impl Default for ReadingArgs {
         ReadingArgs {
             consumers: 1,
             no_check: false,
-            fetch_max_bytes: 50 << 20,
-            partition_fetch_bytes: 1 << 20,
         }
     }
 }
@@ -244,44 +291,54 @@ pub(crate) struct LatencyArgs {
     pub(crate) broker: BrokerArgs,
     #[command(flatten)]
     pub(crate) report: ReportArgs,
-    /// Base directory of the embedded broker's data [default: target/bench-data, or bench-data]
+    /// Parent directory for the embedded broker's data [default: target/bench-data if ./target
+    /// exists, otherwise bench-data]
     #[arg(long, value_name = "DIR", conflicts_with = "bootstrap_server")]
     pub(crate) dir: Option<PathBuf>,
-    #[arg(long, value_enum, default_value = "all", allow_hyphen_values = true)]
-    pub(crate) acks: AcksArg,
-    /// Acknowledgement class of the topic; without it the broker's default
-    #[arg(long, value_enum, ignore_case = true)]
+    /// Acknowledgements required for each record [default: all]
+    #[arg(long, value_parser = ACKS, allow_hyphen_values = true)]
+    acks: Option<String>,
+    /// Durability mode of the topic [default: the broker's]
+    #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
     pub(crate) class: Option<AckClass>,
-    /// Bytes of a record's value
+    /// Size of each record's value
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = record_size)]
     pub(crate) record_size: usize,
-    /// Records to measure
+    /// Number of records to measure
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     pub(crate) records: u64,
-    /// Records before, that are not counted
+    /// Number of warm-up records, which are not measured
     #[arg(long, value_name = "N", default_value_t = 2_000)]
     pub(crate) warmup_records: u64,
 }
 
+impl LatencyArgs {
+    /// Loads the client properties, overridden by `--acks`.
+    pub(crate) fn properties(&self) -> Result<ClientProperties> {
+        self.broker
+            .load(&[PropertyOption::new("--acks", "acks", self.acks.as_ref())])
+    }
+}
+
 fn codec(name: &str) -> Result<Codec, String> {
-    Codec::from_name(name).ok_or_else(|| "none, gzip, snappy, lz4 or zstd".to_owned())
+    Codec::from_name(name).ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".to_owned())
 }
 
 fn record_size(text: &str) -> Result<usize, String> {
-    let size: usize = text.parse().map_err(|_| "not a number".to_owned())?;
+    let size: usize = text.parse().map_err(|_| "expected a number of bytes")?;
     match size >= PAYLOAD_SIZE_MIN {
         true => Ok(size),
         false => Err(format!(
-            "at least {PAYLOAD_SIZE_MIN}: what is checked when it is read back"
+            "must be at least {PAYLOAD_SIZE_MIN}, the size of the header used for verification"
         )),
     }
 }
 
 fn seconds(text: &str) -> Result<f64, String> {
-    let seconds: f64 = text.parse().map_err(|_| "not a number".to_owned())?;
+    let seconds = parse_seconds(text)?;
     match (0.0..=86_400.0).contains(&seconds) {
         true => Ok(seconds),
-        false => Err("from 0 to 86400".to_owned()),
+        false => Err("must be between 0 and 86400 seconds".to_owned()),
     }
 }
 
@@ -298,11 +355,15 @@ mod tests {
         let Command::Produce(args) = headline.command else {
             panic!("produce");
         };
-        assert!(args.is_idempotent() && args.acks == AcksArg::All);
+        let options = crate::producer::options(&args.properties().unwrap()).unwrap();
+        assert!(options.is_idempotent && options.acks == ringlog::client::Acks::All);
         for good in [
             "bench produce --acks -1 --class p --verify --json",
             "bench produce --acks 0 --idempotent false --verify cold",
             "bench produce --bootstrap-server h:1 --broker-pid 3 --idempotent",
+            "bench produce --class kill-safe --seconds 2m --warmup-seconds PT1S --linger-ms 1s",
+            "bench consume --command-config f --topic t --broker-pid 3",
+            "bench consume --dir x -X fetch.min.bytes=2",
             "bench consume --dir x",
             "bench consume --bootstrap-server h:1 --topic t --no-check",
             "bench latency --class K -o a=b -o c=d",

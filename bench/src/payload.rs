@@ -41,15 +41,15 @@ impl PayloadHeader {
     /// Reads a value and checks its CRC; otherwise says what is wrong.
     pub(crate) fn read(value: &[u8]) -> Result<PayloadHeader, &'static str> {
         if value.len() < PAYLOAD_SIZE_MIN {
-            return Err("too short to be a record of this program");
+            return Err("the value is too short to have been written by bench");
         }
         let word = |at: usize| u32::from_be_bytes(value[at..at + 4].try_into().expect("four"));
         if word(0) != MAGIC {
-            return Err("not a record of this program");
+            return Err("the value was not written by bench");
         }
         let letters = crc32c::crc32c(&value[PAYLOAD_SIZE_MIN..]);
         if crc32c::crc32c_append(letters, &value[..CRC_POSITION]) != word(CRC_POSITION) {
-            return Err("its CRC is wrong");
+            return Err("the value's CRC does not match");
         }
         Ok(PayloadHeader {
             run: word(4),

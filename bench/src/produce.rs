@@ -1,11 +1,13 @@
 //! `bench produce`: from the arguments to the report.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
+use ringlog::client::{Acks, ClientProperties, ClientRole};
 
+use crate::appends::{AppendPlan, Appends};
 use crate::checker::Written;
 use crate::clients;
 use crate::consume::{self, Reading};
@@ -13,14 +15,14 @@ use crate::host::{self, CpuMeter};
 use crate::interrupt::Interrupt;
 use crate::latency_log::LatencyLog;
 use crate::load::{LoadPlan, LoadState, Watched, watch};
-use crate::options::{AckClass, AcksArg, ProduceArgs, ReadingArgs, Verify};
+use crate::options::{AckClass, ProduceArgs, ReadingArgs, Verify};
 use crate::producer::{self, ProducePlan, Produced};
 use crate::progress::Phase;
 use crate::raw::{self, DiskProbe, RawReport};
 use crate::report::{self, CpuReport, ProduceReport, ProduceSettings, RateReport};
 use crate::stages::{self, StageReport};
 use crate::target::Target;
-use crate::workspace::{self, Manifest, Workspace};
+use crate::workspace::{Base, Manifest, Workspace};
 
 /// Most that a run writes unless it is told otherwise.
 const MAX_BYTES: u64 = 8 << 30;
@@ -29,10 +31,11 @@ const FREE_SHARE: u64 = 2;
 const PARTITIONS_PER_CORE: usize = 8;
 
 pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
+    let properties = args.properties()?;
     let interrupt = Interrupt::install()?;
-    let report = match Target::external(&args.broker)? {
+    let report = match Target::external(&args.broker, args.dir.as_deref(), &properties)? {
         Some(target) => run_external(args, target, &interrupt)?,
-        None => run_embedded(args, &interrupt)?,
+        None => run_embedded(args, &properties, &interrupt)?,
     };
     report::print(&report, args.report.json)?;
     report.verified.as_ref().map_or(Ok(()), consume::verdict)
@@ -43,70 +46,80 @@ fn run_external(
     target: Target,
     interrupt: &Interrupt,
 ) -> Result<ProduceReport> {
-    let run = Run::new(args, args.max_bytes.unwrap_or(MAX_BYTES));
-    let bootstrap_server = target.bootstrap_server();
-    run.create_topic(bootstrap_server)?;
+    let properties = target.properties();
+    let run = Run::new(args, properties, args.max_bytes.unwrap_or(MAX_BYTES))?;
+    run.create_topic(&target)?;
     let outcome = run.load(&target, interrupt).and_then(|loaded| {
         let verified = run.verify(&target, &loaded, false, interrupt)?;
         Ok((loaded, verified))
     });
-    if !args.keep {
-        let deleted = clients::delete_topic(bootstrap_server, &run.topic);
-        if outcome.is_ok() {
-            deleted?;
+    let (loaded, verified) = match args.keep {
+        true => {
+            outcome.with_context(|| format!("the run failed; topic `{}` is kept", run.topic))?
         }
-    }
-    let (loaded, verified) = outcome?;
+        false => clients::delete_topic_after(outcome, properties, &run.topic)?,
+    };
     let mut report = run.report(&target, loaded);
     report.verified = verified;
     report.raw.loopback_mb_per_s = run.loopback_rate()?;
     report.host = host::facts(None);
     report.kept = args.keep.then(|| format!("topic {}", run.topic));
+    if args.verify == Some(Verify::Cold) {
+        let warning = "--verify cold cannot restart an external broker, so the read was hot";
+        report.warnings.push(warning.to_owned());
+    }
     Ok(report)
 }
 
-fn run_embedded(args: &ProduceArgs, interrupt: &Interrupt) -> Result<ProduceReport> {
-    let base = args.dir.clone().unwrap_or_else(workspace::default_base);
-    let bytes_max = match args.max_bytes {
-        Some(bytes) => bytes,
-        None => MAX_BYTES.min(free_bytes_above(&base)? / FREE_SHARE),
-    };
-    let probe_size = if args.report.raw_seconds > 0.0 {
-        raw::FILE_SIZE
-    } else {
-        0
-    };
-    let mut workspace = Workspace::create(&base, bytes_max.saturating_add(probe_size))?;
-    let run = Run::new(args, bytes_max);
-    let probe = run.probe(workspace.path())?;
-    let mut rates = run.disk_rate(probe.as_ref())?;
+fn run_embedded(
+    args: &ProduceArgs,
+    properties: &ClientProperties,
+    interrupt: &Interrupt,
+) -> Result<ProduceReport> {
+    let base = Base::create(args.dir.as_deref())?;
+    let free_size = base.free_size()?;
+    let bytes_max = args
+        .max_bytes
+        .unwrap_or(MAX_BYTES.min(free_size / FREE_SHARE));
+    let run = Run::new(args, properties, bytes_max)?;
+    let probe_duration = args
+        .report
+        .baseline_duration()
+        .filter(|_| !base.is_in_memory());
+    let needed = bytes_max.saturating_add(probe_duration.map_or(0, |_| raw::FILE_SIZE));
+    let mut workspace = Workspace::create(base.path(), needed)?;
+    let data = workspace.data();
+    let start = || Target::embedded(&args.broker, properties, &data, args.producers);
 
-    let mut target = Target::embedded(&args.broker, &workspace.data(), args.producers)?;
-    run.create_topic(target.bootstrap_server())?;
+    let mut target = start()?;
+    let mut baselines = None;
+    if let Some((duration, class)) = probe_duration.zip(target.class(args.class)) {
+        let spare_size = free_size.saturating_sub(needed);
+        let plan = AppendPlan::new(class, run.settings.partitions, duration, spare_size);
+        baselines = Some(DiskBaselines::start(workspace.path(), duration, plan)?);
+    }
+    run.create_topic(&target)?;
     let loaded = run.load(&target, interrupt)?;
     let is_cold = args.verify == Some(Verify::Cold);
     if is_cold {
         target.stop()?;
-        target = Target::embedded(&args.broker, &workspace.data(), args.producers)?;
+        target = start()?;
     }
     let verified = run.verify(&target, &loaded, is_cold, interrupt)?;
     let written = loaded.written.clone();
     let mut report = run.report(&target, loaded);
     target.stop()?;
 
-    rates.extend(run.disk_rate(probe.as_ref())?);
-    report.raw = RawReport {
-        disk_mb_per_s: rates,
-        append_128k_us: match &probe {
-            Some(probe) => Some(probe.append_latency()?),
-            None => None,
-        },
-        loopback_mb_per_s: run.loopback_rate()?,
-    };
-    let disk = report.raw.disk_mb_per_s.iter().copied().reduce(f64::max);
-    let share_of = |limit: f64| report.rate.mb_per_s / limit.max(1e-9);
-    report.share_of_disk = disk.map(share_of);
-    report.share_of_limit = report.raw.limit_mb_per_s().map(share_of);
+    if let Some(baselines) = baselines {
+        report.raw = baselines.finish()?;
+        if report.raw.append_mb_per_s.is_empty() {
+            let warning = "too little free space to measure the disk limit; lower --max-bytes";
+            report.warnings.push(warning.to_owned());
+        }
+    }
+    report.raw.loopback_mb_per_s = run.loopback_rate()?;
+    report.compare_with_baselines();
+    report.warnings.extend(workspace.durability_warning());
     report.host = host::facts(Some(workspace.path()));
     report.verified = verified;
     if args.keep {
@@ -117,18 +130,59 @@ fn run_embedded(args: &ProduceArgs, interrupt: &Interrupt) -> Result<ProduceRepo
     Ok(report)
 }
 
-/// Free space where `base` is, or will be.
-fn free_bytes_above(base: &Path) -> Result<u64> {
-    let existing = base.ancestors().find(|path| path.is_dir());
-    workspace::free_bytes(existing.unwrap_or(Path::new(".")))
+/// Measures the disk without a broker, before and after the load.
+struct DiskBaselines {
+    directory: PathBuf,
+    overwrites: DiskProbe,
+    overwrite_rates: Vec<f64>,
+    plan: Option<AppendPlan>,
+    appends: Vec<Appends>,
+}
+
+impl DiskBaselines {
+    fn start(directory: &Path, duration: Duration, plan: Option<AppendPlan>) -> Result<Self> {
+        let _phase = Phase::start("measuring the disk");
+        let mut baselines = DiskBaselines {
+            directory: directory.to_owned(),
+            overwrites: DiskProbe::create(directory, duration)?,
+            overwrite_rates: Vec::new(),
+            plan,
+            appends: Vec::new(),
+        };
+        baselines.measure()?;
+        Ok(baselines)
+    }
+
+    fn measure(&mut self) -> Result<()> {
+        if let Some(plan) = self.plan {
+            let directory = self
+                .directory
+                .join(format!("appends-{}", self.appends.len()));
+            self.appends.push(Appends::measure(directory, plan)?);
+        }
+        self.overwrite_rates.push(self.overwrites.write_rate()?);
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<RawReport> {
+        let _phase = Phase::start("measuring the disk");
+        self.measure()?;
+        Ok(RawReport {
+            append_mb_per_s: self.appends.iter().map(Appends::mb_per_s).collect(),
+            append_files: self.plan.map(|plan| plan.file_count),
+            append_128k_us: Some(self.overwrites.append_latency()?),
+            disk_mb_per_s: self.overwrite_rates,
+            loopback_mb_per_s: None,
+        })
+    }
 }
 
 /// One run's constants.
 struct Run<'a> {
     args: &'a ProduceArgs,
+    settings: ProduceSettings,
     number: u32,
     topic: String,
-    partition_count: usize,
     bytes_max: u64,
 }
 
@@ -146,49 +200,33 @@ struct Loaded {
     stages: Vec<StageReport>,
 }
 
-impl Run<'_> {
-    fn new(args: &ProduceArgs, bytes_max: u64) -> Run<'_> {
+impl<'a> Run<'a> {
+    fn new(args: &'a ProduceArgs, properties: &ClientProperties, bytes_max: u64) -> Result<Self> {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         // Enough to tell runs apart that write to one topic.
         let number = now.as_millis() as u32 ^ std::process::id();
-        let core_count = ringlog::io::available_cpus().len();
-        let chosen = args.partitions.map(|count| count as usize);
-        Run {
+        Ok(Run {
             args,
+            settings: settings(args, properties)?,
             number,
             topic: format!("ringlog-bench-{number:08x}"),
-            partition_count: chosen.unwrap_or(PARTITIONS_PER_CORE * core_count),
             bytes_max,
-        }
+        })
     }
 
-    fn create_topic(&self, bootstrap_server: &str) -> Result<()> {
+    fn create_topic(&self, target: &Target) -> Result<()> {
         let _phase = Phase::start("creating the topic");
         let (name, class) = (&self.topic, self.args.class);
-        clients::create_topic(bootstrap_server, name, self.partition_count, class)
-    }
-
-    fn probe(&self, directory: &Path) -> Result<Option<DiskProbe>> {
-        let seconds = self.args.report.raw_seconds;
-        if seconds == 0.0 {
-            return Ok(None);
-        }
-        let _phase = Phase::start("preparing the probe of the bare disk");
-        DiskProbe::create(directory, Duration::from_secs_f64(seconds)).map(Some)
-    }
-
-    fn disk_rate(&self, probe: Option<&DiskProbe>) -> Result<Vec<f64>> {
-        let _phase = Phase::start("probing the bare disk");
-        probe.map(DiskProbe::write_rate).into_iter().collect()
+        clients::create_topic(target.properties(), name, self.settings.partitions, class)
     }
 
     fn loopback_rate(&self) -> Result<Option<f64>> {
-        let seconds = self.args.report.raw_seconds;
-        if seconds == 0.0 {
-            return Ok(None);
-        }
-        let _phase = Phase::start("probing the loopback interface");
-        raw::loopback_rate(Duration::from_secs_f64(seconds)).map(Some)
+        let _phase = Phase::start("measuring the loopback interface");
+        self.args
+            .report
+            .baseline_duration()
+            .map(raw::loopback_rate)
+            .transpose()
     }
 
     fn load(&self, target: &Target, interrupt: &Interrupt) -> Result<Loaded> {
@@ -198,7 +236,8 @@ impl Run<'_> {
         let producers = args.producers as u64;
         let plan = ProducePlan {
             args: Arc::new(args.clone()),
-            bootstrap_server: target.bootstrap_server().to_owned(),
+            properties: target.properties().clone(),
+            batch_size: self.settings.batch_size,
             topic: self.topic.clone(),
             run: self.number,
             warmup: Duration::from_secs_f64(args.warmup_seconds),
@@ -227,8 +266,8 @@ impl Run<'_> {
         let mut loaded = self.sum(watched, all);
         if loaded.records == 0 && loaded.is_full {
             bail!(
-                "all records were written within the warm-up of {} s, and nothing was measured: \
-                 write more, or give --warmup-seconds 0",
+                "nothing was measured, because all records were written during the {} s warm-up; \
+                 increase --records or --max-bytes, or use --warmup-seconds 0",
                 args.warmup_seconds
             );
         }
@@ -302,7 +341,8 @@ impl Run<'_> {
         ProduceReport {
             broker: target.describe(),
             class: class_text(self.args.class, target),
-            settings: self.settings(),
+            mode: target.class(self.args.class).map(AckClass::name),
+            settings: self.settings.clone(),
             rate: RateReport::new(records, bytes, elapsed_s, &watched.windows),
             batch_us: loaded.batch.summary(),
             record_us: loaded.record.summary(),
@@ -314,42 +354,43 @@ impl Run<'_> {
             ..ProduceReport::default()
         }
     }
-
-    fn settings(&self) -> ProduceSettings {
-        let args = self.args;
-        ProduceSettings {
-            acks: acks_text(args.acks).to_owned(),
-            partitions: self.partition_count,
-            record_size: args.record_size,
-            batch_size: args.batch_size,
-            linger_ms: args.linger_ms,
-            compression: args.compression.name(),
-            producers: args.producers,
-            in_flight: args.in_flight,
-            idempotent: args.is_idempotent(),
-            rate: args.rate,
-            keys: args.keys,
-            spread: args.spread,
-            warmup_s: args.warmup_seconds,
-        }
-    }
 }
 
-/// The class of a topic that was created with or without one.
-pub(crate) fn class_text(class: Option<AckClass>, target: &Target) -> String {
-    match (class, target) {
+fn settings(args: &ProduceArgs, properties: &ClientProperties) -> Result<ProduceSettings> {
+    let producer = producer::options(properties)?;
+    let default_partitions = PARTITIONS_PER_CORE * ringlog::io::available_cpus().len();
+    Ok(ProduceSettings {
+        acks: acks_text(producer.acks).to_owned(),
+        partitions: args
+            .partitions
+            .map_or(default_partitions, |count| count as usize),
+        record_size: args.record_size,
+        batch_size: producer.batch_size,
+        linger_ms: producer.linger.as_millis() as u64,
+        compression: producer.compression.codec.name(),
+        producers: args.producers,
+        in_flight: clients::options(properties, ClientRole::Producer)?.in_flight_max,
+        idempotent: producer.is_idempotent,
+        rate: args.rate,
+        keys: args.keys,
+        spread: args.spread,
+        warmup_s: args.warmup_seconds,
+    })
+}
+
+/// Returns the value of the JSON field `class`.
+pub(crate) fn class_text(requested: Option<AckClass>, target: &Target) -> String {
+    match (requested, target.class(None)) {
         (Some(class), _) => format!("{class:?}"),
-        (None, Target::Embedded(embedded)) => {
-            format!("{:?} (the broker's default)", embedded.class())
-        }
-        (None, Target::External { .. }) => "not known (the broker's default)".to_owned(),
+        (None, Some(class)) => format!("{class:?} (the broker's default)"),
+        (None, None) => "not known (the broker's default)".to_owned(),
     }
 }
 
-pub(crate) fn acks_text(acks: AcksArg) -> &'static str {
+pub(crate) fn acks_text(acks: Acks) -> &'static str {
     match acks {
-        AcksArg::None => "0",
-        AcksArg::Leader => "1",
-        AcksArg::All => "all",
+        Acks::None => "0",
+        Acks::Leader => "1",
+        Acks::All => "all",
     }
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use ringlog::batch::HEADER_SIZE;
 use ringlog::client::{
-    BatchReport, Producer, ProducerOptions, ProducerRecord, TopicProducer, partition_for_key,
+    BatchReport, ClientProperties, ClientRole, Producer, ProducerOptions, ProducerRecord,
+    TopicProducer, partition_for_key,
 };
 use ringlog::io::Reactor;
 use ringlog::types::{Monotonic, Timestamp};
@@ -20,6 +21,7 @@ use crate::load::LoadState;
 use crate::options::ProduceArgs;
 use crate::payload::PayloadWriter;
 
+const DEFAULT_BATCH_SIZE: usize = 128 << 10;
 /// How often a waiting thread looks at the shared state.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Records between two looks at the clock and at the shared state.
@@ -34,7 +36,9 @@ const RECORD_OVERHEAD: usize = 8;
 #[derive(Clone)]
 pub(crate) struct ProducePlan {
     pub(crate) args: Arc<ProduceArgs>,
-    pub(crate) bootstrap_server: String,
+    pub(crate) properties: ClientProperties,
+    /// The producers' `batch.size`.
+    pub(crate) batch_size: usize,
     pub(crate) topic: String,
     pub(crate) run: u32,
     pub(crate) warmup: Duration,
@@ -136,6 +140,14 @@ fn each_due(
     }
 }
 
+/// Applies the client properties to the defaults of `bench produce`.
+pub(crate) fn options(properties: &ClientProperties) -> Result<ProducerOptions> {
+    Ok(properties.producer_options(ProducerOptions {
+        batch_size: DEFAULT_BATCH_SIZE,
+        ..ProducerOptions::default()
+    })?)
+}
+
 /// Runs one thread's part. A failure stops the other threads too.
 pub(crate) async fn run(reactor: Reactor, plan: ProducePlan) -> Result<Produced> {
     let result = produce(&reactor, &plan).await;
@@ -150,26 +162,13 @@ pub(crate) async fn run(reactor: Reactor, plan: ProducePlan) -> Result<Produced>
 }
 
 async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Produced> {
-    let args = &plan.args;
-    let client = clients::connect(reactor, &plan.bootstrap_server, args.in_flight).await?;
-    let partition_count = client
-        .topic(&plan.topic)
-        .await
-        .map_err(failed)?
-        .partitions
-        .len();
+    let client = clients::connect(reactor, &plan.properties, ClientRole::Producer).await?;
+    let partition_count = client.created_topic(&plan.topic).await?.partitions.len();
     let tally = Rc::new(RefCell::new(new_tally(plan, partition_count)));
     let noting = Rc::clone(&tally);
     let options = ProducerOptions {
-        acks: args.acks.into(),
-        batch_size: args.batch_size,
-        linger: Duration::from_millis(args.linger_ms),
-        compression: args.compression.into(),
-        buffer_memory: args.buffer_memory,
-        request_size_max: args.request_size,
-        is_idempotent: args.is_idempotent(),
         on_batch: Some(Rc::new(move |report| noting.borrow_mut().batch(report))),
-        ..ProducerOptions::default()
+        ..options(&plan.properties)?
     };
     let producer = Producer::new(&client, options).map_err(failed)?;
     let topic = producer.topic(&plan.topic).await.map_err(failed)?;
@@ -181,7 +180,7 @@ async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Produced> {
     tally.borrow_mut().measured_from = started + plan.warmup;
     let mut generator = Generator::new(reactor, plan, topic, partition_count);
     let generated = generator.generate(&tally, started).await;
-    let is_full = generated.context("sending")?;
+    let is_full = generated.context("cannot send a record")?;
     producer.flush().await;
     drop(producer);
     let mut tally = tally.borrow_mut();
@@ -251,7 +250,7 @@ impl Generator<'_> {
             plan,
             topic,
             payload: PayloadWriter::new(plan.run, producer, plan.args.record_size),
-            partitions: Partitions::new(&plan.args, partition_count, producer),
+            partitions: Partitions::new(plan, partition_count, producer),
             sequences: vec![0; partition_count],
             timestamp: reactor.wall_clock(),
         }
@@ -339,9 +338,10 @@ struct Partitions {
 }
 
 impl Partitions {
-    fn new(args: &ProduceArgs, count: usize, producer: u32) -> Partitions {
+    fn new(plan: &ProducePlan, count: usize, producer: u32) -> Partitions {
+        let args = &plan.args;
         let record_size = args.record_size + RECORD_OVERHEAD;
-        let of_batch = args.batch_size.saturating_sub(HEADER_SIZE) / record_size;
+        let of_batch = plan.batch_size.saturating_sub(HEADER_SIZE) / record_size;
         let records_per_turn = if args.spread {
             1
         } else {

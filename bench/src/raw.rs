@@ -23,10 +23,15 @@ const APPEND_SIZE: usize = 128 << 10;
 const SMALL_SIZE: usize = 4 << 10;
 /// Bytes handed to the loopback interface at once.
 const SEND_SIZE: usize = 1 << 20;
+const LOOPBACK_FAILED: &str = "cannot measure the loopback interface; skip it with --raw-seconds 0";
 
 /// The bare machine.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct RawReport {
+    /// Appends to new space, flushed as the run's mode flushes: before and after the run.
+    pub(crate) append_mb_per_s: Vec<f64>,
+    /// The number of files that were appended to concurrently.
+    pub(crate) append_files: Option<usize>,
     /// O_DIRECT, 1 MiB, queue depth 16, already-written blocks: before and after the run.
     pub(crate) disk_mb_per_s: Vec<f64>,
     /// 128 KiB to already-written blocks, then a flush of the device.
@@ -36,12 +41,20 @@ pub(crate) struct RawReport {
 }
 
 impl RawReport {
-    /// The smaller one of the disk's and the loopback interface's best: MB/s.
+    /// Returns the better append rate, in MB/s.
+    pub(crate) fn best_append_mb_per_s(&self) -> Option<f64> {
+        self.append_mb_per_s.iter().copied().reduce(f64::max)
+    }
+
+    /// Returns the better overwrite rate, in MB/s.
+    pub(crate) fn best_overwrite_mb_per_s(&self) -> Option<f64> {
+        self.disk_mb_per_s.iter().copied().reduce(f64::max)
+    }
+
+    /// Returns the lower of the overwrite rate and the loopback rate, in MB/s.
     pub(crate) fn limit_mb_per_s(&self) -> Option<f64> {
-        let disk = self.disk_mb_per_s.iter().copied().reduce(f64::max);
-        disk.into_iter()
-            .chain(self.loopback_mb_per_s)
-            .reduce(f64::min)
+        let disk = self.best_overwrite_mb_per_s().into_iter();
+        disk.chain(self.loopback_mb_per_s).reduce(f64::min)
     }
 }
 
@@ -62,20 +75,27 @@ impl DiskProbe {
             async move {
                 let file = open(&reactor, &path).await?;
                 write_around(&reactor, &file, None).await?;
-                file.sync_all().await.context("flushing the probe's file")
+                file.sync_all()
+                    .await
+                    .context("cannot flush the disk baseline's file")
             }
         })?;
         Ok(DiskProbe { path, duration })
     }
 
-    /// MB/s of large writes.
+    /// Returns the MB/s of large overwrites. They are flushed after the measurement, so that the
+    /// next one does not pay for them.
     pub(crate) fn write_rate(&self) -> Result<f64> {
         let (path, duration) = (self.path.clone(), self.duration);
         clients::run(move |reactor| {
             let path = path.clone();
             async move {
                 let file = open(&reactor, &path).await?;
-                write_around(&reactor, &file, Some(duration)).await
+                let rate = write_around(&reactor, &file, Some(duration)).await?;
+                file.sync_data()
+                    .await
+                    .context("cannot flush the disk baseline's file")?;
+                Ok(rate)
             }
         })
     }
@@ -122,7 +142,7 @@ impl Drop for DiskProbe {
     }
 }
 
-async fn open(reactor: &Reactor, path: &Path) -> Result<File> {
+pub(crate) async fn open(reactor: &Reactor, path: &Path) -> Result<File> {
     let options = OpenOptions {
         write: true,
         create: true,
@@ -132,8 +152,8 @@ async fn open(reactor: &Reactor, path: &Path) -> Result<File> {
     opened.with_context(|| format!("cannot open {} for direct writes", path.display()))
 }
 
-/// Letters: a disk may recognise zeros and not write them.
-fn filled(disk: &Disk, size: usize) -> WriteBuffer {
+/// Returns a buffer of random bytes, because a disk may skip writing zeros.
+pub(crate) fn filled(disk: &Disk, size: usize) -> WriteBuffer {
     let mut buffer = disk.buffer(size);
     let mut random = 0x9e37_79b9_7f4a_7c15_u64;
     for word in buffer.as_mut_slice().chunks_exact_mut(8) {
@@ -170,16 +190,18 @@ async fn write_around(reactor: &Reactor, file: &File, duration: Option<Duration>
         })
     });
     for writer in writers.collect::<Vec<_>>() {
-        writer.await.context("writing the probe's file")?;
+        writer
+            .await
+            .context("cannot write the disk baseline's file")?;
     }
     Ok(next.get() as f64 / 1e6 / (reactor.now() - started).as_secs_f64())
 }
 
 /// MB/s of one TCP stream over the loopback interface, large writes, two threads.
 pub(crate) fn loopback_rate(duration: Duration) -> Result<f64> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("the loopback probe")?;
-    let mut sender = TcpStream::connect(listener.local_addr()?).context("the loopback probe")?;
-    let (mut receiver, _) = listener.accept().context("the loopback probe")?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context(LOOPBACK_FAILED)?;
+    let mut sender = TcpStream::connect(listener.local_addr()?).context(LOOPBACK_FAILED)?;
+    let (mut receiver, _) = listener.accept().context(LOOPBACK_FAILED)?;
     let receiving = std::thread::spawn(move || -> std::io::Result<u64> {
         let mut buffer = vec![0; SEND_SIZE];
         let mut size = 0;
@@ -193,18 +215,18 @@ pub(crate) fn loopback_rate(duration: Duration) -> Result<f64> {
     let buffer = vec![b'A'; SEND_SIZE];
     let started = Instant::now();
     while started.elapsed() < duration {
-        sender.write_all(&buffer).context("the loopback probe")?;
+        sender.write_all(&buffer).context(LOOPBACK_FAILED)?;
     }
     sender.shutdown(Shutdown::Write)?;
     let received = receiving.join();
-    let size = received.map_err(|_| anyhow!("the loopback probe has panicked"))??;
+    let size = received.map_err(|_| anyhow!("the loopback baseline's thread panicked"))??;
     Ok(size as f64 / 1e6 / started.elapsed().as_secs_f64())
 }
 
 /// An answer of the same size for each message, over the loopback interface, from a thread that
 /// does nothing else: what a round trip costs a client before any broker does anything.
 pub(crate) fn echo_latency(size: usize, duration: Duration) -> Result<LatencySummary> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("the echo probe")?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context(LOOPBACK_FAILED)?;
     let address = listener.local_addr()?;
     let echoing = std::thread::spawn(move || -> std::io::Result<()> {
         let (mut stream, _) = listener.accept()?;
@@ -229,7 +251,7 @@ pub(crate) fn echo_latency(size: usize, duration: Duration) -> Result<LatencySum
             while answer.len() < size {
                 let missing = size - answer.len();
                 if reader.read(&mut answer, missing).await? == 0 {
-                    return Err(anyhow!("the echo probe was cut off"));
+                    return Err(anyhow!("the echo baseline's connection closed early"));
                 }
             }
             log.record(reactor.now() - started);
@@ -237,6 +259,6 @@ pub(crate) fn echo_latency(size: usize, duration: Duration) -> Result<LatencySum
         Ok(log.summary())
     })?;
     let ended = echoing.join();
-    ended.map_err(|_| anyhow!("the echo probe has panicked"))??;
+    ended.map_err(|_| anyhow!("the echo baseline's thread panicked"))??;
     Ok(summary)
 }

@@ -4,9 +4,11 @@ use std::fmt::{self, Display, Formatter, Write as _};
 
 use anyhow::Result;
 
+use crate::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::checker::Faults;
 use crate::host::{CpuTimes, HostFacts};
 use crate::latency_log::LatencySummary;
+use crate::options::AckClass;
 use crate::raw::RawReport;
 use crate::stages::{self, StageReport};
 
@@ -70,8 +72,10 @@ impl RateReport {
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct ProduceReport {
     pub(crate) broker: String,
-    /// P, K, or the broker's default.
+    /// `mode` in its original form: P, K, or the broker's default.
     pub(crate) class: String,
+    /// `power-safe` or `kill-safe`; `None` for an external broker's default.
+    pub(crate) mode: Option<&'static str>,
     pub(crate) settings: ProduceSettings,
     pub(crate) rate: RateReport,
     /// From sending a batch to its acknowledgement, by batch, us.
@@ -84,8 +88,11 @@ pub(crate) struct ProduceReport {
     pub(crate) broker_stages: Vec<StageReport>,
     pub(crate) cpu: CpuReport,
     pub(crate) raw: RawReport,
-    /// The rate over the bare disk's, and over the limit of disk and loopback.
+    /// The rate divided by the disk's rate for appends in the same mode.
+    pub(crate) share_of_appends: Option<f64>,
+    /// The rate divided by the disk's rate for unflushed overwrites.
     pub(crate) share_of_disk: Option<f64>,
+    /// The rate divided by the lower of the overwrite rate and the loopback rate.
     pub(crate) share_of_limit: Option<f64>,
     pub(crate) host: HostFacts,
     /// Why the run ended before its time.
@@ -93,6 +100,7 @@ pub(crate) struct ProduceReport {
     pub(crate) verified: Option<ConsumeReport>,
     /// Where the data was left.
     pub(crate) kept: Option<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
@@ -127,6 +135,7 @@ pub(crate) struct ConsumeReport {
     pub(crate) loopback_mb_per_s: Option<f64>,
     /// `None` in the report of a writing run, which has them.
     pub(crate) host: Option<HostFacts>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// `bench latency`. All in us.
@@ -134,6 +143,7 @@ pub(crate) struct ConsumeReport {
 pub(crate) struct LatencyReport {
     pub(crate) broker: String,
     pub(crate) class: String,
+    pub(crate) mode: Option<&'static str>,
     pub(crate) acks: String,
     pub(crate) record_size: usize,
     /// From handing over a record to its acknowledgement.
@@ -147,6 +157,7 @@ pub(crate) struct LatencyReport {
     pub(crate) write_flush_us: Option<LatencySummary>,
     pub(crate) steal_percent: f64,
     pub(crate) host: HostFacts,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Prints a report.
@@ -163,44 +174,60 @@ fn line(f: &mut Formatter<'_>, name: &str, text: impl Display) -> fmt::Result {
     writeln!(f, "{name:<14}{text}")
 }
 
+/// Names a durability mode, or says that it is not known.
+fn mode_text(mode: Option<&'static str>) -> &'static str {
+    mode.unwrap_or("the broker's default durability")
+}
+
+fn warning_lines(f: &mut Formatter<'_>, warnings: &[String]) -> fmt::Result {
+    warnings
+        .iter()
+        .try_for_each(|text| line(f, "WARNING", text))
+}
+
 impl Display for ProduceReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let of = &self.settings;
+        let settings = &self.settings;
+        warning_lines(f, &self.warnings)?;
         line(f, "broker", &self.broker)?;
-        let (count, size) = (of.partitions, of.record_size);
+        let (count, size, mode) = (
+            settings.partitions,
+            settings.record_size,
+            mode_text(self.mode),
+        );
         line(
             f,
             "topic",
-            format_args!(
-                "{count} partitions, class {}, records of {size} B",
-                self.class
-            ),
+            format_args!("{count} partitions, {mode}, {size}-byte records"),
         )?;
-        line(f, "producers", of)?;
+        line(f, "producers", settings)?;
         writeln!(f)?;
         self.rate.fmt_lines(f)?;
-        if let Some(why) = &self.ended_by {
-            line(f, "ended by", why)?;
+        if let Some((limit, share)) = self.raw.best_append_mb_per_s().zip(self.share_of_appends) {
+            let percent = 100.0 * share;
+            let text =
+                format!("{limit:.0} MB/s of {mode} appends; this run reached {percent:.0} %");
+            line(f, "disk limit", text)?;
+        }
+        if let Some(reason) = &self.ended_by {
+            line(f, "stopped by", reason)?;
         }
         latency_head(f)?;
         latency_line(f, "batch", &self.batch_us)?;
         latency_line(f, "record", &self.record_us)?;
+        let (count, average) = (thousands(self.batch_us.count), self.records_per_batch);
         line(
             f,
             "batches",
-            format_args!(
-                "{} of {:.1} records",
-                thousands(self.batch_us.count),
-                self.records_per_batch
-            ),
+            format_args!("{count}, with {average:.1} records on average"),
         )?;
         line(f, "CPU", self.cpu)?;
         writeln!(f)?;
         stages::lines(f, &self.broker_stages)?;
-        self.raw_lines(f)?;
+        self.baseline_lines(f)?;
         host_lines(f, &self.host)?;
         if let Some(verified) = &self.verified {
-            writeln!(f, "\nread back")?;
+            writeln!(f, "\nverification")?;
             write!(f, "{verified}")?;
         }
         if let Some(kept) = &self.kept {
@@ -211,44 +238,57 @@ impl Display for ProduceReport {
 }
 
 impl ProduceReport {
-    fn raw_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if !self.raw.disk_mb_per_s.is_empty() {
-            let rates: Vec<String> = self
-                .raw
-                .disk_mb_per_s
-                .iter()
-                .map(|rate| format!("{rate:.0}"))
-                .collect();
-            let mut text = format!(
-                "{} MB/s O_DIRECT before and after (1 MiB, 16 in flight)",
-                rates.join(", ")
-            );
-            if let Some(share) = self.share_of_disk {
-                write!(text, "; this run: {:.0} %", 100.0 * share)?;
-            }
-            line(f, "bare disk", text)?;
-        }
-        if let Some(append) = &self.raw.append_128k_us {
-            let (p50, p99) = (append.p50, append.p99);
+    /// Computes the shares from the rate and the baselines.
+    pub(crate) fn compare_with_baselines(&mut self) {
+        let share_of = |limit: f64| self.rate.mb_per_s / limit.max(1e-9);
+        self.share_of_appends = self.raw.best_append_mb_per_s().map(share_of);
+        self.share_of_disk = self.raw.best_overwrite_mb_per_s().map(share_of);
+        self.share_of_limit = self.raw.limit_mb_per_s().map(share_of);
+    }
+
+    fn baseline_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let rates = |rates: &[f64]| {
+            let rates: Vec<String> = rates.iter().map(|rate| format!("{rate:.0}")).collect();
+            format!("{} MB/s before and after the run", rates.join(" and "))
+        };
+        if let Some(files) = self.raw.append_files {
+            let flushes = match self.mode == Some(AckClass::P.name()) {
+                true => "after every append".to_owned(),
+                false => format!("every {} MiB", KILL_SAFE_FLUSH_INTERVAL >> 20),
+            };
+            let size = APPEND_SIZE >> 10;
+            line(f, "disk appends", rates(&self.raw.append_mb_per_s))?;
             line(
                 f,
                 "",
-                format_args!("128 KiB and a flush: p50 {p50:.0} us, p99 {p99:.0} us"),
+                format_args!("{size} KiB each to {files} new files, flushed {flushes}"),
             )?;
         }
-        if let Some(rate) = self.raw.loopback_mb_per_s {
-            let mut text = format!("{rate:.0} MB/s TCP");
-            if let Some(share) = self.share_of_limit {
-                write!(
-                    text,
-                    "; of the smaller one of disk and loopback: {:.0} %",
-                    100.0 * share
-                )?;
-            }
-            line(f, "loopback", text)?;
+        if !self.raw.disk_mb_per_s.is_empty() {
+            line(f, "overwrites", rates(&self.raw.disk_mb_per_s))?;
+            line(f, "", "1 MiB each, 16 in flight, not flushed")?;
         }
-        Ok(())
+        if let Some(LatencySummary { p50, p99, .. }) = &self.raw.append_128k_us {
+            line(
+                f,
+                "write + flush",
+                format_args!("128 KiB: p50 {p50:.0} us, p99 {p99:.0} us"),
+            )?;
+        }
+        loopback_line(f, self.raw.loopback_mb_per_s, &self.rate)
     }
+}
+
+fn loopback_line(f: &mut Formatter<'_>, limit: Option<f64>, rate: &RateReport) -> fmt::Result {
+    let Some(limit) = limit else {
+        return Ok(());
+    };
+    let percent = 100.0 * rate.mb_per_s / limit.max(1e-9);
+    line(
+        f,
+        "loopback",
+        format_args!("{limit:.0} MB/s over TCP; this run reached {percent:.0} %"),
+    )
 }
 
 impl Display for ProduceSettings {
@@ -260,7 +300,7 @@ impl Display for ProduceSettings {
         let (batch_size, linger_ms, in_flight) = (self.batch_size, self.linger_ms, self.in_flight);
         write!(
             f,
-            ", batch.size={batch_size} linger.ms={linger_ms}, {in_flight} requests in flight"
+            ", batch.size={batch_size}, linger.ms={linger_ms}, {in_flight} requests in flight"
         )?;
         if self.compression != "none" {
             write!(f, ", {}", self.compression)?;
@@ -269,7 +309,7 @@ impl Display for ProduceSettings {
             write!(f, ", {keys} keys")?;
         }
         if self.spread {
-            f.write_str(", a new partition for each record")?;
+            f.write_str(", round-robin per record")?;
         }
         if let Some(rate) = self.rate {
             write!(f, ", {} records/s", thousands(rate))?;
@@ -293,10 +333,10 @@ impl RateReport {
         if let Some([least, median, largest]) = self.mb_per_s_of_seconds {
             write!(
                 text,
-                " (by second: {least:.0} / {median:.0} / {largest:.0} least / median / most)"
+                " (per second: min {least:.0}, median {median:.0}, max {largest:.0})"
             )?;
         }
-        line(f, "values", text)
+        line(f, "throughput", text)
     }
 }
 
@@ -309,7 +349,7 @@ impl Display for CpuReport {
         let (cost, cores) = (self.client_ms_per_mb, self.client_cores);
         write!(
             f,
-            "client {cost:.2} ms/MB ({cores:.2} cores), {:.1} % stolen",
+            "client {cost:.2} ms/MB ({cores:.2} cores), {:.1} % steal time",
             self.steal_percent
         )
     }
@@ -317,29 +357,23 @@ impl Display for CpuReport {
 
 impl Display for ConsumeReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        warning_lines(f, &self.warnings)?;
         line(f, "broker", &self.broker)?;
         let state = if self.is_cold { ", cold" } else { "" };
         line(f, "topic", format_args!("{}{state}", self.topic))?;
         self.rate.fmt_lines(f)?;
         line(f, "CPU", self.cpu)?;
-        if let Some(rate) = self.loopback_mb_per_s {
-            let share = 100.0 * self.rate.mb_per_s / rate.max(1e-9);
-            line(
-                f,
-                "loopback",
-                format_args!("{rate:.0} MB/s TCP; this run: {share:.0} %"),
-            )?;
-        }
+        loopback_line(f, self.loopback_mb_per_s, &self.rate)?;
         let faults = &self.faults;
         let count = thousands(self.rate.records);
         match (faults.count(), self.is_checked) {
             (0, true) => line(
                 f,
-                "checked",
-                format_args!("{count} records: none lost, doubled, reordered or damaged"),
+                "verified",
+                format_args!("{count} records: none lost, duplicated, reordered or corrupt"),
             )?,
-            (0, false) => line(f, "checked", "nothing but the count")?,
-            _ => line(f, "WRONG", faults)?,
+            (0, false) => line(f, "verified", "the record count only")?,
+            _ => line(f, "FAILED", faults)?,
         }
         self.host.iter().try_for_each(|host| host_lines(f, host))
     }
@@ -349,9 +383,9 @@ impl Display for Faults {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let kinds = [
             (self.lost, "lost"),
-            (self.doubled, "doubled"),
+            (self.doubled, "duplicated"),
             (self.reordered, "reordered"),
-            (self.damaged, "damaged"),
+            (self.damaged, "corrupt"),
             (self.misplaced, "in the wrong partition"),
         ];
         let told = kinds.iter().filter(|(count, _)| *count > 0);
@@ -368,18 +402,19 @@ impl Display for Faults {
 
 impl Display for LatencyReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        warning_lines(f, &self.warnings)?;
         line(f, "broker", &self.broker)?;
-        let (size, class, acks) = (self.record_size, &self.class, &self.acks);
+        let (size, mode, acks) = (self.record_size, mode_text(self.mode), &self.acks);
         line(
             f,
             "records",
-            format_args!("of {size} B, one at a time, acks={acks}, class {class}"),
+            format_args!("{size} bytes, one at a time, acks={acks}, {mode}"),
         )?;
         latency_head(f)?;
         latency_line(f, "acknowledged", &self.acknowledged_us)?;
         latency_line(f, "consumed", &self.consumed_us)?;
         let beside = [
-            ("echo", &self.echo_us),
+            ("TCP echo", &self.echo_us),
             ("write", &self.write_us),
             ("write + flush", &self.write_flush_us),
         ];
@@ -388,7 +423,7 @@ impl Display for LatencyReport {
                 latency_line(f, name, summary)?;
             }
         }
-        line(f, "stolen", format_args!("{:.1} %", self.steal_percent))?;
+        line(f, "steal time", format_args!("{:.1} %", self.steal_percent))?;
         host_lines(f, &self.host)
     }
 }
@@ -397,7 +432,7 @@ fn latency_head(f: &mut Formatter<'_>) -> fmt::Result {
     writeln!(
         f,
         "\n{:<14}{:>10}{:>10}{:>10}{:>10}{:>10}",
-        "us until", "p50", "p90", "p99", "p99.9", "max"
+        "latency (us)", "p50", "p90", "p99", "p99.9", "max"
     )
 }
 

@@ -44,11 +44,11 @@ pub(crate) fn lines(f: &mut Formatter<'_>, stages: &[StageReport]) -> fmt::Resul
     if stages.is_empty() {
         return Ok(());
     }
-    writeln!(f, "{:<14}{:>12}{:>12}", "broker, us", "p50", "p99")?;
+    writeln!(f, "{:<20}{:>10}{:>10}", "broker stage (us)", "p50", "p99")?;
     for of in stages {
         writeln!(
             f,
-            "  {:<12}{:>12.0}{:>12.0}",
+            "  {:<18}{:>10.0}{:>10.0}",
             of.stage, of.p50_us, of.p99_us
         )?;
     }

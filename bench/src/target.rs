@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
+use ringlog::client::ClientProperties;
 use ringlog::config::{self, BrokerConfig};
 use ringlog::io::{StopSignal, available_cpus};
 use ringlog::metrics::Snapshot;
@@ -15,7 +16,7 @@ use crate::options::{AckClass, BrokerArgs};
 pub(crate) enum Target {
     Embedded(Box<Embedded>),
     External {
-        bootstrap_server: String,
+        properties: ClientProperties,
         cpu: BrokerCpu,
     },
 }
@@ -24,42 +25,62 @@ pub(crate) enum Target {
 /// loopback TCP.
 pub(crate) struct Embedded {
     broker: Broker,
-    address: String,
+    properties: ClientProperties,
     config: Vec<String>,
     class: AckClass,
 }
 
 impl Target {
-    /// The external broker of the arguments; `None` asks for an embedded one.
-    pub(crate) fn external(args: &BrokerArgs) -> Result<Option<Target>> {
-        let Some(bootstrap_server) = args.bootstrap_server.clone() else {
-            return Ok(None);
-        };
+    /// Returns the cluster in `bootstrap.servers`, or `None` to use an embedded broker. Options of
+    /// the embedded broker, `dir` included, take precedence over that property.
+    pub(crate) fn external(
+        args: &BrokerArgs,
+        dir: Option<&Path>,
+        properties: &ClientProperties,
+    ) -> Result<Option<Target>> {
+        let is_embedded = properties.get("bootstrap.servers").is_none()
+            || dir.is_some()
+            || args.shards.is_some()
+            || !args.overrides.is_empty();
         let cpu = match args.broker_pid {
+            None if is_embedded => return Ok(None),
+            None => BrokerCpu::Unknown,
+            Some(_) if is_embedded => {
+                bail!("--broker-pid applies to an external broker; specify --bootstrap-server")
+            }
             Some(pid) if !Path::new(&format!("/proc/{pid}")).is_dir() => {
-                bail!("there is no process {pid}; name the broker's process with --broker-pid")
+                bail!("--broker-pid {pid}: no such process; specify the broker's process ID")
             }
             Some(pid) => BrokerCpu::Process(pid),
-            None => BrokerCpu::Unknown,
         };
-        Ok(Some(Target::External {
-            bootstrap_server,
-            cpu,
-        }))
+        let properties = properties.clone();
+        Ok(Some(Target::External { properties, cpu }))
     }
 
     /// Starts the embedded broker on a directory; `client_count` threads will share the cores.
-    pub(crate) fn embedded(args: &BrokerArgs, data: &Path, client_count: usize) -> Result<Target> {
-        let embedded = Embedded::start(args, data, client_count)?;
+    pub(crate) fn embedded(
+        args: &BrokerArgs,
+        properties: &ClientProperties,
+        data: &Path,
+        client_count: usize,
+    ) -> Result<Target> {
+        let embedded = Embedded::start(args, properties.clone(), data, client_count)?;
         Ok(Target::Embedded(Box::new(embedded)))
     }
 
-    pub(crate) fn bootstrap_server(&self) -> &str {
+    /// Returns the client properties, with this broker as `bootstrap.servers`.
+    pub(crate) fn properties(&self) -> &ClientProperties {
         match self {
-            Target::Embedded(embedded) => &embedded.address,
-            Target::External {
-                bootstrap_server, ..
-            } => bootstrap_server,
+            Target::Embedded(embedded) => &embedded.properties,
+            Target::External { properties, .. } => properties,
+        }
+    }
+
+    /// Returns the durability mode of a topic created with `requested`, if it is known.
+    pub(crate) fn class(&self, requested: Option<AckClass>) -> Option<AckClass> {
+        match self {
+            Target::Embedded(embedded) => requested.or(Some(embedded.class)),
+            Target::External { .. } => requested,
         }
     }
 
@@ -80,9 +101,10 @@ impl Target {
                     .trim_end()
                     .to_owned()
             }
-            Target::External {
-                bootstrap_server, ..
-            } => bootstrap_server.clone(),
+            Target::External { properties, .. } => {
+                let servers = properties.get("bootstrap.servers");
+                servers.unwrap_or_default().to_owned()
+            }
         }
     }
 
@@ -104,19 +126,19 @@ impl Target {
             Target::Embedded(embedded) => embedded
                 .broker
                 .stop()
-                .context("the broker did not stop well"),
+                .context("the embedded broker did not shut down cleanly"),
             Target::External { .. } => Ok(()),
         }
     }
 }
 
 impl Embedded {
-    /// The class of a topic that does not choose one.
-    pub(crate) fn class(&self) -> AckClass {
-        self.class
-    }
-
-    fn start(args: &BrokerArgs, data: &Path, client_count: usize) -> Result<Embedded> {
+    fn start(
+        args: &BrokerArgs,
+        mut properties: ClientProperties,
+        data: &Path,
+        client_count: usize,
+    ) -> Result<Embedded> {
         let mut config = Vec::new();
         let core_count = available_cpus().len();
         if args.shards.unwrap_or(core_count) + client_count > core_count {
@@ -133,16 +155,27 @@ impl Embedded {
             overrides.push(format!("shards={shard_count}"));
         }
         overrides.extend(config.iter().cloned());
-        let loaded = BrokerConfig::load(None, &overrides).context("the embedded broker")?;
+        let loaded = BrokerConfig::load(None, &overrides).map_err(|errors| {
+            let errors: Vec<String> = errors.0.iter().map(ToString::to_string).collect();
+            anyhow!(
+                "invalid configuration for the embedded broker: {}",
+                errors.join("; ")
+            )
+        })?;
         let class = match loaded.topic_defaults.ack_class() {
             config::AckClass::PowerSafe => AckClass::P,
             config::AckClass::KillSafe => AckClass::K,
         };
         let started = Broker::start(loaded, StopSignal::new());
-        let broker = started.context("the embedded broker does not start")?;
+        let broker = started.context("cannot start the embedded broker")?;
+        properties.set(
+            "the embedded broker",
+            "bootstrap.servers",
+            broker.info().address,
+        );
         Ok(Embedded {
-            address: broker.info().address.to_string(),
             broker,
+            properties,
             config,
             class,
         })

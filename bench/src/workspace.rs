@@ -13,8 +13,10 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
+use nix::unistd::{AccessFlags, access};
 
 use crate::checker::Written;
+use crate::host;
 
 const PREFIX: &str = "ringlog-bench-";
 const LOCK: &str = "lock";
@@ -38,41 +40,89 @@ pub(crate) struct Workspace {
     _lock: File,
 }
 
-/// `target/bench-data` where cargo works, otherwise `bench-data`, in the current directory.
-pub(crate) fn default_base() -> PathBuf {
-    match Path::new("target").is_dir() {
-        true => PathBuf::from("target/bench-data"),
-        false => PathBuf::from("bench-data"),
+/// The directory that holds the directories of runs.
+pub(crate) struct Base {
+    path: PathBuf,
+}
+
+impl Base {
+    /// Creates `chosen`, or else the default: `target/bench-data` if `target` exists, otherwise
+    /// `bench-data`, or a directory in the user's cache if the current one is not writable.
+    pub(crate) fn create(chosen: Option<&Path>) -> Result<Base> {
+        let local = match Path::new("target").is_dir() {
+            true => Path::new("target/bench-data"),
+            false => Path::new("bench-data"),
+        };
+        let path = match chosen {
+            Some(path) => path.to_owned(),
+            None if make_writable(local).is_ok() => local.to_owned(),
+            None => cache_directory().join("ringlog-bench"),
+        };
+        make_writable(&path).with_context(|| {
+            format!(
+                "cannot write to {}; choose another directory with --dir",
+                path.display()
+            )
+        })?;
+        Ok(Base { path })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn is_in_memory(&self) -> bool {
+        is_in_memory(&self.path)
+    }
+
+    /// Returns how many bytes a run can write, after removing what dead runs left.
+    pub(crate) fn free_size(&self) -> Result<u64> {
+        let _lock = lock_and_sweep(&self.path)?;
+        free_bytes(&self.path)
     }
 }
 
+fn make_writable(directory: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(directory)?;
+    Ok(access(directory, AccessFlags::W_OK)?)
+}
+
+fn cache_directory() -> PathBuf {
+    let variable = |name| {
+        std::env::var_os(name)
+            .map(PathBuf::from)
+            .filter(|it| it.is_absolute())
+    };
+    let in_home = || variable("HOME").map(|home| home.join(".cache"));
+    let cache = variable("XDG_CACHE_HOME").or_else(in_home);
+    cache.unwrap_or_else(std::env::temp_dir)
+}
+
+/// Locks `base` and removes the directories of dead runs. Returns the lock.
+fn lock_and_sweep(base: &Path) -> Result<File> {
+    let lock = lock_file(&base.join(BASE_LOCK))?;
+    lock.lock()
+        .with_context(|| format!("cannot lock {}", base.display()))?;
+    sweep(base)?;
+    Ok(lock)
+}
+
 impl Workspace {
-    /// Sweeps `base` and makes a new directory in it. `needed` bytes must be free.
+    /// Creates a new directory in `base`, which must have `needed` bytes free.
     pub(crate) fn create(base: &Path, needed: u64) -> Result<Workspace> {
-        fs::create_dir_all(base).with_context(|| {
-            format!(
-                "cannot make {}; choose another directory with --dir",
-                base.display()
-            )
-        })?;
-        check_disk(base)?;
-        let base_lock = lock_file(&base.join(BASE_LOCK))?;
-        base_lock
-            .lock()
-            .with_context(|| format!("cannot lock {}", base.display()))?;
-        sweep(base)?;
+        let _base_lock = lock_and_sweep(base)?;
         let free = free_bytes(base)?;
         if free < needed {
             bail!(
-                "{} has {free} bytes free and this run may write {needed}; lower --max-bytes or \
-                 choose another disk with --dir",
+                "{} has {free} bytes free, but this run may write {needed}; lower --max-bytes or \
+                 --records, or choose another disk with --dir",
                 base.display()
             );
         }
         let started = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let name = format!("{PREFIX}{}-{}", std::process::id(), started.as_micros());
         let path = base.join(name);
-        fs::create_dir(&path).with_context(|| format!("cannot make {}", path.display()))?;
+        fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
         let lock = lock_file(&path.join(LOCK))?;
         lock.try_lock()
             .with_context(|| format!("cannot lock {}", path.display()))?;
@@ -88,15 +138,18 @@ impl Workspace {
         let manifest = path.join(MANIFEST);
         let text = fs::read_to_string(&manifest).with_context(|| {
             format!(
-                "cannot read {}; name a directory that `bench produce --keep` has left",
+                "cannot read {}; specify a directory kept by `bench produce --keep`",
                 manifest.display()
             )
         })?;
         let manifest = serde_json::from_str(&text)
-            .with_context(|| format!("cannot understand {}", manifest.display()))?;
+            .with_context(|| format!("cannot parse {}", manifest.display()))?;
         let lock = lock_file(&path.join(LOCK))?;
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
-            bail!("{} is in use by another run", path.display());
+            bail!(
+                "{} is in use by another run; wait for it to finish",
+                path.display()
+            );
         }
         let workspace = Workspace {
             path: path.to_owned(),
@@ -108,6 +161,17 @@ impl Workspace {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns a warning for the report if the directory is in memory.
+    pub(crate) fn durability_warning(&self) -> Option<String> {
+        is_in_memory(&self.path).then(|| {
+            let path = self.path.parent().unwrap_or(&self.path).display();
+            format!(
+                "{path} is in memory (tmpfs): nothing is durable and no disk was measured; use \
+                 --dir to choose a disk"
+            )
+        })
     }
 
     /// Where the embedded broker keeps its partitions.
@@ -128,30 +192,27 @@ impl Workspace {
 impl Drop for Workspace {
     fn drop(&mut self) {
         if !self.is_kept && fs::remove_dir_all(&self.path).is_err() {
-            tracing::warn!(path = %self.path.display(), "could not be removed; the next run will");
+            tracing::warn!(path = %self.path.display(), "cannot remove the run's directory");
         }
     }
 }
 
-/// Bytes that this process may still write to the disk under `path`.
-pub(crate) fn free_bytes(path: &Path) -> Result<u64> {
+/// Returns how many bytes this process can still write under `path`.
+fn free_bytes(path: &Path) -> Result<u64> {
     let space = nix::sys::statvfs::statvfs(path)
-        .with_context(|| format!("cannot ask for the free space of {}", path.display()))?;
-    Ok(space.blocks_available() * space.fragment_size())
+        .with_context(|| format!("cannot determine the free space of {}", path.display()))?;
+    let free = space.blocks_available() * space.fragment_size();
+    // A tmpfs can be larger than the available memory, and one without a limit reports no size.
+    Ok(match is_in_memory(path) {
+        true if space.blocks() == 0 => host::available_memory_bytes(),
+        true => free.min(host::available_memory_bytes()),
+        false => free,
+    })
 }
 
-/// A disk in memory has no durable writes to measure.
-fn check_disk(base: &Path) -> Result<()> {
-    let kind = statfs(base)
-        .with_context(|| format!("cannot ask for the filesystem of {}", base.display()))?
-        .filesystem_type();
-    if kind == TMPFS_MAGIC || kind.0 == RAMFS_MAGIC {
-        bail!(
-            "{} is in memory (tmpfs); name a directory on a disk with --dir",
-            base.display()
-        );
-    }
-    Ok(())
+fn is_in_memory(path: &Path) -> bool {
+    let kind = statfs(path).map(|facts| facts.filesystem_type());
+    kind.is_ok_and(|kind| kind == TMPFS_MAGIC || kind.0 == RAMFS_MAGIC)
 }
 
 fn lock_file(path: &Path) -> Result<File> {
@@ -174,9 +235,9 @@ fn sweep(base: &Path) -> Result<()> {
         }
         match fs::remove_dir_all(&path) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                tracing::warn!(path = %path.display(), %error, "a dead run's directory stays");
+                tracing::warn!(path = %path.display(), %error, "cannot remove old directory");
             }
-            _ => tracing::info!(path = %path.display(), "removed what a dead run has left"),
+            _ => tracing::info!(path = %path.display(), "removed an old run's directory"),
         }
     }
     Ok(())

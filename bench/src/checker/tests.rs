@@ -95,3 +95,19 @@ fn only_the_first_faults_are_described() {
     sum.merge(faults);
     assert_eq!((sum.doubled, sum.described.len()), (198, DESCRIBED_MAX));
 }
+
+#[test]
+fn a_partition_is_complete_only_without_gaps_and_with_its_last_record() {
+    let written = Written {
+        run: 9,
+        counts: vec![vec![0, 3]],
+    };
+    let mut writer = PayloadWriter::new(9, 0, 64);
+    let mut checker = Checker::default();
+    assert!(checker.has_all(0, &written));
+    for (offset, sequence) in (0..).zip([0, 0, 2, 1]) {
+        assert!(!checker.has_all(1, &written), "before offset {offset}");
+        checker.record(1, offset, Some(writer.value(1, sequence)));
+    }
+    assert!(checker.has_all(1, &written));
+}

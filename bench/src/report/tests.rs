@@ -5,19 +5,23 @@ fn report() -> ProduceReport {
         broker: Some(3.0),
         client: 5.0,
     };
-    ProduceReport {
+    let mut report = ProduceReport {
         broker: "embedded, 2 shards".to_owned(),
         class: "P".to_owned(),
+        mode: Some("power-safe"),
         rate: RateReport::new(2_000_000, 2_000_000_000, 10.0, &[180.0, 220.0, 200.0]),
         cpu: CpuReport::new(cpu, 2_000_000_000, 10.0, 0.5),
         raw: RawReport {
+            append_mb_per_s: vec![240.0, 250.0],
+            append_files: Some(16),
             disk_mb_per_s: vec![1000.0, 800.0],
             append_128k_us: None,
             loopback_mb_per_s: Some(900.0),
         },
-        share_of_disk: Some(0.2),
         ..ProduceReport::default()
-    }
+    };
+    report.compare_with_baselines();
+    report
 }
 
 #[test]
@@ -33,6 +37,8 @@ fn json_holds_the_figures_by_name_and_unit() {
         ("/cpu/steal_percent", 0.5),
         ("/raw/disk_mb_per_s/0", 1000.0),
         ("/share_of_disk", 0.2),
+        ("/raw/append_mb_per_s/1", 250.0),
+        ("/share_of_appends", 0.8),
     ] {
         let found = json.pointer(pointer).and_then(serde_json::Value::as_f64);
         assert_eq!(found, Some(expected), "{pointer} of {json:#}");
@@ -52,11 +58,12 @@ fn the_text_says_what_matters() {
     let text = report().to_string();
     for part in [
         "200,000/s (2,000,000 in 10.00 s)",
-        "200.0 MB/s (by second: 180 / 200 / 220",
-        "class P",
+        "200.0 MB/s (per second: min 180, median 200, max 220)",
+        "partitions, power-safe,",
         "broker 1.50 ms/MB",
-        "1000, 800 MB/s",
-        "this run: 20 %",
+        "1000 and 800 MB/s",
+        "max 220)\ndisk limit    250 MB/s of power-safe appends; this run reached 80 %",
+        "16 new files, flushed after every append",
     ] {
         assert!(text.contains(part), "`{part}` is not in\n{text}");
     }
@@ -68,7 +75,7 @@ fn the_text_says_what_matters() {
     read.faults.lost = 3;
     read.faults.described = vec!["partition 1: records 4 to 6".to_owned()];
     let text = read.to_string();
-    assert!(text.contains("WRONG") && text.contains("3 lost"), "{text}");
+    assert!(text.contains("FAILED") && text.contains("3 lost"), "{text}");
     assert!(text.contains("records 4 to 6"), "{text}");
 }
 

@@ -65,14 +65,9 @@ fn a_kept_directory_is_not_swept_and_can_be_opened_once_at_a_time() {
 }
 
 #[test]
-fn a_disk_in_memory_and_too_little_space_are_refused() {
+fn too_little_space_is_rejected() {
     let base = base();
     let full = Workspace::create(base.path(), u64::MAX).err();
     assert!(full.expect("no room").to_string().contains("--max-bytes"));
     assert_eq!(runs(base.path()), [] as [PathBuf; 0]);
-    let memory = Path::new("/dev/shm");
-    if memory.is_dir() && check_disk(memory).is_err() {
-        let refused = Workspace::create(memory, 0).err();
-        assert!(refused.expect("tmpfs").to_string().contains("--dir"));
-    }
 }

@@ -1,0 +1,90 @@
+//! `bench` with its embedded broker, run from outside the repository.
+
+#![allow(clippy::disallowed_methods, reason = "it runs the binary")]
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const SHORT_RUN: &str = "produce --records 1000 --partitions 2 --shards 1 --warmup-seconds 0 \
+                         --max-bytes 10000000 --raw-seconds 0";
+
+fn directory() -> TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+}
+
+fn bench(current_directory: &Path, arguments: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+    command
+        .env_clear()
+        .current_dir(current_directory)
+        .args(arguments.split(' '));
+    command
+}
+
+fn report(command: &mut Command) -> Value {
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = command.arg("--json").output().unwrap();
+    assert!(status.success(), "{}", String::from_utf8_lossy(&stderr));
+    serde_json::from_slice(&stdout).unwrap()
+}
+
+#[test]
+fn a_cold_verification_works_in_any_directory() {
+    let (empty, cache) = (directory(), directory());
+    let arguments = format!("{SHORT_RUN} --acks all --verify cold");
+    // Not even root can write to /proc.
+    for current_directory in [empty.path(), Path::new("/proc")] {
+        let mut command = bench(current_directory, &arguments);
+        let report = report(command.env("XDG_CACHE_HOME", cache.path()));
+        assert_eq!(report["verified"]["rate"]["records"], 1000);
+        assert_eq!(report["verified"]["is_cold"], true);
+        assert_eq!(report["class"], "P (the broker's default)");
+        assert_eq!(report["mode"], "power-safe");
+    }
+    assert!(empty.path().join("bench-data").is_dir());
+    assert!(cache.path().join("ringlog-bench").is_dir());
+}
+
+#[test]
+fn options_override_properties_and_the_report_shows_the_result() {
+    let directory = directory();
+    let file = "acks=1\nlinger.ms=1\nbatch.size=1000\nbootstrap.servers=127.0.0.1:1\n";
+    std::fs::write(directory.path().join("client.properties"), file).unwrap();
+    let arguments = format!(
+        "{SHORT_RUN} --class kill-safe --command-config client.properties -X linger.ms=2 \
+         -X batch.size=2000 --batch-size 3000"
+    );
+    let report = report(&mut bench(directory.path(), &arguments));
+    let settings = ["acks", "idempotent", "linger_ms", "batch_size"];
+    let settings = settings.map(|name| &report["settings"][name]);
+    assert_eq!(json!(settings), json!(["1", false, 2, 3000]));
+    assert_eq!(
+        json!([report["class"], report["mode"]]),
+        json!(["K", "kill-safe"])
+    );
+}
+
+#[test]
+fn overrides_reach_the_broker_of_a_consume_run() {
+    let directory = directory();
+    let produced = report(&mut bench(directory.path(), &format!("{SHORT_RUN} --keep")));
+    let kept = produced["kept"].as_str().unwrap();
+    let consume = format!("consume --dir {kept} --raw-seconds 0 --records 1000 -o");
+    let consumed = report(&mut bench(directory.path(), &format!("{consume} shards=1")));
+    let broker = consumed["broker"].as_str().unwrap();
+    assert!(broker.starts_with("embedded, 1 shards"), "{broker}");
+    let rejected = bench(directory.path(), &format!("{consume} shards=x\r"))
+        .output()
+        .unwrap();
+    let error = String::from_utf8(rejected.stderr).unwrap();
+    assert!(
+        error.contains("invalid configuration") && !error.contains('\r'),
+        "{error}"
+    );
+}
