@@ -113,6 +113,7 @@ impl BrokerConfig {
         let mut settings = loader::load(inputs)?;
         together::follow_size_keys(&mut settings);
         check_together(&settings)?;
+        settings.shard_cpus()?;
         let listeners = listeners(&settings)?;
         Ok(BrokerConfig {
             node_id: int(&settings, "node.id"),

@@ -36,6 +36,7 @@ mod loader;
 pub mod properties;
 mod providers;
 mod settings;
+mod shard_cpus;
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -55,5 +56,6 @@ pub(crate) use inputs::{Host, Inputs, Variables};
 pub use key::{Key, Kind, Scope, Support, Synonym, Valid};
 pub use listener::{HostPort, Listener};
 pub use settings::{Setting, Settings, Source};
+pub(crate) use shard_cpus::ShardCpus;
 pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType, TopicConfig};
 pub use value::{Secret, VALUE_SIZE_MAX, Value};

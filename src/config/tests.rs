@@ -104,6 +104,7 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "controller.listener.names",
     "producer.id.expiration.ms",
     "log.disk.reserve.bytes",
+    "shard.cpus",
 ];
 
 #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::files::{Files, read_small_file};
 use super::partition::{PartitionOptions, verify};
 use super::report::{Report, parse_directory_name};
-use crate::log::FLUSH_FAILED_PREFIX;
+use crate::log::{FLUSH_FAILED_PREFIX, is_foreign_entry};
 use crate::log_state::{
     FORMAT_VERSION, FormatError, MetaProperties, decode_offsets, format_version,
 };
@@ -57,6 +57,9 @@ pub fn verify_log_directory(
         let Some(partition) = parse_directory_name(&entry.name) else {
             continue;
         };
+        if is_foreign_entry(&entry.name) && !recovery_points.contains_key(&partition) {
+            continue;
+        }
         let options = PartitionOptions {
             was_stopped_cleanly: has(CLEAN_SHUTDOWN_MARKER),
             recovery_point: recovery_points.get(&partition).copied().unwrap_or(0),

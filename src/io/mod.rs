@@ -41,3 +41,4 @@ pub use sync::{
 };
 pub use task::Task;
 pub use uring::{Shards, StartError, available_cpus, preflight, preflight_threads, start};
+pub(crate) use uring::{allowed_cpus, pinnable_cpus};

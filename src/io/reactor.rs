@@ -175,8 +175,22 @@ impl Reactor {
         address: SocketAddr,
         buffers: SocketBuffers,
     ) -> std::io::Result<Listener> {
+        let is_dual_stack = address.ip().is_unspecified();
+        self.listen_on(address, buffers, is_dual_stack).await
+    }
+
+    /// Listens like [`Reactor::listen_with`], but an IPv6 socket accepts IPv4 connections only if
+    /// `is_dual_stack` is set.
+    pub(crate) async fn listen_on(
+        &self,
+        address: SocketAddr,
+        buffers: SocketBuffers,
+        is_dual_stack: bool,
+    ) -> std::io::Result<Listener> {
         let side = match &self.side {
-            Side::Uring(handle) => ListenerSide::Uring(handle.listen(address, buffers).await?),
+            Side::Uring(handle) => {
+                ListenerSide::Uring(handle.listen(address, buffers, is_dual_stack).await?)
+            }
             Side::Sim(handle) => ListenerSide::Sim(handle.listen(address).await?),
         };
         Ok(Listener { side })

@@ -41,6 +41,7 @@ mod error;
 mod failed_flush;
 mod fault;
 mod flush_file;
+mod foreign;
 mod hardening;
 mod index_files;
 mod judgement;
@@ -50,6 +51,7 @@ mod landmark;
     reason = "the type Log has a file of its own"
 )]
 mod log;
+mod lower_layer;
 mod read_types;
 mod reader;
 mod recovery;
@@ -91,9 +93,11 @@ pub use directory::{CheckpointEntry, DirectoryOptions, LogDirectory};
 pub use error::{LogError, may_be_of_flush};
 pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
 pub use fault::{DirectoryFault, DirectoryState, FlushFault};
+pub(crate) use foreign::is_foreign_entry;
 pub use judgement::Judgement;
 pub use landmark::{DamageReport, Landmark, Landmarks};
 pub use log::{Log, OpenLog, RecoveryReport};
+pub(crate) use lower_layer::move_by_entry;
 pub use read_types::{ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset};
 pub use reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
 pub use recovery::PARTITION_METADATA;

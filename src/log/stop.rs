@@ -124,7 +124,13 @@ async fn put_aside(
     let disk = directory.disk();
     let failed = |error| LogError::io(&path, error);
     let renamed = directory.space_wait().retry(|| disk.rename(&path, &aside));
-    renamed.await.map_err(failed)?;
+    match renamed.await {
+        Err(error) if error.kind() == std::io::ErrorKind::CrossesDevices => {
+            directory.removals().forget_below(&path);
+            return super::lower_layer::remove_in_place(disk, &path).await;
+        }
+        renamed => renamed.map_err(failed)?,
+    }
     let synced = disk.sync_dir(directory.path()).await;
     synced.map_err(|error| LogError::flush(directory.path(), error))?;
     directory.removals().forget_below(&path);

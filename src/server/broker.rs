@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use super::cpu_layout::{CpuLayout, HostCpus};
 use super::monitor::SnapshotRequests;
 use super::shard_body::{BrokerPlan, run_shard};
 use crate::config::BrokerConfig;
@@ -24,7 +25,7 @@ pub enum StartError {
     #[error(transparent)]
     Shard(#[from] ShardError),
     /// A shard ended before the broker was ready.
-    #[error("a shard ended while the broker started: {0}")]
+    #[error("a shard stopped unexpectedly: {0}")]
     Ended(String),
 }
 
@@ -54,32 +55,17 @@ pub struct Broker {
     shards: io::Shards<Result<(), ShardError>>,
 }
 
-/// Cores from which on an idle shard may poll for a while: on fewer, whoever else runs on the
-/// machine, its clients for instance, needs that time (measured: a tenth of the broker's CPU time).
-const SPINNING_CORES_MIN: usize = 4;
-
-/// For how long an idle shard of `shard_count` on `core_count` cores polls before it sleeps.
-fn default_spin(shard_count: usize, core_count: usize) -> Duration {
-    if core_count >= SPINNING_CORES_MIN && shard_count <= core_count {
-        Duration::from_micros(50)
-    } else {
-        Duration::ZERO
-    }
-}
-
-/// Shards that a core can serve: each takes its turn, and with many more the broker does not even
-/// get through its start.
-const SHARDS_PER_CORE_MAX: usize = 16;
-
-fn check_shard_count(shard_count: usize, core_count: usize) -> Result<(), StartError> {
-    let max = SHARDS_PER_CORE_MAX * core_count.max(1);
-    if shard_count <= max {
-        return Ok(());
-    }
-    Err(StartError::Machine(format!(
-        "shards={shard_count} is more than this machine can serve, {max}, which is \
-         {SHARDS_PER_CORE_MAX} for each core of this process: remove the line to have one for each"
-    )))
+fn cpu_layout(config: &BrokerConfig) -> Result<CpuLayout, String> {
+    let cpus = config
+        .settings
+        .shard_cpus()
+        .map_err(|error| error.to_string())?;
+    let host = HostCpus {
+        allowed: io::allowed_cpus(),
+        available_count: io::available_cpus().len(),
+        pinnable: io::pinnable_cpus(),
+    };
+    CpuLayout::choose(config.shards, cpus, &host)
 }
 
 impl Broker {
@@ -87,24 +73,15 @@ impl Broker {
     /// `stop` may be set from anywhere, a signal handler for example.
     pub fn start(config: BrokerConfig, stop: StopSignal) -> Result<Broker, StartError> {
         io::preflight().map_err(|error| StartError::Machine(error.to_string()))?;
-        let available = io::available_cpus();
-        let shard_count = config.shards.unwrap_or(available.len()).max(1);
-        check_shard_count(shard_count, available.len())?;
+        let layout = cpu_layout(&config).map_err(StartError::Machine)?;
+        let shard_count = layout.shard_count;
         io::preflight_threads(shard_count, config.log_dirs.len())
             .map_err(|error| StartError::Machine(error.to_string()))?;
-        let spin_before_park = config
-            .shard_spin_before_park
-            .unwrap_or_else(|| default_spin(shard_count, available.len()));
-        let cpus = if shard_count <= available.len() {
-            available
-        } else {
-            Vec::new()
-        };
         let options = ReactorOptions {
             name: "shard".to_owned(),
             shard_count,
-            cpus: cpus.into_iter().take(shard_count).collect(),
-            spin_before_park,
+            cpus: layout.pinned_to,
+            spin_before_park: config.shard_spin_before_park.unwrap_or(layout.default_spin),
             directory_count: config.log_dirs.len(),
             ..ReactorOptions::default()
         };
@@ -171,5 +148,5 @@ fn first_failure(shards: io::Shards<Result<(), ShardError>>) -> String {
             Err(error) => return error.to_string(),
         }
     }
-    "no reason was given".to_owned()
+    "no error was reported".to_owned()
 }

@@ -31,8 +31,17 @@ pub(super) async fn bind_all(
     };
     let mut bound = Vec::with_capacity(config.listeners.len());
     for listener in &config.listeners {
-        let address = (listener.host.as_str(), listener.port);
-        let one = bind(reactor, address, buffers, PORT_WAIT_MAX).await;
+        // Only an IPv4 and an IPv6 listener may share a port (KIP-797).
+        let on_port = config
+            .listeners
+            .iter()
+            .filter(|other| other.port == listener.port);
+        let binding = Binding {
+            buffers,
+            wait_max: PORT_WAIT_MAX,
+            is_dual_stack: listener.port == 0 || on_port.count() == 1,
+        };
+        let one = binding.bind(reactor, &listener.host, listener.port).await;
         bound.push(one.map_err(|reason| ShardError::Listen {
             listener: listener.to_string(),
             reason,
@@ -41,58 +50,84 @@ pub(super) async fn bind_all(
     Ok(bound)
 }
 
-/// Listens on an address of this host, every one if the host is empty, and waits so long for its
-/// port; the error says why not, and what to do.
+/// Listens on `host`, waiting at most `wait_max` for the port. An empty host, `0.0.0.0` and `::`
+/// all mean every IPv4 and IPv6 interface, as in Java. The error gives the cause and the remedy.
 pub(super) async fn bind(
     reactor: &Reactor,
     (host, port): (&str, u16),
     buffers: SocketBuffers,
     wait_max: Duration,
 ) -> Result<Listener, String> {
-    let foreign = |error: std::io::Error| format!("{error}; name an address of this host");
-    if host.is_empty() {
-        let every = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
-        match listen(reactor, every, buffers, wait_max).await {
-            // A machine without IPv6.
-            Err(error) if error.kind() != ErrorKind::AddrInUse => {}
-            bound => return bound.map_err(|_| in_use()),
-        }
-    }
-    let addresses = match host {
-        "" => vec![SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))],
-        host => reactor.resolve(host, port).await.map_err(foreign)?,
+    let binding = Binding {
+        buffers,
+        wait_max,
+        is_dual_stack: true,
     };
-    // As Java does: `localhost` is 127.0.0.1 where it is ::1 too.
-    let first_ipv4 = addresses.iter().find(|address| address.is_ipv4());
-    let Some(&address) = first_ipv4.or(addresses.first()) else {
-        return Err("it has no address; name one of this host".to_owned());
-    };
-    let bound = listen(reactor, address, buffers, wait_max).await;
-    bound.map_err(|error| match error.kind() {
-        ErrorKind::AddrInUse => in_use(),
-        _ => foreign(error),
-    })
+    binding.bind(reactor, host, port).await
 }
 
-async fn listen(
-    reactor: &Reactor,
-    address: SocketAddr,
+/// How to bind one listener.
+struct Binding {
     buffers: SocketBuffers,
     wait_max: Duration,
-) -> std::io::Result<Listener> {
-    let deadline = reactor.now() + wait_max;
-    loop {
-        match reactor.listen_with(address, buffers).await {
-            Err(error) if error.kind() == ErrorKind::AddrInUse && reactor.now() < deadline => {
-                reactor.sleep(PORT_RETRY_PAUSE).await;
+    /// Whether a wildcard address covers both IP versions.
+    is_dual_stack: bool,
+}
+
+impl Binding {
+    async fn bind(&self, reactor: &Reactor, host: &str, port: u16) -> Result<Listener, String> {
+        let mut address = match host {
+            "" => SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)),
+            host => resolve(reactor, host, port).await?,
+        };
+        if self.is_dual_stack && address.ip().is_unspecified() {
+            address.set_ip(Ipv6Addr::UNSPECIFIED.into());
+            match self.listen(reactor, address).await {
+                // The host may have no IPv6.
+                Err(error) if error.kind() != ErrorKind::AddrInUse => {}
+                bound => return bound.map_err(explain),
             }
-            bound => return bound,
+            address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+        }
+        self.listen(reactor, address).await.map_err(explain)
+    }
+
+    async fn listen(&self, reactor: &Reactor, address: SocketAddr) -> std::io::Result<Listener> {
+        let deadline = reactor.now() + self.wait_max;
+        let is_dual_stack = self.is_dual_stack && address.ip().is_unspecified();
+        loop {
+            match reactor
+                .listen_on(address, self.buffers, is_dual_stack)
+                .await
+            {
+                Err(error) if error.kind() == ErrorKind::AddrInUse && reactor.now() < deadline => {
+                    reactor.sleep(PORT_RETRY_PAUSE).await;
+                }
+                bound => return bound,
+            }
         }
     }
 }
 
-fn in_use() -> String {
-    "the port is in use; stop what listens there or choose another".to_owned()
+/// Resolves a host and prefers IPv4, as Java does: `localhost` is 127.0.0.1 even if it is also ::1.
+async fn resolve(reactor: &Reactor, host: &str, port: u16) -> Result<SocketAddr, String> {
+    let addresses = reactor.resolve(host, port).await.map_err(explain)?;
+    let first_ipv4 = addresses.iter().find(|address| address.is_ipv4());
+    let address = first_ipv4.or(addresses.first()).copied();
+    address.ok_or_else(|| format!("{host} has no IP address; use an address of this host"))
+}
+
+fn explain(error: std::io::Error) -> String {
+    match error.kind() {
+        ErrorKind::AddrInUse => {
+            "the port is in use; stop the process that listens on it, or choose another port"
+                .to_owned()
+        }
+        ErrorKind::PermissionDenied => {
+            format!("{error}; use a port above 1023, or grant CAP_NET_BIND_SERVICE")
+        }
+        _ => format!("{error}; use an address of this host"),
+    }
 }
 
 /// What clients are told of each listener: its advertised host and port, where these are empty or 0

@@ -11,6 +11,7 @@ mod broker;
 mod connection;
 mod connection_memory;
 mod connections;
+mod cpu_layout;
 mod descriptor_share;
 mod dispatch;
 mod frame_buffer;

@@ -106,7 +106,7 @@ async fn remove_deleted(disk: &Disk, path: &Path) -> io::Result<Vec<PathBuf>> {
         let is_log = parse_partition(&entry.name).is_some() || entry.name == metadata_log;
         if entry.is_dir && entry.name.ends_with(DELETED_SUFFIX) {
             disk.remove_dir_all(&below).await?;
-        } else if entry.is_dir && is_log {
+        } else if entry.is_dir && is_log && !crate::log::is_foreign_entry(&entry.name) {
             remove_matching(disk, &below, is_dropped).await?;
             logs.push(below);
         }

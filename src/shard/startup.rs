@@ -13,6 +13,7 @@ use super::room;
 use super::takeover::{self, TakeOverError};
 use crate::config::BrokerConfig;
 use crate::io::{Disk, DiskFacts, FileLock, FileSystem, Reactor, WriteCache};
+use crate::log::is_foreign_entry;
 use crate::log_state::MetaProperties;
 use crate::types::{DirectoryId, TopicId};
 
@@ -31,6 +32,9 @@ const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The name of the metadata log's directory.
 const METADATA_LOG: &str = "__cluster_metadata-0";
+
+const NOT_DURABLE: &str = "the log directory is in memory (tmpfs), so nothing is durable: a reboot \
+    or unmount loses all records. To keep them, set log.dirs to a directory on a disk";
 
 /// The locks of the log directories. All shards hold them until they have ended with all that they
 /// have begun: a rename that the disk holds back must not happen to the next broker's files.
@@ -201,21 +205,20 @@ async fn examine_all(
     Ok(directories)
 }
 
-/// Makes the directory if it is not there, and looks at its disk.
+/// Creates the directory if it is missing, and inspects its disk.
 async fn examine(disk: &Disk, path: &Path) -> Result<DiskFacts, Trouble> {
     let fail = |what: String| Trouble::Disk(ShardError::directory(path, what));
     disk.create_dir_all(path).await.map_err(|error| {
         fail(format!(
-            "cannot be made: {error}; choose another with log.dirs"
+            "cannot be created: {error}; check its parent directory, or change log.dirs"
         ))
     })?;
     let facts = disk
         .facts(path)
         .await
-        .map_err(|error| fail(format!("no facts: {error}")))?;
+        .map_err(|error| fail(format!("cannot inspect its file system: {error}")))?;
     if facts.file_system == FileSystem::Tmpfs {
-        let what = "is on tmpfs, which keeps nothing; choose a directory on a disk with log.dirs";
-        return Err(Trouble::Mistake(ShardError::directory(path, what)));
+        tracing::warn!(directory = %path.display(), "{NOT_DURABLE}");
     }
     Ok(facts)
 }
@@ -230,7 +233,7 @@ fn check_names(directories: &[PreparedDirectory]) -> Result<(), ShardError> {
         };
         if let Some(other) = directories[..index].iter().find(same) {
             let what = format!(
-                "is also {} of log.dirs; name each directory once",
+                "is the same directory as {} in log.dirs; list each directory once",
                 other.path.display()
             );
             return Err(ShardError::directory(&directory.path, what));
@@ -252,8 +255,7 @@ async fn take(
     let lock = lock(reactor, disk, &path.join(LOCK_FILE)).await;
     let lock = lock.map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => Trouble::Mistake(fail(
-            "is in use by another process; stop that one or choose another with log.dirs"
-                .to_owned(),
+            "is in use by another process; stop that process, or change log.dirs".to_owned(),
         )),
         _ => Trouble::Disk(fail(format!("cannot be locked: {error}"))),
     })?;
@@ -266,8 +268,8 @@ async fn take(
         (Origin::Refused(refusal), _) => return Err(Trouble::Mistake(refusal)),
         (Origin::Kafkas(file), Purpose::Format) => {
             let what = format!(
-                "was written by Apache Kafka ({file} says so); ringlog start takes it over, or \
-                 choose another directory with log.dirs"
+                "was written by Apache Kafka (it contains {file}); run `ringlog start` to import \
+                 it, or change log.dirs"
             );
             return Err(Trouble::Mistake(fail(what)));
         }
@@ -282,7 +284,7 @@ async fn take(
         Ok(()) => read_identity(disk, path).await,
         Err(TakeOverError::Refused(what)) => Err(Trouble::Mistake(takeover::refusal(path, &what))),
         Err(TakeOverError::Disk(what) | TakeOverError::Flush(what)) => {
-            let what = format!("cannot be taken over from Kafka: {what}");
+            let what = format!("cannot be imported from Kafka: {what}");
             Err(Trouble::Disk(fail(what)))
         }
     }
@@ -332,23 +334,22 @@ fn check_identities(
             && *wanted != properties.cluster_id
         {
             return fail(format!(
-                "belongs to cluster {}, the configuration says {wanted}; correct cluster.id or \
-                 choose another directory with log.dirs",
+                "belongs to cluster {}, but cluster.id is {wanted}; correct cluster.id or \
+                 log.dirs",
                 properties.cluster_id
             ));
         }
         if properties.node_id != config.node_id {
             return fail(format!(
-                "belongs to node {}, the configuration says {}; correct node.id or choose another \
-                 directory with log.dirs",
+                "belongs to node {}, but node.id is {}; correct node.id or log.dirs",
                 properties.node_id, config.node_id
             ));
         }
         for (other_path, other) in &known[..index] {
             if other.cluster_id != properties.cluster_id {
                 return fail(format!(
-                    "belongs to cluster {}, {} to cluster {}; name directories of one cluster \
-                     with log.dirs",
+                    "belongs to cluster {}, but {} belongs to cluster {}; list only directories \
+                     of one cluster in log.dirs",
                     properties.cluster_id,
                     other_path.display(),
                     other.cluster_id
@@ -356,8 +357,8 @@ fn check_identities(
             }
             if other.directory_id == properties.directory_id {
                 return fail(format!(
-                    "has the directory.id {} of {}: one is a copy of the other; take one out of \
-                     log.dirs",
+                    "has the same directory.id ({}) as {}, so one is a copy of the other; remove \
+                     one from log.dirs",
                     properties.directory_id,
                     other_path.display()
                 ));
@@ -366,8 +367,8 @@ fn check_identities(
     }
     if let (None, Some((formatted, _))) = (&identities[METADATA_DIRECTORY], known.first()) {
         let what = format!(
-            "has no {META_PROPERTIES}, while {} is formatted; is its disk mounted? The metadata \
-             is in the first of log.dirs: name the one first that has {METADATA_LOG} in it",
+            "has no {META_PROPERTIES}, but {} is formatted; is its disk mounted? The first entry \
+             of log.dirs must be the directory that contains {METADATA_LOG}",
             formatted.display()
         );
         return Err(ShardError::directory(
@@ -399,8 +400,8 @@ fn check_formatted(
         return Ok(());
     };
     let what = format!(
-        "has no {META_PROPERTIES}, while {} is formatted; is its disk mounted? To add a new, empty \
-         directory to this broker run ringlog format with the same settings first",
+        "has no {META_PROPERTIES}, but {} is formatted; is its disk mounted? To add a new, empty \
+         directory, first run `ringlog format` with the same configuration",
         directories[METADATA_DIRECTORY].path.display()
     );
     Err(ShardError::directory(&directory.path, what))
@@ -425,8 +426,8 @@ async fn check_place(
         false => Ok(()),
         true => {
             let what = format!(
-                "has the metadata ({METADATA_LOG}), which is looked for in {}, the first of \
-                 log.dirs; name the one with the metadata first",
+                "contains the metadata log ({METADATA_LOG}), but log.dirs starts with {}; list \
+                 the directory with the metadata log first",
                 config.log_dirs[METADATA_DIRECTORY].display()
             );
             Err(Trouble::Mistake(ShardError::directory(path, what)))
@@ -450,13 +451,16 @@ async fn format_directory(
     let fail = |what: String| Trouble::Disk(ShardError::directory(path, what));
     let entries = disk.list_dir(path).await;
     let entries = entries.map_err(|error| fail(error.to_string()))?;
-    // What a format that was interrupted leaves behind, and what mkfs makes.
-    let is_ours =
-        |name: &str| name == LOCK_FILE || name == "lost+found" || name.starts_with("meta.");
-    if let Some(other) = entries.iter().find(|entry| !is_ours(&entry.name)) {
+    // An interrupted format leaves the lock file and `meta.*`. The marker is hidden, but shows that
+    // a broker has used the directory.
+    let is_ignored = |name: &str| {
+        let is_foreign = is_foreign_entry(name) && name != CLEAN_SHUTDOWN_MARKER;
+        is_foreign || name == LOCK_FILE || name.starts_with("meta.")
+    };
+    if let Some(other) = entries.iter().find(|entry| !is_ignored(&entry.name)) {
         let what = format!(
-            "is not empty ({}) and has no {META_PROPERTIES}; choose an empty directory with \
-             log.dirs",
+            "has no {META_PROPERTIES} and is not empty (it contains {}); set log.dirs to an empty \
+             directory",
             other.name
         );
         return Err(Trouble::Mistake(ShardError::directory(path, what)));
@@ -464,9 +468,9 @@ async fn format_directory(
     sync_ancestors(disk, path).await.map_err(fail)?;
     let text = properties.encode().into_bytes();
     let written = disk.write_file(&path.join(META_PROPERTIES), text).await;
-    written.map_err(|error| fail(format!("{META_PROPERTIES} cannot be written: {error}")))?;
+    written.map_err(|error| fail(format!("cannot write {META_PROPERTIES}: {error}")))?;
     let (directory, cluster_id) = (path.display(), &properties.cluster_id);
-    tracing::info!(%directory, cluster_id, "formatted this log directory, which was empty");
+    tracing::info!(%directory, cluster_id, "formatted an empty log directory");
     Ok(())
 }
 
@@ -486,7 +490,7 @@ async fn sync_ancestors(disk: &Disk, path: &Path) -> Result<(), String> {
             Err(error) => {
                 let ancestor = ancestor.display();
                 return Err(format!(
-                    "{ancestor}, which it is in, cannot be synced: {error}"
+                    "cannot sync its parent directory {ancestor}: {error}"
                 ));
             }
         }
@@ -526,7 +530,7 @@ pub(super) fn describe(directory: &PreparedDirectory, is_named: bool) -> Vec<Str
         None => "journal unknown",
     };
     let cache = match facts.write_cache {
-        WriteCache::WriteBack => "write back (flushes are needed and made)",
+        WriteCache::WriteBack => "write back (flushed by the broker)",
         WriteCache::WriteThrough => "write through",
         WriteCache::Unknown => "unknown",
     };
@@ -537,16 +541,20 @@ pub(super) fn describe(directory: &PreparedDirectory, is_named: bool) -> Vec<Str
         facts.total_bytes as f64 / 1e9
     )];
     if facts.barriers_off {
-        lines.push("barriers are off: a power cut can lose acknowledged records".to_owned());
+        lines.push(
+            "write barriers are off, so a power loss can lose acknowledged records".to_owned(),
+        );
     }
-    if facts.journal == Some(false) {
-        let what = "without a journal a power cut can lose acknowledged records; give the file \
-                    system one, unmounted, with tune2fs -O has_journal";
+    if facts.file_system == FileSystem::Tmpfs {
+        lines.push(NOT_DURABLE.to_owned());
+    } else if facts.journal == Some(false) {
+        let what = "without a journal, a power loss can lose acknowledged records; unmount the \
+             file system and run `tune2fs -O has_journal`";
         lines.push(what.to_owned());
     }
     if !facts.is_direct {
-        let what = "the file system journals or encrypts data, so that each file is synced by \
-                    itself, which is slower";
+        let what = "the file system journals or encrypts data, so each file is synced separately, \
+             which is slower";
         lines.push(what.to_owned());
     }
     match is_named {

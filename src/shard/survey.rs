@@ -15,7 +15,10 @@ use super::directories::storage;
 use super::error::ShardError;
 use super::identity::{Identity, KnownTopics};
 use crate::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
-use crate::log::{DELETED_SUFFIX, FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError};
+use crate::log::{
+    DELETED_SUFFIX, FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension,
+    is_foreign_entry, move_by_entry, parse_segment_name,
+};
 use crate::log_state::{decode_partition_metadata, encode_partition_metadata};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use crate::types::{DirectoryId, PartitionIndex, TopicId, TopicIdPartition, TopicPartition};
@@ -179,8 +182,11 @@ impl Core {
             let Some(name) = parse_partition(&entry.name) else {
                 continue;
             };
-            let Some(text) = self.read_metadata(&below).await.map_err(fail)? else {
-                continue;
+            let text = match self.read_metadata(&below).await {
+                Ok(Some(text)) => text,
+                Ok(None) => continue,
+                Err(error) if is_unreadable_foreign(&entry, &error) => continue,
+                Err(error) => return Err(fail(error)),
             };
             let topic_id = match known.identify(name, &text) {
                 None => continue,
@@ -205,15 +211,7 @@ impl Core {
                 Some(Identity::Stray(topic_id) | Identity::Unknown(topic_id)) => topic_id,
             };
             let set_aside = self.put_aside(directory, &entry.name, topic_id, known.image);
-            match set_aside.await {
-                Ok(()) => renamed = true,
-                // A disk is mounted there. Nothing is made in it: it is not the log directory's.
-                Err(error) if error.kind() == ErrorKind::ResourceBusy => {
-                    let path = below.display();
-                    tracing::warn!(%path, "what is mounted here is of no partition any more");
-                }
-                Err(error) => return Err(failed(&below, error)),
-            }
+            renamed |= set_aside.await?;
         }
         if renamed {
             let synced = disk.sync_dir(path).await.map_err(Rc::new);
@@ -223,30 +221,45 @@ impl Core {
         Ok(())
     }
 
-    /// Makes the place free of a directory that holds no partition of its name.
+    /// Renames a directory that does not hold the partition it is named after. Returns whether the
+    /// name is free now.
     async fn put_aside(
         &self,
         directory: &LogDirectory,
         name: &str,
         topic_id: TopicId,
         image: &MetadataImage,
-    ) -> std::io::Result<()> {
+    ) -> Result<bool, Trouble> {
         let aside = directory.path_aside(name, STRAY_SUFFIX);
         match image.topic(topic_id) {
             Some(topic) => tracing::warn!(
                 directory = %name, aside = %aside.display(), topic = %topic.name,
-                "this directory was copied or renamed: it holds a partition of another topic than \
-                 its name says, and is put aside. If you miss that topic's records, stop the \
-                 broker and put it in place of the partition's directory"
+                "marking this directory as stray: it was copied or renamed, and holds a partition \
+                 of a different topic than its name says. If that topic is missing records, stop \
+                 the broker and replace the partition's directory with this one"
             ),
             None => tracing::warn!(
                 directory = %name, aside = %aside.display(), %topic_id,
-                "the metadata does not know this partition; its directory is put aside"
+                "marking this directory as stray: its partition is not in the metadata log"
             ),
         }
         self.landmarks.reached(Landmark::StrayDirectory);
         let below = directory.path().join(name);
-        self.reactor.disk().rename(&below, &aside).await
+        let disk = self.reactor.disk();
+        match disk.rename(&below, &aside).await {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+                let moved = move_by_entry(&disk, &below, &aside).await;
+                moved.map(|()| true).map_err(Trouble::Disk)
+            }
+            // A mount point. Nothing is created in it, because it is on another file system.
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => {
+                let path = below.display();
+                tracing::warn!(%path, "this mount point no longer holds a partition; unmount it");
+                Ok(false)
+            }
+            Err(error) => Err(failed(&below, error)),
+        }
     }
 
     /// On shard 0: says which partitions had records and are made anew, empty, since somebody has
@@ -278,9 +291,9 @@ impl Core {
                 }
                 tracing::error!(%partition, from = offsets.start, to = offsets.end,
                     directory = %path.display(),
-                    "records are gone: the partition's directory is not there or empty, and it \
-                     begins anew at offset 0. If you have the directory, stop the broker and put \
-                     it back in place of the new one");
+                    "records are lost: the partition's directory is missing or empty, so the \
+                     partition restarts at offset 0. If you have a copy of the directory, stop \
+                     the broker and replace the new directory with it");
             }
         }
     }
@@ -288,7 +301,8 @@ impl Core {
     async fn segments(&self, directory: &Path) -> std::io::Result<Vec<PathBuf>> {
         let entries = self.reactor.disk().list_dir(directory).await?;
         let names = entries.into_iter().map(|entry| entry.name);
-        let segments = names.filter(|name| name.ends_with(".log"));
+        let segments =
+            names.filter(|name| matches!(parse_segment_name(name), Some((_, extension::LOG))));
         Ok(segments.map(|name| directory.join(name)).collect())
     }
 
@@ -310,9 +324,9 @@ impl Core {
                 return Err(ShardError::directory(
                     metadata.path(),
                     format!(
-                        "{CLUSTER_METADATA_TOPIC}-0, which says what topics there are, is gone or \
-                         empty, and there are partitions ({}); restore it from a copy, or move all \
-                         partitions away to begin anew",
+                        "the metadata log {CLUSTER_METADATA_TOPIC}-0 is missing or empty, but \
+                         partitions exist ({}); restore it from a backup, or move all partitions \
+                         away to start without topics",
                         below.display()
                     ),
                 ));
@@ -386,7 +400,7 @@ impl Core {
     ) -> Result<(), Trouble> {
         let name = format!("{partition}/{PARTITION_METADATA}");
         tracing::warn!(path = %directory.path().join(&name).display(), %topic_id,
-            "bits of this file had flipped; it is written anew");
+            "rewriting this file to correct flipped bits");
         self.landmarks.reached(Landmark::TopicIdMended);
         let text = encode_partition_metadata(topic_id);
         let written = directory.replace_file(&name, text).await;
@@ -408,6 +422,12 @@ fn failed(path: &Path, error: std::io::Error) -> Trouble {
     })
 }
 
+/// Returns whether `error` comes from another user's directory that only looks like a partition,
+/// such as `.Trash-1000`.
+fn is_unreadable_foreign(entry: &DirEntry, error: &std::io::Error) -> bool {
+    error.kind() == ErrorKind::PermissionDenied && is_foreign_entry(&entry.name)
+}
+
 /// Whether this is word of a failed flush of an earlier start of the machine: the directory was
 /// opened all the same, so it has no meaning any more.
 fn is_old_note(entry: &DirEntry, directory: &LogDirectory) -> bool {
@@ -424,18 +444,17 @@ fn is_unknown(directory: &Path, other_count: usize) -> ShardError {
     };
     let directory = directory.display();
     ShardError::Directory(format!(
-        "{directory}{others} has records of a partition that {CLUSTER_METADATA_TOPIC}-0 does not \
-         know; if that was damaged, or is an older copy, restore a newer one. To start without the \
-         partition rename it to {directory}{STRAY_SUFFIX}: docs/operations.md says how to get its \
-         records back"
+        "{directory}{others} has records of a partition that is not in \
+         {CLUSTER_METADATA_TOPIC}-0; if the metadata log is corrupt or an old copy, restore a \
+         newer one. To start without the partition, rename it to {directory}{STRAY_SUFFIX}; \
+         docs/operations.md explains how to recover its records"
     ))
 }
 
 /// Nobody but the operator knows which of the two is the newer one (Kafka refuses it, too).
 fn is_twice(one: &Path, other: &Path) -> ShardError {
     ShardError::Directory(format!(
-        "{} and {} hold the same partition; move the one that is older, or a copy, out of the log \
-         directories",
+        "{} and {} hold the same partition; move the outdated copy out of the log directories",
         other.display(),
         one.display()
     ))

@@ -112,11 +112,14 @@ async fn a_hole_is_no_block_of_a_file(reactor: Reactor, context: Context) {
     let written = file.write_zeros(0, end, IoClass::Background).await;
     written.unwrap();
     assert!(file.has_one_name().unwrap());
-    assert!(file.has_own_blocks().await.unwrap());
+    // tmpfs has no blocks.
+    let facts = disk.facts(&context.directory).await.unwrap();
+    let has_blocks = facts.file_system != ringlog::io::FileSystem::Tmpfs;
+    assert_eq!(file.has_own_blocks().await.unwrap(), has_blocks);
     file.set_size(2 * end).await.unwrap();
     assert!(!file.has_own_blocks().await.unwrap());
     file.set_size(end - 100).await.unwrap();
-    assert!(file.has_own_blocks().await.unwrap());
+    assert_eq!(file.has_own_blocks().await.unwrap(), has_blocks);
 }
 
 async fn concurrent_writes_to_different_units_all_land(reactor: Reactor, context: Context) {

@@ -396,15 +396,15 @@ fn directories_that_do_not_go_together() {
     let link = two.above.path().join("link");
     std::os::unix::fs::symlink(&first, &link).unwrap();
     let failed = two.in_vain(&[&first, &second, &link]);
-    failed.check(&[&name(&link), &name(&first), "name each directory once"]);
+    failed.check(&[&name(&link), &name(&first), "list each directory once"]);
     let failed = two.in_vain(&[&first, &first.join("../first")]);
-    failed.check(&[&name(&first), "name each directory once"]);
+    failed.check(&[&name(&first), "list each directory once"]);
     // The metadata not in the first one.
     let failed = two.in_vain(&[&second, &first]);
     failed.check(&[
         &name(&first),
         &name(&second),
-        "name the one with the metadata first",
+        "list the directory with the metadata log first",
     ]);
     let unformatted = two.above.path().join("unformatted");
     let failed = two.in_vain(&[&unformatted, &second]);

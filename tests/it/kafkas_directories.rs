@@ -27,7 +27,7 @@ use crate::topics::{
 };
 use crate::wire::Wire;
 
-const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/kafka-4.1.1");
+pub(crate) const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/kafka-4.1.1");
 
 /// Where the Kafka listens that the maker asks to write a sample.
 const KAFKA_VARIABLE: &str = "RINGLOG_SAMPLE_KAFKA";
@@ -142,7 +142,7 @@ fn fill_a_kafka() {
 
 /// Everything that [`fill`] has left, and that it goes on from there. `lives` counts the starts
 /// since the directory was taken over.
-fn check(wire: &mut Wire, lives: i64) {
+pub(crate) fn check(wire: &mut Wire, lives: i64) {
     let plain = topic(wire, PLAIN, 2);
     for partition in 0..2 {
         check_plain(wire, &plain, partition, lives);
@@ -479,7 +479,7 @@ fn format_leaves_kafkas_directory_to_start() {
         .unwrap();
     let said = String::from_utf8_lossy(&ran.stderr);
     assert_eq!(ran.status.code(), Some(1), "{said}");
-    assert!(said.contains("ringlog start takes it over"), "{said}");
+    assert!(said.contains("run `ringlog start` to import it"), "{said}");
     assert!(
         contents(directory.path()) == before,
         "something was changed"

@@ -8,14 +8,11 @@ use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 
 use nix::libc;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, SysconfVar, sysconf};
 
 use crate::broker::settings;
 use crate::eventually;
 use crate::wire::Wire;
-
-/// Pages of `/proc/PID/statm`, bytes.
-const PAGE_SIZE: usize = 4096;
 
 /// The limit that a broker may raise its own to.
 const HARD_DESCRIPTORS_MAX: u64 = 4096;
@@ -69,6 +66,18 @@ impl BrokerProcess {
         BrokerProcess::start_with(directory, more, "error", Stdio::from(log))
     }
 
+    /// Starts a broker and runs `before` in the child process just before the binary.
+    pub(crate) fn start_after(
+        directory: &Path,
+        more: &[&str],
+        before: impl FnMut() -> std::io::Result<()> + Send + Sync + 'static,
+    ) -> BrokerProcess {
+        let mut command = command(directory, more);
+        // SAFETY: the tests make only plain system calls there.
+        unsafe { command.pre_exec(before) };
+        BrokerProcess::spawn(command, "error", Stdio::inherit())
+    }
+
     /// Starts one by another program with its arguments, which becomes it.
     pub(crate) fn start_by(program: &[&str], directory: &Path) -> BrokerProcess {
         let ringlog = command(directory, &[]);
@@ -115,6 +124,10 @@ impl BrokerProcess {
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     pub(crate) fn connect(&self) -> Wire {
@@ -181,7 +194,7 @@ impl BrokerProcess {
     pub(crate) fn resident_size(&self) -> usize {
         let statm = std::fs::read_to_string(format!("/proc/{}/statm", self.child.id())).unwrap();
         let pages: usize = statm.split(' ').nth(1).unwrap().parse().unwrap();
-        pages * PAGE_SIZE
+        pages * sysconf(SysconfVar::PAGE_SIZE).unwrap().unwrap() as usize
     }
 }
 

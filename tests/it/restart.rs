@@ -260,7 +260,7 @@ fn the_advice_of_a_start_keeps_the_records() {
         ringlog::types::TopicId(*topic.id.as_bytes())
     );
     assert!(line("partition=t-0").contains(&second_line), "{said}");
-    assert!(line("partition=t-1").contains("records are gone"), "{said}");
+    assert!(line("partition=t-1").contains("records are lost"), "{said}");
     assert!(
         line("partition=t-2").contains("move ringlog-checkpoint out"),
         "{said}"
@@ -307,7 +307,7 @@ fn a_start_tells_of_a_directory_that_was_renamed_and_its_records_can_be_had_back
         let mut lines = said.lines();
         lines.any(|line| words.iter().all(|word| line.contains(word)))
     };
-    assert!(has(["partition=t-0", "records are gone"]), "{said}");
+    assert!(has(["partition=t-0", "records are lost"]), "{said}");
     assert!(has(["directory=t-old-0", "topic=t"]), "{said}");
     assert!(has(["directory=events-0-1", "topic=events"]), "{said}");
     assert_eq!(said_at_a_start(&data, &log), "");

@@ -25,7 +25,7 @@ const THAW: libc::Ioctl = 0xc004_5878_u32 as libc::Ioctl;
 /// Bytes that are written at once to fill a disk.
 const FILL_SIZE: usize = 64 << 10;
 
-fn runs(command: &mut Command) -> bool {
+pub(crate) fn runs(command: &mut Command) -> bool {
     command.output().is_ok_and(|done| done.status.success())
 }
 
@@ -49,7 +49,7 @@ fn mount_image(image: &Path, at: &Path, options: &str) -> bool {
     )
 }
 
-fn unmount(at: &Path) {
+pub(crate) fn unmount(at: &Path) {
     // Not mounted where mounting failed.
     let _ = Command::new("umount").arg(at).output();
 }
@@ -57,7 +57,7 @@ fn unmount(at: &Path) {
 /// What can be mounted here, as `.ci/run` has found.
 const MOUNTS: &str = "RINGLOG_MOUNTS";
 
-fn skipped() {
+pub(crate) fn skipped() {
     let reason = "an image cannot be mounted (not root, or no loop devices)";
     let found = std::env::var(MOUNTS).unwrap_or_default();
     assert!(!found.contains("loop"), "{reason}, but {MOUNTS}={found}");

@@ -222,16 +222,6 @@ fn the_containers_profile_lets_io_uring_through() {
 }
 
 #[test]
-fn a_directory_in_memory() {
-    let Ok(directory) = tempfile::tempdir_in("/dev/shm") else {
-        eprintln!("skipped: there is no /dev/shm to write to");
-        return;
-    };
-    let failed = in_vain(directory.path(), &[]);
-    failed.check(&[name(directory.path()), "tmpfs", "log.dirs"]);
-}
-
-#[test]
 fn a_directory_with_something_else_in_it() {
     let directory = directory();
     let precious = directory.path().join("precious.txt");

@@ -238,7 +238,7 @@ fn after_a_failed_flush_nothing_is_believed_until_the_machine_starts_anew() {
             path.to_string_lossy().contains(failing)
         });
         let said = fails(&sim);
-        assert!(said.contains("cannot be taken over"), "{said}");
+        assert!(said.contains("cannot be imported"), "{said}");
         let said = fails(&sim);
         assert!(said.contains("a flush failed here before"), "{said}");
         assert_eq!(check_crash(&sim, &files), Left::Kafkas);

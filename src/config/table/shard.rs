@@ -8,8 +8,17 @@ pub(super) const KEYS: &[Key] = &[
         .default("0")
         .valid(Valid::Between(0, 1024))
         .doc(
-            "The number of shards, each of which is one thread. 0 uses one for each CPU that the \
-             affinity mask and the cgroup CPU quota allow. The maximum is 16 for each such CPU.",
+            "The number of shards, each of which is one thread. 0 uses one for each CPU that \
+             `shard.cpus` lists or, without a list, that the affinity mask and the cgroup CPU \
+             quota allow. The maximum is 16 for each such CPU.",
+        ),
+    Key::broker("shard.cpus", Kind::String)
+        .own()
+        .default("auto")
+        .doc(
+            "The CPUs to pin the shards to. `auto` pins them only if there is exactly one shard \
+             for each CPU in the affinity mask. `none` never pins them. A list such as `2-5,8` \
+             pins them in that order, starting over if there are more shards than CPUs.",
         ),
     Key::broker("shard.request.memory.bytes", Kind::Long)
         .own()

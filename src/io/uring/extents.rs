@@ -63,7 +63,12 @@ pub(super) fn are_own(file: &File, size: u64) -> Result<bool> {
         // says that there is room for.
         let asked = unsafe { libc::ioctl(file.as_raw_fd(), FIEMAP, &raw mut request) };
         if asked != 0 {
-            return Err(Error::last_os_error());
+            let error = Error::last_os_error();
+            // Without FIEMAP (tmpfs, NFS), no block is known to be the file's own.
+            return match error.raw_os_error() {
+                Some(libc::EOPNOTSUPP) => Ok(false),
+                _ => Err(error),
+            };
         }
         let extents = &request.extents[..request.extent_count as usize];
         if extents.is_empty() {

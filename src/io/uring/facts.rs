@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::Result;
+use std::io::{Error, Result};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,9 @@ use crate::io::{DiskFacts, DiskSpace, FileSystem, WRITE_UNIT, WriteCache};
 
 /// Block size where no device says one (tmpfs, network).
 const BLOCK_SIZE_UNKNOWN: u32 = WRITE_UNIT as u32;
+
+/// `RAMFS_MAGIC`. ramfs is treated as tmpfs.
+const RAMFS_MAGIC: statfs::FsType = statfs::FsType(0x8584_58f6);
 
 /// `FS_IOC_GETFLAGS`, `_IOR('f', 1, long)`.
 const GET_FLAGS: libc::Ioctl = 0x8008_6601_u32 as libc::Ioctl;
@@ -44,11 +47,30 @@ fn space_of(path: &Path) -> Result<DiskSpace> {
     let metadata = fs::metadata(path)?;
     let space = statvfs::statvfs(path)?;
     let fragment_size = space.fragment_size();
+    let is_unlimited_memory = space.blocks() == 0
+        && file_system_of(statfs::statfs(path)?.filesystem_type()) == FileSystem::Tmpfs;
+    let (free_bytes, total_bytes) = match is_unlimited_memory {
+        // ramfs, and tmpfs with `size=0`, report no blocks at all.
+        true => (memory_size("MemAvailable:")?, memory_size("MemTotal:")?),
+        false => (
+            space.blocks_available() * fragment_size,
+            space.blocks() * fragment_size,
+        ),
+    };
     Ok(DiskSpace {
         directory: (metadata.dev(), metadata.ino()),
-        free_bytes: space.blocks_available() * fragment_size,
-        total_bytes: space.blocks() * fragment_size,
+        free_bytes,
+        total_bytes,
     })
+}
+
+/// Returns a field of `/proc/meminfo` in bytes.
+fn memory_size(field: &str) -> Result<u64> {
+    let text = fs::read_to_string("/proc/meminfo")?;
+    let value = text.lines().find_map(|line| line.strip_prefix(field));
+    let kib = value.and_then(|value| value.split_whitespace().next()?.parse::<u64>().ok());
+    let kib = kib.ok_or_else(|| Error::other(format!("/proc/meminfo has no field {field}")))?;
+    Ok(kib << 10)
 }
 
 fn facts_of(path: &Path) -> Result<DiskFacts> {
@@ -103,7 +125,7 @@ fn file_system_of(kind: statfs::FsType) -> FileSystem {
         statfs::EXT4_SUPER_MAGIC => FileSystem::Ext4,
         statfs::XFS_SUPER_MAGIC => FileSystem::Xfs,
         statfs::BTRFS_SUPER_MAGIC => FileSystem::Btrfs,
-        statfs::TMPFS_MAGIC => FileSystem::Tmpfs,
+        statfs::TMPFS_MAGIC | RAMFS_MAGIC => FileSystem::Tmpfs,
         other => FileSystem::Other(other.0),
     }
 }

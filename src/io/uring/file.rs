@@ -15,6 +15,7 @@ use bytes::{Bytes, BytesMut};
 use glommio::io::{DmaFile, OwnedDmaFile};
 
 use super::descriptors::descriptor_of;
+use super::direct;
 use super::errors::os_error;
 use super::extents;
 use super::handle::Handle;
@@ -69,16 +70,12 @@ impl Handle {
                         format!("{} is not a regular file", name.display()),
                     ));
                 }
+                direct::bypass_page_cache(&anchor)?;
                 Ok((anchor, metadata.dev()))
             })
             .await?;
         primer::prime(self, parent_of(path), device).await?;
-        let file = glommio::io::OpenOptions::new()
-            .read(true)
-            .write(write)
-            .dma_open(descriptor_path(anchor.as_raw_fd()))
-            .await
-            .map_err(os_error)?;
+        let file = direct::dma_file(&anchor).await?;
         drop(anchor);
         let file = UringFile {
             handle: self.clone(),
@@ -128,7 +125,8 @@ impl UringFile {
                     return Err(Error::new(
                         ErrorKind::WouldBlock,
                         format!(
-                            "{} is still locked after {patience:?}: stop the process that has it",
+                            "{} is still locked after {patience:?}; stop the process that holds \
+                             it",
                             path.display()
                         ),
                     ));

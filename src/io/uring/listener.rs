@@ -14,8 +14,8 @@ use super::errors::os_error;
 use super::handle::{Handle, InFlight};
 use crate::io::{Notify, SocketBuffers};
 
-/// Connections that the kernel holds for a listener before it accepts them.
-const LISTEN_BACKLOG: i32 = 1024;
+/// Connections that may wait to be accepted. The kernel caps this at `net.core.somaxconn`.
+const LISTEN_BACKLOG: i32 = i32::MAX;
 /// Connections (or errors) accepted ahead of [`UringListener::accept`].
 const ACCEPTED_AHEAD_MAX: usize = 16;
 
@@ -48,6 +48,7 @@ impl Handle {
         &self,
         address: SocketAddr,
         buffers: SocketBuffers,
+        is_dual_stack: bool,
     ) -> Result<UringListener> {
         self.listeners_closed().await;
         let socket = Socket::new(
@@ -58,7 +59,7 @@ impl Handle {
         // Not SO_REUSEPORT: with it a second broker would take half of the first one's connections.
         socket.set_reuse_address(true)?;
         if address.is_ipv6() {
-            socket.set_only_v6(!address.ip().is_unspecified())?;
+            socket.set_only_v6(!is_dual_stack)?;
         }
         // Accepted sockets inherit them; the window that is offered depends on the receiving one.
         if let Some(size) = buffers.send_size {
@@ -180,5 +181,42 @@ impl UringSocket {
         let stream = TcpStream::from(descriptor_of(stream).try_clone_to_owned()?);
         let peer = stream.peer_addr()?;
         Ok(UringSocket { stream, peer })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::AsRawFd;
+
+    use nix::libc;
+
+    use super::*;
+    use crate::io::reactor::Side;
+    use crate::io::{ReactorOptions, start};
+
+    #[test]
+    fn the_backlog_is_somaxconn() {
+        let started = start(ReactorOptions::default(), |reactor| async move {
+            let Side::Uring(handle) = &reactor.side else {
+                panic!("`start` uses io_uring");
+            };
+            let address = SocketAddr::from(([127, 0, 0, 1], 0));
+            let listening = handle.listen(address, SocketBuffers::default(), false);
+            let listener = listening.await.unwrap();
+            // SAFETY: zeros are a valid `tcp_info`, and the kernel writes at most `size` bytes.
+            unsafe {
+                let mut info: libc::tcp_info = std::mem::zeroed();
+                let mut size = size_of_val(&info) as libc::socklen_t;
+                let (socket, into) = (listener.socket.as_raw_fd(), (&raw mut info).cast());
+                let result =
+                    libc::getsockopt(socket, libc::SOL_TCP, libc::TCP_INFO, into, &mut size);
+                assert_eq!(result, 0);
+                // For a listening socket, this field holds the backlog.
+                info.tcpi_sacked
+            }
+        });
+        let backlog = started.unwrap().join().remove(0).unwrap();
+        let somaxconn = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+        assert_eq!(backlog.to_string(), somaxconn.trim());
     }
 }

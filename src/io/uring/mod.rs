@@ -6,7 +6,8 @@
 //! | `start` | the threads, their placement, their end |
 //! | `handle`, `tasks` | clocks, timers, tasks, randomness, blocking calls |
 //! | `memory` | aligned, zeroed memory for one write |
-//! | `file`, `primer`, `extents` | files opened for direct IO |
+//! | `locked_memory` | ring sizes and registered buffers under RLIMIT_MEMLOCK |
+//! | `file`, `direct`, `primer`, `extents` | files opened for direct IO |
 //! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
 //! | `descriptors` | how many there are; glommio's, borrowed |
 //! | `listener`, `stream` | connections |
@@ -22,10 +23,8 @@
 //!   that the process may use.
 //! - `spawn_local` polls the new task inside the call. Tasks are spawned through the queue instead:
 //!   a caller may hold a `RefCell` that its new task wants, as in the simulation.
-//! - Files are opened through `/proc/self/fd`: glommio stats the path that it was given and panics
-//!   when the name is renamed meanwhile; this one cannot be.
-//! - The first direct open on a device decides, per executor, whether it is polled, which some
-//!   kernels do for ever: see `primer`.
+//! - glommio never opens a data file: every `DmaFile` comes from `direct`. One opened by glommio
+//!   could panic, be polled, or read into the buffers that `locked_memory` has unregistered.
 //! - A task that waits when its executor ends is never dropped; ours are, with what they hold.
 //! - A dropped `DmaFile` is closed by the executor's next turn, or never when there is none: ours
 //!   close at once, so that a lock is gone when the file is.
@@ -37,6 +36,7 @@
 )]
 
 mod descriptors;
+mod direct;
 mod directory;
 mod errors;
 mod extents;
@@ -44,6 +44,7 @@ mod facts;
 mod file;
 mod handle;
 mod listener;
+mod locked_memory;
 mod memory;
 mod mesh;
 mod preflight;
@@ -62,5 +63,6 @@ pub use listener::{UringListener, UringSocket};
 pub use memory::DmaMemory;
 pub use mesh::{UringMesh, UringMeshBuilder};
 pub use preflight::{PreflightError, available_cpus, preflight, preflight_threads};
+pub(crate) use preflight::{allowed_cpus, pinnable_cpus};
 pub use start::{ShardError, Shards, StartError, start};
 pub use stream::{UringCloser, UringReader, UringStream, UringWriter};

@@ -2,16 +2,19 @@
 
 use std::fs;
 use std::num::NonZeroUsize;
-use std::os::fd::{FromRawFd, OwnedFd};
 
 use nix::errno::Errno;
 use nix::libc;
+use nix::sched::{CpuSet, sched_setaffinity};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::utsname::uname;
+use nix::unistd::Pid;
 
+use super::locked_memory;
 use super::start::blocking_thread_count;
 
-/// Locked memory that the rings need, whoever runs them: glommio refuses to start below it.
+/// glommio does not start below this limit, even as root. The rings may need more: see
+/// `locked_memory`.
 const MEMLOCK_MIN: u64 = 512 << 10;
 /// Open files below which not even a small broker gets anywhere.
 const OPEN_FILES_MIN: u64 = 1024;
@@ -23,27 +26,25 @@ const OTHER_THREADS_PER_SHARD: usize = 4;
 /// process's own. 5.10.162 has that io_uring, too; 5.11 never got it.
 const KERNEL_MIN: (u32, u32, u32) = (5, 10, 162);
 const FOLLOWING_KERNEL_MIN: (u32, u32) = (5, 12);
-/// Size of `struct io_uring_params`.
-const RING_PARAMS_SIZE: usize = 120;
 
 /// Why no reactor can start on this machine.
 #[derive(Debug, thiserror::Error)]
 pub enum PreflightError {
     #[error(
-        "the limit on locked memory (RLIMIT_MEMLOCK) is {hard} bytes and io_uring needs \
-         {MEMLOCK_MIN}: raise it, with `ulimit -l 1024`, LimitMEMLOCK=infinity in the systemd \
-         unit, or `docker run --ulimit memlock=-1`"
+        "the locked memory limit (RLIMIT_MEMLOCK) is {hard} bytes, below the minimum of \
+         {MEMLOCK_MIN}: raise it with `ulimit -l 8192`, LimitMEMLOCK=infinity in the systemd unit \
+         or `docker run --ulimit memlock=-1`"
     )]
     LockedMemory { hard: u64 },
     #[error(
-        "the limit on open files (RLIMIT_NOFILE) is {hard} and at least {OPEN_FILES_MIN} are \
-         needed: raise it, with `ulimit -n 100000`, LimitNOFILE=1000000 in the systemd unit, or \
-         `docker run --ulimit nofile=1000000`"
+        "the open file limit (RLIMIT_NOFILE) is {hard}, below the minimum of {OPEN_FILES_MIN}: \
+         raise it with `ulimit -n 100000`, LimitNOFILE=1000000 in the systemd unit or `docker run \
+         --ulimit nofile=1000000`"
     )]
     OpenFiles { hard: u64 },
     #[error(
-        "{limit} threads are allowed here ({place}), and {needed} are needed: raise that, with \
-         `ulimit -u`, TasksMax= in the systemd unit, or `docker run --pids-limit`, or set fewer \
+        "the thread limit ({place}) is {limit}, but the broker needs {needed} threads: raise it \
+         with `ulimit -u`, TasksMax= in the systemd unit or `docker run --pids-limit`, or lower \
          `shards`"
     )]
     Threads {
@@ -52,26 +53,30 @@ pub enum PreflightError {
         needed: u64,
     },
     #[error(
-        "io_uring is switched off (kernel.io_uring_disabled={setting}): switch it on with \
-         `sysctl -w kernel.io_uring_disabled=0`"
+        "io_uring is disabled (kernel.io_uring_disabled={setting}): enable it with `sysctl -w \
+         kernel.io_uring_disabled=0`"
     )]
     SwitchedOff { setting: String },
     #[error(
-        "io_uring is forbidden ({errno}), most likely by a container's seccomp profile: allow \
-         io_uring_setup, io_uring_enter and io_uring_register in it, or run with \
-         `docker run --security-opt seccomp=unconfined`"
+        "io_uring is blocked ({errno}), probably by a container's seccomp profile: allow \
+         io_uring_setup, io_uring_enter and io_uring_register in the profile, or use `docker run \
+         --security-opt seccomp=unconfined`"
     )]
     Forbidden { errno: Errno },
     #[error(
-        "the kernel is {release}, whose io_uring cannot open the broker's files: run Linux \
-         {}.{}.{} or a later one, but not 5.11",
+        "Linux {release} lacks io_uring features that Ringlog needs: upgrade to Linux {}.{}.{} or \
+         later, excluding 5.11",
         KERNEL_MIN.0,
         KERNEL_MIN.1,
         KERNEL_MIN.2
     )]
     KernelTooOld { release: String },
-    #[error("io_uring cannot be set up: {errno}")]
+    #[error("cannot set up io_uring: {}", setup_failure(*errno))]
     Setup { errno: Errno },
+}
+
+fn setup_failure(errno: Errno) -> std::io::Error {
+    locked_memory::explain(errno.into(), 1, locked_memory::FULL_RING_DEPTH)
 }
 
 /// Checks that reactors can start, and raises the limits on locked memory and open files as far as
@@ -140,17 +145,10 @@ fn raise_limit(resource: Resource) -> u64 {
 }
 
 fn try_ring() -> Result<(), PreflightError> {
-    let mut params = [0u64; RING_PARAMS_SIZE / 8];
-    // SAFETY: the parameters are as large as the kernel's struct and zero, which is valid.
-    let result = unsafe { libc::syscall(libc::SYS_io_uring_setup, 1u32, params.as_mut_ptr()) };
-    if let Ok(descriptor) = i32::try_from(result)
-        && descriptor >= 0
-    {
-        // SAFETY: the kernel has just given us this descriptor.
-        drop(unsafe { OwnedFd::from_raw_fd(descriptor) });
+    let Err(error) = locked_memory::try_ring() else {
         return Ok(());
-    }
-    let errno = Errno::last();
+    };
+    let errno = Errno::from_raw(error.raw_os_error().unwrap_or_default());
     let setting = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
     let setting = setting.trim();
     Err(match errno {
@@ -195,7 +193,7 @@ fn kernel_version(release: &str) -> Option<(u32, u32)> {
 }
 
 /// The cores that this process may use: its affinity mask, cut to what the cgroup's quota pays for
-/// (rounded down, at least one). One shard goes on each.
+/// (rounded down, at least one). Their number is the default shard count.
 pub fn available_cpus() -> Vec<usize> {
     let mut cpus = allowed_cpus();
     let quota = std::thread::available_parallelism().map_or(cpus.len(), NonZeroUsize::get);
@@ -203,8 +201,22 @@ pub fn available_cpus() -> Vec<usize> {
     cpus
 }
 
-/// The affinity mask.
-pub(super) fn allowed_cpus() -> Vec<usize> {
+/// Returns the online CPUs of this process's cpuset. They may exceed the affinity mask, which by
+/// default excludes isolated CPUs.
+pub(crate) fn pinnable_cpus() -> Vec<usize> {
+    // The kernel reduces a full mask to the permitted CPUs. A new thread keeps the caller's mask.
+    let probe = std::thread::Builder::new().spawn(|| {
+        let mut all = CpuSet::new();
+        (0..CpuSet::count()).try_for_each(|cpu| all.set(cpu)).ok()?;
+        sched_setaffinity(Pid::from_raw(0), &all).ok()?;
+        Some(allowed_cpus())
+    });
+    let probed = probe.ok().and_then(|probe| probe.join().ok().flatten());
+    probed.unwrap_or_else(allowed_cpus)
+}
+
+/// Returns the CPUs in the calling thread's affinity mask, in ascending order.
+pub(crate) fn allowed_cpus() -> Vec<usize> {
     let mut cpus: Vec<usize> = core_affinity::get_core_ids()
         .unwrap_or_default()
         .into_iter()

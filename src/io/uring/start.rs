@@ -11,6 +11,7 @@ use glommio::{CpuSet, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacem
 
 use super::errors::os_error;
 use super::handle::{BLOCKING_CALLS_MAX, Handle};
+use super::locked_memory;
 use super::memory::bound_kept_memory;
 use super::preflight::allowed_cpus;
 use super::workers::raise_worker_limit;
@@ -20,23 +21,20 @@ use crate::types::ShardId;
 
 /// The longest that an executor sleeps: bounds what a lost wake-up can cost.
 const HEARTBEAT: Duration = Duration::from_millis(10);
-/// Memory registered with the rings of each shard; the least that glommio takes. It is pinned, and
-/// only small reads use it.
-const REGISTERED_MEMORY_SIZE: usize = 64 << 10;
-/// Entries in each of a shard's rings: how many operations one turn of the reactor can submit.
-const RING_DEPTH: usize = 256;
+/// The size of glommio's buffer pool for small reads; the smallest that it accepts.
+const READ_POOL_SIZE: usize = 64 << 10;
 /// How long the other shards get to end by themselves after one has panicked.
 const PANIC_GRACE: Duration = Duration::from_secs(5);
 
 /// Why the shards were not started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("the thread of shard {shard} cannot be started: {source}")]
+    #[error("cannot start the thread of shard {shard}: {source}")]
     Thread {
         shard: ShardId,
         source: std::io::Error,
     },
-    #[error("the reactor of shard {shard} cannot be started: {source}")]
+    #[error("cannot start the reactor of shard {shard}: {source}")]
     Reactor {
         shard: ShardId,
         source: std::io::Error,
@@ -49,7 +47,7 @@ pub enum ShardError {
     #[error("shard {shard} panicked: {message}")]
     Panicked { shard: ShardId, message: String },
     #[error(
-        "shard {shard} was still running {} s after another one had panicked",
+        "shard {shard} was still running {} s after another shard panicked",
         PANIC_GRACE.as_secs()
     )]
     LeftRunning { shard: ShardId },
@@ -76,7 +74,7 @@ where
 {
     bound_kept_memory();
     let epoch = Instant::now();
-    let (made_sender, made) = mpsc::channel();
+    let ring_depth = locked_memory::ring_depth(options.shard_count);
     let (outcome_sender, outcomes) = mpsc::channel();
     let mut threads = Vec::with_capacity(options.shard_count);
     let mut starters = Vec::with_capacity(options.shard_count);
@@ -84,17 +82,18 @@ where
         let shard = ShardId(u16::try_from(index).expect("shards are numbered by 16 bits"));
         let (go_sender, go) = mpsc::channel::<Go>();
         let (options, body) = (options.clone(), body.clone());
-        let (made_sender, outcome_sender) = (made_sender.clone(), outcome_sender.clone());
+        let (made_sender, made) = mpsc::channel();
+        let outcome_sender = outcome_sender.clone();
         let thread = Builder::new()
             .name(format!("{}-{index}", options.name))
             .spawn(move || {
-                let made = make_executor(&options, index);
+                let made = make_executor(&options, index, ring_depth);
                 let (executor, made) = match made {
                     Ok(executor) => (Some(executor), Ok(())),
                     Err(error) => (None, Err(error)),
                 };
-                // The receiver stays until all have reported; then it is told to go, or dropped.
-                let _ = made_sender.send((shard, made));
+                // `go` is dropped instead of signalled if any shard fails to start.
+                let _ = made_sender.send(made);
                 let (Some(executor), Ok(Go)) = (executor, go.recv()) else {
                     return;
                 };
@@ -107,9 +106,8 @@ where
             .map_err(|source| StartError::Thread { shard, source })?;
         threads.push(thread);
         starters.push(go_sender);
-    }
-    for _ in 0..options.shard_count {
-        let (shard, made) = made.recv().expect("every thread reports once");
+        // One at a time: until its buffers are unregistered, a shard locks much more memory.
+        let made = made.recv().expect("every thread reports once");
         made.map_err(|source| StartError::Reactor { shard, source })?;
     }
     for starter in starters {
@@ -124,19 +122,26 @@ pub(super) fn blocking_thread_count(directory_count: usize) -> usize {
     (directory_count + 1) * BLOCKING_CALLS_MAX
 }
 
-fn make_executor(options: &ReactorOptions, index: usize) -> std::io::Result<LocalExecutor> {
+fn make_executor(
+    options: &ReactorOptions,
+    index: usize,
+    ring_depth: usize,
+) -> std::io::Result<LocalExecutor> {
     let placement = match options.cpus.get(index % options.cpus.len().max(1)) {
         Some(&cpu) => Placement::Fixed(cpu),
         None => all_allowed_cpus(),
     };
     let thread_count = blocking_thread_count(options.directory_count);
-    LocalExecutorBuilder::new(placement)
-        .spin_before_park(options.spin_before_park)
-        .io_memory(REGISTERED_MEMORY_SIZE)
-        .ring_depth(RING_DEPTH)
-        .blocking_thread_pool_placement(PoolPlacement::Unbound(thread_count))
-        .make()
-        .map_err(os_error)
+    let made = locked_memory::create_executor(|| {
+        LocalExecutorBuilder::new(placement.clone())
+            .spin_before_park(options.spin_before_park)
+            .io_memory(READ_POOL_SIZE)
+            .ring_depth(ring_depth)
+            .blocking_thread_pool_placement(PoolPlacement::Unbound(thread_count))
+            .make()
+            .map_err(os_error)
+    });
+    made.map_err(|error| locked_memory::explain(error, options.shard_count, ring_depth))
 }
 
 /// Not pinned, but bound all the same: glommio spins only on an executor that is bound.

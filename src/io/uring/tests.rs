@@ -118,7 +118,10 @@ fn a_copy_that_shares_a_file_or_its_blocks_is_noticed() {
             assert!(!file.has_one_name().unwrap());
             std::fs::remove_file(&copy).unwrap();
             assert!(file.has_one_name().unwrap());
-            assert!(file.has_own_blocks().await.unwrap());
+            let facts = reactor.disk().facts(path.parent().unwrap()).await.unwrap();
+            // tmpfs has no blocks, so its files are never recycled.
+            let has_blocks = facts.file_system != FileSystem::Tmpfs;
+            assert_eq!(file.has_own_blocks().await.unwrap(), has_blocks);
             // XFS and btrfs can do that, ext4 cannot.
             if shares_blocks(&path, &copy) {
                 assert!(!file.has_own_blocks().await.unwrap());

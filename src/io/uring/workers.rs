@@ -28,7 +28,7 @@ pub(super) fn raise_worker_limit() {
 }
 
 /// The rings of this process; those of other threads get the same limit.
-fn rings() -> Vec<RawFd> {
+pub(super) fn rings() -> Vec<RawFd> {
     let entries = fs::read_dir("/proc/self/fd")
         .into_iter()
         .flatten()

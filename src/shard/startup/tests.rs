@@ -85,5 +85,7 @@ fn a_disk_that_may_lose_records_is_told() {
     assert_eq!(told(|_| {}), "");
     assert!(told(|facts| facts.barriers_off = true).contains("barriers are off"));
     assert!(told(|facts| facts.journal = Some(false)).contains("tune2fs -O has_journal"));
-    assert!(told(|facts| facts.is_direct = false).contains("each file is synced by itself"));
+    assert!(told(|facts| facts.is_direct = false).contains("each file is synced separately"));
+    let tmpfs = told(|facts| (facts.file_system, facts.journal) = (FileSystem::Tmpfs, Some(false)));
+    assert!(tmpfs.contains("nothing is durable") && !tmpfs.contains("tune2fs"));
 }

@@ -10,7 +10,7 @@ use super::steps::{KAFKAS_META_PROPERTIES, KAFKAS_METADATA_LOG, METADATA_LOG};
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::controller::bootstrap_records;
 use crate::io::{DirEntry, Disk, IoClass, OpenOptions, Reactor};
-use crate::log::{KafkasLog, examine, extension, parse_segment_name};
+use crate::log::{KafkasLog, examine, extension, is_foreign_entry, parse_segment_name};
 use crate::log_state::{MetaProperties, RecoveryCheckpoint, decode_offsets};
 use crate::metadata::kraft::{KraftError, KraftImage, translate};
 use crate::metadata::{ConfigResource, GROUP_METADATA_TOPIC, MetadataImage, MetadataRecord};
@@ -152,6 +152,9 @@ async fn check_places(disk: &Disk, path: &Path, entries: &[DirEntry]) -> Result<
     };
     let own = device_of(path).await?;
     for DirEntry { name, is_dir, .. } in entries {
+        if is_foreign_entry(name) {
+            continue;
+        }
         // A link counts as no directory here, and no partition may be one.
         if (*is_dir || name == METADATA_LOG) && device_of(&path.join(name)).await? != own {
             return refuse(format!(
@@ -169,7 +172,7 @@ fn check_directories(entries: &[DirEntry], image: &MetadataImage) -> Result<(), 
         .collect();
     for entry in entries.iter().filter(|entry| entry.is_dir) {
         let name = &entry.name;
-        let is_expected = name == METADATA_LOG || name == "lost+found" || known.contains(name);
+        let is_expected = name == METADATA_LOG || is_foreign_entry(name) || known.contains(name);
         if is_expected || name.ends_with(DELETED_SUFFIX) {
             continue;
         }

@@ -8,7 +8,9 @@ use super::super::metadata_log::MetadataLog;
 use super::TakeOverError;
 use super::plan::{META_PROPERTIES, Plan, read_identity};
 use crate::io::{Disk, Reactor};
-use crate::log::{CHECKPOINT_FILE, DirectoryOptions, LogDirectory, TailBudget, adopt};
+use crate::log::{
+    CHECKPOINT_FILE, DirectoryOptions, LogDirectory, TailBudget, adopt, move_by_entry,
+};
 
 /// What Kafka's `meta.properties` is called once the directory is not Kafka's any more.
 pub(in crate::shard) const KAFKAS_META_PROPERTIES: &str = "meta.properties.kafka";
@@ -90,7 +92,12 @@ pub(super) async fn finish(reactor: &Reactor, path: &Path) -> Result<(), TakeOve
     // It is durable now at the latest, also if the start that did it died before.
     sync(&disk, path).await?;
     if exists(&disk, &place).await? && !exists(&disk, &place.join(CHECKPOINT_FILE)).await? {
-        rename(&disk, &place, &kafkas).await?;
+        match disk.rename(&place, &kafkas).await {
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+                move_by_entry(&disk, &place, &kafkas).await?;
+            }
+            renamed => renamed.map_err(|error| TakeOverError::io(&place, error))?,
+        }
         sync(&disk, path).await?;
     }
     if !exists(&disk, &place).await? {
