@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::checkpoint::CheckpointFile;
 use super::committer::FlushPhase;
+use super::open_error::OpenError;
 use super::reader::{ReadAhead, Turn};
 use super::segment::Segment;
 use super::spare::Spare;
@@ -289,8 +290,17 @@ impl Log {
         directory: &LogDirectory,
         options: OpenLog,
     ) -> Result<(Log, RecoveryReport), LogError> {
+        let opened = Log::open_with_cause(directory, options).await;
+        opened.map_err(|failure| failure.error().clone())
+    }
+
+    /// Opens a log like [`Log::open`], and classifies a failure by its remedy.
+    pub(crate) async fn open_with_cause(
+        directory: &LogDirectory,
+        options: OpenLog,
+    ) -> Result<(Log, RecoveryReport), OpenError> {
         let opened = super::recovery::open(directory, options).await;
-        opened.inspect_err(|error| directory.fail_if_flush(error))
+        opened.inspect_err(|failure| directory.fail_if_flush(failure.error()))
     }
 
     pub fn partition(&self) -> &TopicPartition {

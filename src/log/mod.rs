@@ -52,6 +52,7 @@ mod landmark;
 )]
 mod log;
 mod lower_layer;
+mod open_error;
 mod read_types;
 mod reader;
 mod recovery;
@@ -98,6 +99,7 @@ pub use judgement::Judgement;
 pub use landmark::{DamageReport, Landmark, Landmarks};
 pub use log::{Log, OpenLog, RecoveryReport};
 pub(crate) use lower_layer::move_by_entry;
+pub(crate) use open_error::OpenError;
 pub use read_types::{ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset};
 pub use reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
 pub use recovery::PARTITION_METADATA;

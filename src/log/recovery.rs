@@ -13,6 +13,7 @@ use super::cut::{cut_file, remove_files, zero_behind};
 use super::index_files::IndexFiles;
 use super::judgement::Judgement;
 use super::log::{Core, LogInner};
+use super::open_error::OpenError;
 use super::recovery_start::Start;
 use super::remainder::Remainder;
 use super::removal::Target;
@@ -54,7 +55,7 @@ pub(super) struct Opening<'a> {
 pub(super) async fn open(
     directory: &LogDirectory,
     options: OpenLog,
-) -> Result<(Log, RecoveryReport), LogError> {
+) -> Result<(Log, RecoveryReport), OpenError> {
     let mut opening = Opening {
         directory,
         path: directory.path().join(options.partition.to_string()),
@@ -236,14 +237,14 @@ impl Opening<'_> {
 
     /// Scans what is behind the recovery point, cuts where the valid batches end, and builds the
     /// log's state.
-    async fn recover(&mut self, start: Start) -> Result<(LogState, Core), LogError> {
+    async fn recover(&mut self, start: Start) -> Result<(LogState, Core), OpenError> {
         let checkpoint = &start.checkpoint;
         let first_scanned = checkpoint.segment_base_offset;
         if !self.files.contains_key(&first_scanned) {
             let reached = start.recovery_point.max(checkpoint.state.log_start_offset);
             if reached > first_scanned {
                 let path = segment_path(&self.path, first_scanned, extension::LOG);
-                return Err(LogError::corrupt(&path, 0, "the segment is gone"));
+                return Err(LogError::corrupt(&path, 0, "the segment is gone").into());
             }
             self.make_segment(first_scanned).await?;
         }
@@ -403,7 +404,7 @@ impl Opening<'_> {
         scan: &mut Scan,
         base_offset: Offset,
         later: &[Offset],
-    ) -> Result<(Rc<Segment>, bool), LogError> {
+    ) -> Result<(Rc<Segment>, bool), OpenError> {
         let path = segment_path(&self.path, base_offset, extension::LOG);
         let file = self.open_segment(&path).await?;
         let segment_scan = SegmentScan {
@@ -689,7 +690,7 @@ impl Scan {
         stop: &ScanStop,
         log_end_offset: Offset,
         later: &[Offset],
-    ) -> Result<(), LogError> {
+    ) -> Result<(), OpenError> {
         let ends_whole = stop.fault.is_empty() && !stop.is_gap;
         let is_between = ends_whole && later.first().is_some_and(|&next| next > log_end_offset);
         if self.has_checkpoint || !(stop.is_gap || is_between) {
@@ -699,6 +700,7 @@ impl Scan {
             "offsets are missing from {log_end_offset} on, and {CHECKPOINT_FILE}, which would say \
              whether they may be, is gone or damaged"
         );
-        Err(LogError::corrupt(path, stop.position, fault))
+        let error = LogError::corrupt(path, stop.position, fault);
+        Err(OpenError::GapWithoutCheckpoint(error))
     }
 }

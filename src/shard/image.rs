@@ -23,8 +23,8 @@ use crate::config::{AckClass, BrokerConfig, Overrides, TopicConfig, unclean_elec
 use crate::controller::LogsAhead;
 use crate::io::{Notify, Semaphore, Task};
 use crate::log::{
-    CHECKPOINT_FILE, DamageReport, Landmark, Log, LogConfig, LogDirectory, LogError, OpenLog,
-    RecoveryReport,
+    CHECKPOINT_FILE, DamageReport, Landmark, Log, LogConfig, LogDirectory, LogError, OpenError,
+    OpenLog, RecoveryReport,
 };
 use crate::metadata::{
     ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, TopicImage, is_internal_topic,
@@ -360,7 +360,7 @@ impl Core {
         let open = || self.open_log(partition, name.clone(), &config);
         let (log, report) = match open_with_retries(&directory, open).await {
             Ok(opened) => opened,
-            Err(error) => return self.open_failed(partition, &name, &directory, &error),
+            Err(failure) => return self.open_failed(partition, &name, &directory, &failure),
         };
         log_missing(&name, &report);
         broken_promise::at_open(self, &log).await;
@@ -382,11 +382,12 @@ impl Core {
         partition: TopicIdPartition,
         name: &TopicPartition,
         directory: &LogDirectory,
-        error: &LogError,
+        failure: &OpenError,
     ) -> Result<(), ShardError> {
+        let error = failure.error();
         if matches!(error, LogError::Corrupt { .. } | LogError::Elsewhere { .. }) {
             // Nothing is truncated, and the other partitions are still served.
-            self.report_offline(name, error);
+            self.report_offline(name, failure);
             self.offline.borrow_mut().insert(partition);
         } else if error.is_out_of_space() {
             // The broker must run so that topics can be deleted to free space.
@@ -439,11 +440,12 @@ impl Core {
         }
     }
 
-    fn report_offline(&self, name: &TopicPartition, error: &LogError) {
+    fn report_offline(&self, name: &TopicPartition, failure: &OpenError) {
         if self.breaks(BrokenPromise::HidesDamage) {
             return;
         }
-        if can_be_cut(error) {
+        let error = failure.error();
+        if failure.can_be_cut() {
             tracing::error!(partition = %name, %error,
                 "the partition is offline. If there is no better copy, its records before the \
                  damage can be had back, and those behind it given up: stop the broker, keep a \
@@ -578,11 +580,11 @@ impl Core {
 async fn open_with_retries(
     directory: &LogDirectory,
     options: impl Fn() -> OpenLog,
-) -> Result<(Log, RecoveryReport), LogError> {
+) -> Result<(Log, RecoveryReport), OpenError> {
     let mut wait = directory.space_wait();
     loop {
-        match Log::open(directory, options()).await {
-            Err(error) if wait.should_repeat(&error).await => {}
+        match Log::open_with_cause(directory, options()).await {
+            Err(failure) if wait.should_repeat(failure.error()).await => {}
             outcome => return outcome,
         }
     }
@@ -640,15 +642,6 @@ fn log_config(broker: &BrokerConfig, topic: &TopicConfig) -> LogConfig {
         retention_size: topic.retention_bytes.filter(|_| deletes),
         file_delete_delay: topic.file_delete_delay,
     }
-}
-
-/// Whether a recovery without the checkpoint ends the log at the damage, rather than refuse it.
-fn can_be_cut(error: &LogError) -> bool {
-    let LogError::Corrupt { path, fault, .. } = error else {
-        return false;
-    };
-    // What names the checkpoint complains that there is none.
-    path.extension().is_some_and(|extension| extension == "log") && !fault.contains(CHECKPOINT_FILE)
 }
 
 /// What recovery did not find.

@@ -222,6 +222,7 @@ fn without_its_checkpoint_a_log_with_gaps_is_offline_and_not_cut() {
             panic!("it is not known whether the gaps are legal");
         };
         assert!(fault.contains("offsets are missing"), "{fault}");
+        assert!(!can_be_cut(&directory, small_segments()).await);
     });
     assert!(
         SEGMENTS.map(|(base, _)| contents(base)) == before,

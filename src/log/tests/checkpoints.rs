@@ -21,6 +21,32 @@ fn set_log_start(sim: &Simulation, log_start_offset: Offset) {
     sim.put_file(MachineId::FIRST, &path, &both).unwrap();
 }
 
+#[test]
+fn removing_the_checkpoint_is_advised_for_a_corrupt_segment_but_not_for_other_files() {
+    for (name, is_advised) in [
+        ("00000000000000000000.log", true),
+        (PARTITION_METADATA, false),
+    ] {
+        let sim = simulation(1);
+        run(&sim, |reactor| async move {
+            let (directory, log) = open(&reactor, small_segments()).await;
+            append(&reactor, &log, 1).await;
+            directory.stop().await.unwrap();
+        });
+        let path = partition_path().join(name);
+        sim.put_file(MachineId::FIRST, &path, b"x").unwrap();
+        run(&sim, |reactor| async move {
+            let directory = open_directory(&reactor).await;
+            let found = can_be_cut(&directory, small_segments()).await;
+            assert_eq!(found, is_advised, "{name}");
+            let checkpoint = partition_path().join(CHECKPOINT_FILE);
+            reactor.disk().remove_file(&checkpoint).await.unwrap();
+            let opened = try_open(&directory, small_segments()).await;
+            assert_eq!(opened.is_ok(), is_advised, "{name}");
+        });
+    }
+}
+
 /// It would move with the end of the log: what is appended were gone after the next start.
 #[test]
 fn a_log_that_ends_before_its_start_is_corrupt_and_stays_as_it_is() {

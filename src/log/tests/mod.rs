@@ -65,13 +65,23 @@ async fn open_broken_directory(reactor: &Reactor, broken_rule: Option<BrokenRule
 }
 
 async fn try_open(directory: &LogDirectory, config: LogConfig) -> Result<Log, LogError> {
-    let options = OpenLog {
+    let opened = Log::open(directory, open_options(config)).await;
+    opened.map(|(log, _)| log)
+}
+
+/// Returns whether the log, which must fail to open, can be recovered by removing its checkpoint.
+async fn can_be_cut(directory: &LogDirectory, config: LogConfig) -> bool {
+    let opened = Log::open_with_cause(directory, open_options(config)).await;
+    opened.err().expect("the log does not open").can_be_cut()
+}
+
+fn open_options(config: LogConfig) -> OpenLog {
+    OpenLog {
         partition: TopicPartition::new("t", 0),
         topic_id: TopicId([7; 16]),
         config,
         on_progress: Rc::new(|_| {}),
-    };
-    Log::open(directory, options).await.map(|(log, _)| log)
+    }
 }
 
 /// A log beside others.
