@@ -119,7 +119,7 @@ struct Reader<'a>(&'a [u8]);
 
 impl Reader<'_> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], BatchError> {
-        let cut_off = BatchError::ControlRecord("cut off");
+        let cut_off = BatchError::ControlRecord("truncated record");
         let (taken, rest) = self.0.split_first_chunk().ok_or(cut_off)?;
         self.0 = rest;
         Ok(*taken)
@@ -143,14 +143,14 @@ impl Reader<'_> {
                 return Ok(value);
             }
         }
-        Err(BatchError::ControlRecord("over-long number"))
+        Err(BatchError::ControlRecord("varint is too long"))
     }
 
     fn skip_tags(&mut self) -> Result<(), BatchError> {
         for _ in 0..self.unsigned()? {
             self.unsigned()?;
             let size = self.unsigned()? as usize;
-            let cut_off = BatchError::ControlRecord("cut off");
+            let cut_off = BatchError::ControlRecord("truncated record");
             self.0 = self.0.get(size..).ok_or(cut_off)?;
         }
         Ok(())
@@ -159,7 +159,9 @@ impl Reader<'_> {
     fn leader_change(&mut self) -> Result<LeaderChange, BatchError> {
         let version = self.i16()?;
         if !(0..=1).contains(&version) {
-            return Err(BatchError::ControlRecord("unknown leader change version"));
+            return Err(BatchError::ControlRecord(
+                "unknown leader change message version",
+            ));
         }
         let leader_id = self.i32()?;
         let voters = self.voters(version)?;

@@ -7,36 +7,41 @@ use crate::types::{ErrorCode, Offset, Timestamp};
 /// (measured on 4.1.1); the message is fit for `error_message` of a Produce response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BatchError {
-    #[error("no record batch")]
+    #[error("the records field contains no batch")]
     Empty,
-    #[error("the batch needs {needed} bytes, {available} are there")]
+    #[error("truncated batch: expected {needed} bytes, found {available}")]
     Truncated { needed: usize, available: usize },
-    #[error("batch length {0} is below that of a header")]
+    #[error("batch length {0} is smaller than the batch header")]
     Length(i32),
-    #[error("message format {0} is no longer written; record batches must have magic 2")]
+    #[error(
+        "message format v{0} is not supported; use a client that sends record batches with magic 2"
+    )]
     OldMagic(i8),
-    #[error("unknown magic {0}")]
+    #[error("unknown magic byte {0}")]
     UnknownMagic(i8),
     #[error("{0} bytes follow the batch; exactly one batch per partition is allowed")]
     MoreThanOne(usize),
-    #[error("base offset is {0}, a producer must send 0")]
+    #[error("base offset is {0}, but a producer must send 0")]
     BaseOffset(Offset),
-    #[error("the batch has {size} bytes, max.message.bytes is {max}")]
+    #[error(
+        "batch size of {size} bytes exceeds max.message.bytes ({max}); send smaller batches or \
+         raise the limit"
+    )]
     TooLarge { size: usize, max: usize },
-    #[error("stored CRC {stored:#010x}, computed {computed:#010x}")]
+    #[error("stored CRC {stored:#010x} does not match the computed {computed:#010x}")]
     Crc { stored: u32, computed: u32 },
-    #[error("record count {count} does not fit last offset delta {last_offset_delta}")]
+    #[error("record count {count} does not match last offset delta {last_offset_delta}")]
     Count { count: i32, last_offset_delta: i32 },
     #[error("clients may not write control records")]
     Control,
-    #[error("producer id {producer_id} with sequence {base_sequence}")]
+    #[error("invalid base sequence {base_sequence} for producer id {producer_id}")]
     Sequence {
         producer_id: i64,
         base_sequence: i32,
     },
     #[error("unknown compression codec {0}")]
     UnknownCodec(u8),
-    #[error("zstd needs Produce version 7")]
+    #[error("zstd compression requires Produce version 7 or later")]
     ZstdTooEarly,
     #[error("a producer may not set the timestamp type to LogAppendTime")]
     TimestampType,
@@ -47,17 +52,17 @@ pub enum BatchError {
         min: Timestamp,
         max: Timestamp,
     },
-    #[error("record {0} has no key, which a compacted topic needs")]
+    #[error("record {0} has no key; a compacted topic requires one")]
     MissingKey(i32),
     #[error("record {index}: {fault}")]
     Record { index: i32, fault: &'static str },
-    #[error("bytes follow the last record")]
+    #[error("unexpected bytes after the last record")]
     TrailingBytes,
-    #[error("the records cannot be decompressed ({0:?})")]
+    #[error("cannot decompress the records ({0:?})")]
     Decompression(Codec),
     #[error("the records exceed {0} bytes when decompressed")]
     DecompressedTooLarge(usize),
-    #[error("control record: {0}")]
+    #[error("invalid control record: {0}")]
     ControlRecord(&'static str),
 }
 

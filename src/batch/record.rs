@@ -147,8 +147,8 @@ impl<'a> Iterator for RecordIter<'a> {
 /// Cuts fields off the front of a record.
 struct Fields<'a>(&'a [u8]);
 
-pub(super) const BAD_VARINT: &str = "cut-off or over-long number";
-pub(super) const CUT_OFF: &str = "a length exceeds the record";
+pub(super) const BAD_VARINT: &str = "truncated or oversized varint";
+pub(super) const CUT_OFF: &str = "a field extends past the end of the record";
 
 impl<'a> Fields<'a> {
     fn varint(&mut self) -> Result<i32, &'static str> {
@@ -178,7 +178,7 @@ impl<'a> Fields<'a> {
     }
 
     fn header(&mut self) -> Result<Header<'a>, &'static str> {
-        let key = self.nullable()?.ok_or("header without key")?;
+        let key = self.nullable()?.ok_or("null header key")?;
         let value = self.nullable()?;
         Ok(Header { key, value })
     }
@@ -191,7 +191,7 @@ impl<'a> Fields<'a> {
             self.header()?;
         }
         if !self.0.is_empty() {
-            return Err("length exceeds the fields");
+            return Err("record length exceeds the size of its fields");
         }
         Ok(Headers { count, bytes })
     }

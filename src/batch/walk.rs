@@ -99,7 +99,7 @@ pub(super) fn walk_records<S: RecordSource>(
     for index in 0..header.record_count {
         let start = record_start(source, index)?;
         if start.offset_delta != index {
-            let fault = "offset deltas must count from 0";
+            let fault = "offset deltas must be consecutive, starting at 0";
             return Err(BatchError::Record { index, fault });
         }
         let timestamp = header.base_timestamp.wrapping_add(start.timestamp_delta);
@@ -185,14 +185,14 @@ impl<S: RecordSource> Body<'_, S> {
         for _ in 0..header_count {
             let key_length = self.varint()?;
             if key_length < 0 {
-                return Err(self.fault("header without key"));
+                return Err(self.fault("null header key"));
             }
             self.skip(key_length)?;
             let value_length = self.varint()?;
             self.skip(value_length)?;
         }
         if self.rest != 0 {
-            return Err(self.fault("length exceeds the fields"));
+            return Err(self.fault("record length exceeds the size of its fields"));
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ enum Command {
     Config(ConfigCommand),
     /// Send records from standard input, one per line
     Produce(ProduceArgs),
-    /// Print records to standard output
+    /// Consume records and print them to standard output
     Consume(ConsumeArgs),
     /// Inspect and verify Ringlog or Kafka log files on disk
     Log(LogArgs),

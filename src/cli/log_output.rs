@@ -36,7 +36,10 @@ impl Write for LogOutput {
         }
         if lost_count > 0 {
             LOST_COUNT.store(0, Ordering::Relaxed);
-            let note = format!("ringlog: lines missing here, for nobody read them: {lost_count}\n");
+            let note = format!(
+                "ringlog: log lines dropped because standard error was not being read: \
+                 {lost_count}\n"
+            );
             stderr.write_all(note.as_bytes())?;
         }
         for piece in line.chunks(PIECE_SIZE) {

@@ -15,22 +15,22 @@ use crate::sim::{Fault, Outcome, SeedOptions, Tally, faults_of, run_seed};
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct SimArgs {
-    /// The seed to play, or the first of several
+    /// Seed to run, or the first seed with --seeds
     #[arg(long, value_name = "N")]
     seed: u64,
-    /// How many seeds to play, one after the other
+    /// Number of consecutive seeds to run
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     seeds: u64,
-    /// Operations of clients in a seed
+    /// Client operations per seed
     #[arg(long, value_name = "M", default_value_t = SeedOptions::STEPS_DEFAULT)]
     steps: u64,
-    /// Leave out a class of faults; several with commas
+    /// Fault classes to disable, separated by commas
     #[arg(long, value_name = "FAULT", value_delimiter = ',')]
     without: Vec<Fault>,
-    /// Write what happened to a file, a line for each thing (one seed only)
+    /// Write an event trace to a file, one event per line (single seed only)
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
-    /// Do not look for a shorter way to a failure
+    /// Do not search for a shorter run that reproduces a failure
     #[arg(long)]
     no_shrink: bool,
 }
@@ -49,7 +49,7 @@ impl SimArgs {
 /// Plays the seeds; the first promise that is not kept ends it.
 pub(super) fn run(args: &SimArgs) -> Result<()> {
     if args.trace.is_some() && args.seeds != 1 {
-        bail!("--trace is for one seed; leave out --seeds");
+        bail!("--trace requires a single seed; remove --seeds");
     }
     let mut tally = Tally::new();
     let mut last = None;
@@ -60,7 +60,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
         tally.merge(&outcome.tally);
         if let (Some(path), Some(trace)) = (&args.trace, &outcome.trace) {
             std::fs::write(path, trace)
-                .with_context(|| format!("the trace cannot be written to {}", path.display()))?;
+                .with_context(|| format!("cannot write the trace to {}", path.display()))?;
         }
         if let Some(violation) = &outcome.violation {
             // Whoever reads the figures or not, it has failed.
@@ -85,8 +85,8 @@ fn print(tally: &Tally, args: &SimArgs, last: &Outcome) -> std::io::Result<()> {
     if args.seeds == 1 {
         writeln!(
             output,
-            "seed {}: {} operations of clients on {} brokers in {:.1} s of simulated time, {} \
-             steps of the world",
+            "seed {}: {} client operations, {} broker starts, {:.1} s of simulated time, {} \
+             simulator steps",
             args.seed,
             last.steps,
             last.lives,
@@ -94,7 +94,7 @@ fn print(tally: &Tally, args: &SimArgs, last: &Outcome) -> std::io::Result<()> {
             last.world_steps
         )?;
         let faults: Vec<&str> = last.faults.iter().map(Fault::name).collect();
-        writeln!(output, "faults of the seed: {}", faults.join(", "))?;
+        writeln!(output, "enabled faults: {}", faults.join(", "))?;
         writeln!(output, "trace hash {:016x}", last.trace_hash)?;
     }
     output.flush()
@@ -102,7 +102,7 @@ fn print(tally: &Tally, args: &SimArgs, last: &Outcome) -> std::io::Result<()> {
 
 /// Prints the command that plays a failing seed, and the shortest one that does so.
 fn tell_how_to_replay(args: &SimArgs, options: SeedOptions) {
-    eprintln!("ringlog: replay it with: {}", options.command());
+    eprintln!("ringlog: to reproduce, run: {}", options.command());
     if args.no_shrink {
         return;
     }
@@ -118,7 +118,7 @@ fn tell_how_to_replay(args: &SimArgs, options: SeedOptions) {
     let faults = faults_of(&options);
     let shortest = shrink(failing, faults.iter(), |attempt| fails(&with(attempt)));
     let shortest = with(&shortest);
-    eprintln!("ringlog: the shortest that fails: {}", shortest.command());
+    eprintln!("ringlog: shortest failing run: {}", shortest.command());
 }
 
 /// Plays a seed in a process of its own, which a failing assertion may end.
@@ -140,10 +140,7 @@ fn exit_on_panic(args: &SimArgs, options: SeedOptions) {
     let args = args.clone();
     std::panic::set_hook(Box::new(move |panic| {
         eprintln!("{panic}");
-        eprintln!(
-            "ringlog: seed {}: an assertion of the broker does not hold",
-            options.seed
-        );
+        eprintln!("ringlog: seed {}: a broker assertion failed", options.seed);
         tell_how_to_replay(&args, options);
         std::process::exit(1);
     }));

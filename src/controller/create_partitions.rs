@@ -120,8 +120,8 @@ fn additional(grown: &GrownTopic, present: usize) -> Result<usize, Refusal> {
     let partitions_max = partitions_max(&grown.name);
     if wanted > partitions_max {
         return invalid(format!(
-            "The topic {} can have at most {partitions_max} partitions: the directory of another \
-             would have too long a name.",
+            "The topic {} can have at most {partitions_max} partitions: further partition \
+             directory names would be too long. Use a shorter topic name.",
             grown.name
         ));
     }

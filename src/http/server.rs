@@ -38,7 +38,7 @@ pub async fn serve(reactor: Reactor, listener: Listener, handler: Handler) {
         let accepted = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::debug!(%error, "a connection to metrics.listener was not accepted");
+                tracing::debug!(%error, "failed to accept a connection on metrics.listener");
                 reactor.sleep(ACCEPT_ERROR_PAUSE).await;
                 continue;
             }
@@ -48,7 +48,7 @@ pub async fn serve(reactor: Reactor, listener: Listener, handler: Handler) {
             let answering = answer(&serving, accepted, &handler);
             let outcome = serving.timeout(REQUEST_TIME_MAX, answering).await;
             if let Some(Err(error)) = outcome {
-                tracing::debug!(%error, "a connection to metrics.listener ended");
+                tracing::debug!(%error, "a connection on metrics.listener failed");
             }
             drop(place);
         };
@@ -90,8 +90,8 @@ async fn read_request(reader: &mut Reader) -> std::io::Result<Result<Request, St
 
 fn refusal(status: Status) -> &'static str {
     match status {
-        Status::MethodNotAllowed => "there are only pages to GET here",
-        Status::HeadTooLarge => "the head of the request is too large",
-        _ => "that is no HTTP/1.1 request",
+        Status::MethodNotAllowed => "only GET and HEAD are supported",
+        Status::HeadTooLarge => "the request headers are too large",
+        _ => "malformed HTTP/1.1 request",
     }
 }

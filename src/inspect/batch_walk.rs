@@ -156,6 +156,6 @@ impl<'a> BatchWalk<'a> {
 fn shrunk() -> Error {
     Error::new(
         ErrorKind::UnexpectedEof,
-        "the file shrank while it was read",
+        "the file shrank while it was being read",
     )
 }

@@ -44,7 +44,8 @@ pub fn verify_log_directory(
         if !entry.is_dir && entry.name.starts_with(FLUSH_FAILED_PREFIX) {
             report.problem(
                 &path,
-                "a flush failed here: what was read may not be on the disk",
+                "a flush failed in this log directory: the verified data may be cached and not on \
+                 disk",
             );
         }
         if !entry.is_dir
@@ -80,7 +81,8 @@ pub fn verify_log_directory(
             if let Some(&offset) = offsets.get(&partition)
                 && offset > end
             {
-                let text = format!("{partition}: {offset} is behind the end {end}");
+                let text =
+                    format!("{partition}: offset {offset} is beyond the log end offset {end}");
                 report.problem(&directory.join(name), text);
             }
         }
@@ -99,8 +101,8 @@ fn check_all_there(
         let name = partition.to_string();
         if end > 0 && !names.contains(name.as_str()) {
             let text = format!(
-                "is gone, with its records up to offset {end}, unless it was moved to another log \
-                 directory"
+                "partition directory is missing; its records up to offset {end} are lost unless it \
+                 was moved to another log directory"
             );
             report.problem(&directory.join(name), text);
         }
@@ -114,10 +116,12 @@ fn check_identity(files: &dyn Files, directory: &Path, report: &mut Report<'_>) 
         Ok(bytes) => match read_identity(&String::from_utf8_lossy(&bytes)) {
             Ok(None) => return Ok(false),
             Ok(Some(..=FORMAT_VERSION)) => return Ok(true),
-            Ok(Some(newer)) => format!("format {newer} is a newer release's; use that one"),
+            Ok(Some(newer)) => format!(
+                "format version {newer} was written by a newer release; verify it with that release"
+            ),
             Err(error) => error.to_string(),
         },
-        Err(error) if error.kind() == ErrorKind::NotFound => "is missing".to_owned(),
+        Err(error) if error.kind() == ErrorKind::NotFound => "file is missing".to_owned(),
         Err(error) => return Err(error),
     };
     report.problem(&path, fault);

@@ -31,7 +31,7 @@ pub fn read_small_file(files: &dyn Files, path: &Path) -> Result<Vec<u8>> {
     if file.size() > SMALL_FILE_SIZE_MAX {
         return Err(Error::new(
             ErrorKind::InvalidData,
-            format!("{} bytes are too many for such a file", file.size()),
+            format!("file is too large for its type ({} bytes)", file.size()),
         ));
     }
     let mut bytes = vec![0; file.size() as usize];

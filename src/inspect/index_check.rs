@@ -124,12 +124,12 @@ impl IndexCheck {
             return;
         }
         let text = if are_zeros {
-            format!("{} bytes of zeros behind the entries", behind.len())
+            format!("{} zero bytes after the last entry", behind.len())
         } else if behind.len() < entry_size {
             "the file ends inside an entry".to_owned()
         } else {
             let count = self.entries.len();
-            format!("entry {count} does not grow from the one before")
+            format!("entry {count} is not greater than the previous entry")
         };
         report.add(Severity::Problem, &self.path, Some(kept_size as u64), text);
     }
@@ -147,7 +147,7 @@ impl IndexCheck {
                 Entry::Offset(entry) => match u64::from(entry.position) {
                     later if later > position => return,
                     same if same == position => self.wrong_offset(entry, batch),
-                    inside => Some(format!("no batch begins at byte {inside} of the segment")),
+                    inside => Some(format!("no batch starts at byte {inside} of the segment")),
                 },
                 Entry::Time(entry) => {
                     let offset = self.base_offset + i64::from(entry.relative_offset);
@@ -167,14 +167,20 @@ impl IndexCheck {
     fn wrong_offset(&self, entry: OffsetIndexEntry, batch: &BatchHeader) -> Option<String> {
         let offset = self.base_offset + i64::from(entry.relative_offset);
         let last = batch.last_offset();
-        (offset != last)
-            .then(|| format!("offset {offset}, but the batch at its position ends with {last}"))
+        (offset != last).then(|| {
+            format!(
+                "the entry has offset {offset}, but the batch at its position ends at offset {last}"
+            )
+        })
     }
 
     fn wrong_time(&self, entry: TimeIndexEntry, offset: Offset) -> Option<String> {
         let (said, found) = (entry.timestamp, self.max_timestamp);
         (said != found).then(|| {
-            format!("timestamp {said}, but up to and with offset {offset} the largest is {found}")
+            format!(
+                "the entry has timestamp {said}, but the largest timestamp through offset {offset} \
+                 is {found}"
+            )
         })
     }
 
@@ -183,7 +189,9 @@ impl IndexCheck {
         self.check_last_time(report);
         let left = self.entries.len() - self.next;
         if left > 0 {
-            let text = format!("{left} entries, from this one on, are for no batch that is there");
+            let text = format!(
+                "{left} entries, starting with this one, refer to batches that do not exist"
+            );
             let severity = match self.is_settled {
                 true => Severity::Problem,
                 false => Severity::Note,
@@ -192,7 +200,7 @@ impl IndexCheck {
         }
         let unsaid = self.fault_count.saturating_sub(FINDINGS_MAX);
         if unsaid > 0 {
-            report.problem(&self.path, format!("{unsaid} more entries are wrong"));
+            report.problem(&self.path, format!("{unsaid} more entries are invalid"));
         }
     }
 
@@ -203,7 +211,9 @@ impl IndexCheck {
         };
         if self.ends_with_latest && last < self.max_timestamp {
             let found = self.max_timestamp;
-            let text = format!("ends with timestamp {last}, but a batch has {found}");
+            let text = format!(
+                "the last entry has timestamp {last}, but a batch has the later timestamp {found}"
+            );
             report.problem(&self.path, text);
         }
     }

@@ -120,7 +120,9 @@ impl Partition<'_> {
             };
             match error {
                 FormatError::Version(version) => {
-                    let text = format!("slot {number} has version {version}: a newer release's?");
+                    let text = format!(
+                        "slot {number} has unknown version {version}, possibly from a newer release"
+                    );
                     report.problem(&path, text);
                 }
                 // The second slot is empty until the second checkpoint.
@@ -145,7 +147,10 @@ impl Partition<'_> {
         match LeaderEpochCache::decode(&text) {
             Ok(epochs) => {
                 if epochs.encode().trim_end() != text.trim_end() {
-                    report.problem(&path, "epochs or their offsets do not grow");
+                    report.problem(
+                        &path,
+                        "leader epochs or their start offsets are not increasing",
+                    );
                 }
                 self.watch.epochs.push((path, epochs));
             }
@@ -161,10 +166,10 @@ impl Partition<'_> {
             match self.is_ours && !self.segments.is_empty() {
                 true => report.problem(
                     &path,
-                    "is missing: the partition is offline until it is written anew; the log \
-                     output of the next start says with what",
+                    "file is missing; the partition stays offline until you recreate it. The \
+                     broker logs the required contents at startup",
                 ),
-                false => report.note(&path, "is missing"),
+                false => report.note(&path, "file is missing"),
             }
             return Ok(());
         };
@@ -211,7 +216,7 @@ impl Partition<'_> {
         let start = self.log_start_offset();
         let first = bases.first().copied().unwrap_or(start);
         if first > start && self.is_ours {
-            let text = format!("records are gone from offset {start} to {first}");
+            let text = format!("records from offset {start} to {first} are missing");
             report.problem(self.directory, text);
         }
         self.watch.scanned_from = first;
@@ -235,8 +240,7 @@ impl Partition<'_> {
             }
         }
         if gap_count > 0 {
-            let text =
-                format!("offsets are missing in {gap_count} places, as compaction leaves it");
+            let text = format!("the offsets have {gap_count} gap(s), as expected after compaction");
             report.note(self.directory, text);
         }
         self.check_end(&state, report);
@@ -284,7 +288,8 @@ impl Partition<'_> {
             );
             if scanned.offset_entry_count < named.0 || scanned.time_entry_count < named.1 {
                 let text = format!(
-                    "names {} and {} index entries, the files have {} and {}",
+                    "the checkpoint expects {} offset index and {} time index entries, but the \
+                     files have {} and {}",
                     named.0, named.1, scanned.offset_entry_count, scanned.time_entry_count
                 );
                 report.problem(path, text);
@@ -313,7 +318,7 @@ impl Partition<'_> {
         let point = self.recovery_point();
         if !continues && end < next.map_or(point, |next| next.min(point)) {
             let why = match stop.fault.as_str() {
-                "" => "the records end",
+                "" => "unexpected end of records",
                 fault => fault,
             };
             let text = format!("corrupt: {why} below the recovery point {point}");
@@ -340,16 +345,16 @@ impl Partition<'_> {
         let is_recycled = written_at_most(&*self.files.open(&path)?, base_offset)?.is_some();
         let (severity, text) = if torn.byte_count > 0 || !behind.is_empty() {
             let text = format!(
-                "torn tail: {why}; behind it {} bytes with {} whole batches, which the next start \
-                 drops",
+                "torn tail: {why}; the next startup truncates the following {} bytes, including {} \
+                 complete batches",
                 torn.byte_count, torn.batch_count
             );
             (severity, text)
         } else if is_recycled {
-            let text = "behind it lie batches of the segment that had the file before";
+            let text = "the rest of this recycled file holds batches from its previous segment";
             (severity, text.to_owned())
         } else if self.segments[&base_offset] > stop.position && next.is_some() {
-            let text = "zeros behind the last batch of a sealed segment";
+            let text = "zeros after the last batch of a sealed segment";
             (Severity::Note, text.to_owned())
         } else {
             return Ok(!continues);
@@ -391,7 +396,7 @@ impl Partition<'_> {
             let start = checkpoint.state.log_start_offset;
             if !self.watch.recovery_point_met && point > 0 {
                 let text = format!(
-                    "no batch ends with the recovery point {point} at byte {} of segment {}",
+                    "no batch ends at the recovery point {point} (byte {} of segment {})",
                     checkpoint.segment_position, checkpoint.segment_base_offset
                 );
                 report.problem(path, text);
@@ -399,13 +404,16 @@ impl Partition<'_> {
             if start > end {
                 report.problem(
                     path,
-                    format!("the log starts at {start}, behind its end {end}"),
+                    format!("log start offset {start} is beyond the log end offset {end}"),
                 );
             }
         }
         for (&offset, (path, stored)) in &self.watch.snapshots {
             if offset > end {
-                report.note(path, format!("is of an offset behind the log's end {end}"));
+                report.note(
+                    path,
+                    format!("the snapshot's offset is beyond the log end offset {end}"),
+                );
             } else if offset == end {
                 let (replayed, from) = (&state.producers, self.watch.scanned_from);
                 check_producers(path, stored, replayed, from, report);

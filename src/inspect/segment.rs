@@ -134,7 +134,7 @@ fn load_indexes(
             Ok(bytes) => Ok(Some((path, bytes))),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 if let Some(severity) = options.index_missing {
-                    report.add(severity, &path, None, "the index is missing");
+                    report.add(severity, &path, None, "index file is missing");
                 }
                 Ok(None)
             }
@@ -167,7 +167,7 @@ fn wrong_records(batch: &BatchView<'_>, decompressor: &mut Decompressor) -> Opti
         match record {
             Ok(record) if record.offset > batch.last_offset() => {
                 return Some(format!(
-                    "record of offset {} behind the batch's last",
+                    "record offset {} is beyond the batch's last offset",
                     record.offset
                 ));
             }
@@ -176,7 +176,7 @@ fn wrong_records(batch: &BatchView<'_>, decompressor: &mut Decompressor) -> Opti
         }
     }
     (count != batch.record_count)
-        .then(|| format!("{count} records where {} should be", batch.record_count))
+        .then(|| format!("found {count} records, expected {}", batch.record_count))
 }
 
 /// The byte behind which nothing was written to a recycled file of the segment at `base_offset`;

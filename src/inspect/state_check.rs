@@ -45,8 +45,8 @@ pub(super) fn check_producers(
                 )
             });
             faults.push(format!(
-                "producer {id}: last is epoch {} sequence {} at offset {}, in the log epoch {} \
-                 {place}",
+                "producer {id}: the saved state has epoch {} sequence {} at offset {}, but the log \
+                 has epoch {} {place}",
                 entry.producer_epoch, last.last_sequence, last.last_offset, found.producer_epoch
             ));
         } else if found.current_txn_first_offset != entry.current_txn_first_offset
@@ -55,7 +55,8 @@ pub(super) fn check_producers(
                 .is_none_or(|first| first >= scanned_from)
         {
             faults.push(format!(
-                "producer {id}: open transaction from {:?}, in the log from {:?}",
+                "producer {id}: the open transaction starts at {:?} in the saved state, but at \
+                 {:?} in the log",
                 entry.current_txn_first_offset, found.current_txn_first_offset
             ));
         }
@@ -65,7 +66,10 @@ pub(super) fn check_producers(
         report.problem(path, fault);
     }
     if unsaid > 0 {
-        report.problem(path, format!("{unsaid} more producers are wrong"));
+        report.problem(
+            path,
+            format!("{unsaid} more producers do not match the log"),
+        );
     }
 }
 
@@ -79,6 +83,9 @@ pub(super) fn wrong_epoch(
     let (offset, epoch) = (batch.base_offset, batch.partition_leader_epoch);
     let said = epochs.epoch_for_offset(offset)?;
     let is_newer = !is_current && epochs.latest_epoch() == Some(said) && epoch > said;
-    (epoch >= 0 && epoch != said && !is_newer)
-        .then(|| format!("offset {offset} is of leader epoch {said}, its batch of {epoch}"))
+    (epoch >= 0 && epoch != said && !is_newer).then(|| {
+        format!(
+            "offset {offset} is listed under leader epoch {said}, but its batch has epoch {epoch}"
+        )
+    })
 }

@@ -206,7 +206,7 @@ fn compaction_leaves_gaps_in_kafkas_logs() {
     assert!(
         findings
             .iter()
-            .any(|finding| finding.text.contains("in 1 places"))
+            .any(|finding| finding.text.contains("have 1 gap(s)"))
     );
 }
 
@@ -354,7 +354,7 @@ fn old_batches_in_a_recycled_file_are_no_torn_tail() {
     let (summary, findings) = files.verify(CRASHED);
     assert_eq!((summary.batch_count, summary.problem_count), (15, 0));
     let texts: Vec<_> = findings.iter().map(|finding| &finding.text[..]).collect();
-    let expected = "behind it lie batches of the segment that had the file before";
+    let expected = "the rest of this recycled file holds batches from its previous segment";
     assert_eq!(texts, [expected]);
     // A stop cuts the file.
     assert!(files.verify(CLEAN).0.problem_count > 0);
@@ -367,7 +367,7 @@ fn old_batches_in_a_recycled_file_are_no_torn_tail() {
     let position = 10 * batch(10).len() - 2 * batch(10).len() + 200;
     files.file(SECOND)[position] ^= 1;
     let (_, findings) = files.verify(CRASHED);
-    let wanted = "1 whole batches, which the next start";
+    let wanted = "including 1 complete batches";
     assert!(findings[0].text.contains(wanted), "{findings:?}");
 }
 
@@ -384,7 +384,8 @@ fn a_gap_is_legal_below_the_end_of_what_was_taken_over() {
         };
         files.put("ringlog-checkpoint", &slots(&checkpoint(4), &taken_over));
         let (summary, findings) = files.verify(CRASHED);
-        let corrupt = |finding: &&Finding| finding.text.contains("corrupt: the records end");
+        let corrupt =
+            |finding: &&Finding| finding.text.contains("corrupt: unexpected end of records");
         let count = findings.iter().filter(corrupt).count();
         assert_eq!(count, problems, "up to {gaps_end}: {findings:?}");
         assert!(summary.problem_count >= problems as u64);
@@ -423,7 +424,7 @@ const CASES: &[Case] = &[
             files.file(SECOND)[position] ^= 1;
         },
         Severity::Problem,
-        "not a torn end",
+        "not a torn write",
     ),
     (
         "a batch that is gone",
@@ -432,43 +433,43 @@ const CASES: &[Case] = &[
             files.file(FIRST).drain(size..2 * size);
         },
         Severity::Problem,
-        "base offset 4 where 2 should be",
+        "found base offset 4, expected 2",
     ),
     (
         "an index entry for another offset",
         |files| files.file("00000000000000000000.index")[3] = 4,
         Severity::Problem,
-        "entry 0: offset 4, but the batch at its position ends with 5",
+        "entry 0: the entry has offset 4, but the batch at its position ends at offset 5",
     ),
     (
         "an index entry for no batch",
         |files| files.file("00000000000000000000.index")[7] ^= 1,
         Severity::Problem,
-        "no batch begins at byte",
+        "no batch starts at byte",
     ),
     (
         "a time entry that is too early",
         |files| files.file("00000000000000000000.timeindex")[7] ^= 1,
         Severity::Problem,
-        "up to and with offset 5 the largest is 1005",
+        "the largest timestamp through offset 5 is 1005",
     ),
     (
         "zeros in a sealed index",
         |files| files.file("00000000000000000000.index").resize(80, 0),
         Severity::Problem,
-        "zeros behind the entries",
+        "zero bytes after the last entry",
     ),
     (
         "a sealed index that is gone",
         |files| files.remove("00000000000000000000.index"),
         Severity::Problem,
-        "the index is missing",
+        "index file is missing",
     ),
     (
         "index entries that the checkpoint names",
         |files| files.file("00000000000000000010.index").clear(),
         Severity::Problem,
-        "names 1 and 1 index entries, the files have 0 and 1",
+        "expects 1 offset index and 1 time index entries, but the files have 0 and 1",
     ),
     (
         "a torn checkpoint",
@@ -491,13 +492,13 @@ const CASES: &[Case] = &[
             files.file("ringlog-checkpoint")[8..12].copy_from_slice(&[0, 3, !0, !3]);
         },
         Severity::Problem,
-        "slot 0 has version 3",
+        "slot 0 has unknown version 3",
     ),
     (
         "a checkpoint with a flipped version",
         |files| files.file("ringlog-checkpoint")[9] ^= 2,
         Severity::Note,
-        "slot 0 is torn: version 3 is damaged",
+        "slot 0 is torn: the version field (3) is corrupt",
     ),
     (
         "a checkpoint with other producers",
@@ -509,7 +510,7 @@ const CASES: &[Case] = &[
             *files.file("ringlog-checkpoint") = slots(&other, &checkpoint(5));
         },
         Severity::Problem,
-        "producer 9: last is epoch 0 sequence 13",
+        "producer 9: the saved state has epoch 0 sequence 13",
     ),
     (
         "a recovery point that is no batch's end",
@@ -519,7 +520,7 @@ const CASES: &[Case] = &[
             *files.file("ringlog-checkpoint") = slots(&other, &checkpoint(5));
         },
         Severity::Problem,
-        "no batch ends with the recovery point 16",
+        "no batch ends at the recovery point 16",
     ),
     (
         "a snapshot with another sequence",
@@ -531,13 +532,13 @@ const CASES: &[Case] = &[
             *files.file("00000000000000000010.snapshot") = state.producers.encode_snapshot();
         },
         Severity::Problem,
-        "producer 9: last is epoch 0 sequence 7",
+        "producer 9: the saved state has epoch 0 sequence 7",
     ),
     (
         "a first segment that is gone",
         |files| files.remove(FIRST),
         Severity::Problem,
-        "records are gone from offset 0 to 10",
+        "records from offset 0 to 10 are missing",
     ),
     (
         "a leader epoch that never was",
@@ -547,7 +548,7 @@ const CASES: &[Case] = &[
             files.put("leader-epoch-checkpoint", epochs.encode().as_bytes());
         },
         Severity::Problem,
-        "offset 0 is of leader epoch 1, its batch of 0",
+        "offset 0 is listed under leader epoch 1, but its batch has epoch 0",
     ),
 ];
 

@@ -69,8 +69,8 @@ pub async fn examine(
     let topic_id = topic_id.map_err(|error| unfit(format!("{PARTITION_METADATA}: {error}")))?;
     if topic_id != log.topic_id {
         return Err(unfit(format!(
-            "{PARTITION_METADATA} has topic id {topic_id}, Kafka's metadata {}; move the directory \
-             that is not this topic's away",
+            "{PARTITION_METADATA} has topic id {topic_id}, but Kafka's metadata has {}; if the \
+             directory belongs to another topic, move it out of the log directory",
             log.topic_id
         )));
     }
@@ -78,7 +78,8 @@ pub async fn examine(
     let (index, end_offset, segment_size) = read_active(reactor, log, base_offset).await?;
     if end_offset != log.recovery_point {
         return Err(unfit(format!(
-            "the records end at offset {end_offset}, after a clean stop they would end at {}; {}",
+            "the log ends at offset {end_offset}, but a clean shutdown would have left it at {}; \
+             {}",
             log.recovery_point, STOP_AGAIN
         )));
     }
@@ -118,7 +119,7 @@ pub async fn adopt(
 }
 
 /// What to do about most of what a clean stop does not leave.
-const STOP_AGAIN: &str = "start Kafka on it again and stop it cleanly";
+const STOP_AGAIN: &str = "start Kafka on this directory and shut it down cleanly";
 
 fn unfit(what: impl Into<String>) -> AdoptionError {
     AdoptionError::Unfit(what.into())
@@ -131,14 +132,14 @@ async fn list(reactor: &Reactor, log: &KafkasLog) -> Result<Listing, AdoptionErr
     for entry in entries {
         let name = &entry.name;
         if UNFINISHED_SUFFIXES.iter().any(|end| name.ends_with(end)) {
-            let what = format!("{name} is left of a compaction; {STOP_AGAIN}");
+            let what = format!("{name} is left over from an unfinished compaction; {STOP_AGAIN}");
             return Err(unfit(what));
         }
         if name.ends_with(".txnindex") && entry.size > 0 {
             return Err(unfit(format!(
-                "{name} names aborted transactions, whose records read_committed consumers must \
-                 not see, and Ringlog has no transactions yet; wait until retention has deleted \
-                 them, or copy the topic from a running Kafka"
+                "{name} lists aborted transactions, which Ringlog cannot hide from read_committed \
+                 consumers because it does not support transactions; wait until retention deletes \
+                 them, or copy the topic from a running Kafka broker"
             )));
         }
         if let Some((base_offset, extension::LOG)) = parse_segment_name(name) {
@@ -148,7 +149,7 @@ async fn list(reactor: &Reactor, log: &KafkasLog) -> Result<Listing, AdoptionErr
     }
     listing.segments.sort_unstable();
     if listing.segments.is_empty() {
-        return Err(unfit(format!("there is no segment; {STOP_AGAIN}")));
+        return Err(unfit(format!("the partition has no segment; {STOP_AGAIN}")));
     }
     for &base_offset in &listing.segments {
         for extension in [extension::INDEX, extension::TIME_INDEX] {
@@ -254,7 +255,7 @@ async fn read_producers(
         if end_offset == 0 {
             return Ok(ProducerState::default());
         }
-        let what = format!("{name}, the producers at the end, is missing; {STOP_AGAIN}");
+        let what = format!("the final producer snapshot {name} is missing; {STOP_AGAIN}");
         return Err(unfit(what));
     }
     let producers = ProducerState::decode_snapshot(&read(reactor, &path).await?);
@@ -264,8 +265,8 @@ async fn read_producers(
         .find(|p| p.current_txn_first_offset.is_some());
     open.map_or(Ok(()), |producer| {
         Err(unfit(format!(
-            "producer {} has a transaction open, and Ringlog has no transactions yet; start Kafka \
-             again and let the transaction end",
+            "producer {} has an open transaction, and Ringlog does not support transactions; \
+             restart Kafka and let the transaction finish",
             producer.producer_id
         )))
     })?;

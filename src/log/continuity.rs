@@ -61,11 +61,15 @@ impl Continuity {
         }
         let (base_offset, last_offset) = (header.base_offset, header.last_offset());
         if header.last_offset_delta < 0 {
-            return Err(format!("last offset delta {}", header.last_offset_delta));
+            return Err(format!(
+                "invalid last offset delta {}",
+                header.last_offset_delta
+            ));
         }
         if base_offset < self.base_offset || last_offset >= self.end_offset {
             return Err(format!(
-                "offsets {base_offset} to {last_offset} in a segment of {} to {}",
+                "batch offsets {base_offset} to {last_offset} are outside the segment's range of \
+                 {} to {}",
                 self.base_offset,
                 self.end_offset - 1
             ));
@@ -74,7 +78,7 @@ impl Continuity {
             let is_gap = base_offset > expected && base_offset < self.gaps_end;
             if base_offset != expected && !is_gap {
                 return Err(format!(
-                    "base offset {base_offset} where {expected} should be"
+                    "found base offset {base_offset}, expected {expected}"
                 ));
             }
         }
@@ -82,7 +86,7 @@ impl Continuity {
             && last_offset != indexed
         {
             return Err(format!(
-                "ends at offset {last_offset}, by the index at {indexed}"
+                "the batch ends at offset {last_offset}, but the index has {indexed}"
             ));
         }
         self.expected = Some(last_offset + 1);
@@ -96,7 +100,7 @@ impl Continuity {
         }
         if let Some(indexed) = self.indexed_last_offset {
             return Err(format!(
-                "nothing where the index has the batch that ends at {indexed}"
+                "the indexed batch ending at offset {indexed} is missing"
             ));
         }
         let may_be_missing = self.end_offset <= self.gaps_end;

@@ -36,10 +36,13 @@ impl Corruptions {
         metrics.increment(Counter::CorruptBatches);
         tracing::error!(
             path = %path.display(), position, fault,
-            "a log file is damaged here; who reads it gets an error, everything else is served"
+            "corrupt log file; reads that need the corrupt data fail, and all other records are \
+             still served. Stop the broker and run `ringlog log verify` to find the extent"
         );
         if places.len() == PLACES_MAX {
-            tracing::error!("{PLACES_MAX} damaged places: those that follow are not told any more");
+            tracing::error!(
+                "found corruption in {PLACES_MAX} locations; further locations will not be logged"
+            );
         }
     }
 }

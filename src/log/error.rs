@@ -10,7 +10,7 @@ use crate::types::{ErrorCode, Offset};
 /// error to all of its logs.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
-    #[error("offset {offset} is outside of [{log_start_offset}, {end}]")]
+    #[error("offset {offset} is out of range [{log_start_offset}, {end}]")]
     OffsetOutOfRange {
         offset: Offset,
         log_start_offset: Offset,
@@ -24,21 +24,21 @@ pub enum LogError {
     },
     /// A flush failed: what was written since the last one may be read and yet never become
     /// durable.
-    #[error("{}: a flush failed: {error}", path.display())]
+    #[error("{}: flush failed: {error}", path.display())]
     Flush {
         path: PathBuf,
         error: Rc<std::io::Error>,
     },
     /// A flush failed here, and the machine has not been started anew since.
     #[error(
-        "a flush failed here before ({} says so), and what the system has in memory since may \
-         never reach the disk; look at the disk (dmesg), then restart the machine, which makes it \
-         show what it has; to trust it all the same, remove that file",
+        "an earlier flush failed in this directory (recorded in {}), so cached data may never \
+         reach the disk; check the disk (dmesg), then reboot the machine to discard the cache. To \
+         accept the risk without rebooting, remove that file",
         marker.display()
     )]
     NotTrusted { marker: PathBuf },
     /// A write or flush failed: final for the whole log directory.
-    #[error("log directory failed and stays offline: {}: {error}", path.display())]
+    #[error("log directory failed and is offline until restart: {}: {error}", path.display())]
     Failed {
         path: PathBuf,
         error: Rc<std::io::Error>,
@@ -63,9 +63,9 @@ pub enum LogError {
     /// A link, or a disk that is mounted there, has taken the log out of reach of its directory's
     /// flushes. Nothing is changed: a start keeps the partition offline.
     #[error(
-        "{} is on another file system than its log directory, whose flushes do not reach it; stop \
-         the broker and move it into {} itself, or into a directory on that other file system \
-         that log.dirs names, too",
+        "{} is on a different file system from its log directory, so the directory's flushes do \
+         not cover it; stop the broker and move it into {}, or into another log.dirs directory on \
+         its current file system",
         path.display(),
         directory.display()
     )]

@@ -70,7 +70,9 @@ impl<'a> Judgement<'a> {
             "" => "zeros",
             fault => fault,
         };
-        let fault = format!("{what}, but a valid batch {last} bytes behind: not a torn end");
+        let fault = format!(
+            "{what}, followed by a valid batch {last} bytes later, so this is not a torn write"
+        );
         Err(LogError::corrupt(self.path, self.stop.position, fault))
     }
 
@@ -92,9 +94,9 @@ impl<'a> Judgement<'a> {
             end,
             batches = self.batch_count,
             bytes = self.byte_count,
-            "recovery drops what lies behind the last valid batch: a crash leaves that of writes \
-             that were not yet flushed; damage by the disk looks the same, and then acknowledged \
-             records are gone"
+            "recovery is truncating the log after the last valid batch. This is normal for \
+             unflushed writes after a crash; if disk corruption caused it, acknowledged records \
+             are lost"
         );
     }
 }

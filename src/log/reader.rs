@@ -249,7 +249,10 @@ pub(super) async fn read_segment(
     }
     if start != first && found.is_ok() {
         let path = segment_path(&log.path, segment.base_offset, extension::INDEX);
-        let fault = format!("no batch at {} that fits its entry", first.position);
+        let fault = format!(
+            "no batch at byte {} matches its index entry",
+            first.position
+        );
         log.directory
             .note_corruption(&LogError::corrupt(&path, first.position, fault));
     }
@@ -323,7 +326,7 @@ async fn read_from(
                 if is_cut_off
                     || (is_whole && is_too_long(log, (segment, file), place.position, size).await?)
                 {
-                    let fault = "a batch is cut off";
+                    let fault = "truncated batch";
                     return Err(LogError::corrupt(&path, place.position, fault));
                 }
                 place.read_size = place.read_size.max(needed as u64);
@@ -534,7 +537,7 @@ async fn open_by_name(log: &LogInner, segment: &Segment) -> Result<File, LogErro
     if is_gone {
         // Somebody has removed it, and not the whole log: damage as any other, so that retention
         // and readers get past it.
-        return Err(LogError::corrupt(&path, 0, "the segment is gone"));
+        return Err(LogError::corrupt(&path, 0, "the segment file is missing"));
     }
     opened.map_err(|error| LogError::io(&path, error))
 }

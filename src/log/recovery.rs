@@ -193,13 +193,14 @@ impl Opening<'_> {
             let text = self.read_text(&metadata_path).await?;
             let fault = match decode_partition_metadata(&text) {
                 Ok(topic_id) if topic_id == wanted => None,
-                Ok(topic_id) => Some(format!("belongs to topic id {topic_id}, not to {wanted}")),
+                Ok(topic_id) => Some(format!("has topic id {topic_id}, expected {wanted}")),
                 Err(error) => Some(error.to_string()),
             };
             if let Some(fault) = fault {
                 let remedy = format!(
-                    "{fault}; if these are the topic's records, have it say \"topic_id: {wanted}\" \
-                     in its second line, else move the directory out of the log directory"
+                    "{fault}; if the records belong to this topic, set the file's second line to \
+                     \"topic_id: {wanted}\", otherwise move the partition directory out of the log \
+                     directory"
                 );
                 return Err(LogError::corrupt(&metadata_path, 0, remedy));
             }
@@ -207,9 +208,10 @@ impl Opening<'_> {
             if !self.files.is_empty() {
                 // It is written before any segment is made, and goes with them.
                 let fault = format!(
-                    "is gone, and the directory has segments; if these are the topic's records, \
-                     write it anew with the two lines \"version: 0\" and \"topic_id: {}\", else \
-                     move the directory out of the log directory",
+                    "the file is missing, but the directory has segments; if the records belong to \
+                     this topic, recreate the file with the two lines \"version: 0\" and \
+                     \"topic_id: {}\", otherwise move the partition directory out of the log \
+                     directory",
                     self.options.topic_id
                 );
                 return Err(LogError::corrupt(&metadata_path, 0, fault));
@@ -244,7 +246,7 @@ impl Opening<'_> {
             let reached = start.recovery_point.max(checkpoint.state.log_start_offset);
             if reached > first_scanned {
                 let path = segment_path(&self.path, first_scanned, extension::LOG);
-                return Err(LogError::corrupt(&path, 0, "the segment is gone").into());
+                return Err(LogError::corrupt(&path, 0, "the segment file is missing").into());
             }
             self.make_segment(first_scanned).await?;
         }
@@ -425,7 +427,7 @@ impl Opening<'_> {
             _ => state.log_end_offset,
         };
         let stop = if segment_scan.end() < scan.state_from {
-            ScanStop::new(segment_scan.end(), "the file ends")
+            ScanStop::new(segment_scan.end(), "unexpected end of file")
         } else {
             segment_scan
                 .replay(state, &mut index, from, scan.state_from, first_offset)
@@ -630,7 +632,11 @@ impl Opening<'_> {
         let read = file.read_at(start, wanted, IoClass::Background).await;
         let bytes = read.map_err(|error| LogError::io(&path, error))?;
         if bytes.len() < wanted {
-            return Err(LogError::corrupt(&path, start, "the file has shrunk"));
+            return Err(LogError::corrupt(
+                &path,
+                start,
+                "the file shrank while it was being read",
+            ));
         }
         Ok(bytes.to_vec())
     }
@@ -666,7 +672,7 @@ impl Scan {
         later: &[Offset],
     ) -> Result<(), LogError> {
         let (named, reached) = match state.log_start_offset > self.recovery_point {
-            true => ("log's start", state.log_start_offset),
+            true => ("log start offset", state.log_start_offset),
             false => ("recovery point", self.recovery_point),
         };
         let end_needed = later.first().map_or(reached, |&next| next.min(reached));
@@ -674,7 +680,7 @@ impl Scan {
             return Ok(());
         }
         let why = if stop.fault.is_empty() {
-            "the records end"
+            "unexpected end of records"
         } else {
             &stop.fault
         };
@@ -697,8 +703,9 @@ impl Scan {
             return Ok(());
         }
         let fault = format!(
-            "offsets are missing from {log_end_offset} on, and {CHECKPOINT_FILE}, which would say \
-             whether they may be, is gone or damaged"
+            "offsets are missing starting at {log_end_offset}, and {CHECKPOINT_FILE}, which \
+             records whether compaction left gaps, is missing or corrupt; restore the partition \
+             directory from a backup"
         );
         let error = LogError::corrupt(path, stop.position, fault);
         Err(OpenError::GapWithoutCheckpoint(error))

@@ -57,8 +57,9 @@ impl Opening<'_> {
         let found = read.map_err(|error| LogError::io(&path, error))?;
         if let Some(version) = found.newer_version {
             let fault = format!(
-                "version {version}, of a newer release; start that one, or if there never was one, \
-                 remove the file: then the log is recovered from its first segment"
+                "checkpoint version {version} is from a newer release; run that release or, if no \
+                 newer release has used this directory, remove the file to recover the log from \
+                 its first segment"
             );
             return Err(LogError::corrupt(&path, 0, fault));
         }
@@ -111,8 +112,9 @@ impl Opening<'_> {
             let bytes = read.map_err(|error| LogError::io(&snapshot_path, error))?;
             state.producers = ProducerState::decode_snapshot(&bytes).map_err(|error| {
                 let fault = format!(
-                    "{error}, and there is no {CHECKPOINT_FILE}; remove it to go on without the \
-                     producers that it knows, whose retries may then be stored twice"
+                    "{error}, and {CHECKPOINT_FILE} is missing or unreadable; remove the snapshot \
+                     to continue without its producer state (retries from those producers may then \
+                     be stored twice)"
                 );
                 LogError::corrupt(&snapshot_path, 0, fault)
             })?;

@@ -249,7 +249,7 @@ impl<'a> SegmentScan<'a> {
             return Err(LogError::corrupt(
                 self.path,
                 position,
-                "the file has shrunk",
+                "the file shrank while it was being read",
             ));
         }
         Ok(bytes)
@@ -260,19 +260,23 @@ impl<'a> SegmentScan<'a> {
 pub fn discontinuity(batch: &BatchHeader, expected: Offset, state: &LogState) -> Option<String> {
     if batch.base_offset != expected {
         return Some(format!(
-            "base offset {} where {expected} should be",
+            "found base offset {}, expected {expected}",
             batch.base_offset
         ));
     }
     if batch.last_offset_delta < 0 {
-        return Some(format!("last offset delta {}", batch.last_offset_delta));
+        return Some(format!(
+            "invalid last offset delta {}",
+            batch.last_offset_delta
+        ));
     }
     if batch.next_offset() <= batch.base_offset {
-        return Some("offsets beyond the largest".to_owned());
+        return Some("the batch's offsets exceed the maximum offset".to_owned());
     }
     let epoch = batch.partition_leader_epoch;
     let latest = state.epochs.epoch_for_offset(expected).unwrap_or(-1);
-    (epoch >= 0 && epoch < latest).then(|| format!("leader epoch {epoch} after {latest}"))
+    (epoch >= 0 && epoch < latest)
+        .then(|| format!("leader epoch {epoch} follows the higher epoch {latest}"))
 }
 
 /// Takes a batch into the state, as if it were appended now.

@@ -66,7 +66,7 @@ async fn read_files(
         match log.directory.disk().read_file(&path, FILE_SIZE_MAX).await {
             Ok(read) => *contents = read,
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                fault = Some((extension, "the file is gone"));
+                fault = Some((extension, "the index file is missing"));
             }
             Err(error) => return Err(LogError::io(&path, error)),
         }
@@ -77,7 +77,10 @@ async fn read_files(
         index.encode_times() == files[1],
     ];
     if let Some(damaged) = is_whole.iter().position(|is_whole| !is_whole) {
-        fault = fault.or(Some((extensions[damaged], "entries that do not grow")));
+        fault = fault.or(Some((
+            extensions[damaged],
+            "index entries are not increasing",
+        )));
     }
     Ok((index, fault))
 }
@@ -123,7 +126,7 @@ pub(super) async fn make_anew(
     fault: &str,
 ) -> Result<SharedIndex, LogError> {
     let path = segment_path(&log.path, segment.base_offset, extension);
-    let fault = format!("{fault}; both indexes are made anew from the segment");
+    let fault = format!("{fault}; rebuilding both indexes from the segment");
     log.directory
         .note_corruption(&LogError::corrupt(&path, 0, fault));
     let index = scan(log, segment).await?;
@@ -141,7 +144,7 @@ pub(super) async fn make_anew(
     {
         // Without room they are made again the next time.
         log.directory.fail_if_flush(&error);
-        tracing::warn!(%error, "an index could not be written anew");
+        tracing::warn!(%error, "failed to write a rebuilt index");
     }
     Ok(keep(log, segment, index))
 }
@@ -160,7 +163,7 @@ pub(super) async fn scan(log: &LogInner, segment: &Rc<Segment>) -> Result<Segmen
     let stop = stop.await?;
     if stop.position < scan.size {
         let fault = match stop.fault.is_empty() {
-            true => "the records end".to_owned(),
+            true => "unexpected end of records".to_owned(),
             false => stop.fault,
         };
         return Err(LogError::corrupt(&path, stop.position, fault));

@@ -141,7 +141,10 @@ impl SegmentIndex {
         let is_low = u32::try_from(position).is_ok();
         (!is_near || !is_low).then(|| {
             let (offset, base) = (batch.last_offset(), self.base_offset);
-            format!("offset {offset} at byte {position} is too far behind {base}")
+            format!(
+                "offset {offset} at byte {position} is too far from base offset {base} to be \
+                 indexed"
+            )
         })
     }
 

@@ -19,8 +19,8 @@ use crate::types::{Offset, Timestamp};
 /// Bytes read at a time while looking for a record.
 const LOOKUP_READ_SIZE: usize = 128 << 10;
 
-const WRONG_TIME: &str = "a time that its batch does not have";
-const MISSING_TIMES: &str = "the last entries are gone";
+const WRONG_TIME: &str = "a time index entry does not match its batch";
+const MISSING_TIMES: &str = "the last time index entries are missing";
 
 /// See [`Log::offset_for_timestamp`](super::Log::offset_for_timestamp). As Kafka: through the time
 /// index to a batch whose largest timestamp is late enough, then record by record.

@@ -123,7 +123,8 @@ async fn verify_segment(
         walk.read_size = READ_SIZE;
         match step {
             Step::Read { .. } if chunk.len() < size as usize => {
-                let error = LogError::corrupt(&path, walk.position, "the file has shrunk");
+                let error =
+                    LogError::corrupt(&path, walk.position, "the file is shorter than expected");
                 log.directory.note_corruption(&error);
                 return Ok(());
             }
@@ -133,7 +134,7 @@ async fn verify_segment(
                 if is_cut_off
                     || reader::is_too_long(log, (segment, &file), position, needed).await?
                 {
-                    let fault = "a batch is cut off".to_owned();
+                    let fault = "truncated batch".to_owned();
                     walk.damaged(log, segment, end, (None, fault)).await?;
                 } else {
                     walk.read_size = READ_SIZE.max(needed);

@@ -25,14 +25,14 @@ pub fn decode_offsets(text: &str) -> Result<BTreeMap<TopicPartition, Offset>, Fo
     let mut offsets = BTreeMap::new();
     parse_checkpoint(text, |fields| {
         let [topic, partition, offset] = fields[..] else {
-            return Err("topic, partition and offset were expected".to_owned());
+            return Err("expected a topic, a partition and an offset".to_owned());
         };
         let partition = partition
             .parse()
-            .map_err(|_| format!("{partition:?} is no partition"))?;
+            .map_err(|_| format!("invalid partition {partition:?}"))?;
         let offset = offset
             .parse()
-            .map_err(|_| format!("{offset:?} is no offset"))?;
+            .map_err(|_| format!("invalid offset {offset:?}"))?;
         offsets.insert(TopicPartition::new(topic, partition), offset);
         Ok(())
     })?;
@@ -64,7 +64,7 @@ pub(super) fn parse_checkpoint<'a>(
     }
     if found != count {
         return Err(FormatError::Content(format!(
-            "{count} entries were promised, {found} are there"
+            "expected {count} entries, found {found}"
         )));
     }
     Ok(())
@@ -73,7 +73,7 @@ pub(super) fn parse_checkpoint<'a>(
 fn parse_number(text: &str, line: usize) -> Result<i64, FormatError> {
     text.trim().parse().map_err(|_| FormatError::Line {
         line,
-        fault: format!("{text:?} is no number"),
+        fault: format!("invalid number {text:?}"),
     })
 }
 
@@ -99,7 +99,7 @@ pub fn decode_partition_metadata(text: &str) -> Result<TopicId, FormatError> {
         .ok_or(FormatError::Truncated("the topic id"))?;
     TopicId::parse(topic_id.trim()).ok_or_else(|| FormatError::Line {
         line: 2,
-        fault: format!("{topic_id:?} is no topic id"),
+        fault: format!("invalid topic id {topic_id:?}"),
     })
 }
 
@@ -117,8 +117,8 @@ fn check_sum(text: &str) -> Result<(), FormatError> {
         return Ok(());
     }
     Err(FormatError::Content(format!(
-        "{CHECKSUM_KEY} is {stored}, and that of the lines before it {computed}: the file was \
-         changed or is damaged; correct it and remove that line"
+        "{CHECKSUM_KEY} is {stored}, but the preceding lines have checksum {computed}: the file \
+         was edited or is corrupt; correct its contents and remove the checksum line"
     )))
 }
 
@@ -165,7 +165,7 @@ impl MetaProperties {
                 .ok_or_else(|| FormatError::Content(format!("{key} is missing")))
         };
         let wrong = |key: &str, value: &str| {
-            FormatError::Content(format!("{key}={value} cannot be understood"))
+            FormatError::Content(format!("invalid value in {key}={value}"))
         };
         let version = get("version")?;
         if version != "1" {

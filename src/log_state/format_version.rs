@@ -24,7 +24,7 @@ pub fn format_version(meta_properties: &str) -> Result<Option<u32>, FormatError>
     match value.parse() {
         Ok(version @ 1..) => Ok(Some(version)),
         _ => Err(FormatError::Content(format!(
-            "{FORMAT_KEY}={value} is no version"
+            "invalid version in {FORMAT_KEY}={value}"
         ))),
     }
 }

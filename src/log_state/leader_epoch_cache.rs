@@ -109,14 +109,14 @@ impl LeaderEpochCache {
         let mut cache = LeaderEpochCache::default();
         parse_checkpoint(text, |fields| {
             let [epoch, start_offset] = fields[..] else {
-                return Err("an epoch and its start offset were expected".to_owned());
+                return Err("expected an epoch and its start offset".to_owned());
             };
             let epoch = epoch
                 .parse()
-                .map_err(|_| format!("{epoch:?} is no epoch"))?;
+                .map_err(|_| format!("invalid epoch {epoch:?}"))?;
             let start_offset = start_offset
                 .parse()
-                .map_err(|_| format!("{start_offset:?} is no offset"))?;
+                .map_err(|_| format!("invalid offset {start_offset:?}"))?;
             cache.assign(epoch, start_offset);
             Ok(())
         })?;

@@ -108,14 +108,16 @@ impl RecoveryCheckpoint {
     pub fn decode(slot: &[u8]) -> Result<RecoveryCheckpoint, FormatError> {
         let mut header = Cursor(slot);
         if header.take(MAGIC.len(), "the header")? != MAGIC {
-            return Err(FormatError::Content("not a checkpoint".to_owned()));
+            return Err(FormatError::Content(
+                "not a checkpoint (wrong magic bytes)".to_owned(),
+            ));
         }
         let version = u16::from_be_bytes(header.array("the header")?);
         let inverted = u16::from_be_bytes(header.array("the header")?);
         // 0: from before it was written. Otherwise a flipped bit is no newer release.
         if inverted != 0 && inverted != !version {
             return Err(FormatError::Content(format!(
-                "version {version} is damaged"
+                "the version field ({version}) is corrupt"
             )));
         }
         let size = header.u32("the header")? as usize;
@@ -215,7 +217,7 @@ fn decode_payload(
     version: u16,
 ) -> Result<RecoveryCheckpoint, FormatError> {
     const WHERE: &str = "the fields";
-    const TAILS: &str = "the ends of the indexes";
+    const TAILS: &str = "the index tails";
     let number = payload.i64(WHERE)? as u64;
     let log_start_offset = payload.i64(WHERE)?;
     let log_end_offset = payload.i64(WHERE)?;
@@ -251,7 +253,7 @@ fn decode_payload(
         checkpoint.state.producers.insert(entry);
     }
     if version == VERSION_GAPS {
-        checkpoint.gaps_end = payload.i64("the end of the gaps")?;
+        checkpoint.gaps_end = payload.i64("the gap end offset")?;
     }
     if payload.0.is_empty() {
         // From before the tails; who knows of none takes the next lookups' longer way.
@@ -276,7 +278,7 @@ fn check_offsets(checkpoint: &RecoveryCheckpoint) -> Result<(), FormatError> {
         return Ok(());
     }
     Err(FormatError::Content(format!(
-        "a log from {start} to {end} whose last segment starts at {base_offset}"
+        "inconsistent offsets: log start {start}, log end {end}, last segment base {base_offset}"
     )))
 }
 

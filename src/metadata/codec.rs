@@ -39,13 +39,15 @@ pub enum RecordError {
     Truncated,
     #[error("metadata record has {0} bytes after its last field")]
     TrailingBytes(usize),
-    #[error("metadata frame version {0} is unknown: written by a newer release?")]
+    #[error("unknown metadata frame version {0}, possibly from a newer release")]
     UnknownFrame(u8),
-    #[error("metadata record type {0} is unknown: written by a newer release?")]
+    #[error("unknown metadata record type {0}, possibly from a newer release")]
     UnknownType(u64),
-    #[error("version {version} of metadata record type {kind} is unknown: a newer release's?")]
+    #[error(
+        "unknown version {version} of metadata record type {kind}, possibly from a newer release"
+    )]
     UnknownVersion { kind: u64, version: u64 },
-    #[error("metadata record field {0} has an impossible value")]
+    #[error("metadata record field {0} has an invalid value")]
     Invalid(&'static str),
 }
 

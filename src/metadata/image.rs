@@ -51,22 +51,24 @@ pub type BrokerImage = RegisterBroker;
 /// A record that contradicts the image it is replayed into: the log is corrupt.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ApplyError {
-    #[error("metadata record names topic id {0}, which does not exist")]
+    #[error("metadata record refers to unknown topic id {0}")]
     UnknownTopic(TopicId),
-    #[error("metadata record creates topic {0} (id {1}), but that name or id is taken")]
+    #[error("metadata record creates topic {0} (id {1}), but that name or id already exists")]
     DuplicateTopic(Arc<str>, TopicId),
     #[error("metadata record for partition {partition} of topic id {topic_id} is out of order")]
     PartitionOrder {
         topic_id: TopicId,
         partition: PartitionIndex,
     },
-    #[error("metadata record takes {what} back from {from} to {to}")]
+    #[error("metadata record decreases {what} from {from} to {to}")]
     GoesBack {
         what: &'static str,
         from: i64,
         to: i64,
     },
-    #[error("the leader epoch of partition {partition} of topic id {topic_id} is exhausted")]
+    #[error(
+        "the leader epoch of partition {partition} of topic id {topic_id} has reached its maximum"
+    )]
     EpochExhausted {
         topic_id: TopicId,
         partition: PartitionIndex,

@@ -35,7 +35,7 @@ pub struct PagedTopic {
 /// Why a cursor is refused: the client gets INVALID_REQUEST.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CursorError {
-    #[error("the cursor's topic is not among those that are asked for")]
+    #[error("the cursor's topic is not one of the requested topics")]
     TopicNotAsked,
     #[error("the cursor's partition is negative")]
     NegativePartition,

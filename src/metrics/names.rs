@@ -46,35 +46,45 @@ metrics! {
     /// Only goes up while the shard lives.
     Counter {
         ConnectionsAccepted, "connections_accepted", Count, "Connections accepted.";
-        ConnectionsClosed, "connections_closed", Count, "Connections closed, whoever closed them.";
-        ConnectionsRefused, "connections_refused", Count, "Connections closed at once: too many.";
-        ConnectionsIdleClosed, "connections_idle_closed", Count, "Connections closed for idleness.";
-        RequestsMalformed, "requests_malformed", Count, "Requests that closed their connection.";
-        ReceivedBytes, "received_bytes", Bytes, "Bytes of requests, size prefixes included.";
-        SentBytes, "sent_bytes", Bytes, "Bytes of responses, size prefixes included.";
+        ConnectionsClosed, "connections_closed", Count, "Connections closed by either side.";
+        ConnectionsRefused, "connections_refused", Count,
+            "Connections rejected because of the per-IP connection limit.";
+        ConnectionsIdleClosed, "connections_idle_closed", Count,
+            "Connections closed because they were idle.";
+        RequestsMalformed, "requests_malformed", Count,
+            "Invalid requests that caused their connection to be closed.";
+        ReceivedBytes, "received_bytes", Bytes, "Request bytes received, including size prefixes.";
+        SentBytes, "sent_bytes", Bytes, "Response bytes sent, including size prefixes.";
         AdmissionWaits, "admission_waits", Count, "Requests that waited for memory.";
-        ProducedRecords, "produced_records", Count, "Records appended for producers.";
-        ProducedBytes, "produced_bytes", Bytes, "Bytes of batches appended for producers.";
-        ProducedBatches, "produced_batches", Count, "Batches appended for producers.";
-        DuplicateBatches, "duplicate_batches", Count, "Retried batches that were there already.";
+        ProducedRecords, "produced_records", Count, "Records appended by Produce requests.";
+        ProducedBytes, "produced_bytes", Bytes, "Batch bytes appended by Produce requests.";
+        ProducedBatches, "produced_batches", Count, "Batches appended by Produce requests.";
+        DuplicateBatches, "duplicate_batches", Count,
+            "Retried batches that were already in the log.";
         FetchedBytesMemory, "fetched_memory_bytes", Bytes, "Bytes served from the tail cache.";
         FetchedBytesDirect, "fetched_direct_bytes", Bytes, "Bytes served from O_DIRECT reads.";
-        FetchWakeups, "fetch_wakeups", Count, "Parked fetches that read again.";
-        FetchesExpired, "fetches_expired", Count, "Parked fetches answered by their max wait.";
-        FetchSessionEvictions, "fetch_session_evictions", Count, "Fetch sessions that had to go.";
-        ProducesExpired, "produces_expired", Count, "Batches whose producer waited in vain.";
-        ProducersForgotten, "producers_forgotten", Count, "Idempotent producers that expired.";
+        FetchWakeups, "fetch_wakeups", Count, "Times a waiting fetch was woken to read again.";
+        FetchesExpired, "fetches_expired", Count,
+            "Fetches completed because their maximum wait time expired.";
+        FetchSessionEvictions, "fetch_session_evictions", Count,
+            "Fetch sessions evicted from the session cache.";
+        ProducesExpired, "produces_expired", Count,
+            "Produced batches that timed out waiting for the disk or the high watermark.";
+        ProducersForgotten, "producers_forgotten", Count, "Idempotent producer IDs that expired.";
         DiskWrites, "disk_writes", Count, "Writes submitted to log files.";
-        DiskWrittenBytes, "disk_written_bytes", Bytes, "Bytes of those writes, padding included.";
+        DiskWrittenBytes, "disk_written_bytes", Bytes,
+            "Bytes written to log files, including padding.";
         DiskFlushes, "disk_flushes", Count, "Device flushes (fdatasync) submitted.";
         DiskReads, "disk_reads", Count, "Reads submitted to log files.";
-        DiskReadBytes, "disk_read_bytes", Bytes, "Bytes of those reads.";
-        CorruptBatches, "corrupt_batches", Count, "Damaged places found in log files, each once.";
-        VerifiedBatches, "verified_batches", Count, "Stored batches read and found sound.";
-        VerifiedBytes, "verified_bytes", Bytes, "Bytes of segments read to verify them.";
+        DiskReadBytes, "disk_read_bytes", Bytes, "Bytes read from log files.";
+        CorruptBatches, "corrupt_batches", Count, "Distinct corrupt locations found in log files.";
+        VerifiedBatches, "verified_batches", Count,
+            "Stored batches that were read and passed verification.";
+        VerifiedBytes, "verified_bytes", Bytes, "Segment bytes read for verification.";
         DiskErrors, "disk_errors", Count, "Failed operations on log directories.";
-        SegmentsRolled, "segments_rolled", Count, "Segments closed for a new one.";
-        SegmentsRecycled, "segments_recycled", Count, "New segments in the file of a dropped one.";
+        SegmentsRolled, "segments_rolled", Count, "Segments rolled.";
+        SegmentsRecycled, "segments_recycled", Count,
+            "New segments that reused the file of a deleted segment.";
         MeshMessages, "mesh_messages", Count, "Messages sent to other shards.";
     }
 }
@@ -83,44 +93,56 @@ metrics! {
     /// Goes up and down; the value of the broker is the sum over its shards.
     Gauge {
         Connections, "connections", Count, "Open connections.";
-        Partitions, "partitions", Count, "Partitions whose log is open.";
+        Partitions, "partitions", Count, "Partitions with an open log.";
         OfflinePartitions, "offline_partitions", Count, "Partitions whose log cannot be opened.";
-        LogSizeBytes, "log_size_bytes", Bytes, "Bytes of batches in all logs.";
-        LogOffsets, "log_offsets", Count, "Offsets from log start to log end, over all logs.";
-        RequestMemoryBytes, "request_memory_bytes", Bytes, "Memory of requests in flight.";
-        RequestMemoryLimitBytes, "request_memory_limit_bytes", Bytes, "What that may be at most.";
-        RequestMemoryWaiters, "request_memory_waiters", Count, "Connections that wait for memory.";
-        ResponseMemoryBytes, "response_memory_bytes", Bytes, "Records that answers hold.";
-        TailCacheBytes, "tail_cache_bytes", Bytes, "Memory of the tail cache.";
-        UnwrittenBytes, "unwritten_bytes", Bytes, "Bytes appended and not written.";
-        UnflushedBytes, "unflushed_bytes", Bytes, "Bytes written and not flushed.";
-        ParkedProduces, "parked_produces", Count, "Produces that wait for the high watermark.";
-        ParkedFetches, "parked_fetches", Count, "Fetches that wait for records.";
-        FetchSessions, "fetch_sessions", Count, "Incremental fetch sessions.";
-        FetchSessionPartitions, "fetch_session_partitions", Count, "Partitions of those sessions.";
-        CommitDepth, "commit_depth", Count, "Commits and tail reads in flight at the disk.";
-        BackgroundDepthBytes, "background_depth_bytes", Bytes, "Background bytes at the disk.";
-        ReactorTasks, "reactor_tasks", Count, "Tasks that have not ended.";
+        LogSizeBytes, "log_size_bytes", Bytes, "Total size of the batches in all logs.";
+        LogOffsets, "log_offsets", Count,
+            "Log end offset minus log start offset, summed over all logs.";
+        RequestMemoryBytes, "request_memory_bytes", Bytes, "Memory held by in-flight requests.";
+        RequestMemoryLimitBytes, "request_memory_limit_bytes", Bytes,
+            "Limit on the memory held by in-flight requests.";
+        RequestMemoryWaiters, "request_memory_waiters", Count,
+            "Connections waiting for request memory.";
+        ResponseMemoryBytes, "response_memory_bytes", Bytes,
+            "Memory held by records in pending responses.";
+        TailCacheBytes, "tail_cache_bytes", Bytes, "Memory used by the tail cache.";
+        UnwrittenBytes, "unwritten_bytes", Bytes, "Bytes appended but not yet written.";
+        UnflushedBytes, "unflushed_bytes", Bytes, "Bytes written but not yet flushed.";
+        ParkedProduces, "parked_produces", Count,
+            "Produce requests waiting for the high watermark.";
+        ParkedFetches, "parked_fetches", Count, "Fetch requests waiting for records.";
+        FetchSessions, "fetch_sessions", Count, "Cached incremental fetch sessions.";
+        FetchSessionPartitions, "fetch_session_partitions", Count,
+            "Partitions in cached fetch sessions.";
+        CommitDepth, "commit_depth", Count, "Commits and tail reads in flight to the disk.";
+        BackgroundDepthBytes, "background_depth_bytes", Bytes,
+            "Bytes of background I/O in flight to the disk.";
+        ReactorTasks, "reactor_tasks", Count, "Unfinished reactor tasks.";
         ReactorOperations, "reactor_operations", Count,
-            "Operations on files, and calls on threads, that have not ended.";
-        ReactorTimers, "reactor_timers", Count, "Timers that are set.";
-        BackgroundWaiting, "background_waiting", Count, "Background work that waits for the disk.";
+            "File operations and worker thread calls in flight.";
+        ReactorTimers, "reactor_timers", Count, "Pending reactor timers.";
+        BackgroundWaiting, "background_waiting", Count,
+            "Background operations waiting for the disk.";
     }
 }
 
 metrics! {
     /// How values are spread.
     Distribution {
-        DiskWriteTime, "disk_write_time", Nanoseconds, "One write, submitted to completed.";
-        DiskFlushTime, "disk_flush_time", Nanoseconds, "One device flush, submitted to completed.";
-        DiskReadTime, "disk_read_time", Nanoseconds, "One read, submitted to completed.";
-        DiskWriteSize, "disk_write_size", Bytes, "Bytes of one write.";
-        FlushSize, "flush_size", Bytes, "Bytes of batches that one flush made durable.";
-        FlushLogs, "flush_logs", Count, "Logs that one flush covered.";
+        DiskWriteTime, "disk_write_time", Nanoseconds,
+            "Time from submitting a write to its completion.";
+        DiskFlushTime, "disk_flush_time", Nanoseconds,
+            "Time from submitting a device flush to its completion.";
+        DiskReadTime, "disk_read_time", Nanoseconds,
+            "Time from submitting a read to its completion.";
+        DiskWriteSize, "disk_write_size", Bytes, "Bytes per disk write.";
+        FlushSize, "flush_size", Bytes, "Batch bytes made durable per flush.";
+        FlushLogs, "flush_logs", Count, "Logs covered per flush.";
         BackgroundWaitTime, "background_wait_time", Nanoseconds,
-            "Background work waiting for its share of the disk.";
-        SendSize, "send_size", Bytes, "Bytes handed to the socket at once.";
-        ReactorStallTime, "reactor_stall_time", Nanoseconds, "How late a timer of the shard fired.";
+            "Time that background I/O waited for its share of the disk.";
+        SendSize, "send_size", Bytes, "Bytes per socket send.";
+        ReactorStallTime, "reactor_stall_time", Nanoseconds,
+            "Delay between a shard timer's deadline and its firing.";
     }
 }
 
@@ -128,14 +150,14 @@ metrics! {
 pub const REQUEST_TIME: Metric = Metric {
     name: "request_time",
     unit: Unit::Nanoseconds,
-    doc: "Whole requests, from the first byte read to the last byte sent.",
+    doc: "Total request time, from the first byte read to the last byte sent.",
 };
 
 /// As [`REQUEST_TIME`] by the parts of [`Stage`](super::Stage): labels `api`, `stage`.
 pub const STAGE_TIME: Metric = Metric {
     name: "stage_time",
     unit: Unit::Nanoseconds,
-    doc: "Requests by stage; the stages of a request add up to its time.",
+    doc: "Request time by stage; the stages of a request add up to its total time.",
 };
 
 /// Answers with an error code, counted by partition where the answer has one each: labels `api`,
@@ -143,14 +165,14 @@ pub const STAGE_TIME: Metric = Metric {
 pub const REQUEST_ERRORS: Metric = Metric {
     name: "request_errors",
     unit: Unit::Count,
-    doc: "Error codes in answers.",
+    doc: "Error codes returned in responses.",
 };
 
 /// Always 1: labels `version`, `cluster_id`, `node_id`.
 pub const BUILD_INFO: Metric = Metric {
     name: "build_info",
     unit: Unit::Count,
-    doc: "Which broker this is.",
+    doc: "Always 1; the labels give the version, cluster ID and node ID.",
 };
 
 /// Of the process.
@@ -164,14 +186,14 @@ pub const UPTIME: Metric = Metric {
 pub const LOG_DIRECTORY_ONLINE: Metric = Metric {
     name: "log_directory_online",
     unit: Unit::Count,
-    doc: "1 while a log directory works, 0 when it is offline.",
+    doc: "1 if the log directory is online, 0 if it is offline.",
 };
 
 /// As [`LOG_DIRECTORY_ONLINE`]; not shown of one that is offline.
 pub const LOG_DIRECTORY_FREE: Metric = Metric {
     name: "log_directory_free",
     unit: Unit::Bytes,
-    doc: "Free bytes of a log directory's file system.",
+    doc: "Free bytes on the log directory's file system.",
 };
 
 /// Labelled like [`LOG_DIRECTORY_ONLINE`].

@@ -35,22 +35,26 @@ macro_rules! stages {
 }
 
 stages! {
-    ReadFrame, "read_frame", "From the frame's first byte to its last.";
-    Admit, "admit", "Waiting for memory to decode in.";
-    Decode, "decode", "Checking lengths against the frame, decoding.";
-    Validate, "validate", "Produce: authorising, checking batches, grouping by owner.";
-    Session, "session", "Fetch: the session's partitions, grouping by owner.";
-    Enqueue, "enqueue", "On the way to the owner shard, until it starts.";
-    Append, "append", "Produce: sequence, offset, copy into the aligned buffer.";
-    Write, "write", "Produce: until the batch is in the written part of the log.";
-    Flush, "flush", "Produce: until the batch is in the durable part of the log.";
-    WaitHighWatermark, "wait_high_watermark", "Produce: until the other replicas have it.";
+    ReadFrame, "read_frame", "Reading the request frame, from its first byte to its last.";
+    Admit, "admit", "Waiting for memory to decode the request.";
+    Decode, "decode", "Checking field lengths and decoding the request.";
+    Validate, "validate",
+        "Produce: authorizing, validating batches and grouping them by owner shard.";
+    Session, "session",
+        "Fetch: resolving the session's partitions and grouping them by owner shard.";
+    Enqueue, "enqueue", "Waiting for the owner shard to start on the request.";
+    Append, "append",
+        "Produce: checking the sequence, assigning offsets and copying to the write buffer.";
+    Write, "write", "Produce: waiting for the batch to be written.";
+    Flush, "flush", "Produce: waiting for the batch to be flushed.";
+    WaitHighWatermark, "wait_high_watermark",
+        "Produce: waiting for the high watermark to pass the batch.";
     ReadMemory, "read_memory", "Fetch: finding and slicing batches in the tail cache.";
     ReadDisk, "read_disk", "Fetch: reading batches from disk.";
-    WaitRecords, "wait_records", "Fetch: parked until there are enough bytes, or max wait.";
-    Handle, "handle", "Any other request: all of its work.";
-    ReplyQueue, "reply_queue", "Behind the replies to the connection's earlier requests.";
-    Send, "send", "Encoding, until the socket has taken the last byte.";
+    WaitRecords, "wait_records", "Fetch: waiting for the minimum bytes or the maximum wait time.";
+    Handle, "handle", "Other APIs: handling the request.";
+    ReplyQueue, "reply_queue", "Waiting for earlier responses on the same connection.";
+    Send, "send", "Encoding the response and writing it to the socket.";
 }
 
 impl fmt::Display for Stage {

@@ -113,7 +113,7 @@ fn encode_frame<T: Encodable>(
         .map_err(|error| fail(&error))?;
     let written = frame.len() - header_end;
     if written != size {
-        let reason = format!("{written} bytes were written where there should be {size}");
+        let reason = format!("encoded {written} bytes, expected {size}");
         return Err(EncodeError::new(key, version, reason));
     }
     check_own(key.row(), layout, version, &frame[header_end..]).map_err(|error| fail(&error))?;

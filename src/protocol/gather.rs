@@ -55,7 +55,7 @@ impl Gather {
 
     /// The length of an array or of bytes; `None` is null.
     pub(super) fn put_length(&mut self, length: Option<usize>) -> Result<(), String> {
-        let too_long = |_| format!("length {length:?} is too long");
+        let too_long = |_| format!("length {length:?} is too large");
         let length = length.map(i32::try_from).transpose().map_err(too_long)?;
         match (self.flexible, length) {
             (true, None) => self.put_varint(0),
@@ -70,7 +70,7 @@ impl Gather {
         let length = text.map_or(0, str::len);
         if length > STRING_SIZE_MAX {
             return Err(format!(
-                "string of {length} bytes is longer than {STRING_SIZE_MAX}"
+                "string of {length} bytes exceeds the limit of {STRING_SIZE_MAX}"
             ));
         }
         match (self.flexible, text) {
@@ -124,7 +124,8 @@ impl Gather {
     /// Sets the size prefix. None of the pieces is empty; in their order they are the frame.
     pub(super) fn finish(mut self) -> Result<Vec<FramePiece>, String> {
         let size = self.buffer.len() - FRAME_PREFIX_SIZE + self.records_size;
-        let prefix = i32::try_from(size).map_err(|_| format!("frame of {size} bytes"))?;
+        let prefix =
+            i32::try_from(size).map_err(|_| format!("frame of {size} bytes is too large"))?;
         self.buffer[..FRAME_PREFIX_SIZE].copy_from_slice(&prefix.to_be_bytes());
         let buffer = self.buffer.freeze();
         let mut pieces = Vec::with_capacity(2 * self.records.len() + 1);

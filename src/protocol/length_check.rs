@@ -49,27 +49,27 @@ pub struct MalformedFrame {
 /// What is wrong with a [`MalformedFrame`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fault {
-    #[error("needs {needed} bytes, {remaining} are left")]
+    #[error("needs {needed} bytes, but only {remaining} remain")]
     Truncated { needed: usize, remaining: usize },
     #[error("length {0} is negative")]
     NegativeLength(i64),
-    #[error("null where null is not allowed")]
+    #[error("null in a non-nullable field")]
     NullNotAllowed,
-    #[error("string of {0} bytes is longer than {STRING_SIZE_MAX}")]
+    #[error("string of {0} bytes exceeds the limit of {STRING_SIZE_MAX}")]
     StringTooLong(usize),
-    #[error("varint of more than 32 bits")]
+    #[error("varint exceeds 32 bits")]
     VarintTooLong,
-    #[error("tagged field says {size} bytes but has {found}")]
+    #[error("tagged field declares {size} bytes but has {found}")]
     TagSize { size: usize, found: usize },
     #[error("tag {tag} does not exist in version {version}")]
     TagVersion { tag: u32, version: i16 },
-    #[error("presence byte {0} of a structure is neither 1 nor -1")]
+    #[error("struct presence byte is {0}, expected 1 or -1")]
     Presence(i8),
-    #[error("nested more than {DEPTH_MAX} deep")]
+    #[error("nested more than {DEPTH_MAX} levels deep")]
     TooDeep,
-    #[error("decoded it takes more than {limit} bytes of memory")]
+    #[error("decoding would need more than {limit} bytes of memory")]
     TooLarge { limit: usize },
-    #[error("{0} bytes are left behind it")]
+    #[error("{0} unexpected trailing bytes")]
     LeftOver(usize),
     #[error("{0}")]
     Undecodable(String),

@@ -63,7 +63,7 @@ impl Acceptor {
             match self.listener.accept().await {
                 Ok(accepted) => {
                     if self.told.cannot_accept.replace(false) {
-                        tracing::info!("connections are accepted again");
+                        tracing::info!("accepting connections again");
                     }
                     self.place(accepted);
                 }
@@ -71,8 +71,8 @@ impl Acceptor {
                     if !self.told.cannot_accept.replace(true) {
                         tracing::warn!(
                             %error,
-                            "a connection could not be accepted, it is tried again and again; if \
-                             descriptors ran out, raise RLIMIT_NOFILE or lower max.connections"
+                            "failed to accept a connection, retrying; if the broker is out of file \
+                             descriptors, raise RLIMIT_NOFILE or lower max.connections"
                         );
                     }
                     self.reactor.sleep(ACCEPT_ERROR_PAUSE).await;
@@ -100,7 +100,7 @@ impl Acceptor {
             }
             if !self.told.is_full.replace(true) {
                 tracing::warn!(
-                    "max.connections ({total}) are open: new ones wait until one has gone"
+                    "reached max.connections ({total}); new connections wait until one closes"
                 );
             }
             self.reactor.sleep(PLACE_POLL_INTERVAL).await;
@@ -112,8 +112,8 @@ impl Acceptor {
         while !self.descriptors.take(&self.reactor) {
             if !self.told.lacks_descriptors.replace(true) {
                 tracing::warn!(
-                    "descriptors run out: new connections wait until there are more than the log \
-                     needs; raise RLIMIT_NOFILE or lower max.connections"
+                    "low on file descriptors; new connections wait because the rest are reserved \
+                     for log files. Raise RLIMIT_NOFILE or lower max.connections"
                 );
             }
             self.reactor.sleep(ACCEPT_ERROR_PAUSE).await;
@@ -139,7 +139,8 @@ impl Acceptor {
             self.shard.metrics().increment(Counter::ConnectionsRefused);
             if self.told.ip_refused.replace(Some(ip)) != Some(ip) {
                 tracing::warn!(
-                    "connections of {ip} refused: it has max.connections.per.ip, {of_ip_max}"
+                    "rejecting connections from {ip}: it has reached max.connections.per.ip \
+                     ({of_ip_max})"
                 );
             }
             return;

@@ -253,7 +253,7 @@ pub(super) async fn serve(node: Rc<Node>, stream: Stream, listener: usize) {
     let (reader, writer, closer) = match stream.split() {
         Ok(halves) => halves,
         Err(error) => {
-            tracing::warn!(%peer, %error, "connection closed: its socket cannot be used");
+            tracing::warn!(%peer, %error, "connection closed: failed to set up its socket");
             return;
         }
     };

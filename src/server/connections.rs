@@ -128,7 +128,8 @@ impl Connections {
         }
         if reactor.timeout(deadline, self.all_ended()).await.is_none() {
             for state in self.inner.open.borrow().values() {
-                tracing::warn!(peer = %state.peer, "closed at stop: its answers could not be sent");
+                tracing::warn!(peer = %state.peer,
+                    "connection closed at shutdown: its responses could not be sent");
                 state.close();
             }
         }
@@ -207,21 +208,22 @@ impl Connections {
                     }
                     Overdue::HalfRequest => tracing::warn!(
                         %peer,
-                        "connection closed: a request began to arrive and did not go on"
+                        "connection closed: timed out waiting for the rest of a request"
                     ),
                     Overdue::Stalled => tracing::warn!(
                         %peer,
-                        "connection closed: a request comes too slowly while others wait for its \
-                         memory"
+                        "connection closed: the client is sending a request too slowly while other \
+                         connections wait for memory"
                     ),
                     Overdue::Unread => {
-                        tracing::warn!(%peer, "connection closed: its answers are not read");
+                        tracing::warn!(%peer,
+                            "connection closed: the client is not reading its responses");
                     }
                     Overdue::Slow => {
                         tracing::warn!(
                             %peer,
-                            "connection closed: its answers are read too slowly, or not at all, \
-                             while others wait for memory"
+                            "connection closed: the client is reading responses too slowly, or not \
+                             at all, while other connections wait for memory"
                         );
                     }
                 }

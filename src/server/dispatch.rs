@@ -44,21 +44,21 @@ pub(super) enum CloseReason {
     #[error("malformed {api} request: {error}")]
     Malformed { api: ApiKey, error: MalformedFrame },
     #[error(
-        "it takes {size} bytes of memory to answer a {api} request, and there are {capacity} for \
-         all (shard.request.memory.bytes)"
+        "the {api} request needs {size} bytes of memory, but the limit is {capacity}; send smaller \
+         requests or raise shard.request.memory.bytes"
     )]
     TooLarge {
         api: ApiKey,
         size: usize,
         capacity: usize,
     },
-    #[error("the answer cannot be encoded: {0}")]
+    #[error("cannot encode the response: {0}")]
     Encode(#[from] EncodeError),
     #[error("a Produce request with acks=0 failed: {0}")]
     UnacknowledgedProduce(String),
-    #[error("records of an answer were gone before they were sent: {0}")]
+    #[error("records in a response became unavailable before they were sent: {0}")]
     RecordsGone(ErrorCode),
-    #[error("the broker is stopping")]
+    #[error("the broker is shutting down")]
     Stopping,
 }
 

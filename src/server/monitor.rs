@@ -57,7 +57,8 @@ pub(super) async fn listen(
         }),
         Err(reason) => {
             tracing::warn!(
-                "no /metrics and /status: metrics.listener={} is the default, and {reason}",
+                "/metrics and /status are disabled: cannot listen on the default \
+                 metrics.listener={}: {reason}",
                 wanted.address
             );
             Ok(None)
@@ -90,10 +91,13 @@ impl Monitor {
 
     async fn page(&self, request: &Request) -> Response {
         if !matches!(request.path.as_str(), "/metrics" | "/status") {
-            return Response::refused(Status::NotFound, "there are /metrics and /status");
+            return Response::refused(
+                Status::NotFound,
+                "not found; the available paths are /metrics and /status",
+            );
         }
         let Some(shards) = self.shard.metrics_by_shard().await else {
-            return Response::refused(Status::Unavailable, "the broker is stopping");
+            return Response::refused(Status::Unavailable, "the broker is shutting down");
         };
         let log_dirs = self.shard.log_dirs().await;
         match request.path.as_str() {

@@ -255,7 +255,7 @@ fn handle(node: &Rc<Node>, counts: &ConnectionCounts, event: ServerEvent) {
             let serving = async move {
                 match node.reactor.adopt(incoming.accepted) {
                     Ok(stream) => serve(Rc::clone(&node), stream, incoming.listener).await,
-                    Err(error) => tracing::warn!(%error, "a connection could not be served"),
+                    Err(error) => tracing::warn!(%error, "failed to serve a connection"),
                 }
                 counts.remove(incoming.ip, shard_index);
             };

@@ -66,10 +66,10 @@ async fn delete(core: &Core, item: &DeleteRecordsItem) -> Result<Offset, ErrorCo
         return Ok(before);
     }
     if core.breaks(BrokenPromise::EndsByItself) {
-        core.fail(ShardError::Metadata("for no reason".to_owned()));
+        core.fail(ShardError::Metadata("injected failure".to_owned()));
     }
     log.raise_log_start(before).await.map_err(|error| {
-        tracing::warn!(partition = %log.partition(), %error, "records could not be deleted");
+        tracing::warn!(partition = %log.partition(), %error, "failed to delete records");
         error.error_code()
     })?;
     Ok(log.state().log_start_offset)

@@ -52,8 +52,8 @@ pub(super) async fn origin(disk: &Disk, path: &Path) -> std::io::Result<Origin> 
     match format_version(&String::from_utf8_lossy(&text)) {
         Err(error) => refuse(format!("{META_PROPERTIES}: {error}")),
         Ok(Some(version)) if version > FORMAT_VERSION => refuse(format!(
-            "is in format {version}, which a newer release wrote; this one reads up to \
-             {FORMAT_VERSION}: start the newer release, or choose another directory with log.dirs"
+            "has format version {version} from a newer release, and this release reads versions up \
+             to {FORMAT_VERSION}; run the newer release, or set log.dirs to another directory"
         )),
         Ok(Some(_)) => Ok(Origin::Ours),
         Ok(None) => {

@@ -6,8 +6,8 @@ use std::path::Path;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ShardError {
     #[error(
-        "max.connections.per.ip.overrides names {host}, which has no address: {reason}; correct it \
-         or name the address"
+        "cannot resolve {host} in max.connections.per.ip.overrides: {reason}; correct the host \
+         name or use an IP address"
     )]
     Overrides { host: String, reason: String },
     #[error("cannot listen on {listener}: {reason}")]
@@ -20,9 +20,9 @@ pub enum ShardError {
     Partition { partition: String, reason: String },
     /// More partitions than the process may open.
     #[error(
-        "there are {partition_count} partitions, which is too many for the limit on open files \
-         (RLIMIT_NOFILE), {limit}: raise it to {wanted} at least, with `ulimit -n {wanted}`, \
-         LimitNOFILE= in the systemd unit, or `docker run --ulimit nofile={wanted}`"
+        "{partition_count} partitions need more open files than RLIMIT_NOFILE ({limit}) allows; \
+         raise it to at least {wanted} with `ulimit -n {wanted}`, LimitNOFILE= in the systemd \
+         unit, or `docker run --ulimit nofile={wanted}`"
     )]
     OpenFiles {
         partition_count: u64,
@@ -35,7 +35,7 @@ pub enum ShardError {
     /// A write or flush failed while the broker ran.
     #[error("{0}")]
     Storage(String),
-    #[error("a shard stopped before it answered")]
+    #[error("a shard stopped before it responded")]
     Stopped,
 }
 

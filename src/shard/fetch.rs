@@ -322,7 +322,7 @@ fn read_cold(
         read.map_err(|error| {
             // Damage was told when it was found, once.
             if !matches!(error, LogError::Corrupt { .. }) {
-                tracing::warn!(partition = %log.partition(), %error, "a read failed");
+                tracing::warn!(partition = %log.partition(), %error, "failed to read from the log");
             }
             core.report_unreadable(&error);
             error.error_code()

@@ -228,7 +228,7 @@ impl Core {
                 tracing::warn!("{warning}");
             }
             for reason in left_out {
-                tracing::warn!("a setting of the running broker does not count any more: {reason}");
+                tracing::warn!("ignoring a stored dynamic broker setting: {reason}");
             }
         }
         let delay = dynamic.topic_defaults().file_delete_delay;
@@ -255,7 +255,7 @@ impl Core {
             if self.tells() {
                 let topic = &topic.name;
                 for error in left_out.values() {
-                    tracing::warn!(%topic, %error, "the setting does not count any more");
+                    tracing::warn!(%topic, %error, "ignoring a stored topic setting");
                 }
             }
             unclean.extend(unclean_election_warning(overrides).map(|text| (&topic.name, text)));
@@ -352,7 +352,7 @@ impl Core {
         let Some(directory) = directory.filter(|_| !is_missing) else {
             let reason = format!(
                 "its log directory (directory.id={directory_id} in meta.properties) is offline or \
-                 none of log.dirs"
+                 not listed in log.dirs"
             );
             self.not_opened(partition, &name, &reason);
             return Ok(());
@@ -447,9 +447,10 @@ impl Core {
         let error = failure.error();
         if failure.can_be_cut() {
             tracing::error!(partition = %name, %error,
-                "the partition is offline. If there is no better copy, its records before the \
-                 damage can be had back, and those behind it given up: stop the broker, keep a \
-                 copy of the partition's directory, move {CHECKPOINT_FILE} out of it, start");
+                "the partition is offline. If you have no backup, you can recover the records \
+                 before the corrupt batch, but all later records will be permanently lost: stop \
+                 the broker, copy the partition directory, move {CHECKPOINT_FILE} out of it, and \
+                 start the broker");
         } else {
             tracing::error!(partition = %name, %error, "the partition is offline");
         }
@@ -526,7 +527,7 @@ impl Core {
         if let Err(error) = deleted {
             let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
             tracing::error!(partition = %name, %error,
-                "a deleted partition's directory could not be put aside");
+                "failed to mark a deleted partition's directory for removal");
         }
     }
 
@@ -603,8 +604,8 @@ fn warn_of_compaction(topics: &[&str]) {
     }
     tracing::warn!(
         count = topics.len(),
-        "cleanup.policy has compact, which is not built yet: these topics keep every record, also \
-         those with newer ones of the same key: {named}"
+        "cleanup.policy includes compact, but compaction is not supported; these topics keep \
+         records that a newer record with the same key would replace: {named}"
     );
 }
 
@@ -649,17 +650,19 @@ fn log_missing(partition: &TopicPartition, report: &RecoveryReport) {
     if report.lost_checkpoint {
         tracing::warn!(
             %partition,
-            "there is no {CHECKPOINT_FILE} that can be read: the log was recovered from its first \
-             segment, and records that were deleted there may be back"
+            "{CHECKPOINT_FILE} is missing or unreadable; the log was recovered from its first \
+             segment, so deleted records may reappear"
         );
     } else if report.has_spoilt_slot {
         tracing::warn!(
             %partition,
-            "one of the two checkpoints in {CHECKPOINT_FILE} cannot be read, by damage or a loss \
-             of power while it was written: records that were deleted since the other may be back"
+            "one of the two checkpoints in {CHECKPOINT_FILE} is unreadable because of corruption \
+             or a power loss while it was written; records deleted since the other checkpoint may \
+             reappear"
         );
     }
     if let Some((from, to)) = report.missing {
-        tracing::error!(%partition, from, to, "records are gone: their segments are not there");
+        tracing::error!(%partition, from, to,
+            "records are lost because their segment files are missing");
     }
 }

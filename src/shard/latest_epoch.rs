@@ -29,6 +29,6 @@ pub(super) async fn noted(core: &Rc<Core>) -> Option<LeaderEpoch> {
 pub(super) async fn note(core: &Rc<Core>, epoch: LeaderEpoch) {
     let text = format!("{epoch}\n");
     if let Err(error) = core.metadata_directory().replace_file(FILE, text).await {
-        tracing::warn!(%error, "the latest leader epoch could not be noted");
+        tracing::warn!(%error, "failed to persist the latest leader epoch");
     }
 }

@@ -105,7 +105,7 @@ impl Shard {
             if is_used && !directory.was_stopped_cleanly {
                 tracing::info!(
                     directory = %directory.path.display(),
-                    "no marker of a clean stop: logs are recovered from their checkpoints"
+                    "no clean shutdown marker; recovering logs from their checkpoints"
                 );
             }
         }
@@ -217,7 +217,7 @@ impl Shard {
         for (index, directory) in core.opened_directories() {
             if directory.has_failed() && core.has_several_directories() {
                 let path = directory.path().display();
-                tracing::warn!(%path, "this log directory has failed and was not stopped cleanly");
+                tracing::warn!(%path, "the log directory has failed and was not shut down cleanly");
                 continue;
             }
             let entries = entries.remove(&index).unwrap_or_default();
@@ -270,7 +270,7 @@ impl Core {
         match directory.write_checkpoints(&entries).await {
             // The directory is gone, while what is open in it could be written for ever.
             Err(error) if error.is_not_found() => directory.fail(&error),
-            Err(error) => tracing::error!(%error, "the checkpoint files could not be written"),
+            Err(error) => tracing::error!(%error, "failed to write the checkpoint files"),
             Ok(()) => {}
         }
         true
@@ -319,7 +319,7 @@ async fn register(
     let outcome = driver.controller().handle(now, &[], request);
     if outcome.reply != ControllerReply::RegisterBroker(Ok(())) {
         return Err(ShardError::Metadata(
-            "the broker's registration was refused".to_owned(),
+            "the controller rejected the broker's registration".to_owned(),
         ));
     }
     driver.commit(&outcome.records).await?;
@@ -355,7 +355,7 @@ async fn place(
         driver.commit(&outcome.records).await?;
         tracing::info!(
             partitions = some.len(),
-            "recorded in which log directory they are"
+            "recorded the log directory assignments of partitions"
         );
     }
     Ok(match core.misses_directories() {

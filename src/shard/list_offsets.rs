@@ -107,7 +107,7 @@ async fn look_up(
     let search = (core.reactor.now(), search);
     let found = unless_it_hangs(&core.reactor, log, search).await;
     found.ok_or(ErrorCode::RequestTimedOut)?.map_err(|error| {
-        tracing::warn!(partition = %log.partition(), %error, "an offset could not be looked up");
+        tracing::warn!(partition = %log.partition(), %error, "failed to look up an offset");
         core.report_unreadable(&error);
         error.error_code()
     })

@@ -42,7 +42,7 @@ async fn pass(core: &Core, pace: VerifyPace) {
             Ok(()) | Err(LogError::Closed | LogError::Failed { .. }) => {}
             Err(error) => {
                 let partition = log.partition();
-                tracing::warn!(%partition, %error, "a log could not be verified");
+                tracing::warn!(%partition, %error, "failed to verify the log");
             }
         }
     }

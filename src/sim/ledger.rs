@@ -254,7 +254,7 @@ impl Ledger {
             }
             let next_offset = fetched.next_offset;
             Err(Invariant::HighWatermark.broken(format!(
-                "a reader got what lies before {next_offset}, with a high watermark of {end}"
+                "a consumer read up to offset {next_offset}, beyond the high watermark {end}"
             )))
         });
         self.check(checked.map_err(|fault| topics.named(topic_id, fetched.partition, fault)));
@@ -307,7 +307,7 @@ impl Ledger {
             self.got_damage(&error);
         } else if expected != fetched.next_offset && !self.is_violated() {
             let fault = format!(
-                "records end at {expected}, batches at {}",
+                "the records end at {expected}, but the batches end at {}",
                 fetched.next_offset
             );
             let fault = Invariant::Contiguous.broken(fault);
@@ -393,7 +393,7 @@ impl Ledger {
     pub(super) fn note_reports(&self) -> Told {
         let mut told = Told::default();
         for report in self.landmarks.take_reports() {
-            tracing::debug!(?report, "told of damage");
+            tracing::debug!(?report, "corruption reported");
             let (log, state) = match &report {
                 DamageReport::Cut { log, end } => {
                     let least: &mut Offset = told.cuts.entry(log.clone()).or_insert(*end);
@@ -410,7 +410,7 @@ impl Ledger {
             let damaged = self.damaged_logs.borrow();
             let Some((topic_id, partition)) = log.and_then(|log| damaged.get(log)) else {
                 if let DamageReport::Missing { log, from, to } = &report {
-                    let text = format!("{}: offsets {from}..{to} are gone", log.display());
+                    let text = format!("{}: offsets {from}..{to} are missing", log.display());
                     self.violated(Invariant::Kept.broken(text));
                 }
                 continue;

@@ -279,14 +279,13 @@ impl Driver {
         if !self.sim.is_running(life.process) {
             self.ended_by_itself(&life);
             // Whatever excuses an end, nothing was read.
-            return ledger.violated(
-                Invariant::Process.broken("nothing fails any more, and the broker has ended"),
-            );
+            return ledger
+                .violated(Invariant::Process.broken("the broker exited after faults stopped"));
         }
         if !ledger.clients().is_empty() {
             let clients = ledger.clients();
             ledger.violated(Invariant::Liveness.broken(format!(
-                "nothing fails any more, and these clients do not end: {clients:?}"
+                "these clients did not finish after faults stopped: {clients:?}"
             )));
         }
         let is_inspected = Rc::new(Cell::new(false));
@@ -301,7 +300,7 @@ impl Driver {
         self.go_on(&life, STEP_COUNT_MAX, WAIT_MAX, |_| is_inspected.get());
         if !is_inspected.get() {
             ledger.violated(
-                Invariant::Liveness.broken("nothing fails any more, and not all can be read"),
+                Invariant::Liveness.broken("some records could not be read after faults stopped"),
             );
         }
         self.end(&life, Ending::Stop);
@@ -331,7 +330,7 @@ impl Driver {
         let ends: Rc<RefCell<Vec<_>>> = Rc::default();
         let ended = Rc::clone(&ends);
         let faults = self.sim.fault_counts();
-        tracing::debug!("{} ns: start of {shard_count} shards", self.sim.now().0);
+        tracing::debug!("{} ns: starting {shard_count} shards", self.sim.now().0);
         let process = self.sim.start(BROKER, shard_count as usize, |reactor| {
             let (plan, ended) = (plan.clone(), Rc::clone(&ended));
             async move {
@@ -375,7 +374,7 @@ impl Driver {
         if life.stop.is_set() {
             self.ledger.broker_leaves(self.sim.now());
         }
-        tracing::debug!("{} ns: serves", self.sim.now().0);
+        tracing::debug!("{} ns: serving", self.sim.now().0);
     }
 
     /// Something between two slices of a life.
@@ -512,7 +511,7 @@ impl Driver {
         self.go_on(life, STEP_COUNT_MAX, WAIT_MAX, |_| false);
         if self.sim.is_running(life.process) {
             self.ledger
-                .violated(Invariant::Process.broken("the broker does not stop"));
+                .violated(Invariant::Process.broken("the broker did not shut down"));
             return;
         }
         self.ended_by_itself(life);
@@ -527,14 +526,14 @@ impl Driver {
                 self.ledger.reached(State::CleanRestart);
             } else if !self.ledger.is_violated() {
                 self.ledger
-                    .violated(Invariant::Process.broken("the broker has ended, nobody stopped it"));
+                    .violated(Invariant::Process.broken("the broker exited without being stopped"));
             }
             return;
         };
         if !self.has_disk_failed(life) {
             self.ledger.violated(
                 Invariant::Process
-                    .broken(format!("the broker failed on a disk that works: {failure}")),
+                    .broken(format!("the broker failed on a healthy disk: {failure}")),
             );
         }
         self.ledger.reached(match life.is_serving() {

@@ -124,7 +124,10 @@ impl FromStr for Fault {
         let mut all = Fault::ALL.iter().copied();
         all.find(|fault| fault.name() == name).ok_or_else(|| {
             let names: Vec<_> = Fault::ALL.iter().map(|fault| fault.name()).collect();
-            format!("there is no fault {name}; there are {}", names.join(", "))
+            format!(
+                "unknown fault {name}; valid faults are {}",
+                names.join(", ")
+            )
         })
     }
 }

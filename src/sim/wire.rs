@@ -97,7 +97,7 @@ impl Wire {
         let correlation_id = response_correlation_id(&frame);
         if !matches!(correlation_id, Ok(id) if id == self.next_answer) {
             return Err(Invariant::Answers.broken(format!(
-                "an answer with correlation id {correlation_id:?} instead of {}",
+                "the response has correlation id {correlation_id:?}, expected {}",
                 self.next_answer
             )));
         }
@@ -105,7 +105,7 @@ impl Wire {
         match decode_response::<R>(version, frame) {
             Ok(response) => Ok(Ok(response)),
             Err(fault) => Err(Invariant::Answers.broken(format!(
-                "an answer to API {} cannot be read: {fault}",
+                "cannot decode the response to API {}: {fault}",
                 R::KEY
             ))),
         }

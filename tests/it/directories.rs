@@ -258,7 +258,7 @@ fn a_partition_behind_a_link_is_served_where_the_flushes_of_its_log_directory_re
     assert_eq!(produced.error_code, code(ErrorCode::KafkaStorageError));
     stop(broker);
     let said = std::fs::read_to_string(&log).unwrap();
-    assert!(said.contains("t-1 is on another file system"), "{said}");
+    assert!(said.contains("t-1 is on a different file system"), "{said}");
     // Back as it was.
     std::fs::remove_file(data.join("t-1")).unwrap();
     move_directory(&places[1], &data.join("t-1"));

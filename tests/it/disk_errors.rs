@@ -104,7 +104,7 @@ fn the_broker_ends_when_a_flush_fails_and_does_not_start_again_on_what_the_syste
     disk.wear_out();
     doomed.must_end();
     let failed = start_in_vain(&doomed.data, &[], || Ok(()));
-    failed.check(&["a flush failed here before", "restart the machine"]);
+    failed.check(&["an earlier flush failed", "reboot the machine"]);
 }
 
 /// The system tells of it once, and goes on showing what the killed broker had written.
@@ -122,7 +122,7 @@ fn a_flush_that_fails_first_after_a_kill_is_known_at_the_next_start() {
     disk.wear_out();
     start_in_vain(&doomed.data, &[], || Ok(())).check(&[]);
     let failed = start_in_vain(&doomed.data, &[], || Ok(()));
-    failed.check(&["a flush failed here before", "restart the machine"]);
+    failed.check(&["an earlier flush failed", "reboot the machine"]);
 }
 
 /// Where ext4 journals data, direct IO ends in the system's memory.

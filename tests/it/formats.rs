@@ -271,7 +271,7 @@ fn what_a_newer_release_wrote_is_refused() {
     let before = contents(directory.path());
     let failed = start_in_vain(directory.path(), &SETTINGS, || Ok(()));
     let path = directory.path().to_str().unwrap();
-    failed.check(&[path, "format 2", "newer release", "log.dirs"]);
+    failed.check(&[path, "format version 2", "newer release", "log.dirs"]);
     assert!(
         contents(directory.path()) == before,
         "something was changed"
@@ -279,7 +279,8 @@ fn what_a_newer_release_wrote_is_refused() {
     let ran = log("verify", &[], directory.path());
     assert_eq!(ran.code, Some(1));
     assert!(
-        ran.stdout.contains("format 2 is a newer release's"),
+        ran.stdout
+            .contains("format version 2 was written by a newer release"),
         "{}",
         ran.stdout
     );

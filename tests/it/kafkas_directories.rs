@@ -321,7 +321,7 @@ type Refusal = (fn(&Path), &'static [&'static str]);
 const REFUSALS: [Refusal; 11] = [
     (
         |path| std::fs::remove_file(path.join(".kafka_cleanshutdown")).unwrap(),
-        &["not stopped cleanly", "start Kafka on it again"],
+        &["not shut down cleanly", "start Kafka on this directory"],
     ),
     (
         |path| std::fs::write(path.join("plain-1/00000000000000000000.txnindex"), [0; 34]).unwrap(),
@@ -369,7 +369,7 @@ const REFUSALS: [Refusal; 11] = [
     ),
     (
         |path| append_metadata(path, &[1, 99, 0, 0]),
-        &["type 99", "not known"],
+        &["unknown record type 99"],
     ),
     (
         |path| std::fs::create_dir(path.join("plain-0.0123-future")).unwrap(),
@@ -386,7 +386,7 @@ const REFUSALS: [Refusal; 11] = [
             *bytes.last_mut().unwrap() ^= 1;
             std::fs::write(log, bytes).unwrap();
         },
-        &["partition cut-0", "start Kafka on it again"],
+        &["partition cut-0", "start Kafka on this directory"],
     ),
 ];
 
@@ -426,7 +426,7 @@ fn a_configuration_that_does_not_fit_is_refused_with_nothing_changed() {
     for (setting, told) in [
         ("node.id=2", "belongs to node 1"),
         ("cluster.id=AAAAAAAAAAAAAAAAAAAAAA", "belongs to cluster"),
-        (&both, "log.dirs names several"),
+        (&both, "log.dirs lists several"),
     ] {
         check_refusal(directory.path(), &[SETTINGS[0], setting], &[told]);
     }

@@ -261,7 +261,10 @@ fn verification_names_what_is_gone() {
     broker.wait();
     let partition = directory.path().join("t-0");
     let metadata = partition.join("partition.metadata");
-    for (gone, told) in [(&metadata, "is missing"), (&partition, "is gone")] {
+    for (gone, told) in [
+        (&metadata, "file is missing"),
+        (&partition, "partition directory is missing"),
+    ] {
         match gone.is_dir() {
             true => std::fs::remove_dir_all(gone).unwrap(),
             false => std::fs::remove_file(gone).unwrap(),

@@ -87,7 +87,7 @@ fn a_log_output_that_nobody_reads_keeps_nobody_waiting() {
     let mut said = String::new();
     reading.read_to_string(&mut said).unwrap();
     let said = said.trim_start_matches('.');
-    let note = "ringlog: lines missing here, for nobody read them: 2\n";
+    let note = "ringlog: log lines dropped because standard error was not being read: 2\n";
     assert!(said.starts_with(note), "{said}");
 }
 

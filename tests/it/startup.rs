@@ -69,7 +69,7 @@ fn a_directory_in_which_a_flush_has_failed() {
     let now = marker(boot_id.trim());
     std::fs::write(&now, "").unwrap();
     let failed = in_vain(directory.path(), &[]);
-    failed.check(&[name(&now), "a flush failed", "restart the machine"]);
+    failed.check(&[name(&now), "an earlier flush failed", "reboot the machine"]);
     std::fs::remove_file(&now).unwrap();
     let earlier = marker("of-an-earlier-start");
     std::fs::write(&earlier, "").unwrap();

@@ -240,7 +240,7 @@ fn after_a_failed_flush_nothing_is_believed_until_the_machine_starts_anew() {
         let said = fails(&sim);
         assert!(said.contains("cannot be imported"), "{said}");
         let said = fails(&sim);
-        assert!(said.contains("a flush failed here before"), "{said}");
+        assert!(said.contains("an earlier flush failed"), "{said}");
         assert_eq!(check_crash(&sim, &files), Left::Kafkas);
         sim.power_cut(MachineId::FIRST);
         let stop = start_broker(&sim, 1, &[]);

@@ -15,37 +15,37 @@ pub(in crate::cli) struct LogArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum LogCommand {
-    /// Print what is in segments, indexes, snapshots and checkpoints
+    /// Print the contents of segments, indexes, snapshots and checkpoints
     Dump(DumpArgs),
-    /// Check a stopped broker's log directories, or single partitions; writes nothing
+    /// Check a stopped broker's log directories or partitions without modifying them
     Verify(VerifyArgs),
 }
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct DumpArgs {
-    /// Files, directories of partitions, or whole log directories
+    /// Files, partition directories or log directories
     #[arg(required = true, value_name = "FILE_OR_DIR")]
     pub(super) paths: Vec<PathBuf>,
     /// Also print the records of each batch
     #[arg(long)]
     pub(super) records: bool,
-    /// Read no more than this of each segment
+    /// Maximum number of bytes to read from each segment
     #[arg(long, value_name = "BYTES", default_value_t = u64::MAX, hide_default_value = true)]
     pub(super) max_bytes: u64,
-    /// One JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     pub(super) json: bool,
 }
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct VerifyArgs {
-    /// Log directories, or directories of partitions
+    /// Log directories or partition directories
     #[arg(required = true, value_name = "DIR")]
     pub(super) directories: Vec<PathBuf>,
     /// Also decompress and read every record
     #[arg(long)]
     pub(super) deep: bool,
-    /// One JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     pub(super) json: bool,
 }

@@ -32,7 +32,7 @@ pub(super) fn run(args: &DumpArgs) -> Result<()> {
     };
     for path in &args.paths {
         let is_dir = std::fs::metadata(path)
-            .with_context(|| format!("{} cannot be read", path.display()))?
+            .with_context(|| format!("cannot read {}", path.display()))?
             .is_dir();
         if is_dir {
             dump.directory(path, true)?;
@@ -43,7 +43,9 @@ pub(super) fn run(args: &DumpArgs) -> Result<()> {
     dump.out.flush()?;
     match dump.fault_count {
         0 => Ok(()),
-        count => bail!("{count} things could not be read as what they should be; see `fault`"),
+        count => bail!(
+            "found {count} unreadable or corrupt item(s); see the `fault` entries in the output"
+        ),
     }
 }
 
@@ -58,7 +60,7 @@ struct Dump<'a> {
 impl Dump<'_> {
     /// All known files of a directory, and of the partitions in it.
     fn directory(&mut self, path: &Path, descends: bool) -> Result<()> {
-        let failed = || format!("{} cannot be read", path.display());
+        let failed = || format!("cannot read {}", path.display());
         for entry in DiskFiles.list(path).with_context(failed)? {
             let inside = path.join(&entry.name);
             if entry.is_dir && descends {
@@ -74,8 +76,8 @@ impl Dump<'_> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let Some(kind) = FileKind::of(&name) else {
             bail!(
-                "{}: no file of a log is called so; known are .log, .index, .timeindex, \
-                 .txnindex, .snapshot, .checkpoint and the checkpoints of a directory",
+                "{}: unrecognized file name; expected a .log, .index, .timeindex, .txnindex, \
+                 .snapshot or .checkpoint file, or one of a log directory's checkpoint files",
                 path.display()
             );
         };
@@ -135,7 +137,11 @@ impl Dump<'_> {
             if self.args.records {
                 match &batch.view {
                     Some(view) => self.records(path, view)?,
-                    None => self.fault(path, Some(batch.position), "too large for its records")?,
+                    None => self.fault(
+                        path,
+                        Some(batch.position),
+                        "the batch is too large to print its records",
+                    )?,
                 }
             }
         }
@@ -149,7 +155,7 @@ impl Dump<'_> {
             }
             Some(ScanEnd::Truncated { needed }) => {
                 let left = file.size() - position;
-                let fault = format!("a batch of {needed} bytes, of which {left} are there");
+                let fault = format!("truncated batch: expected {needed} bytes, found {left}");
                 self.fault(path, Some(position), &fault)
             }
             Some(ScanEnd::Corrupt(error)) => self.fault(path, Some(position), &error.to_string()),

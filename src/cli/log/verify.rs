@@ -37,7 +37,7 @@ pub(super) fn run(args: &VerifyArgs) -> Result<()> {
     let mut report = Report::new(&mut sink);
     for directory in &args.directories {
         verify(directory, args.deep, &mut report)
-            .with_context(|| format!("{} cannot be verified", directory.display()))?;
+            .with_context(|| format!("cannot verify {}", directory.display()))?;
     }
     let summary = report.summary;
     let printed = printed
@@ -50,8 +50,8 @@ pub(super) fn run(args: &VerifyArgs) -> Result<()> {
     }
     match summary.problem_count {
         0 => Ok(()),
-        1 => bail!("1 problem was found"),
-        count => bail!("{count} problems were found"),
+        1 => bail!("found 1 problem"),
+        count => bail!("found {count} problems"),
     }
 }
 
@@ -64,7 +64,9 @@ fn verify(directory: &Path, is_deep: bool, report: &mut Report<'_>) -> Result<()
     if !is_partition {
         let is_ours = |name: &str| name == "meta.properties" || name == LOCK_FILE;
         if !entries.iter().any(|entry| is_ours(&entry.name)) {
-            bail!("it is neither a log directory (no meta.properties) nor a partition's (no .log)");
+            bail!(
+                "not a log directory (no meta.properties) or a partition directory (no .log file)"
+            );
         }
         let _locked = lock_out_brokers(directory)?;
         return Ok(verify_log_directory(

@@ -7,11 +7,11 @@ pub(super) const KEYS: &[Key] = &[
         .default("57671680")
         .valid(Valid::AtLeast(1024))
         .doc(
-            "Size of the records of one fetch response, whatever the client asks for; a first \
-              batch that is larger is still returned.",
+            "Maximum size of the records in one fetch response, regardless of the client's limit. \
+             The first batch is returned even if it is larger.",
         ),
     Key::broker("max.incremental.fetch.session.cache.slots", Kind::Int)
         .default("1000")
         .valid(Valid::AtLeast(0))
-        .doc("Incremental fetch sessions (KIP-227) that the broker keeps."),
+        .doc("Maximum number of incremental fetch sessions (KIP-227) that the broker keeps."),
 ];

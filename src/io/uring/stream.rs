@@ -281,7 +281,7 @@ impl UringWriter {
         if self.is_broken {
             return Err(Error::new(
                 ErrorKind::BrokenPipe,
-                "an earlier send on this connection was not completed",
+                "an earlier send on this connection did not complete",
             ));
         }
         self.is_broken = true;

@@ -259,18 +259,22 @@ fn what_a_clean_stop_does_not_leave_is_unfit() {
         (
             "00000000000000000060.log",
             &torn,
-            "the records end at offset 61",
+            "the log ends at offset 61",
         ),
         (
             "00000000000000000040.txnindex",
             &[0; 34],
             "aborted transactions",
         ),
-        ("00000000000000000040.log.swap", &[], "left of a compaction"),
+        (
+            "00000000000000000040.log.swap",
+            &[],
+            "unfinished compaction",
+        ),
         (
             &last,
             &open_transaction,
-            "producer 9 has a transaction open",
+            "producer 9 has an open transaction",
         ),
         (&last, &[1], &last),
         ("leader-epoch-checkpoint", b"9\n", "leader-epoch-checkpoint"),

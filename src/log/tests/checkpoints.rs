@@ -33,13 +33,13 @@ fn removing_the_checkpoint_is_advised_for_a_corrupt_segment_but_not_for_other_fi
             append(&reactor, &log, 1).await;
             directory.stop().await.unwrap();
         });
-        let path = partition_path().join(name);
+        let path = log_path(name);
         sim.put_file(MachineId::FIRST, &path, b"x").unwrap();
         run(&sim, |reactor| async move {
             let directory = open_directory(&reactor).await;
             let found = can_be_cut(&directory, small_segments()).await;
             assert_eq!(found, is_advised, "{name}");
-            let checkpoint = partition_path().join(CHECKPOINT_FILE);
+            let checkpoint = log_path(CHECKPOINT_FILE);
             reactor.disk().remove_file(&checkpoint).await.unwrap();
             let opened = try_open(&directory, small_segments()).await;
             assert_eq!(opened.is_ok(), is_advised, "{name}");
@@ -64,7 +64,10 @@ fn a_log_that_ends_before_its_start_is_corrupt_and_stays_as_it_is() {
             let Some(LogError::Corrupt { fault, .. }) = error else {
                 panic!("opened, or {error:?}");
             };
-            assert_eq!(fault, "the records end below the log's start 255");
+            assert_eq!(
+                fault,
+                "unexpected end of records below the log start offset 255"
+            );
         });
     }
     set_log_start(&sim, 0);
@@ -321,7 +324,7 @@ fn a_damaged_checkpoint_costs_no_record() {
         }
         append(&reactor, &log, 2).await;
     });
-    let path = Path::new(DIRECTORY).join("t-0").join(CHECKPOINT_FILE);
+    let path = log_path(CHECKPOINT_FILE);
     let sound = sim.file_contents(MachineId::FIRST, &path).unwrap();
     let slots = [0, sound.len() / 2];
     for damaged in [&slots[..1], &slots[1..], &slots] {

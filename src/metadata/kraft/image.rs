@@ -88,7 +88,7 @@ impl KraftImage {
     /// with the last election is gone.
     pub fn replay_quorum_state(&mut self, text: &str) -> Result<(), KraftError> {
         let state: QuorumState =
-            serde_json::from_str(text).map_err(|_| KraftError::Invalid("a quorum's state"))?;
+            serde_json::from_str(text).map_err(|_| KraftError::Invalid("quorum state"))?;
         if self.voters.is_empty() {
             let voters = state.current_voters.unwrap_or_default().into_iter();
             self.voters = voters.map(|voter| voter.voter_id).collect();
@@ -135,7 +135,7 @@ impl KraftImage {
             if record.offset < first {
                 continue;
             }
-            let value = record.value.ok_or(KraftError::Invalid("no value"))?;
+            let value = record.value.ok_or(KraftError::Invalid("null value"))?;
             self.apply(Record::decode(value)?)?;
         }
         self.next_offset = self.next_offset.max(batch.last_offset() + 1);

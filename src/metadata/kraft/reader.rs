@@ -49,10 +49,10 @@ impl<'a> Reader<'a> {
             let [byte] = self.array()?;
             value |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
-                return u32::try_from(value).map_err(|_| KraftError::Invalid("a number"));
+                return u32::try_from(value).map_err(|_| KraftError::Invalid("varint"));
             }
         }
-        Err(KraftError::Invalid("a number"))
+        Err(KraftError::Invalid("varint"))
     }
 
     /// Size + 1 and the bytes; 0 is null.
@@ -66,12 +66,12 @@ impl<'a> Reader<'a> {
     pub(super) fn optional_string(&mut self) -> Result<Option<&'a str>, KraftError> {
         let bytes = self.optional_bytes()?;
         let text = bytes.map(std::str::from_utf8).transpose();
-        text.map_err(|_| KraftError::Invalid("a text"))
+        text.map_err(|_| KraftError::Invalid("string"))
     }
 
     pub(super) fn string(&mut self) -> Result<&'a str, KraftError> {
         let text = self.optional_string()?;
-        text.ok_or(KraftError::Invalid("a text that is null"))
+        text.ok_or(KraftError::Invalid("null string"))
     }
 
     /// Count + 1 and the elements; `None` is null. Nothing is reserved: an element takes a byte.
@@ -93,7 +93,7 @@ impl<'a> Reader<'a> {
         element: impl FnMut(&mut Self) -> Result<T, KraftError>,
     ) -> Result<Vec<T>, KraftError> {
         let list = self.optional_list(element)?;
-        list.ok_or(KraftError::Invalid("a list that is null"))
+        list.ok_or(KraftError::Invalid("null array"))
     }
 
     /// The tagged fields that end a message; each is given with its bytes.

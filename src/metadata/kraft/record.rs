@@ -16,28 +16,28 @@ const CHANGED_ADDING: u32 = 4;
 pub enum KraftError {
     #[error("a record ends in the middle of a field")]
     Truncated,
-    #[error("a record has {0} bytes behind its last field")]
+    #[error("a record has {0} bytes after its last field")]
     TrailingBytes(usize),
-    #[error("a record's frame has version {0}, which is not known: a newer Kafka's?")]
+    #[error("unknown record frame version {0}, possibly from a newer Kafka release")]
     UnknownFrame(u32),
-    #[error("a record has type {0}, which is not known: a newer Kafka's?")]
+    #[error("unknown record type {0}, possibly from a newer Kafka release")]
     UnknownType(u32),
-    #[error("a record of type {kind} has version {version}, which is not known: a newer Kafka's?")]
+    #[error("unknown version {version} of record type {kind}, possibly from a newer Kafka release")]
     UnknownVersion { kind: u32, version: u32 },
-    #[error("a record has {0} that cannot be read")]
+    #[error("invalid {0} in a record")]
     Invalid(&'static str),
-    #[error("a record names topic id {0}, which does not exist")]
+    #[error("a record refers to unknown topic id {0}")]
     UnknownTopic(TopicId),
     #[error("a record changes partition {partition} of topic id {topic_id}, which does not exist")]
     UnknownPartition {
         topic_id: TopicId,
         partition: PartitionIndex,
     },
-    #[error("the records from offset {0} on are missing")]
+    #[error("records are missing starting at offset {0}")]
     Missing(i64),
-    #[error("a batch is damaged: {0}")]
+    #[error("corrupt batch: {0}")]
     Batch(crate::batch::BatchError),
-    #[error("a transaction of the metadata begins or ends out of turn")]
+    #[error("a metadata transaction begins or ends out of order")]
     Transaction,
 }
 

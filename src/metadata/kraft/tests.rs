@@ -340,7 +340,7 @@ fn a_transaction_counts_when_it_has_ended() {
     );
     let aborted = [retention("4"), begin.clone(), retention("5"), abort.clone()];
     assert_eq!(set(&aborted).as_deref(), Some("4"));
-    assert!(refused(&[begin.clone(), retention("5")]).contains("has not ended"));
+    assert!(refused(&[begin.clone(), retention("5")]).contains("unfinished transaction"));
     let mut kraft = KraftImage::default();
     assert_eq!(
         kraft.replay_log(&batch(0, &[abort])),
@@ -438,11 +438,11 @@ fn what_is_not_known_is_an_error() {
         ),
         ([topic("x"), vec![0]].concat(), KraftError::TrailingBytes(1)),
         (vec![1, 9, 0], KraftError::Truncated),
-        (vec![1, 2, 0, 0], KraftError::Invalid("a text that is null")),
-        (vec![1, 2, 0, 2, 0xff], KraftError::Invalid("a text")),
+        (vec![1, 2, 0, 0], KraftError::Invalid("null string")),
+        (vec![1, 2, 0, 2, 0xff], KraftError::Invalid("string")),
         (
             vec![1, 0xff, 0xff, 0xff, 0xff, 0x7f],
-            KraftError::Invalid("a number"),
+            KraftError::Invalid("varint"),
         ),
     ] {
         assert_eq!(Record::decode(&bytes), Err(error), "{bytes:?}");

@@ -61,7 +61,8 @@ pub fn translate(
     let mut delta = MetadataDelta::default();
     for record in &records {
         let applied = image.apply(record, &mut delta);
-        applied.map_err(|error| NotTranslatable(format!("its metadata cannot be: {error}")))?;
+        applied
+            .map_err(|error| NotTranslatable(format!("its metadata is inconsistent: {error}")))?;
     }
     Ok(image)
 }
@@ -74,17 +75,17 @@ fn refuse<T>(what: impl Into<String>) -> Result<T, NotTranslatable> {
 fn check_nodes(kraft: &KraftImage, node_id: NodeId) -> Result<(), NotTranslatable> {
     if kraft.brokers.iter().any(|&broker| broker != node_id) {
         return refuse(format!(
-            "its metadata knows the brokers {:?}, and only the directory of a Kafka of one node is \
-             taken over; move all partitions to node {node_id} with kafka-reassign-partitions, \
-             unregister the others with kafka-cluster, stop Kafka cleanly and start again",
+            "its metadata lists the brokers {:?}, but only a single-node cluster can be imported; \
+             move all partitions to node {node_id} with kafka-reassign-partitions, unregister the \
+             other brokers with kafka-cluster, shut Kafka down cleanly and retry",
             kraft.brokers
         ));
     }
     if kraft.voters != [node_id] {
         return refuse(format!(
-            "the voters of its metadata are {:?}, and only the directory of a Kafka of one node, \
-             broker and controller in one (process.roles=broker,controller), is taken over; copy \
-             the topics from a running Kafka",
+            "its metadata lists the voters {:?}, but only a single node in combined mode \
+             (process.roles=broker,controller) can be imported; copy the topics from the running \
+             Kafka cluster",
             kraft.voters
         ));
     }
@@ -93,15 +94,15 @@ fn check_nodes(kraft: &KraftImage, node_id: NodeId) -> Result<(), NotTranslatabl
 
 /// Nothing under way, nothing that has no meaning here.
 fn check_state(kraft: &KraftImage) -> Result<(), NotTranslatable> {
-    const AGAIN: &str = "start Kafka on it again and stop it cleanly";
+    const AGAIN: &str = "start Kafka on this directory and shut it down cleanly";
     if kraft.before_transaction.is_some() {
         return refuse(format!(
-            "a transaction of its metadata has not ended; {AGAIN}"
+            "its metadata has an unfinished transaction; {AGAIN}"
         ));
     }
     if MIGRATION_UNDER_WAY.contains(&kraft.zk_migration) {
         return refuse(format!(
-            "its migration from ZooKeeper has not ended; end it, then {AGAIN}"
+            "its ZooKeeper migration is unfinished; finish the migration, then {AGAIN}"
         ));
     }
     let Some((what, _)) = kraft.secured.first() else {
@@ -114,8 +115,8 @@ fn check_state(kraft: &KraftImage) -> Result<(), NotTranslatable> {
         Secured::Quota => ("client quotas", "kafka-configs"),
     };
     refuse(format!(
-        "it has {what}, which Ringlog does not have; if nothing depends on them, remove them with \
-         {tool}, stop Kafka cleanly and start again"
+        "it has {what}, which Ringlog does not support; if nothing depends on them, remove them \
+         with {tool}, shut Kafka down cleanly and retry"
     ))
 }
 
@@ -135,9 +136,9 @@ fn check_partition(
         !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty();
     if partition.replicas != [node_id] || is_moving {
         return refuse(format!(
-            "partition {name}-{index} has the replicas {:?}, and only partitions with one replica, \
-             on node {node_id}, are taken over; move them with kafka-reassign-partitions, stop \
-             Kafka cleanly and start again",
+            "partition {name}-{index} has the replicas {:?}, but only partitions with one replica, \
+             on node {node_id}, can be imported; reassign it with kafka-reassign-partitions, shut \
+             Kafka down cleanly and retry",
             partition.replicas
         ));
     }
@@ -192,9 +193,9 @@ fn translate_configs(
                 other => format!("{resource} (resource type {other})"),
             };
             return refuse(format!(
-                "{key} is set for {what} in its metadata, and only topics' settings are carried \
-                 over; remove it with kafka-configs --delete-config, set it in the properties file \
-                 if Ringlog has it, stop Kafka cleanly and start again"
+                "{key} is set for {what} in its metadata, but only topic configuration can be \
+                 imported; remove it with kafka-configs --delete-config, set it in the properties \
+                 file if Ringlog supports it, shut Kafka down cleanly and retry"
             ));
         }
     }

@@ -131,7 +131,7 @@ fn the_bodies_that_ended_the_process() {
     );
     assert_eq!(
         error.to_string(),
-        "topics at byte 4: needs 2147483647 bytes, 0 are left"
+        "topics at byte 4: needs 2147483647 bytes, but only 0 remain"
     );
     let produce = [
         &[0xff; 2][..],

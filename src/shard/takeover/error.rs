@@ -46,7 +46,7 @@ impl TakeOverError {
     }
 
     pub(super) fn flush(path: &Path, error: std::io::Error) -> TakeOverError {
-        TakeOverError::Flush(format!("{}: a flush failed: {error}", path.display()))
+        TakeOverError::Flush(format!("{}: flush failed: {error}", path.display()))
     }
 }
 
@@ -55,8 +55,8 @@ pub(in crate::shard) fn refusal(path: &Path, what: &str) -> ShardError {
     ShardError::directory(
         path,
         format!(
-            "was written by Apache Kafka and is not taken over, nothing was changed: {what}; or \
-             choose another directory with log.dirs"
+            "was written by Apache Kafka and cannot be imported (nothing was changed): {what}; or \
+             set log.dirs to another directory"
         ),
     )
 }

@@ -63,8 +63,8 @@ pub(super) async fn make(
     let disk = reactor.disk();
     if config.log_dirs.len() > 1 {
         return refuse(
-            "log.dirs names several directories, and only one alone can be; name this one alone, \
-             and the others once it is Ringlog's",
+            "log.dirs lists several directories, but an import requires exactly one; list only \
+             this directory, and add the others after the import",
         );
     }
     let properties = read_identity(&disk, &path.join(META_PROPERTIES)).await?;
@@ -95,8 +95,8 @@ pub(super) async fn read_identity(
     let properties = MetaProperties::decode(&text);
     properties.map_err(|error| {
         TakeOverError::Refused(format!(
-            "{META_PROPERTIES}: {error}; a Kafka of version 3.7 or newer writes all of it when it \
-             starts"
+            "{META_PROPERTIES}: {error}; start Kafka 3.7 or later on this directory to write the \
+             complete file"
         ))
     })
 }
@@ -104,13 +104,13 @@ pub(super) async fn read_identity(
 fn check_identity(config: &BrokerConfig, of: &MetaProperties) -> Result<(), TakeOverError> {
     if of.node_id != config.node_id {
         return refuse(format!(
-            "it belongs to node {}, the configuration says {}; correct node.id",
+            "it belongs to node {}, but node.id is {}; correct node.id",
             of.node_id, config.node_id
         ));
     }
     match &config.cluster_id {
         Some(wanted) if *wanted != of.cluster_id => refuse(format!(
-            "it belongs to cluster {}, the configuration says {wanted}; correct cluster.id",
+            "it belongs to cluster {}, but cluster.id is {wanted}; correct cluster.id",
             of.cluster_id
         )),
         _ => Ok(()),
@@ -122,20 +122,20 @@ fn check_entries(entries: &[DirEntry]) -> Result<(), TakeOverError> {
     let has = |name: &str| entries.iter().any(|entry| entry.name == name);
     if !has(CLEAN_SHUTDOWN_MARKER) {
         return refuse(format!(
-            "it was not stopped cleanly ({CLEAN_SHUTDOWN_MARKER} is missing); start Kafka on it \
-             again and stop it cleanly"
+            "Kafka was not shut down cleanly ({CLEAN_SHUTDOWN_MARKER} is missing); start Kafka on \
+             this directory and shut it down cleanly"
         ));
     }
     if !has(METADATA_LOG) {
         return refuse(format!(
-            "it has no metadata ({METADATA_LOG}); only a Kafka that is broker and controller in \
-             one, without metadata.log.dir, can be taken over"
+            "it has no metadata log ({METADATA_LOG}); only a Kafka node in combined broker and \
+             controller mode, without metadata.log.dir, can be imported"
         ));
     }
     for name in [KAFKAS_METADATA_LOG, KAFKAS_META_PROPERTIES] {
         if has(name) {
             return refuse(format!(
-                "{name} is left of another time that it was; move it away"
+                "{name} is left over from an earlier import; move it out of the log directory"
             ));
         }
     }
@@ -158,7 +158,7 @@ async fn check_places(disk: &Disk, path: &Path, entries: &[DirEntry]) -> Result<
         // A link counts as no directory here, and no partition may be one.
         if (*is_dir || name == METADATA_LOG) && device_of(&path.join(name)).await? != own {
             return refuse(format!(
-                "{name} is on another file system; move it into the directory itself"
+                "{name} is on another file system; move it into the log directory itself"
             ));
         }
     }
@@ -177,8 +177,8 @@ fn check_directories(entries: &[DirEntry], image: &MetadataImage) -> Result<(), 
             continue;
         }
         return refuse(format!(
-            "its metadata does not know the directory {name}, or its move between log directories \
-             has not ended; if nobody needs it, move it away"
+            "the directory {name} is not in its metadata, or is part of an unfinished move between \
+             log directories; if it is not needed, move it out of the log directory"
         ));
     }
     Ok(())
@@ -207,8 +207,8 @@ fn check_configs(config: &BrokerConfig, image: &MetadataImage) -> Result<(), Tak
         };
         if let Err(error) = TopicConfig::resolve(&config.settings, values) {
             return refuse(format!(
-                "topic {} has a setting that cannot be carried over: {error}; change or remove it \
-                 with kafka-configs, stop Kafka cleanly and start again",
+                "topic {} has a setting that cannot be imported: {error}; change or remove it with \
+                 kafka-configs, shut Kafka down cleanly and retry",
                 topic.name
             ));
         }
@@ -233,14 +233,14 @@ async fn examine_logs(
             .any(|entry| entry.is_dir && entry.name == name)
         {
             return refuse(format!(
-                "partition {name} is in its metadata and not in this directory; if Kafka had \
-                 several log.dirs, move its partitions into this one with kafka-reassign-partitions"
+                "partition {name} is in its metadata but not in this directory; if Kafka had \
+                 several log.dirs, move all partitions into this one with kafka-reassign-partitions"
             ));
         }
         let Some(&recovery_point) = recovery_points.get(&partition) else {
             return refuse(format!(
-                "partition {name} is not in {RECOVERY_POINTS}; start Kafka on it again and stop it \
-                 cleanly"
+                "partition {name} is not in {RECOVERY_POINTS}; start Kafka on this directory and \
+                 shut it down cleanly"
             ));
         };
         let log = KafkasLog {
@@ -264,7 +264,7 @@ async fn read_offsets(
     offsets.map_err(|error| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         TakeOverError::Refused(format!(
-            "{name}: {error}; start Kafka on it again and stop it cleanly"
+            "{name}: {error}; start Kafka on this directory and shut it down cleanly"
         ))
     })
 }
@@ -274,7 +274,7 @@ async fn read_text(disk: &Disk, path: &Path) -> Result<String, TakeOverError> {
     let bytes = disk.read_file(path, TEXT_SIZE_MAX).await;
     let bytes = bytes.map_err(|error| match error.kind() {
         ErrorKind::NotFound => TakeOverError::Refused(format!(
-            "{name} is missing; start Kafka on it again and stop it cleanly"
+            "{name} is missing; start Kafka on this directory and shut it down cleanly"
         )),
         _ => TakeOverError::io(path, error),
     })?;
@@ -326,8 +326,12 @@ async fn replay(
     path: &Path,
     mut take: impl FnMut(&[u8]) -> Result<usize, KraftError>,
 ) -> Result<(), TakeOverError> {
-    let refused =
-        |fault: &str| TakeOverError::Refused(format!("its metadata, {}: {fault}", path.display()));
+    let refused = |fault: &str| {
+        TakeOverError::Refused(format!(
+            "cannot read its metadata from {}: {fault}",
+            path.display()
+        ))
+    };
     let file = disk.open(path, OpenOptions::default()).await;
     let file = file.map_err(|error| TakeOverError::io(path, error))?;
     let mut position = 0;
@@ -335,7 +339,7 @@ async fn replay(
         let read = file.read_at(position, READ_SIZE, IoClass::Background).await;
         let bytes = read.map_err(|error| TakeOverError::io(path, error))?;
         match take(&bytes).map_err(|error| refused(&error.to_string()))? {
-            0 => return Err(refused(&format!("no whole batch at byte {position}"))),
+            0 => return Err(refused(&format!("incomplete batch at byte {position}"))),
             size => position += size as u64,
         }
     }

@@ -30,7 +30,8 @@ pub(super) async fn check_place(reactor: &Reactor, path: &Path) -> Result<(), Ta
     match exists(&reactor.disk(), &place.join(CHECKPOINT_FILE)).await? {
         false => Ok(()),
         true => Err(TakeOverError::Refused(format!(
-            "there is a {CHECKPOINT_FILE} in {METADATA_LOG}, which is not Kafka's; move it away"
+            "{METADATA_LOG} contains {CHECKPOINT_FILE}, which Kafka did not write; move that file \
+             out of the log directory"
         ))),
     }
 }

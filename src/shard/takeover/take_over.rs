@@ -20,12 +20,12 @@ pub(in crate::shard) async fn take_over(
         directory = %path.display(),
         topics = plan.topic_count,
         partitions = plan.logs.len(),
-        "taking over the log directory of a Kafka; there is no way back but a copy"
+        "importing a Kafka log directory; returning to Kafka requires a backup"
     );
     if plan.has_groups {
         tracing::warn!(
-            "the offsets of consumer groups are kept on disk as they are (__consumer_offsets), but \
-             not served: Ringlog has no consumer groups yet"
+            "consumer group offsets (__consumer_offsets) stay on disk unchanged but are not \
+             served, because Ringlog does not support consumer groups"
         );
     }
     let outcome = carry_out(reactor, path, &plan).await;
@@ -43,7 +43,7 @@ async fn carry_out(reactor: &Reactor, path: &Path, plan: &Plan) -> Result<(), Ta
 pub(in crate::shard) async fn finish(reactor: &Reactor, path: &Path) -> Result<(), TakeOverError> {
     trust::check(reactor, path).await?;
     let directory = path.display();
-    tracing::warn!(%directory, "going on to take over the log directory of a Kafka");
+    tracing::warn!(%directory, "resuming the import of a Kafka log directory");
     let outcome = steps::finish(reactor, path).await;
     trust::note(reactor, path, &outcome).await;
     outcome

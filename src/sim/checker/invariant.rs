@@ -26,41 +26,41 @@ macro_rules! invariants {
 
 invariants! {
     /// What was acknowledged or read is there.
-    Kept, "what was acknowledged is there";
+    Kept, "acknowledged records are never lost";
     /// An offset that was seen holds the same record for ever.
-    Unchanged, "an offset keeps its record";
+    Unchanged, "the record at an offset never changes";
     /// Idempotent records are there once.
-    Once, "nothing is there twice";
+    Once, "no record is duplicated";
     /// The records of an idempotent producer are in the order of sending.
-    InOrder, "records are in their producer's order";
+    InOrder, "records keep their producer's order";
     /// Offsets that a reader gets follow each other.
-    Contiguous, "offsets follow each other";
+    Contiguous, "offsets are contiguous";
     /// Nobody reads what was never sent, or other bytes than were sent.
-    Sent, "readers get what was sent";
+    Sent, "consumers receive only what was produced";
     /// No high watermark is below one that was seen.
-    HighWatermark, "the high watermark never goes back";
+    HighWatermark, "the high watermark never decreases";
     /// A log starts where deletions have left it, and never before where it has started.
-    LogStart, "a log starts where deletions left it, and never before where it has started";
+    LogStart, "the log start offset follows deletions and never decreases";
     /// A batch that is sent again gets the offset that it has.
     OriginalOffset, "a retry gets the original offset";
     /// Topics and partitions are there from their creation to their deletion.
-    Topics, "topics are there until they are deleted";
+    Topics, "topics exist until they are deleted";
     /// What a setting was set to is what it is.
-    Settings, "settings are what they were set to";
+    Settings, "settings keep their assigned values";
     /// The id of a deleted topic is refused.
-    DeletedIds, "the id of a deleted topic is refused";
+    DeletedIds, "the id of a deleted topic is rejected";
     /// Answers can be read and are those to the requests.
-    Answers, "answers are those to the requests";
+    Answers, "responses match their requests";
     /// What may be done is not refused.
-    NotRefused, "nothing is refused without a reason";
+    NotRefused, "valid requests are not rejected";
     /// A broker ends when it is stopped, and by itself only because of its disk.
-    Process, "a broker ends only when it should";
+    Process, "the broker exits only when expected";
     /// When nothing fails any more all work comes to its end.
-    Liveness, "all work ends when nothing fails";
+    Liveness, "all work completes once faults stop";
     /// What a damaged disk has taken is told before anything is cut.
-    NotCutSilently, "nothing is cut silently";
+    NotCutSilently, "truncation is always reported";
     /// What is refused because of damage is told with its file and place.
-    DamageReported, "damage is reported with file and place";
+    DamageReported, "corruption is reported with its file and position";
 }
 
 impl Invariant {

@@ -92,7 +92,7 @@ impl PartitionChecker {
     ) -> Result<(), Violation> {
         if start < before {
             return Err(Invariant::LogStart.broken(format!(
-                "the log starts at {start} after the deletion of what lies before {before}"
+                "the log starts at {start} after records before {before} were deleted"
             )));
         }
         self.observe_start(start, known)
@@ -123,19 +123,24 @@ impl PartitionChecker {
         let ceiling = self.start_ceiling;
         if start > ceiling {
             return Err(Invariant::LogStart.broken(format!(
-                "the log starts at {start}, and only what lies before {ceiling} was to go"
+                "the log starts at {start}, but only records before {ceiling} were deleted"
             )));
         }
         if known.start_epoch != self.start_epoch {
             // The broker before the damage may have answered, or the one after it.
             let floor = self.start_floor;
-            tracing::debug!(start, ?known, floor, "asked for before damage");
+            tracing::debug!(
+                start,
+                ?known,
+                floor,
+                "the log start offset was requested before the corruption"
+            );
             return Ok(());
         }
         let floor = known.start.min(self.start_floor);
         if start < floor {
             return Err(Invariant::LogStart.broken(format!(
-                "the log starts at {start}, and has started at {floor}"
+                "the log starts at {start}, but previously started at {floor}"
             )));
         }
         self.start_floor = self.start_floor.max(start);
@@ -238,7 +243,7 @@ impl PartitionChecker {
             }
             if !fact.is_doubtful() {
                 return Err(Invariant::Unchanged.broken(format!(
-                    "offset {offset} has changed its value: it held {}, now {record}",
+                    "the record at offset {offset} changed from {} to {record}",
                     fact.record
                 )));
             }
@@ -300,7 +305,8 @@ impl PartitionChecker {
         match behind.find(|(_, fact)| !fact.is_doubtful()) {
             Some((offset, fact)) if self.damages.touch_records() => {
                 let text = format!(
-                    "the log ends at {end}: {} at offset {offset} is gone, and nobody was told",
+                    "the log ends at {end}: {} at offset {offset} is missing, and the loss was not \
+                     reported",
                     fact.record
                 );
                 Err(Invariant::NotCutSilently.broken(text))
@@ -387,7 +393,7 @@ impl PartitionChecker {
             Some(&other) if self.is_doubtful(other) => self.lose_from(other),
             Some(&other) => {
                 return Err(Invariant::Once.broken(format!(
-                    "{record} is there twice: at offsets {other} and {offset}"
+                    "{record} is duplicated at offsets {other} and {offset}"
                 )));
             }
             None => {}

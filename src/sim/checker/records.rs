@@ -95,7 +95,7 @@ impl Record {
         let value = read.value.unwrap_or_default();
         let (record, sent_at) = Record::of_value(value).ok_or_else(|| {
             let size = value.len();
-            Invariant::Sent.broken(format!("a value of {size} bytes, which nobody sent"))
+            Invariant::Sent.broken(format!("a value of {size} bytes that no producer sent"))
         })?;
         let is_stamped = timestamp_type == TimestampType::LogAppendTime;
         let what = if record.value(sent_at) != value {
@@ -109,7 +109,9 @@ impl Record {
         } else {
             return Ok(record);
         };
-        Err(Invariant::Sent.broken(format!("{record} with other {what} than it was sent with")))
+        Err(Invariant::Sent.broken(format!(
+            "{record}, which differs from the sent record in its {what}"
+        )))
     }
 
     fn of_value(value: &[u8]) -> Option<(Record, Timestamp)> {
@@ -163,9 +165,8 @@ impl RecordRegistry {
     /// The promise for a record that somebody has seen; an error when it cannot be there.
     pub(in crate::sim) fn seen(&self, record: Record) -> Result<Guarantee, Violation> {
         match self.producers.get(record.producer as usize) {
-            Some((Guarantee::Never, _)) => {
-                Err(Invariant::Sent.broken(format!("{record}, whose request was never sent whole")))
-            }
+            Some((Guarantee::Never, _)) => Err(Invariant::Sent
+                .broken(format!("{record}, whose request was never completely sent"))),
             Some((guarantee, count)) if record.number < *count => Ok(*guarantee),
             _ => Err(Invariant::Sent.broken(format!("{record}, which was never sent"))),
         }

@@ -100,9 +100,8 @@ impl Topics {
         partition: PartitionIndex,
     ) -> Result<&mut PartitionChecker, Violation> {
         let topic = self.by_id.get_mut(&topic_id);
-        let topic = topic.ok_or_else(|| {
-            Invariant::Topics.broken(format!("there never was a topic {topic_id}"))
-        })?;
+        let topic = topic
+            .ok_or_else(|| Invariant::Topics.broken(format!("topic {topic_id} never existed")))?;
         let index = usize::try_from(partition).unwrap_or(usize::MAX);
         let name = &topic.name;
         let found = topic.partitions.get_mut(index);
@@ -156,18 +155,20 @@ impl Topics {
         let may_have = stray.max(wanted_partition_count);
         if !(wanted_partition_count..=may_have).contains(partition_count) {
             return Err(Invariant::Topics.broken(format!(
-                "{name} was created with {wanted_partition_count} partitions and has \
+                "{name} was created with {wanted_partition_count} partitions but has \
                  {partition_count}"
             )));
         }
         if self.by_id.contains_key(topic_id) {
             return Err(Invariant::Topics.broken(format!(
-                "{name} was created under an id of before: {topic_id}"
+                "{name} was created with a previously used id: {topic_id}"
             )));
         }
         let known = self.names.entry(name.clone()).or_default();
         if let Some(current) = known.current {
-            return Err(Invariant::Topics.broken(format!("{name} is {topic_id}, it was {current}")));
+            return Err(Invariant::Topics.broken(format!(
+                "{name} has id {topic_id}, but previously had {current}"
+            )));
         }
         known.current = Some(*topic_id);
         known.generation += 1;
@@ -325,7 +326,7 @@ impl Topics {
             let TopicListing { name, topic_id, .. } = listing;
             if gone.contains(topic_id) {
                 return Err(Invariant::Topics
-                    .broken(format!("{name} ({topic_id}) is back after its deletion")));
+                    .broken(format!("{name} ({topic_id}) reappeared after its deletion")));
             }
             match self.by_id.get(topic_id) {
                 Some(topic) => topic.check_listing(listing)?,
@@ -344,7 +345,7 @@ impl Topics {
             let is_listed = list.iter().any(|listing| listing.topic_id == *topic_id);
             if topic.lifecycle == Lifecycle::Alive && !is_listed {
                 return Err(Invariant::Topics.broken(format!(
-                    "{} ({topic_id}) is gone, nobody deleted it",
+                    "{} ({topic_id}) is missing, but was never deleted",
                     topic.name
                 )));
             }
@@ -390,8 +391,8 @@ impl Topics {
     ) -> Violation {
         let topic = self.by_id.get(&topic_id);
         let (name, class) = match topic {
-            Some(topic) if topic.is_power_safe => (topic.name.as_str(), "class P"),
-            Some(topic) => (topic.name.as_str(), "class K"),
+            Some(topic) if topic.is_power_safe => (topic.name.as_str(), "power-safe mode"),
+            Some(topic) => (topic.name.as_str(), "kill-safe mode"),
             None => ("?", "unknown"),
         };
         let text = &fault.text;
@@ -418,12 +419,14 @@ impl Topic {
             partition_count,
         } = listing;
         if self.name != *name {
-            return Err(Invariant::Topics
-                .broken(format!("{topic_id} is called {name}, it was {}", self.name)));
+            return Err(Invariant::Topics.broken(format!(
+                "{topic_id} is named {name}, but was previously named {}",
+                self.name
+            )));
         }
         if !(self.partition_count..=self.partitions.len()).contains(partition_count) {
             return Err(Invariant::Topics.broken(format!(
-                "{name} has {partition_count} partitions, it had {} and may have {}",
+                "{name} has {partition_count} partitions, expected between {} and {}",
                 self.partition_count,
                 self.partitions.len()
             )));

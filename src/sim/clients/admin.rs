@@ -74,8 +74,10 @@ fn created(cast: &Cast, listing: &TopicListing) {
     let ledger = &cast.ledger;
     let expected = ledger.scenario.expected(&listing.name);
     let Some((partition_count, is_power_safe)) = expected else {
-        return ledger
-            .violated(Invariant::Topics.broken(format!("{} was never asked for", listing.name)));
+        return ledger.violated(Invariant::Topics.broken(format!(
+            "the creation of {} was never requested",
+            listing.name
+        )));
     };
     let mut topics = ledger.topics.borrow_mut();
     ledger.check(topics.created(listing, partition_count, is_power_safe));
@@ -152,7 +154,7 @@ impl Administrator {
                         let name = &plan.name;
                         ledger.violated(
                             Invariant::Topics
-                                .broken(format!("{name} is there, and nobody has created it")),
+                                .broken(format!("{name} exists, but no client created it")),
                         );
                     }
                     let _ = list(&self.cast, &self.admin).await;
@@ -193,7 +195,8 @@ impl Administrator {
             let is_gone = code == Some(ErrorCode::UnknownTopicOrPartition);
             if is_gone && !is_unknown {
                 return ledger.violated(
-                    Invariant::Topics.broken(format!("{name} is gone, nobody has deleted it")),
+                    Invariant::Topics
+                        .broken(format!("{name} is missing, but no client deleted it")),
                 );
             }
             if result.is_ok() || is_gone {

@@ -53,7 +53,7 @@ pub(super) async fn inspect(
             Err(failed) => failed,
         };
         let Some(next) = readable_behind(cast, topic_id, partition, position) else {
-            let text = format!("offset {position} cannot be read, and is whole: {failed}");
+            let text = format!("offset {position} is intact but cannot be read: {failed}");
             let mut fault = Invariant::Kept.broken(text);
             fault = cast
                 .ledger
@@ -97,7 +97,7 @@ async fn read(
             Err(error.to_string())
         }
         Some(Err(error)) => Err(error.to_string()),
-        None => Err(format!("no answer within {READ_TIME_MAX:?}")),
+        None => Err(format!("no response within {READ_TIME_MAX:?}")),
     }
 }
 
@@ -114,13 +114,13 @@ fn readable_behind(
 
 /// Something is refused: that must have been told, with file and place.
 fn refused(cast: &Cast, topic_id: TopicId, partition: PartitionIndex, why: &str) {
-    cast.note(|| format!("{topic_id}-{partition} is damaged: {why}"));
+    cast.note(|| format!("{topic_id}-{partition} is corrupt: {why}"));
     cast.ledger.note_reports();
     let mut topics = cast.ledger.topics.borrow_mut();
     let checker = topics.partition_mut(topic_id, partition);
     let is_reported = checker.is_ok_and(|checker| checker.is_damage_reported());
     if !is_reported {
-        let text = format!("a read is refused, and nobody was told of damage: {why}");
+        let text = format!("a read was rejected, but no corruption was reported: {why}");
         let fault = Invariant::DamageReported.broken(text);
         cast.ledger
             .violated(topics.named(topic_id, partition, fault));

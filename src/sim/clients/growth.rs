@@ -34,10 +34,9 @@ pub(super) async fn grow(cast: &Cast, admin: &Admin, name: &str) {
         }
         Err(_) if code == Some(ErrorCode::InvalidPartitions) => {
             if !topics.may_have_grown(name, wanted) {
-                ledger.violated(
-                    Invariant::Topics
-                        .broken(format!("{name} has {count} partitions, nobody added them")),
-                );
+                ledger.violated(Invariant::Topics.broken(format!(
+                    "{name} has {count} partitions, but no client added them"
+                )));
             }
             topics.has_partitions(state.topic_id, wanted);
         }

@@ -23,7 +23,8 @@ pub(in crate::sim) async fn inspect(cast: Cast) {
         Ok(()) => {}
         Err(error @ ClientError::Corrupt { .. }) => cast.ledger.got_damage(&error),
         Err(error) => cast.ledger.violated(
-            Invariant::Liveness.broken(format!("nothing fails any more, and yet: {error}")),
+            Invariant::Liveness
+                .broken(format!("an operation failed after faults stopped: {error}")),
         ),
     }
 }

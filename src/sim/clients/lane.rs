@@ -286,8 +286,9 @@ impl Lane {
             let part = of_topic.and_then(|topic| topic.partition_responses.first());
             let Some(part) = part else {
                 let ledger = &self.cast.ledger;
-                ledger
-                    .violated(Invariant::Answers.broken("a Produce answer without its partition"));
+                ledger.violated(
+                    Invariant::Answers.broken("a Produce response is missing its partition"),
+                );
                 return None;
             };
             let code = ErrorCode::from_code(part.error_code);
@@ -296,7 +297,7 @@ impl Lane {
                 let ledger = &self.cast.ledger;
                 ledger.violated(
                     Invariant::DeletedIds
-                        .broken(format!("deleted topic {id} has acknowledged a record")),
+                        .broken(format!("deleted topic {id} acknowledged a record")),
                 );
             }
             if self.has_changed(target) {
@@ -372,7 +373,7 @@ impl Lane {
             }
             other => {
                 let fault = format!(
-                    "batch {:?} of producer id {} was refused: {other}",
+                    "batch {:?} of producer id {} was rejected: {other}",
                     target.sent[index].records, target.producer_id
                 );
                 let fault = Invariant::NotRefused.broken(fault);
@@ -392,8 +393,8 @@ impl Lane {
             Some(original) if original != base_offset && !may_have_lost => {
                 let topics = ledger.topics.borrow();
                 let fault = format!(
-                    "a batch that was acknowledged at offset {original} was sent again and \
-                     acknowledged at {base_offset}"
+                    "a batch acknowledged at offset {original} was retried and acknowledged at \
+                     {base_offset}"
                 );
                 let fault = Invariant::OriginalOffset.broken(fault);
                 return ledger.violated(topics.named(target.topic_id, target.partition, fault));
@@ -489,8 +490,8 @@ impl Lane {
         let refused = vec![ErrorCode::UnknownTopicId.code()];
         if produced != refused || fetched != refused {
             ledger.violated(Invariant::DeletedIds.broken(format!(
-                "deleted topic {topic_id} has answered Produce with {produced:?}, Fetch with \
-                 {fetched:?}"
+                "deleted topic {topic_id} returned {produced:?} for Produce and {fetched:?} for \
+                 Fetch"
             )));
         }
         ledger.reached(State::OldIdRefused);

@@ -31,7 +31,9 @@ pub(super) async fn by_time(
     let asked = [(partition, OffsetSpec::Timestamp(wanted))];
     let found = admin.list_offsets(name, &asked).await?[0];
     if found != expected {
-        let text = format!("{found:?} is the first offset from {wanted} on, not {expected:?}");
+        let text = format!(
+            "the first offset at or after timestamp {wanted} is {found:?}, expected {expected:?}"
+        );
         wrong(cast, topic_id, partition, text);
     }
     Ok(())
@@ -88,7 +90,8 @@ pub(super) async fn by_epoch(
         _ => false,
     };
     if !is_right {
-        let text = format!("epoch {wanted} ends with {found:?}, and the next begins with {next:?}");
+        let text =
+            format!("epoch {wanted} ends at {found:?}, but the next epoch starts at {next:?}");
         wrong(cast, topic_id, partition, text);
     }
 }

@@ -159,7 +159,9 @@ impl<'a> Round<'a> {
             _ => true,
         };
         if !may_be {
-            ledger.violated(Invariant::NotRefused.broken(format!("a reader was told: {error}")));
+            ledger.violated(
+                Invariant::NotRefused.broken(format!("a consumer received an error: {error}")),
+            );
         }
     }
 }

@@ -166,7 +166,7 @@ async fn alter(
     cast.note(|| format!("sets {key} of {target} to {edit:?}: {altered:?}"));
     let code = altered.as_ref().err().and_then(ClientError::code);
     if code == Some(ErrorCode::InvalidConfig) {
-        let text = format!("{key} of {target} cannot be {edit:?}: {altered:?}");
+        let text = format!("cannot apply {edit:?} to {key} of {target}: {altered:?}");
         ledger.violated(Invariant::NotRefused.broken(text));
     }
     if altered.is_err() {
@@ -181,7 +181,7 @@ async fn alter(
     {
         let shown = entries.first().and_then(|entry| entry.value.as_ref());
         if shown != Some(value) {
-            let text = format!("{key} of {target} was set to {value}, it is {shown:?}");
+            let text = format!("{key} of {target} was set to {value}, but is {shown:?}");
             ledger.violated(Invariant::Settings.broken(text));
         }
     }

@@ -67,7 +67,7 @@ impl Handle {
         };
         if !is_reachable || round_trip > timeout {
             self.sleep(timeout).await;
-            let message = format!("no answer from {address} within {timeout:?}");
+            let message = format!("no response from {address} within {timeout:?}");
             return Err(Error::new(ErrorKind::TimedOut, message));
         }
         self.sleep(round_trip).await;

@@ -43,16 +43,13 @@ fn red(result: Result<(), Violation>, part: &str) {
 fn an_offset_keeps_its_value() {
     let mut partition = filled(Survives::Kill);
     see(&mut partition, 12, 2, Survives::Kill).unwrap();
-    red(
-        see(&mut partition, 12, 7, Survives::Kill),
-        "changed its value",
-    );
+    red(see(&mut partition, 12, 7, Survives::Kill), "changed from");
 }
 
 #[test]
 fn nothing_is_there_twice_and_order_is_kept() {
     let mut partition = filled(Survives::Kill);
-    red(see(&mut partition, 20, 2, Survives::Kill), "twice");
+    red(see(&mut partition, 20, 2, Survives::Kill), "is duplicated");
     see(&mut partition, 30, 9, Survives::Kill).unwrap();
     red(see(&mut partition, 31, 8, Survives::Kill), "out of order");
     red(see(&mut partition, 9, 6, Survives::Kill), "out of order");
@@ -74,7 +71,7 @@ fn nothing_is_there_twice_and_order_is_kept() {
     };
     see_once(3, 2).unwrap();
     see_once(4, 1).unwrap();
-    red(see_once(5, 1), "twice");
+    red(see_once(5, 1), "is duplicated");
 }
 
 #[test]
@@ -109,10 +106,7 @@ fn what_is_not_visible_is_no_floor() {
 fn what_must_survive_a_power_cut_does() {
     let mut partition = filled(Survives::PowerCut);
     partition.power_cut();
-    red(
-        see(&mut partition, 12, 7, Survives::Kill),
-        "changed its value",
-    );
+    red(see(&mut partition, 12, 7, Survives::Kill), "changed from");
     red(partition.check_end(14), "is lost");
     partition.check_end(15).unwrap();
 }
@@ -129,10 +123,7 @@ fn a_power_cut_may_take_the_rest_from_one_place_on() {
     // Seen again: it is there, and certain.
     see(&mut partition, 12, 2, Survives::Kill).unwrap();
     assert_eq!(partition.doubtful_count(), 2);
-    red(
-        see(&mut partition, 12, 7, Survives::Kill),
-        "changed its value",
-    );
+    red(see(&mut partition, 12, 7, Survives::Kill), "changed from");
     // Another one where it was: it and what was behind it is lost, and may come again elsewhere.
     see(&mut partition, 13, 5, Survives::Kill).unwrap();
     assert_eq!(partition.doubtful_count(), 0);
@@ -159,7 +150,7 @@ fn a_lost_record_may_come_again_elsewhere() {
     see(&mut partition, 11, 3, Survives::Kill).unwrap();
     see(&mut partition, 12, 4, Survives::Kill).unwrap();
     assert_eq!(partition.doubtful_count(), 1);
-    red(see(&mut partition, 13, 4, Survives::Kill), "twice");
+    red(see(&mut partition, 13, 4, Survives::Kill), "is duplicated");
 }
 
 #[test]
@@ -334,10 +325,7 @@ fn what_was_stored_again_behind_damage_is_worth_what_was_said_of_that() {
     see(&mut partition, 12, 2, Survives::Kill).unwrap();
     partition.power_cut();
     see(&mut partition, 12, 9, Survives::Kill).unwrap();
-    red(
-        see(&mut partition, 11, 8, Survives::Kill),
-        "changed its value",
-    );
+    red(see(&mut partition, 11, 8, Survives::Kill), "changed from");
 }
 
 /// Offsets 13 and 14 are zeros, and a broker that knows of them by its checkpoint has served.
@@ -360,7 +348,7 @@ fn a_lost_end_that_only_a_checkpoint_knew_of_goes_with_it() {
     partition.damaged(Damage::of_checkpoint());
     partition.judge_damage(None);
     assert_eq!(partition.end_floor(), 13);
-    red(partition.check_end(12), "nobody was told");
+    red(partition.check_end(12), "was not reported");
 }
 
 #[test]
@@ -369,5 +357,5 @@ fn what_was_appended_behind_a_lost_end_does_not_go_with_a_checkpoint() {
     see(&mut partition, 15, 5, Survives::PowerCut).unwrap();
     partition.damaged(Damage::of_checkpoint());
     partition.judge_damage(None);
-    red(partition.check_end(13), "nobody was told");
+    red(partition.check_end(13), "was not reported");
 }
