@@ -1,7 +1,7 @@
-//! `docs/protocol.md` says what the table of APIs and the heads of the handlers say, and why the
-//! other APIs of Kafka 4.1 are not there.
+//! Generates `docs/protocol.md` from the API table, the handlers' module headers and the list of
+//! unsupported Kafka 4.1 APIs, and checks that the committed page is current.
 //!
-//! `UPDATE=1 cargo test --test protocol_doc` writes it.
+//! Regenerate it with `UPDATE=1 cargo test --test protocol_doc`.
 
 #![allow(
     clippy::disallowed_methods,
@@ -17,25 +17,28 @@ use ringlog::protocol::{API_TABLE, ApiRow, FEATURES, OrderingClass};
 const DOCUMENT: &str = "docs/protocol.md";
 
 const INTRODUCTION: &str = "\
-# The protocol
+# Kafka protocol support
 
-<!-- Generated: `UPDATE=1 cargo test --test protocol_doc` writes this file from the table in
-`src/protocol/api.rs` and from the heads of `src/server/handlers/`. -->
+<!-- Generated from `src/protocol/api.rs` and the module headers in `src/server/handlers/`.
+Regenerate with `UPDATE=1 cargo test --test protocol_doc`. -->
 
-Ringlog speaks the protocol of Kafka 4.1. An API that it has, it has in every version of Kafka 4.1;
-what is not built is not advertised, so that a client knows.
+Ringlog implements the Kafka 4.1 wire protocol. Each [supported API](#supported-apis) is available
+in every version that Kafka 4.1 serves. [Unsupported APIs](#unsupported-apis) are not advertised.
 
-- **ApiVersions** in a version that is too new is answered in version 0 with UNSUPPORTED_VERSION and
-  the versions of ApiVersions alone. Any other unknown version or key closes the connection, with a
-  line in the log.
-- Requests of a connection are answered in their order. Those behind one \"overlap\" with it or are
-  handled \"one at a time\", as stands below.
-- Bytes behind a request's body and tagged fields that nobody knows are ignored. A length that the
-  bytes at hand cannot fill closes the connection.
-- An answer's `throttle_time_ms` is 0: there are no quotas.
+- An unknown API key or version closes the connection and is logged. The exception is
+  [ApiVersions](#apiversions-18).
+- Responses on a connection are sent in request order.
+- Unknown tagged fields and bytes after the request body are ignored. A length that exceeds the
+  remaining bytes closes the connection.
+- `throttle_time_ms` is always 0, because there are no quotas.
 ";
 
-/// An API of Kafka 4.1 that is not built.
+const PIPELINING: &str = "\
+For a pipelined API, the broker starts on the connection's next request while the first is still in
+progress. For the others, it waits until the response is ready.
+";
+
+/// A Kafka 4.1 API that Ringlog does not support.
 struct Absent {
     key: i16,
     name: &'static str,
@@ -52,15 +55,14 @@ const fn absent(key: i16, name: &'static str, versions: &'static str, why: &'sta
     }
 }
 
-const ONE_NODE: &str = "there is one node: nothing is between brokers or controllers";
-const GROUPS: &str = "consumer groups are not built yet";
-const TRANSACTIONS: &str = "transactions are not built yet";
-const SECURITY: &str = "there is no authentication and no authorizer yet";
-const QUOTAS: &str = "there are no quotas";
-const SHARE: &str = "share groups are not built yet";
-const REPLICAS: &str = "every partition has one replica, on this node";
-const TELEMETRY: &str =
-    "advertised only by brokers with a telemetry receiver, which there is none of";
+const ONE_NODE: &str = "Used only between nodes; Ringlog runs as a single node";
+const GROUPS: &str = "Consumer groups are not supported";
+const TRANSACTIONS: &str = "Transactions are not supported";
+const SECURITY: &str = "Authentication and authorization are not supported";
+const QUOTAS: &str = "Quotas are not supported";
+const SHARE: &str = "Share groups are not supported";
+const REPLICAS: &str = "Every partition has one replica, on this node";
+const TELEMETRY: &str = "Ringlog has no client telemetry receiver";
 
 /// Kafka 4.1's APIs besides the table's.
 const ABSENT: &[Absent] = &[
@@ -85,7 +87,7 @@ const ABSENT: &[Absent] = &[
         34,
         "AlterReplicaLogDirs",
         "1-2",
-        "a partition stays where it is while the broker runs; a moved one is found at the start",
+        "Move a partition while the broker is stopped; startup finds it in its new directory",
     ),
     absent(36, "SaslAuthenticate", "0-2", SECURITY),
     absent(38, "CreateDelegationToken", "1-3", SECURITY),
@@ -104,18 +106,13 @@ const ABSENT: &[Absent] = &[
     absent(52, "Vote", "0-2", ONE_NODE),
     absent(53, "BeginQuorumEpoch", "0-1", ONE_NODE),
     absent(54, "EndQuorumEpoch", "0-1", ONE_NODE),
-    absent(
-        55,
-        "DescribeQuorum",
-        "0-2",
-        "there is no quorum to describe on one node",
-    ),
+    absent(55, "DescribeQuorum", "0-2", "A single node has no quorum"),
     absent(56, "AlterPartition", "2-3", ONE_NODE),
     absent(
         57,
         "UpdateFeatures",
         "0-2",
-        "the levels of features are those of the release",
+        "Feature levels are fixed by the release",
     ),
     absent(58, "Envelope", "0", ONE_NODE),
     absent(59, "FetchSnapshot", "0-1", ONE_NODE),
@@ -173,21 +170,32 @@ fn handler_path(name: &str) -> PathBuf {
         .join(format!("{file}.rs"))
 }
 
-/// The documentation at the head of a module, as paragraphs.
-fn head(path: &Path) -> Vec<String> {
+/// Returns a module's `//!` header as Markdown.
+fn head(path: &Path) -> String {
     let text = std::fs::read_to_string(path).unwrap_or_else(|error| {
         panic!(
-            "{}: {error}: each API has a handler's file of its name",
+            "{}: {error}: each API needs a handler file named after it",
             path.display()
         )
     });
-    let lines = text.lines().map_while(|line| line.strip_prefix("//!"));
-    let lines: Vec<&str> = lines.map(str::trim).collect();
-    let paragraphs = lines.split(|line| line.is_empty());
-    paragraphs
-        .map(|lines| without_code_links(&lines.join(" ")))
-        .filter(|paragraph| !paragraph.is_empty())
-        .collect()
+    markdown(&text)
+}
+
+/// Converts a `//!` header to Markdown. Line breaks are kept, so that lists and tables survive, and
+/// headings move below the API's own third-level heading.
+fn markdown(source: &str) -> String {
+    let lines = source.lines().map_while(|line| line.strip_prefix("//!"));
+    let lines = lines.map(|line| match line.strip_prefix(' ').unwrap_or(line) {
+        heading if heading.starts_with('#') => format!("###{heading}"),
+        line => line.to_owned(),
+    });
+    without_code_links(&lines.collect::<Vec<_>>().join("\n"))
+}
+
+#[test]
+fn lists_keep_their_lines_and_headings_nest_under_the_api() {
+    let source = "//! A.\n//!\n//! # Notes\n//! - b\n//!   c\n//! - d\n\nuse e;\n";
+    assert_eq!(markdown(source), "A.\n\n#### Notes\n- b\n  c\n- d");
 }
 
 /// Links into the code, `[text](crate::module)` and `[text]`, become their text.
@@ -220,37 +228,36 @@ fn versions(row: &ApiRow) -> String {
     }
 }
 
-/// What the head of the API's handler says, without the name and versions that it begins with.
+/// Returns the header of the API's handler, without its leading name and versions.
 fn prose(row: &ApiRow) -> String {
     let path = handler_path(row.name);
-    let paragraphs = head(&path);
-    let first = paragraphs.first().map_or("", String::as_str);
+    let header = head(&path);
     let (min, max) = (row.decoded.min, row.decoded.max);
     let range = match min == max {
         true => format!("version {min}"),
         false => format!("versions {min}-{max}"),
     };
     let start = format!("{} ({}), {range}: ", row.name, row.key.code());
-    let summary = first.strip_prefix(&start).unwrap_or_else(|| {
+    let summary = header.strip_prefix(&start).unwrap_or_else(|| {
         panic!(
-            "{} must begin with `{start}`, as the table has it",
+            "{} must begin with `{start}`, to match the API table",
             path.display()
         )
     });
     let mut letters = summary.chars();
     let capital = letters.next().map(|c| c.to_ascii_uppercase());
-    let summary: String = capital.into_iter().chain(letters).collect();
-    std::iter::once(summary)
-        .chain(paragraphs[1..].iter().cloned())
-        .collect::<Vec<_>>()
-        .join("\n\n")
+    capital.into_iter().chain(letters).collect()
 }
 
 fn document() -> String {
     let mut text = INTRODUCTION.to_owned();
     let out = &mut text;
     writeln!(out, "\n## Features\n").unwrap();
-    writeln!(out, "| feature | levels | finalized |\n|---|---|---|").unwrap();
+    writeln!(
+        out,
+        "| Feature | Supported levels | Finalized level |\n|---|---|---|"
+    )
+    .unwrap();
     for feature in FEATURES {
         let (name, min, max) = (feature.name, feature.level_min, feature.level_max);
         writeln!(
@@ -260,17 +267,13 @@ fn document() -> String {
         )
         .unwrap();
     }
-    writeln!(out, "\n## What is built\n").unwrap();
-    writeln!(
-        out,
-        "| key | API | versions | flexible from | requests behind it |"
-    )
-    .unwrap();
+    writeln!(out, "\n## Supported APIs\n\n{PIPELINING}").unwrap();
+    writeln!(out, "| Key | API | Versions | Flexible from | Pipelined |").unwrap();
     writeln!(out, "|---|---|---|---|---|").unwrap();
     for row in &API_TABLE {
         let order = match row.ordering {
-            OrderingClass::OnDispatch => "overlap",
-            OrderingClass::OnReply => "one at a time",
+            OrderingClass::OnDispatch => "yes",
+            OrderingClass::OnReply => "no",
         };
         let advertised = match row.advertised == row.decoded {
             true => String::new(),
@@ -291,9 +294,9 @@ fn document() -> String {
         writeln!(out, "\n### {} ({})\n", row.name, row.key.code()).unwrap();
         writeln!(out, "{}", prose(row)).unwrap();
     }
-    writeln!(out, "\n## What is not built\n").unwrap();
-    writeln!(out, "The other APIs of Kafka 4.1, with its versions.\n").unwrap();
-    writeln!(out, "| key | API | versions | why |\n|---|---|---|---|").unwrap();
+    writeln!(out, "\n## Unsupported APIs\n").unwrap();
+    writeln!(out, "The versions are those that Kafka 4.1 serves.\n").unwrap();
+    writeln!(out, "| Key | API | Versions | Reason |\n|---|---|---|---|").unwrap();
     for absent in ABSENT {
         let Absent {
             key,
@@ -333,7 +336,7 @@ fn the_document_is_that_of_the_table() {
         .find(|(found, expected)| found != expected);
     assert!(
         found == expected,
-        "{DOCUMENT} is stale; `UPDATE=1 cargo test --test protocol_doc` writes it. The first line \
-         that differs (found, expected): {first:?}"
+        "{DOCUMENT} is stale; `UPDATE=1 cargo test --test protocol_doc` regenerates it. First \
+         differing line (found, expected): {first:?}"
     );
 }

@@ -1,10 +1,11 @@
-//! AlterConfigs (33), versions 0-2: all settings of topics and brokers at once.
+//! AlterConfigs (33), versions 0-2: replaces the whole dynamic configuration of topics and brokers.
 //!
-//! What a resource is not given anew falls back to its default; clients since KIP-339 use
-//! IncrementalAlterConfigs. The controller decides, as there; the answer comes when the change is
-//! durable and every shard works by it.
+//! Keys that the request omits revert to their defaults; newer clients use IncrementalAlterConfigs
+//! (KIP-339) instead. The response is sent once the change is durable and every shard has applied
+//! it.
 //!
-//! A resource that stands twice is refused in each place (Kafka 4.1 does not answer at all).
+//! If a request lists a resource twice, both entries are rejected. Kafka 4.1 sends no response in
+//! that case.
 
 use crate::controller::{AlterConfigs, AlterResource, AlterResult, ConfigChange};
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;

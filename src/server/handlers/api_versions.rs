@@ -1,6 +1,9 @@
-//! ApiVersions (18), versions 0-4: what this broker serves (KIP-35, KIP-511, KIP-584).
+//! ApiVersions (18), versions 0-4: lists the supported APIs, versions and features (KIP-35,
+//! KIP-511, KIP-584).
 //!
-//! A version that is too new never gets here: the dispatcher answers it from the header alone.
+//! A request with a newer version gets a version 0 response with UNSUPPORTED_VERSION and the
+//! supported versions of ApiVersions only. The dispatcher builds that response from the request
+//! header alone.
 
 use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::{CheckedBody, api_versions_response, is_client_software_valid};

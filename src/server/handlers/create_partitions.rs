@@ -1,13 +1,14 @@
-//! CreatePartitions (37), versions 0-3: topics get more partitions, of which the new ones are
-//! empty; what is there stays where it is (KIP-195).
+//! CreatePartitions (37), versions 0-3: adds empty partitions to topics without moving existing
+//! records (KIP-195).
 //!
-//! The controller decides (counts, assignments) as Kafka's does; an answer comes when the new
-//! partitions are durable and served by every shard. More than 10,000 new ones in a request are
-//! refused with POLICY_VIOLATION, as with CreateTopics; Kafka says UNKNOWN_SERVER_ERROR. A request
-//! that leaves no time (`timeout_ms` of 0 or below) is answered REQUEST_TIMED_OUT, and nothing is
-//! done, as by Kafka's controller.
+//! The controller validates counts and assignments as Kafka's does. The response is sent once the
+//! new partitions are durable and every shard serves them. With a `timeout_ms` of 0 or less, the
+//! request fails with REQUEST_TIMED_OUT and changes nothing, as in Kafka.
 //!
-//! Left out: quotas of partition changes (KIP-599), which are all that is new in v3.
+//! A request for more than 10,000 new partitions is rejected with POLICY_VIOLATION, as for
+//! CreateTopics. Kafka returns UNKNOWN_SERVER_ERROR.
+//!
+//! Not supported: partition mutation quotas (KIP-599), the only addition in v3.
 
 use crate::controller::{CreatePartitions, CreatePartitionsResult, GrownTopic};
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;

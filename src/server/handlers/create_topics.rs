@@ -1,9 +1,10 @@
-//! CreateTopics (19), versions 2-7: new topics, with partitions or manual assignments and configs.
+//! CreateTopics (19), versions 2-7: creates topics from a partition count or a manual assignment,
+//! with optional configuration.
 //!
-//! The controller decides (names, counts, assignments, configs) as Kafka's does; an answer comes
-//! when the topic is durable and served by every shard. From v5 on the answer lists the topic's
-//! configuration (KIP-525), from v7 on its id. A request that leaves no time (`timeout_ms` of 0 or
-//! below) is answered REQUEST_TIMED_OUT, and nothing is done, as by Kafka's controller.
+//! The controller validates names, counts, assignments and configuration as Kafka's does. The
+//! response is sent once the topic is durable and every shard serves it. It includes the topic's
+//! configuration from v5 (KIP-525) and its ID from v7. With a `timeout_ms` of 0 or less, the
+//! request fails with REQUEST_TIMED_OUT and changes nothing, as in Kafka.
 
 use std::collections::BTreeMap;
 

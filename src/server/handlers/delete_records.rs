@@ -1,9 +1,10 @@
-//! DeleteRecords (21), versions 0-2: what lies before an offset is deleted (KIP-107).
+//! DeleteRecords (21), versions 0-2: deletes the records before an offset (KIP-107).
 //!
-//! Answered with the new start of each log, which is durable then. The files go later, with
-//! retention. Of a partition that is named twice the last offset counts, as in Kafka.
+//! The response gives each partition's new log start offset, which is already durable. Retention
+//! removes the files later. If a request lists a partition twice, the last offset applies, as in
+//! Kafka.
 //!
-//! Left out: `timeout_ms`, which is for replicas that do not follow; there is one replica.
+//! `timeout_ms` is ignored: it limits the wait for followers, and each partition has one replica.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,8 @@
-//! DeleteTopics (20), versions 1-6: topics go, by name or from v6 on by id.
+//! DeleteTopics (20), versions 1-6: deletes topics by name or, from v6, by ID.
 //!
-//! An answer comes when the deletion is durable and no shard serves the topic any more; its files
-//! go behind that. `delete.topic.enable` = false refuses. A request that leaves no time
-//! (`timeout_ms` of 0 or below) is answered REQUEST_TIMED_OUT, and nothing is done, as by Kafka's
-//! controller.
+//! The response is sent once the deletion is durable and no shard serves the topic; the files are
+//! removed afterwards. Requests are rejected if `delete.topic.enable` is false. With a `timeout_ms`
+//! of 0 or less, the request fails with REQUEST_TIMED_OUT and changes nothing, as in Kafka.
 
 use crate::controller::{DeleteTopicResult, DeleteTopics, TopicReference};
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;

@@ -1,12 +1,11 @@
-//! DescribeCluster (60), versions 0-2: the brokers of the cluster (KIP-700, KIP-919).
+//! DescribeCluster (60), versions 0-2: lists the cluster's brokers (KIP-700, KIP-919).
 //!
-//! The controller that is named is a broker, to which requests for the controller are sent. A
-//! single broker is never fenced, so that it makes no difference whether fenced ones are asked for
-//! (KIP-1073). Authorized operations are all there are, for there is no authorizer that refuses
-//! any.
+//! The controller ID in the response is the broker to which clients send controller requests. A
+//! single broker is never fenced, so asking for fenced brokers (KIP-1073) has no effect. Authorized
+//! operations include every operation, because there is no authorizer.
 //!
-//! Left out: endpoint type 2 (controllers), which only controllers answer; others than 1 and 2 are
-//! refused with UNSUPPORTED_ENDPOINT_TYPE.
+//! Not supported: endpoint type 2 (controllers), which only a controller endpoint serves. Types
+//! other than 1 and 2 are rejected with UNSUPPORTED_ENDPOINT_TYPE.
 
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};

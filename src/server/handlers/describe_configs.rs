@@ -1,15 +1,14 @@
-//! DescribeConfigs (32), versions 1-4: what topics and brokers are set to (KIP-133, KIP-226,
-//! KIP-569).
+//! DescribeConfigs (32), versions 1-4: returns the configuration of topics and brokers (KIP-133,
+//! KIP-226, KIP-569).
 //!
-//! A topic shows all of its keys; a broker too, under its id, and under "" what is set for all
-//! brokers. From v1 on with the source and, if asked for, every synonym that is set; from v3 on
-//! with the type and, if asked for, the documentation, which is Ringlog's own. A name that is asked
-//! for and that there is not is left out, as in Kafka. A resource that is asked for several times
-//! is answered as often, as there.
+//! A topic or broker resource returns all of its keys; the broker name `""` returns the
+//! cluster-wide defaults. Each entry has its source and, on request, every synonym that is set.
+//! From v3 it also has its type and, on request, Ringlog's own documentation. As in Kafka, unknown
+//! key names are omitted, and a resource that is listed several times is returned as many times.
 //!
-//! Left out: resources of other types (loggers, client metrics, groups) are INVALID_REQUEST. Kafka
-//! refuses a whole request for one type that it does not know; here the other resources are
-//! answered.
+//! Not supported: other resource types (loggers, client metrics, groups), which get
+//! INVALID_REQUEST. Kafka rejects the whole request if one type is unknown; Ringlog still describes
+//! the other resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

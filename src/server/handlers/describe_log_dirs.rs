@@ -1,13 +1,12 @@
-//! DescribeLogDirs (35), versions 1-4: what lies in this broker's log directories, and how much
-//! room they have (KIP-113, from v4 on KIP-827).
+//! DescribeLogDirs (35), versions 1-4: lists the partitions in each log directory (KIP-113) and,
+//! from v4, its total and usable space (KIP-827).
 //!
-//! Without a list of topics all partitions are described; of those that are named and not here
-//! nothing is said, as with Kafka. A directory that is offline has KAFKA_STORAGE_ERROR and nothing
-//! else. A partition's size is that of its records, without indexes and without what is written
-//! ahead.
+//! A request without a topic list describes all partitions. Requested partitions that are not on
+//! this broker are omitted, as in Kafka. An offline directory returns only KAFKA_STORAGE_ERROR. A
+//! partition's size counts its records, excluding indexes and preallocated space.
 //!
-//! Left out: logs that are on their way from one directory to another (`is_future_key`), for
-//! nothing moves a log while the broker runs.
+//! Not supported: future logs (`is_future_key`), because logs never move between directories while
+//! the broker runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

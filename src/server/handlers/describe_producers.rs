@@ -1,12 +1,11 @@
-//! DescribeProducers (61), version 0: the idempotent producers that a partition remembers
-//! (KIP-664).
+//! DescribeProducers (61), version 0: lists a partition's idempotent producers (KIP-664).
 //!
-//! A partition that a request names again is refused with INVALID_REQUEST, so that an answer is not
-//! larger than what the broker knows; Kafka repeats it.
+//! Inactive producers are listed until they expire (`producer.id.expiration.ms`). Repeated entries
+//! for a partition are rejected with INVALID_REQUEST, which bounds the response by the size of the
+//! broker's state. Kafka repeats the result instead.
 //!
-//! Left out: transactions, of which none is open (`current_txn_start_offset` is -1, unless a log of
-//! Kafka's was taken over with one in it). Silent producers are listed until they are forgotten
-//! (`producer.id.expiration.ms`).
+//! Not supported: transactions. `current_txn_start_offset` is -1 unless an imported Kafka log
+//! contains an open transaction.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +37,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                         None
                     }
                     Ok(_) => {
-                        let message = "The partition is named more than once.".to_owned();
+                        let message =
+                            "The partition appears more than once in the request.".to_owned();
                         Some((ErrorCode::InvalidRequest, Some(message)))
                     }
                     Err(refused) => Some(refused),

@@ -1,12 +1,12 @@
-//! DescribeTopicPartitions (75), version 0: topics with their partitions, a page at a time, in the
-//! order of their names (KIP-966).
+//! DescribeTopicPartitions (75), version 0: lists topics and their partitions in pages, ordered by
+//! topic name (KIP-966).
 //!
-//! A page has at most as many partitions as the client and `max.request.partition.size.limit`
-//! allow, and says where the next one begins. A cursor that cannot be is refused with
-//! INVALID_REQUEST, which the protocol only has for each topic that was named.
+//! The client's limit and `max.request.partition.size.limit` cap the partitions in a page, and each
+//! page returns the cursor for the next. An invalid cursor returns INVALID_REQUEST for each
+//! requested topic, because the response has no top-level error code.
 //!
-//! Left out: eligible leader replicas, of which a partition with one replica has none (the lists
-//! are empty, as Kafka's are then).
+//! The eligible leader replica lists are always empty, as they are in Kafka for a partition with
+//! one replica.
 
 use crate::metadata::{
     CursorError, PagedTopic, PartitionImage, TopicCursor, TopicPage, is_internal_topic,
@@ -64,7 +64,7 @@ fn refused(
     request: &DescribeTopicPartitionsRequest,
     error: CursorError,
 ) -> DescribeTopicPartitionsResponse {
-    tracing::debug!(%error, "a DescribeTopicPartitions request is refused");
+    tracing::debug!(%error, "rejected a DescribeTopicPartitions request");
     call.count_error(ErrorCode::InvalidRequest);
     let topics = request.topics.iter().map(|topic| {
         DescribeTopicPartitionsResponseTopic::default()

@@ -1,30 +1,31 @@
-//! Fetch (1), versions 4-18: records of many partitions, with a long poll.
+//! Fetch (1), versions 4-18: reads records from many partitions, with long polling.
 //!
-//! The owners of the partitions read, each for its part; this core adds up, and waits when there is
-//! less than `min_bytes`: the owners then hold a one-shot watch, set before they read again, and
-//! wake this core when a partition has more. A first batch that is larger than every limit is
-//! returned all the same (KIP-74). From v13 on topics are named by id.
+//! Each owner shard reads its own partitions, and the connection's shard combines the results. If
+//! they total less than `min_bytes`, each owner sets a one-shot watch, reads again, and wakes the
+//! connection's shard when a partition has more records. The first batch is returned even if it
+//! exceeds every size limit (KIP-74). From v13, topics are identified by ID.
 //!
-//! A stop of the broker ends every wait: the answer is what there is. So is it when others wait for
-//! memory that the requests of this connection hold. Old records on a disk that hangs are waited
-//! for ten seconds; then the answer has none of them, and those of the other partitions.
+//! A fetch returns early, with the records available, when:
 //!
-//! Within an incremental session (KIP-227, `src/fetch_session/`) the request
-//! names what changes, the answer what the client does not know. When there is no memory for all
-//! partitions of the session, it is closed: the client's next request is a full one, and waits.
+//! - the broker shuts down;
+//! - other connections are waiting for memory that this connection's requests hold;
+//! - an owner shard reports an error for one of its partitions; or
+//! - a log has more records than the response can hold, so waiting would add nothing. Kafka's
+//!   `DelayedFetch` likewise responds at once to a consumer that lags by a segment or more.
 //!
-//! A size below zero is INVALID_REQUEST for its partition, or for all of them; so is an isolation
-//! level that nobody knows (decision 14). A leader epoch below zero is any.
+//! As in Kafka, an unknown topic or partition does not end the wait for the others. Otherwise a
+//! client whose session still lists a deleted topic would never wait. Reads from a hung disk time
+//! out after ten seconds, and the response then contains only the other partitions' records.
 //!
-//! Left out: followers (replica ids), and read_committed's aborted transactions, of which there are
-//! none: the last stable offset is the high watermark.
+//! In an incremental fetch session (KIP-227, `src/fetch_session/`), requests and responses list
+//! only what has changed. If there is not enough memory for all of a session's partitions, the
+//! broker closes the session; the client's next request is a full fetch, which waits for memory.
 //!
-//! # Non-obvious
-//! - A topic or partition that does not exist does not end the wait for the others, as in Kafka: a
-//!   client whose session still names a deleted topic would not wait at all. What an owner says of
-//!   its partition ends it.
-//! - So does a limit: when the log has more than the answer can hold, to wait would bring nothing.
-//!   Kafka's `DelayedFetch` answers a reader at once that is behind by a segment or more.
+//! A negative size limit returns INVALID_REQUEST for the partitions that it applies to, and an
+//! unknown isolation level for all partitions. A negative leader epoch matches any epoch.
+//!
+//! Not supported: follower fetches (replica IDs) and aborted transactions for `read_committed`. The
+//! last stable offset equals the high watermark.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

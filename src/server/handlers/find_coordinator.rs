@@ -1,9 +1,11 @@
-//! FindCoordinator (10), versions 0-6: which broker coordinates a group or transaction.
+//! FindCoordinator (10), versions 0-6: returns the coordinator of a group or transaction, which is
+//! always this node.
 //!
-//! A single node coordinates everything, so the answer is always this node, for groups and
-//! transactions alike: librdkafka sends lz4 topics uncompressed and closes its consumers slowly
-//! without this API, even when no group API is built. Versions 4 and later carry several keys
-//! (KIP-699). Left out: share groups (type 2), answered with INVALID_REQUEST.
+//! Ringlog serves this API although it has no group or transaction APIs: without it, librdkafka
+//! sends lz4 batches uncompressed and closes consumers slowly. From v4, a request can carry several
+//! keys (KIP-699).
+//!
+//! Not supported: share groups (key type 2), which get INVALID_REQUEST.
 
 use crate::protocol::messages::find_coordinator_response::Coordinator;
 use crate::protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};

@@ -1,11 +1,13 @@
-//! IncrementalAlterConfigs (44), versions 0-1: single settings of topics and brokers (KIP-339).
+//! IncrementalAlterConfigs (44), versions 0-1: changes individual settings of topics and brokers
+//! (KIP-339).
 //!
-//! A key is set, taken away, appended to or subtracted from. The controller decides, with Kafka's
-//! codes and messages; the answer comes when the change is durable and every shard works by it.
-//! Kafka's dynamic broker keys that have no effect here are stored. Security keys and unknown
-//! broker keys are INVALID_CONFIG, although Kafka stores the latter for its plugins.
+//! The operations are set, delete, append and subtract. The controller validates them and returns
+//! Kafka's error codes and messages. The response is sent once the change is durable and every
+//! shard has applied it. Kafka's dynamic broker keys that have no effect in Ringlog are stored.
+//! Security keys and unknown broker keys get INVALID_CONFIG, although Kafka stores the latter for
+//! its plugins.
 //!
-//! Left out: resources of other types (loggers, client metrics, groups).
+//! Not supported: other resource types (loggers, client metrics, groups).
 
 use crate::controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;

@@ -1,13 +1,13 @@
-//! InitProducerId (22), versions 0-5: a producer's id and epoch (KIP-98, KIP-360).
+//! InitProducerId (22), versions 0-5: assigns a producer ID and epoch (KIP-98, KIP-360).
 //!
-//! An idempotent producer gets a new id with epoch 0, each time: what it was before does not matter
-//! without transactions. Ids come in blocks from the controller and are never given out twice. An
-//! id without an epoch, or an epoch without an id (v3), is INVALID_REQUEST. While the disk with the
-//! metadata gives no ids it is COORDINATOR_LOAD_IN_PROGRESS, as in Kafka (KAFKA-14417): many
-//! clients give up for good at any other code.
+//! Every request from an idempotent producer gets a new ID with epoch 0; without transactions, its
+//! previous ID does not matter. The controller allocates IDs in blocks and never reuses one. From
+//! v3, a request with an ID but no epoch, or an epoch but no ID, gets INVALID_REQUEST.
 //!
-//! Left out: transactional ids, which are refused with UNSUPPORTED_VERSION until transactions
-//! exist.
+//! While the metadata disk cannot allocate IDs, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
+//! Kafka (KAFKA-14417), because many clients treat any other code as fatal.
+//!
+//! Not supported: transactional IDs, which are rejected with UNSUPPORTED_VERSION.
 
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};

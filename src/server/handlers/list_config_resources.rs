@@ -1,9 +1,9 @@
-//! ListConfigResources (74), versions 0-1: what can be configured (KIP-1142).
+//! ListConfigResources (74), versions 0-1: lists the resources that can be configured (KIP-1142).
 //!
-//! v0 is the former ListClientMetricsResources: there are none. From v1 on the topics and the
-//! brokers, or only those of the types asked for. Types that Kafka has and Ringlog does not have
-//! resources of (loggers, client metrics, groups) are answered with none; a type that Kafka does
-//! not have is UNSUPPORTED_VERSION for the whole request, as there.
+//! Version 0 is the former ListClientMetricsResources and returns an empty list. Version 1 returns
+//! the topics and brokers, optionally filtered by type. Kafka's other types (loggers, client
+//! metrics, groups) have no resources. A type that Kafka does not define fails the whole request
+//! with UNSUPPORTED_VERSION, as in Kafka.
 
 use crate::metadata::ConfigResourceType;
 use crate::protocol::messages::list_config_resources_response::ConfigResource;

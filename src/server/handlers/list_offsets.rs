@@ -1,16 +1,25 @@
-//! ListOffsets (2), versions 1-10: where a log begins, ends, or passes a time.
+//! ListOffsets (2), versions 1-10: looks up a log's start offset, its end offset, or the first
+//! offset at or after a timestamp.
 //!
-//! Timestamps below zero ask for special offsets: -1 the end that may be read, -2 the start, -3 the
-//! record with the largest timestamp (from v7 on, KIP-734), -4 the start of what is local (v8,
-//! KIP-405; the log start where there is no tier), -5 the end of what is tiered (v9, KIP-1005;
-//! none). Others are refused with UNSUPPORTED_VERSION, each for its partition.
+//! Negative timestamps select special offsets. Those not listed here get UNSUPPORTED_VERSION for
+//! that partition.
 //!
-//! A partition that is named twice is refused, once, before anything else is looked at, as
-//! Kafka does; a topic without partitions is left out of the answer. Consumers see the log up to
-//! their `isolation_level` (v2), whose last stable offset is the high watermark; whoever comes with
-//! a replica id sees all of it. An isolation level that nobody knows is INVALID_REQUEST (decision
-//! 14). `timeout_ms` is for tiered storage. What is to be looked up on a disk that hangs is
-//! REQUEST_TIMED_OUT, as what Kafka's tiered storage does not find in time (KIP-1075).
+//! | Timestamp | Offset | From |
+//! |---|---|---|
+//! | -1 | End of the readable log | v1 |
+//! | -2 | Log start offset | v1 |
+//! | -3 | Record with the largest timestamp (KIP-734) | v7 |
+//! | -4 | Local log start offset, which equals the log start offset (KIP-405) | v8 |
+//! | -5 | Latest tiered offset, of which there is none (KIP-1005) | v9 |
+//!
+//! Consumers see the log up to the high watermark at either `isolation_level` (v2), because the
+//! last stable offset equals the high watermark. A request with a replica ID sees the whole log. An
+//! unknown isolation level gets INVALID_REQUEST.
+//!
+//! As in Kafka, a partition that is listed twice gets a single error before any other check, and a
+//! topic without partitions is omitted from the response. `timeout_ms` applies only to tiered
+//! storage. A lookup on a hung disk returns REQUEST_TIMED_OUT, as a slow tiered storage lookup does
+//! in Kafka (KIP-1075).
 
 use std::collections::BTreeMap;
 

@@ -1,16 +1,17 @@
-//! Metadata (3), versions 0-13: brokers, topics, partitions and their leaders.
+//! Metadata (3), versions 0-13: lists brokers, topics, partitions and their leaders.
 //!
-//! A topic that does not exist is created when the client allows it and the broker does
-//! (`auto.create.topics.enable`); the answer then already has its partitions, so that nobody must
-//! ask twice. In v0 an empty list means all topics, from v1 on null does. From v12 on a topic may
-//! be asked for by id (KIP-516): a request with an id in it asks by ids alone, and names are
-//! passed over. v10 and v11 have the field and refuse it, with INVALID_REQUEST for each topic; so
-//! is refused what has neither name nor id. What is named twice is answered once.
+//! A missing topic is created if both the request and `auto.create.topics.enable` allow it. The
+//! response then already includes its partitions, so the client need not ask again. To request all
+//! topics, send an empty list in v0 or null from v1. A topic that is listed twice is returned once.
 //!
-//! A partition whose log directory is offline has no leader: LEADER_NOT_AVAILABLE, and this node is
-//! among its offline replicas (KIP-112).
+//! From v12, topics can be requested by ID (KIP-516); if a request contains any ID, its names are
+//! ignored. Versions 10 and 11 have the ID field, but using it returns INVALID_REQUEST for each
+//! topic, as does an entry with neither a name nor an ID.
 //!
-//! Authorized operations (KIP-430) are all there are, for there is no authorizer that refuses any.
+//! A partition in an offline log directory has no leader. It returns LEADER_NOT_AVAILABLE and lists
+//! this node as an offline replica (KIP-112).
+//!
+//! Authorized operations (KIP-430) include every operation, because there is no authorizer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
-//! One file an API. Each opens with the versions it serves, what it does, and what it leaves out.
+//! One file per API. Each file's header gives the API's versions, behavior and limits, and is
+//! copied into `docs/protocol.md`.
 //!
-//! A handler runs in two stages: what happens before it returns happens in the order of the
-//! connection's requests (messages to other shards are enqueued there); what it returns is the
-//! rest, a future that ends with the answer.
+//! A handler runs in two stages. Work done before it returns, such as enqueuing messages to other
+//! shards, follows the order of the connection's requests. It returns a future that does the rest
+//! and yields the response.
 
 mod alter_configs;
 mod api_versions;

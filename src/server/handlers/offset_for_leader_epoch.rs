@@ -1,8 +1,8 @@
-//! OffsetForLeaderEpoch (23), versions 2-4: where a leader epoch ended, by which a reader finds out
-//! whether its log was truncated (KIP-101, KIP-279, KIP-320).
+//! OffsetForLeaderEpoch (23), versions 2-4: returns the end offset of a leader epoch, which lets a
+//! consumer detect log truncation (KIP-101, KIP-279, KIP-320).
 //!
-//! The answer is the largest epoch that is not above the one asked for, and the offset at which the
-//! next one starts, or the log ends; -1 and -1 when the log knows of no such epoch.
+//! The response gives the largest epoch that does not exceed the requested one, and the offset at
+//! which the next epoch starts or the log ends. Both are -1 if the log has no such epoch.
 
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;

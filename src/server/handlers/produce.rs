@@ -1,20 +1,20 @@
-//! Produce (0), versions 3-13: one batch for each partition, appended to its log.
+//! Produce (0), versions 3-13: appends one batch to each partition.
 //!
-//! Batches are validated here, on the connection's core; the owner of each partition checks the
-//! producer's sequence, assigns offsets, appends, and answers when the batch is acknowledged as
-//! `acks` asks. From v13 on topics are named by id (KIP-516). acks=0 has no answer: an error closes
-//! the connection, as the only way to tell the client. A slow disk holds its sender back.
+//! The connection's shard validates the batches. Each partition's owner shard then checks the
+//! producer's sequence, assigns offsets, appends the batch, and responds once `acks` is satisfied.
+//! A slow disk applies backpressure to the producer. With `acks=0` there is no response, so an
+//! error closes the connection. From v13, topics are identified by ID (KIP-516).
 //!
-//! A batch whose codec is not what the topic's `compression.type` says is compressed anew, here
-//! too. Of records that are at fault each is named in the answer (KIP-467), the first
-//! [`RECORD_ERRORS_MAX`] of them.
+//! The connection's shard also recompresses a batch whose codec differs from the topic's
+//! `compression.type`. The response identifies the first 1,000 invalid records (KIP-467).
 //!
-//! A batch that unpacks to more than [`UNPACKED_HERE_SIZE_MAX`] is validated beside the shard's
-//! loop, one at a time a shard, and a request with many batches lets others have their turn: nobody
-//! waits for the bombs of somebody else.
+//! A batch that decompresses to more than 4 MiB is validated outside the shard's event loop, one at
+//! a time per shard, and a request with many batches yields to other requests. A decompression bomb
+//! therefore does not stall other clients.
 //!
-//! Left out: transactions (a transactional batch is refused with
-//! TRANSACTIONAL_ID_AUTHORIZATION_FAILED, as Kafka refuses one without a transactional id).
+//! Not supported: transactions. A transactional batch is rejected with
+//! TRANSACTIONAL_ID_AUTHORIZATION_FAILED, which Kafka returns for such a batch without a
+//! transactional ID.
 
 use std::time::Duration;
 
@@ -151,7 +151,7 @@ async fn check(
     })?;
     if batch.header().is_transactional() {
         let error = ErrorCode::TransactionalIdAuthorizationFailed;
-        let message = Some("transactions are not built".to_owned());
+        let message = Some("transactions are not supported".to_owned());
         return Err(Refusal {
             outcome: ProduceOutcome::failed(error, message),
             ..Refusal::of_request(error)
