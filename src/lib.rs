@@ -1,32 +1,52 @@
-//! Ringlog: a Kafka-wire-compatible event log. One process per machine, one thread per core, one
-//! io_uring reactor per thread, partitions sharded to cores.
+//! Ringlog is a Kafka-compatible broker for Linux. It runs one thread (a *shard*) per core, each
+//! with its own io_uring reactor, and assigns every partition to one shard.
 //!
-//! # Code map, by floor
+//! This crate contains the broker, a Kafka client and the `ringlog` command line.
 //!
-//! A module imports only from lower floors (`tests/tidy.rs` checks it).
+//! # What to build on
 //!
-//! | floor | module | what is in it |
+//! - [`server::Broker`] runs a broker inside your process; an [`io::StopSignal`] stops it.
+//! - [`config::Settings`] and [`config::BrokerConfig`] load and validate its configuration.
+//! - [`client`] produces, fetches and administers topics. It runs on an [`io::Reactor`].
+//! - [`batch`] builds, validates and reads record batches.
+//! - [`types`] defines offsets, IDs and Kafka error codes.
+//!
+//! The other modules implement the broker. They are public so that tests, benchmarks and tools can
+//! use them, but they are low-level and assume knowledge of `docs/architecture.md`.
+//!
+//! # Compatibility
+//!
+//! Public items in every module stay source-compatible: they keep their paths and signatures, a
+//! moved item is re-exported, and a renamed item keeps an alias. New releases add items, and may
+//! add fields or variants to types marked `#[non_exhaustive]`. The wording of errors and log
+//! messages can change, so match on types and error codes instead.
+//!
+//! # Modules
+//!
+//! A module imports only from lower layers; `tests/tidy.rs` enforces this.
+//!
+//! | Layer | Module | Contents |
 //! |---|---|---|
-//! | 0 | [`types`] | newtypes of the field: offsets, epochs, ids, error codes, time |
-//! | 1 | [`batch`] | record batch v2: view, validation, iteration, builder, compression |
-//! | 1 | [`config`] | the one table of configuration keys, file parsing, errors |
-//! | 1 | [`metrics`] | counters, histograms, the named stages of a request |
-//! | 2 | [`io`] | the only door to the outside: disk, network, mesh, clock, tasks |
-//! | 2 | [`protocol`] | API table, field layouts, length check, framing |
-//! | 2 | [`log_state`] | what a log knows without a disk: producers, epochs, index formats |
-//! | 3 | [`log`] | segments, appender, reader, indexes, recovery |
-//! | 3 | [`fetch_session`] | incremental fetch sessions, and who gets one |
-//! | 3 | [`metadata`] | metadata records, image, delta |
-//! | 3 | [`purgatory`] | delayed operations |
-//! | 3 | [`client`] | connection, producer, fetcher, admin calls |
-//! | 3 | [`http`] | small requests of local pages: metrics, status |
-//! | 4 | [`partition`] | leader state machine: sequences, high watermark |
-//! | 4 | [`controller`] | topics, producer ids: requests to metadata records |
-//! | 4 | [`inspect`] | log files at rest: what dump and verification read |
-//! | 5 | [`shard`] | the per-core driver that runs the machines' effects |
-//! | 6 | [`server`] | listeners, connections, dispatch, one handler file an API |
-//! | 7 | [`sim`] | the whole broker in a simulated world, its clients, the checker |
-//! | 8 | [`cli`] | the `ringlog` command line |
+//! | 0 | [`types`] | Offsets, epochs, IDs, error codes and time |
+//! | 1 | [`batch`] | Record batch v2: parsing, validation, iteration, building and compression |
+//! | 1 | [`config`] | Configuration keys, properties files and validation |
+//! | 1 | [`metrics`] | Counters, gauges, histograms and request stages |
+//! | 2 | [`io`] | Real and simulated disk, network, shard messaging, clocks and tasks |
+//! | 2 | [`protocol`] | API table, field layouts, length checks and framing |
+//! | 2 | [`log_state`] | Producer state, leader epochs, and index and checkpoint formats |
+//! | 3 | [`log`] | Partition logs: segments, appends, reads, indexes and recovery |
+//! | 3 | [`fetch_session`] | Incremental fetch sessions and their cache |
+//! | 3 | [`metadata`] | Metadata records, images and deltas |
+//! | 3 | [`purgatory`] | Delayed produce and fetch operations |
+//! | 3 | [`client`] | Kafka client: connections, producer, fetcher and admin calls |
+//! | 3 | [`http`] | Minimal HTTP server for `/metrics` and `/status` |
+//! | 4 | [`partition`] | Partition leader state machine: sequences and high watermark |
+//! | 4 | [`controller`] | Turns admin and producer ID requests into metadata records |
+//! | 4 | [`inspect`] | Offline reading and verification of log files |
+//! | 5 | [`shard`] | Per-core driver that performs I/O for the state machines |
+//! | 6 | [`server`] | Listeners, connections, dispatch and one handler per API |
+//! | 7 | [`sim`] | Deterministic simulation of the broker, with clients and invariant checks |
+//! | 8 | [`cli`] | The `ringlog` command line |
 
 pub mod batch;
 pub mod cli;
