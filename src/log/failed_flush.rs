@@ -27,7 +27,7 @@ pub async fn note_failed_flush(disk: &Disk, directory: &Path, facts: &DiskFacts)
     };
     if let Err(error) = disk.open(&marker, options).await {
         let marker = marker.display();
-        tracing::error!(%marker, %error, "the failed flush cannot be noted on disk");
+        tracing::error!(%marker, %error, "cannot record the failed flush on disk");
     }
 }
 
