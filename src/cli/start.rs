@@ -89,7 +89,7 @@ pub(super) fn run(args: &ConfigArgs) -> Result<()> {
     // Else a limit on the size of files ends the process; so the write fails, as on a full disk.
     signal_hook::flag::register(SIGXFSZ, Arc::default())?;
     let broker = Broker::start(config, stop)?;
-    banner(broker.info());
+    banner(broker.info(), broker.memory_budget());
     if let Err(error) = broker.wait() {
         bail!("the broker ended: {error}");
     }
@@ -116,7 +116,7 @@ fn is_ignored(signal: c_int) -> bool {
 }
 
 /// Nobody may be reading: a supervisor that has closed the pipe is no reason to end.
-fn banner(info: &BrokerInfo) {
+fn banner(info: &BrokerInfo, memory: crate::config::MemoryBudget) {
     let BrokerInfo {
         address,
         listeners,
@@ -147,6 +147,7 @@ fn banner(info: &BrokerInfo) {
     lines.extend(metrics_address.map(|address| {
         format!("  metrics at http://{address}/metrics, status at http://{address}/status")
     }));
+    lines.push(format!("  {memory}"));
     lines.extend(disk.iter().map(|line| format!("  {line}")));
     let is_open = |(_, address): &&(String, SocketAddr)| !address.ip().is_loopback();
     lines.push(match listeners.iter().find(is_open) {

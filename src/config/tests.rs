@@ -105,6 +105,8 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "producer.id.expiration.ms",
     "log.disk.reserve.bytes",
     "shard.cpus",
+    "fetch.path",
+    "memory.total.bytes",
 ];
 
 #[test]

@@ -1,5 +1,7 @@
 //! Files and directories.
 
+mod cached;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -15,6 +17,8 @@ use super::reactor::Side;
 use super::{Reactor, Semaphore, Task, WriteBuffer, sim, uring};
 use crate::metrics::{Counter, Distribution, Gauge, ShardMetrics};
 use crate::types::Monotonic;
+
+pub(crate) use cached::{CachedFile, FileSlice, FileStamp};
 
 /// The unit of a write: its position and size are multiples of it. Never less than the device's
 /// physical block: a smaller write makes the device rewrite acknowledged neighbours.

@@ -28,11 +28,13 @@ mod task;
 pub mod uring;
 
 pub use buffer::{BufferFiller, WriteBuffer};
+pub(crate) use disk::{CachedFile, FileSlice, FileStamp};
 pub use disk::{
     DeviceFlush, DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass,
     OpenOptions, WRITE_UNIT, WriteCache,
 };
 pub use mesh::{Mesh, MeshBuilder};
+pub(crate) use net::SendCall;
 pub use net::{Accepted, Closer, Listener, Reader, SentBytes, SocketBuffers, Stream, Writer};
 pub use options::{Descriptors, Mailbox, ReactorOptions, StopSignal};
 pub use reactor::{Reactor, ReactorLoad};
@@ -40,5 +42,6 @@ pub use sync::{
     Acquire, Notified, Notify, OneshotReceiver, OneshotSender, Permit, Semaphore, oneshot,
 };
 pub use task::Task;
+pub(crate) use uring::memory_limit;
 pub use uring::{Shards, StartError, available_cpus, preflight, preflight_threads, start};
 pub(crate) use uring::{allowed_cpus, pinnable_cpus};

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::{sim, uring};
+use super::{FileSlice, Semaphore, sim, uring};
 
 /// A listening socket; lives on the shard that made it.
 pub struct Listener {
@@ -158,6 +158,13 @@ impl SentBytes {
     }
 }
 
+/// The system call that moves file pages to a socket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SendCall {
+    Sendfile,
+    Splice,
+}
+
 /// The writing half of a connection.
 pub struct Writer {
     side: WriterSide,
@@ -175,6 +182,28 @@ impl Writer {
         match &mut self.side {
             WriterSide::Uring(writer) => writer.send(pieces).await,
             WriterSide::Sim(writer) => writer.send(pieces).await,
+        }
+    }
+
+    /// Sends `before`, then `slice` without copying it. If pages have left the cache since the
+    /// slice was made, loads them off the reactor while holding one permit of `loads`. Fails if the
+    /// slice is revoked; nothing more may be sent after an error.
+    pub(crate) async fn send_file(
+        &mut self,
+        before: &[Bytes],
+        slice: &FileSlice,
+        call: SendCall,
+        loads: &Semaphore,
+    ) -> Result<()> {
+        match (&mut self.side, slice) {
+            (WriterSide::Uring(writer), FileSlice::Uring(slice)) => {
+                writer.send_file(before, slice, call, loads).await
+            }
+            (WriterSide::Sim(writer), FileSlice::Sim(slice)) => {
+                writer.send(before).await?;
+                writer.send(&[slice.bytes()?]).await
+            }
+            _ => panic!("a slice of the other I/O backend"),
         }
     }
 

@@ -3,14 +3,20 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use super::zero_copy::CachedFiles;
 use crate::io::{Disk, Reactor, Semaphore};
 use crate::types::Monotonic;
+
+/// Bytes being read from disk for clients at a time, per directory and shard. The device is given
+/// less at a time (`ReactorOptions`).
+const COLD_READS_SIZE_MAX: usize = 8 << 20;
 
 pub(super) struct ColdReads {
     reactor: Reactor,
     /// Says when it last gave something, which may be a part of a read.
     disk: Disk,
     turns: Semaphore,
+    cached_files: CachedFiles,
     /// Reads that have begun and not ended.
     under_way: Cell<usize>,
     /// When the first of them began.
@@ -20,12 +26,13 @@ pub(super) struct ColdReads {
 }
 
 impl ColdReads {
-    /// For clients `size_max` bytes are read at the same time.
-    pub(super) fn new(reactor: Reactor, disk: Disk, size_max: usize) -> ColdReads {
+    /// At most `files_max` files stay open for zero-copy reads.
+    pub(super) fn new(reactor: Reactor, disk: Disk, files_max: usize) -> ColdReads {
         ColdReads {
             reactor,
             disk,
-            turns: Semaphore::new(size_max),
+            turns: Semaphore::new(COLD_READS_SIZE_MAX),
+            cached_files: CachedFiles::new(files_max),
             under_way: Cell::new(0),
             began_at: Cell::new(Monotonic(0)),
             tried_at: Cell::new(Monotonic(0)),
@@ -35,6 +42,10 @@ impl ColdReads {
     /// The bytes that may still be read for clients.
     pub(super) fn turns(&self) -> &Semaphore {
         &self.turns
+    }
+
+    pub(super) fn cached_files(&self) -> &CachedFiles {
+        &self.cached_files
     }
 
     /// A read begins. It ends when this is dropped; one may be part of another.

@@ -54,10 +54,6 @@ const INDEX_OVERHEAD: usize = 512;
 /// Reads ahead of sequential readers that are kept, of at most 1 MiB each, per directory and shard.
 const READS_AHEAD_MAX: usize = 32;
 
-/// Bytes read from disk for clients at the same time, per directory and shard, until what is kept
-/// of them is counted as memory of answers. The device is given less at a time (`ReactorOptions`).
-const COLD_READS_SIZE_MAX: usize = 8 << 20;
-
 /// How a log directory is opened.
 #[derive(Clone)]
 pub struct DirectoryOptions {
@@ -194,7 +190,7 @@ impl LogDirectory {
         let facts = facts.map_err(|error| LogError::io(&path, error))?;
         check_failed_flush(&disk, &path, &facts).await?;
         let device_flush = first_device_flush(&disk, reactor.shard(), &options, &facts).await?;
-        let cold_reads = ColdReads::new(reactor.clone(), disk.clone(), COLD_READS_SIZE_MAX);
+        let cold_reads = ColdReads::new(reactor.clone(), disk.clone(), options.sealed_files_max);
         let directory = LogDirectory {
             inner: Rc::new(DirectoryInner {
                 reactor: reactor.clone(),
@@ -727,7 +723,7 @@ impl LogDirectory {
         }
     }
 
-    /// See [`COLD_READS_SIZE_MAX`]: reads that hang hold up none of another directory.
+    /// Each directory has its own, so that reads that hang delay no other directory.
     pub(super) fn cold_reads(&self) -> &ColdReads {
         &self.inner.cold_reads
     }

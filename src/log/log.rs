@@ -78,6 +78,8 @@ pub(super) struct LogInner {
     pub(super) is_closed: Cell<bool>,
     /// Its end is being taken back: nothing may be appended.
     pub(super) is_truncating: Cell<bool>,
+    /// See [`Log::generation`].
+    pub(super) generation: Cell<u64>,
     /// Serialises opening, renaming and removing of names within the log's directory.
     pub(super) names: Semaphore,
     /// Rolls and seals run one after the other.
@@ -202,6 +204,8 @@ impl LogInner {
             flush_timer_armed: Cell::new(false),
             is_closed: Cell::new(false),
             is_truncating: Cell::new(false),
+            // From the clock, so that a log that is opened again does not repeat a generation.
+            generation: Cell::new(directory.reactor().now().0),
             names: Semaphore::new(1),
             sealing: Semaphore::new(1),
             checkpoint,
@@ -470,14 +474,19 @@ impl Log {
             .sum()
     }
 
+    /// Changes whenever the batch at an existing offset may be replaced by a different one.
+    pub(crate) fn generation(&self) -> u64 {
+        self.inner.generation.get()
+    }
+
     /// Reads what is in memory, without waiting.
     pub fn read(&self, request: ReadRequest) -> Result<ReadOutcome, LogError> {
         super::reader::read(&self.inner, &request, usize::MAX)
     }
 
     /// As [`Log::read`], and of what it returns only whole batches up to `taken_size_max` bytes are
-    /// taken; the others are measured, and pin no memory. They can be read later: batches do not
-    /// change.
+    /// taken. The others are only measured and pin no memory. They can be read later, unless the
+    /// log is truncated in between.
     pub fn read_taking(
         &self,
         request: ReadRequest,

@@ -15,6 +15,7 @@
 //! | what need recovery not read? | `checkpoint` (9) |
 //! | what happens at start? | `recovery_start`, `recovery` (4, 7, 8), `replay` |
 //! | where is an offset, a time? | `reader`, `segment_index`, `sealed_index`, `time_lookup` |
+//! | what can be sent straight from a file? | `zero_copy` |
 //! | what need not be kept, and how does it go? | `retention`, `removal` |
 //! | which file does a segment take over, and what is old in it? | `spare`, `written_mark` (7) |
 //! | what if Kafka wrote it? | `adoption` |
@@ -83,6 +84,7 @@ mod write_window;
 mod writer;
 mod written_mark;
 mod zero_ahead;
+mod zero_copy;
 
 pub use adoption::{AdoptionError, KafkasLog, adopt, examine};
 pub use append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
@@ -115,3 +117,4 @@ pub use unwritten::UnwrittenBytes;
 pub use verification::VerifyPace;
 pub use write_window::SmallWrites;
 pub use written_mark::{mark_place, written_at_most};
+pub(crate) use zero_copy::FileRecords;

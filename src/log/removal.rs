@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::log::LogInner;
 use super::segment::Segment;
-use super::{BrokenRule, LogDirectory, LogError, spare};
+use super::{BrokenRule, LogDirectory, LogError, spare, zero_copy};
 use crate::io::{File, Notify, OpenOptions};
 use crate::types::Monotonic;
 
@@ -128,6 +128,7 @@ pub(super) async fn run(directory: LogDirectory) {
 async fn remove(directory: &LogDirectory, removal: Removal) {
     for segment in &removal.segments {
         segment.unread().await;
+        zero_copy::revoke(segment).await;
     }
     let disk = directory.disk();
     let (files, path) = match removal.target {
@@ -192,6 +193,7 @@ async fn without_spare(
     if !directory.breaks(BrokenRule::RecyclesWhileRead) {
         segment.unread().await;
     }
+    zero_copy::revoke(segment).await;
     if let Some(log) = log.upgrade()
         && let Some(kept) = spare::offer(&log, segment).await
     {
@@ -248,14 +250,15 @@ fn stays(path: &Path, error: &std::io::Error) {
     }
 }
 
-/// Leaves a file alone that has another name: a copy of the log may be made of hard links.
+/// Does not shrink a file that has another name (a copy of the log may be made of hard links) or
+/// whose pages a socket still holds.
 async fn shrink_to_nothing(directory: &LogDirectory, path: &Path) -> std::io::Result<()> {
     let options = OpenOptions {
         write: true,
         ..OpenOptions::default()
     };
     let file = directory.disk().open(path, options).await?;
-    match file.has_one_name()? {
+    match file.has_one_name()? && matches!(file.release_pages(0).await, Ok(true)) {
         true => shrink(directory, &file, 0).await,
         false => Ok(()),
     }

@@ -9,6 +9,7 @@ use super::LogError;
 use super::log::LogInner;
 use super::segment_index::SegmentIndex;
 use super::written_mark::WrittenMark;
+use super::zero_copy::CachedSegment;
 use crate::io::{File, Notify, WRITE_UNIT};
 use crate::types::{Offset, Timestamp};
 
@@ -48,6 +49,9 @@ pub(super) struct Segment {
     pub(super) base_offset: Offset,
     /// Open for writing while active; sealed segments are opened by readers.
     pub(super) file: RefCell<Option<File>>,
+    /// Open for zero-copy reads. Stays open after the segment is dropped, until its removal, so
+    /// that responses in flight can finish.
+    pub(super) cached: RefCell<Option<Rc<CachedSegment>>>,
     /// Bytes appended, written or not.
     pub(super) size: Cell<u64>,
     pub(super) submitted_position: Cell<u64>,
@@ -148,6 +152,7 @@ impl Segment {
         Rc::new(Segment {
             base_offset,
             file: RefCell::new(None),
+            cached: RefCell::new(None),
             size: Cell::new(size),
             submitted_position: Cell::new(size),
             written_position: Cell::new(size),
@@ -189,6 +194,10 @@ impl Segment {
 
     pub(super) fn open_file(&self) -> Option<File> {
         self.file.borrow().clone()
+    }
+
+    pub(super) fn cached(&self) -> Option<Rc<CachedSegment>> {
+        self.cached.borrow().clone()
     }
 
     /// Whether a flush of the device makes all completed writes durable.

@@ -102,10 +102,12 @@ pub(super) fn give_up(log: &LogInner, path: &Path) -> bool {
     spare.take_if(|spare| spare.path == path).is_some()
 }
 
-/// Whether a write to the file changes nothing else. A copy of the log may be made of hard links,
-/// or share the file's blocks.
+/// Returns whether a write to the file changes nothing else. A copy of the log may be made of hard
+/// links or share the file's blocks, and a socket may still hold its pages.
 async fn is_own(file: &File) -> bool {
-    matches!(file.has_one_name(), Ok(true)) && matches!(file.has_own_blocks().await, Ok(true))
+    matches!(file.has_one_name(), Ok(true))
+        && matches!(file.has_own_blocks().await, Ok(true))
+        && matches!(file.release_pages(0).await, Ok(true))
 }
 
 /// Gives the log's spare to `segment`, whose name then is `path`, if there is one that it can use.

@@ -21,10 +21,16 @@ use super::log::LogInner;
 use super::replay::SegmentScan;
 use super::segment::{Segment, align_down, extension, parse_segment_name, segment_path};
 use super::segment_index::SegmentIndex;
-use super::{BrokenRule, LogError, checkpoint, roll, stop, zero_ahead};
-use crate::io::{File, IoClass, OpenOptions};
+use super::{BrokenRule, LogError, checkpoint, roll, stop, zero_ahead, zero_copy};
+use crate::io::{File, IoClass, OpenOptions, WRITE_UNIT};
 use crate::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
 use crate::types::Offset;
+
+/// The extension of a copy that is not complete yet. Recovery removes files that end in `deleted`.
+const COPY_EXTENSION: &str = "copy.deleted";
+
+/// Bytes that are copied at a time.
+const COPY_SIZE: u64 = 1 << 20;
 
 /// Where a log is cut, and what it is then.
 struct Cut {
@@ -75,6 +81,7 @@ async fn truncate(log: &Rc<LogInner>, offset: Offset) -> Result<Offset, LogError
     let (dropped, file, index) = take_back(log, cut);
     for segment in &dropped {
         segment.unread().await;
+        zero_copy::revoke(segment).await;
     }
     remove_behind(log, &dropped[1..], end).await?;
     let file = cut_segment(log, &dropped[0], file, position).await?;
@@ -216,6 +223,7 @@ fn take_back(log: &LogInner, cut: Cut) -> (Vec<Rc<Segment>>, Option<File>, Segme
     core.durable_end = end;
     drop(core);
     log.state.replace(state);
+    log.generation.update(|generation| generation + 1);
     log.read_ahead.borrow_mut().clear();
     let dropped: Vec<_> = dropped.into_values().collect();
     let file = dropped[0].open_file();
@@ -266,10 +274,53 @@ async fn cut_segment(
             opened.map_err(|error| LogError::io(&path, error))?
         }
     };
+    if !matches!(file.release_pages(position).await, Ok(true)) {
+        return replace_with_prefix(log, segment, &file, position).await;
+    }
     let end = match log.directory.breaks(BrokenRule::CutsNothing) {
         true => position,
         false => segment.size.get(),
     };
     cut_file(log.directory.disk(), (&file, &path), position, end).await?;
     Ok(file)
+}
+
+/// Replaces a segment's file with a copy of its first `size` bytes, and returns it open for
+/// writing. Sockets still hold pages of the old file, which therefore must not change.
+async fn replace_with_prefix(
+    log: &LogInner,
+    segment: &Segment,
+    old: &File,
+    size: u64,
+) -> Result<File, LogError> {
+    let disk = log.directory.disk();
+    let path = segment_path(&log.path, segment.base_offset, extension::LOG);
+    let copy_path = segment_path(&log.path, segment.base_offset, COPY_EXTENSION);
+    let failed = |error| LogError::io(&copy_path, error);
+    let opened = disk.open(&copy_path, log.directory.locked_for_writing(true));
+    let copy = opened.await.map_err(failed)?;
+    for position in (0..size).step_by(COPY_SIZE as usize) {
+        let wanted = COPY_SIZE.min(size - position) as usize;
+        let read = old.read_at(position, wanted, IoClass::Background).await;
+        let bytes = read.map_err(|error| LogError::io(&path, error))?;
+        if bytes.len() < wanted {
+            return Err(LogError::io(
+                &path,
+                std::io::ErrorKind::UnexpectedEof.into(),
+            ));
+        }
+        let mut buffer = disk.unfilled_buffer(wanted.next_multiple_of(WRITE_UNIT));
+        buffer.extend(&bytes);
+        let written = copy.write_at(buffer.finish(), position, IoClass::Background);
+        written.await.map_err(failed)?;
+    }
+    copy.set_size(size).await.map_err(failed)?;
+    let synced = copy.sync_all().await;
+    synced.map_err(|error| LogError::flush(&copy_path, error))?;
+    drop(copy);
+    disk.rename(&copy_path, &path).await.map_err(failed)?;
+    let synced = disk.sync_dir(&log.path).await;
+    synced.map_err(|error| LogError::flush(&log.path, error))?;
+    let opened = disk.open(&path, log.directory.locked_for_writing(false));
+    opened.await.map_err(|error| LogError::io(&path, error))
 }

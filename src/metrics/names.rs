@@ -90,6 +90,16 @@ metrics! {
 }
 
 metrics! {
+    /// More counters. New ones go here: a variant added to [`Counter`] would break a program that
+    /// matches on all of its variants.
+    #[non_exhaustive]
+    ExtraCounter {
+        FetchedBytesSendfile, "fetched_sendfile_bytes", Bytes, "Bytes served by sendfile.";
+        FetchedBytesSplice, "fetched_splice_bytes", Bytes, "Bytes served by splice.";
+    }
+}
+
+metrics! {
     /// Goes up and down; the value of the broker is the sum over its shards.
     Gauge {
         Connections, "connections", Count, "Open connections.";

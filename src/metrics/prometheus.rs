@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::types::ErrorCode;
 
 use super::names::{
-    BUILD_INFO, Counter, Distribution, Gauge, LOG_DIRECTORY_FREE, LOG_DIRECTORY_FULL,
+    BUILD_INFO, Counter, Distribution, ExtraCounter, Gauge, LOG_DIRECTORY_FREE, LOG_DIRECTORY_FULL,
     LOG_DIRECTORY_ONLINE, LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE, Metric, REQUEST_ERRORS,
     REQUEST_TIME, STAGE_TIME, UPTIME, Unit,
 };
@@ -197,15 +197,22 @@ impl Text {
         }
     }
 
+    fn counter(&mut self, metric: &Metric, by_shard: impl Iterator<Item = u64>) {
+        self.head(metric, "counter");
+        let name = full_name(metric, true);
+        for (shard, count) in by_shard.enumerate() {
+            self.sample(&name, &[("shard", &shard.to_string())], count);
+        }
+    }
+
     fn by_shard(&mut self, shards: &[Snapshot]) {
         for &counter in Counter::ALL {
-            let metric = counter.metric();
-            self.head(&metric, "counter");
-            let name = full_name(&metric, true);
-            for (shard, snapshot) in shards.iter().enumerate() {
-                let label = [("shard", &*shard.to_string())];
-                self.sample(&name, &label, snapshot.counter(counter));
-            }
+            let counts = shards.iter().map(|shard| shard.counter(counter));
+            self.counter(&counter.metric(), counts);
+        }
+        for &counter in ExtraCounter::ALL {
+            let counts = shards.iter().map(|shard| shard.extra_counter(counter));
+            self.counter(&counter.metric(), counts);
         }
         for &gauge in Gauge::ALL {
             let metric = gauge.metric();

@@ -10,11 +10,12 @@ use std::time::Duration;
 use crate::types::ErrorCode;
 
 use super::histogram::ShardHistogram;
-use super::names::{Counter, Distribution, Gauge};
+use super::names::{Counter, Distribution, ExtraCounter, Gauge};
 use super::snapshot::{ApiSnapshot, HistogramSnapshot, Snapshot};
 use super::stage::Stage;
 
 const COUNTERS: usize = Counter::ALL.len();
+const EXTRA_COUNTERS: usize = ExtraCounter::ALL.len();
 const GAUGES: usize = Gauge::ALL.len();
 const DISTRIBUTIONS: usize = Distribution::ALL.len();
 const STAGES: usize = Stage::ALL.len();
@@ -29,6 +30,7 @@ pub struct ShardMetrics(Rc<Inner>);
 
 struct Inner {
     counters: [Cell<u64>; COUNTERS],
+    extra_counters: [Cell<u64>; EXTRA_COUNTERS],
     gauges: [Cell<i64>; GAUGES],
     distributions: [Slot; DISTRIBUTIONS],
     apis: [RefCell<Option<Box<Api>>>; APIS],
@@ -61,6 +63,7 @@ impl ShardMetrics {
     pub fn new() -> ShardMetrics {
         ShardMetrics(Rc::new(Inner {
             counters: array::from_fn(|_| Cell::new(0)),
+            extra_counters: array::from_fn(|_| Cell::new(0)),
             gauges: array::from_fn(|_| Cell::new(0)),
             distributions: array::from_fn(|_| RefCell::new(None)),
             apis: array::from_fn(|_| RefCell::new(None)),
@@ -74,6 +77,10 @@ impl ShardMetrics {
     pub fn add(&self, counter: Counter, count: u64) {
         let cell = &self.0.counters[counter as usize];
         cell.set(cell.get() + count);
+    }
+
+    pub(crate) fn add_extra(&self, counter: ExtraCounter, count: u64) {
+        self.0.extra_counters[counter as usize].update(|sum| sum + count);
     }
 
     pub fn set(&self, gauge: Gauge, value: i64) {
@@ -123,10 +130,14 @@ impl ShardMetrics {
     pub fn snapshot(&self) -> Snapshot {
         let inner = &*self.0;
         let counters = Counter::ALL.iter().zip(&inner.counters);
+        let extra_counters = ExtraCounter::ALL.iter().zip(&inner.extra_counters);
         let gauges = Gauge::ALL.iter().zip(&inner.gauges);
         let apis = (0i16..).zip(&inner.apis);
         Snapshot {
             counters: counters
+                .map(|(&counter, cell)| (counter, cell.get()))
+                .collect(),
+            extra_counters: extra_counters
                 .map(|(&counter, cell)| (counter, cell.get()))
                 .collect(),
             gauges: gauges.map(|(&gauge, cell)| (gauge, cell.get())).collect(),

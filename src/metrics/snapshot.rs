@@ -6,13 +6,14 @@ use std::fmt;
 use hdrhistogram::Histogram;
 
 use super::histogram::{Summary, empty};
-use super::names::{Counter, Distribution, Gauge};
+use super::names::{Counter, Distribution, ExtraCounter, Gauge};
 use super::stage::Stage;
 
 /// The metrics of a shard, or the sum over several, at one moment.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Snapshot {
     pub(super) counters: BTreeMap<Counter, u64>,
+    pub(super) extra_counters: BTreeMap<ExtraCounter, u64>,
     pub(super) gauges: BTreeMap<Gauge, i64>,
     pub(super) distributions: BTreeMap<Distribution, HistogramSnapshot>,
     /// By API key; only those that were used.
@@ -127,6 +128,10 @@ impl Snapshot {
         self.counters.get(&counter).copied().unwrap_or(0)
     }
 
+    pub fn extra_counter(&self, counter: ExtraCounter) -> u64 {
+        self.extra_counters.get(&counter).copied().unwrap_or(0)
+    }
+
     pub fn gauge(&self, gauge: Gauge) -> i64 {
         self.gauges.get(&gauge).copied().unwrap_or(0)
     }
@@ -153,6 +158,9 @@ impl Snapshot {
     pub fn merge(&mut self, other: &Snapshot) {
         for (&counter, count) in &other.counters {
             *self.counters.entry(counter).or_default() += count;
+        }
+        for (&counter, count) in &other.extra_counters {
+            *self.extra_counters.entry(counter).or_default() += count;
         }
         for (&gauge, value) in &other.gauges {
             *self.gauges.entry(gauge).or_default() += value;
@@ -186,6 +194,7 @@ impl Snapshot {
         };
         Snapshot {
             counters: counts_since(&self.counters, &earlier.counters),
+            extra_counters: counts_since(&self.extra_counters, &earlier.extra_counters),
             gauges: self.gauges.clone(),
             distributions: histograms_since(&self.distributions, &earlier.distributions),
             apis: self.apis.iter().map(api).collect(),

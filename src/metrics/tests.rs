@@ -1,3 +1,4 @@
+use super::ExtraCounter;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ const FETCH: i16 = 1;
 fn names_are_unique_and_in_snake_case() {
     let mut rows: Vec<Metric> = Vec::new();
     rows.extend(Counter::ALL.iter().map(|m| m.metric()));
+    rows.extend(ExtraCounter::ALL.iter().map(|m| m.metric()));
     rows.extend(Gauge::ALL.iter().map(|m| m.metric()));
     rows.extend(Distribution::ALL.iter().map(|m| m.metric()));
     rows.extend(FAMILIES);

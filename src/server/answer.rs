@@ -1,13 +1,13 @@
 //! An answer on its way out, and the memory that it may pin.
 //!
 //! # Non-obvious
-//! - What a client has not read yet is held as ranges of offsets, not as records: a connection pins
-//!   what it sends now, at most [`WINDOW_SIZE_MAX`] or one larger batch, charged to the shard's
-//!   budget for answers. Under pressure the windows get smaller, down to [`WINDOW_SIZE_MIN`] and
-//!   parts of batches; nobody waits for the budget, since a client that does not read would
-//!   otherwise stop those who do.
-//! - Records that were deleted between the promise and the reading end the connection: the frame
-//!   cannot be completed.
+//! - A response holds only the records that the shard's budget for responses has granted. The rest
+//!   are slices of files, or ranges of offsets that are read one window at a time: at most
+//!   [`WINDOW_SIZE_MAX`] or one larger batch. Under pressure windows shrink to [`WINDOW_SIZE_MIN`]
+//!   and split batches. No response waits for the budget, because a client that does not read would
+//!   then stop those that do.
+//! - If records are deleted or truncated after the response has announced their size, the frame
+//!   cannot be completed and the connection is closed.
 
 use std::collections::VecDeque;
 
@@ -15,9 +15,9 @@ use bytes::Bytes;
 
 use super::dispatch::CloseReason;
 use super::node::Node;
-use crate::io::{Permit, Semaphore};
+use crate::io::{FileSlice, Permit, Semaphore};
 use crate::protocol::FramePiece;
-use crate::shard::{RangeItem, RangeRead, RecordsRange};
+use crate::shard::{DeferredRecords, GenerationRange, RangeItem, RangeQuery, RangeRead};
 
 /// Bytes of records that a connection may hold at a time.
 pub(super) const WINDOW_SIZE_MAX: usize = 1 << 20;
@@ -31,7 +31,14 @@ const WINDOW_SIZE_MIN: usize = 64 << 10;
 /// A part of an answer.
 enum Piece {
     Bytes(Bytes),
-    Range(RecordsRange),
+    Range(GenerationRange),
+    File(FileSlice),
+}
+
+impl Piece {
+    fn is_file(&self) -> bool {
+        matches!(self, Piece::File(_))
+    }
 }
 
 /// An answer as pieces in order; none where the protocol has no answer.
@@ -52,24 +59,35 @@ impl From<Bytes> for Answer {
 }
 
 impl Answer {
-    /// A frame whose gaps are these ranges, in their order. `memory` is what its records were
-    /// charged.
-    pub(super) fn with_ranges(
+    /// Builds a response from a frame and the records that fill its gaps, in order. `memory` is the
+    /// charge for the records that it holds.
+    pub(super) fn with_deferred(
         frame: Vec<FramePiece>,
-        ranges: impl IntoIterator<Item = RecordsRange>,
+        deferred: impl IntoIterator<Item = DeferredRecords>,
         memory: Option<Permit>,
     ) -> Answer {
-        let mut ranges = ranges.into_iter();
-        let pieces = frame.into_iter().map(|piece| match piece {
-            FramePiece::Bytes(bytes) => Piece::Bytes(bytes),
-            FramePiece::Gap { size } => {
-                let range = ranges.next().expect("a range for each gap");
-                assert_eq!(range.size, size, "the gap is the range's");
-                Piece::Range(range)
+        let mut deferred = deferred.into_iter();
+        let mut pieces = VecDeque::with_capacity(frame.len());
+        for piece in frame {
+            let size = match piece {
+                FramePiece::Bytes(bytes) => {
+                    pieces.push_back(Piece::Bytes(bytes));
+                    continue;
+                }
+                FramePiece::Gap { size } => size,
+            };
+            let records = deferred.next().expect("records for each gap");
+            assert_eq!(records.size(), size, "the records fill their gap");
+            match records {
+                DeferredRecords::Range(range) => pieces.push_back(Piece::Range(range)),
+                DeferredRecords::File(file) => {
+                    pieces.push_back(Piece::File(file.slice));
+                    pieces.extend((!file.tail.is_empty()).then_some(Piece::Bytes(file.tail)));
+                }
             }
-        });
+        }
         Answer {
-            pieces: pieces.collect(),
+            pieces,
             memory: memory.into_iter().collect(),
         }
     }
@@ -84,7 +102,7 @@ impl Answer {
     pub(super) fn ready_size(&self) -> usize {
         let ready = self.pieces.iter().map_while(|piece| match piece {
             Piece::Bytes(bytes) => Some(bytes.len()),
-            Piece::Range(_) => None,
+            Piece::Range(_) | Piece::File(_) => None,
         });
         ready.sum()
     }
@@ -93,16 +111,16 @@ impl Answer {
     pub(super) fn size_beside_records(&self) -> usize {
         let there = self.pieces.iter().map(|piece| match piece {
             Piece::Bytes(bytes) => bytes.len(),
-            Piece::Range(_) => 0,
+            Piece::Range(_) | Piece::File(_) => 0,
         });
         let records: usize = self.memory.iter().map(Permit::amount).sum();
         there.sum::<usize>().saturating_sub(records)
     }
 
-    /// Whether it ends with something that is to be read first.
-    pub(super) fn has_ranges(&self) -> bool {
-        let is_range = |piece: &Piece| matches!(piece, Piece::Range(_));
-        self.pieces.iter().any(is_range)
+    /// Returns whether some of its records are not in memory.
+    pub(super) fn has_deferred(&self) -> bool {
+        let is_ready = |piece: &Piece| matches!(piece, Piece::Bytes(_));
+        !self.pieces.iter().all(is_ready)
     }
 
     /// Takes what is to be sent next; `None` at the end.
@@ -111,28 +129,36 @@ impl Answer {
             return Ok(None);
         }
         let ready = self.take_ready();
+        if let Some(Piece::File(file)) = self.pieces.pop_front_if(|piece| piece.is_file()) {
+            // Later pieces may hold records, so the charge stays with the response.
+            return Ok(Some(Window {
+                pieces: ready,
+                file: Some(file),
+                _memory: Vec::new(),
+            }));
+        }
         if !ready.is_empty() {
             return Ok(Some(Window {
                 pieces: ready,
+                file: None,
                 _memory: std::mem::take(&mut self.memory),
             }));
         }
         let mut memory = grant(&node.response_memory, self.window_size(node));
         let slots = self.take_slots(memory.size);
         let mut left = memory.size;
-        let items = slots.iter().filter_map(|slot| match slot {
-            Piece::Range(range) => {
+        let queries = slots.iter().filter_map(|slot| match *slot {
+            Piece::Range(GenerationRange { range, generation }) => {
                 let size_max = left.min(range.size);
                 left -= size_max;
-                Some(RangeItem {
-                    range: *range,
-                    size_max,
+                Some(RangeQuery {
+                    item: RangeItem { range, size_max },
+                    generation: Some(generation),
                 })
             }
-            Piece::Bytes(_) => None,
+            Piece::Bytes(_) | Piece::File(_) => None,
         });
-        let items: Vec<RangeItem> = items.collect();
-        let reads = node.shard.read_ranges(items).await;
+        let reads = node.shard.query_ranges(queries.collect()).await;
         let reads = reads.ok_or(CloseReason::Stopping)?;
         let pieces = self.fill(slots, reads)?;
         if let Some(permit) = &mut memory.permit {
@@ -140,6 +166,7 @@ impl Answer {
         }
         Ok(Some(Window {
             pieces,
+            file: None,
             _memory: memory.permit.into_iter().collect(),
         }))
     }
@@ -147,8 +174,8 @@ impl Answer {
     /// What the next window is best to hold, bytes.
     fn window_size(&self, node: &Node) -> usize {
         let preferred_size = match self.pieces.front() {
-            Some(Piece::Range(range)) => range.preferred_size,
-            Some(Piece::Bytes(_)) | None => 0,
+            Some(Piece::Range(deferred)) => deferred.range.preferred_size,
+            _ => 0,
         };
         let size_max = node.response_memory.capacity() / BUDGET_PART_OF_WINDOW;
         preferred_size.min(size_max).max(WINDOW_SIZE_MAX)
@@ -165,21 +192,20 @@ impl Answer {
         ready
     }
 
-    /// Pieces whose ranges have up to `size_max` bytes together, the last one perhaps more; none
-    /// begins behind them.
+    /// Takes pieces whose ranges fit into `size_max` bytes, up to the next file slice. Only the
+    /// first range may be larger: reading part of a batch costs a copy.
     fn take_slots(&mut self, size_max: usize) -> Vec<Piece> {
-        let mut left = size_max;
-        let mut slots = Vec::new();
-        while left > 0 {
-            let Some(piece) = self.pieces.pop_front() else {
-                break;
-            };
-            if let Piece::Range(range) = &piece {
-                left = left.saturating_sub(range.size);
+        let mut size = 0;
+        let mut fits = |piece: &mut Piece| match piece {
+            Piece::Bytes(_) => size < size_max,
+            Piece::Range(deferred) => {
+                let is_first = size == 0;
+                size += deferred.range.size;
+                is_first || size <= size_max
             }
-            slots.push(piece);
-        }
-        slots
+            Piece::File(_) => false,
+        };
+        std::iter::from_fn(|| self.pieces.pop_front_if(&mut fits)).collect()
     }
 
     /// What was read takes the place of its ranges. Behind the first range that was not read to its
@@ -193,19 +219,24 @@ impl Answer {
         let mut pieces = Vec::new();
         let mut slots = slots.into_iter();
         while let Some(slot) = slots.next() {
-            if let Piece::Bytes(bytes) = slot {
-                pieces.push(bytes);
-                continue;
-            }
+            let generation = match slot {
+                Piece::Range(deferred) => deferred.generation,
+                Piece::Bytes(bytes) => {
+                    pieces.push(bytes);
+                    continue;
+                }
+                Piece::File(_) => unreachable!("slots end before a file slice"),
+            };
             let read = reads.next().expect("a read for each range");
             let read = read.map_err(CloseReason::RecordsGone)?;
             pieces.extend(read.pieces);
-            if let Some(rest) = read.rest {
+            if let Some(range) = read.rest {
                 let waiting: Vec<Piece> = slots.collect();
                 for piece in waiting.into_iter().rev() {
                     self.pieces.push_front(piece);
                 }
-                self.pieces.push_front(Piece::Range(rest));
+                self.pieces
+                    .push_front(Piece::Range(GenerationRange { range, generation }));
                 break;
             }
         }
@@ -216,7 +247,17 @@ impl Answer {
 /// What is sent at once; its memory is given back when it is dropped.
 pub(super) struct Window {
     pub(super) pieces: Vec<Bytes>,
+    /// Sent after the pieces.
+    pub(super) file: Option<FileSlice>,
     _memory: Vec<Permit>,
+}
+
+impl Window {
+    /// Size in bytes.
+    pub(super) fn size(&self) -> usize {
+        let file_size = self.file.as_ref().map_or(0, FileSlice::size);
+        self.pieces.iter().map(Bytes::len).sum::<usize>() + file_size
+    }
 }
 
 /// Leave to hold some records.

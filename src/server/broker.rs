@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::cpu_layout::{CpuLayout, HostCpus};
 use super::monitor::SnapshotRequests;
 use super::shard_body::{BrokerPlan, run_shard};
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, MemoryBudget};
 use crate::io::{self, ReactorOptions, StopSignal};
 use crate::metrics::Snapshot;
 use crate::shard::{LogDirState, ShardError};
@@ -50,6 +50,7 @@ pub struct BrokerInfo {
 /// A running broker. It runs until [`Broker::stop`]; dropping the handle lets it run.
 pub struct Broker {
     info: BrokerInfo,
+    memory: MemoryBudget,
     stop: StopSignal,
     snapshot_requests: SnapshotRequests,
     shards: io::Shards<Result<(), ShardError>>,
@@ -71,7 +72,7 @@ fn cpu_layout(config: &BrokerConfig) -> Result<CpuLayout, String> {
 impl Broker {
     /// Starts all shards and returns when clients can connect. Formats an empty directory.
     /// `stop` may be set from anywhere, a signal handler for example.
-    pub fn start(config: BrokerConfig, stop: StopSignal) -> Result<Broker, StartError> {
+    pub fn start(mut config: BrokerConfig, stop: StopSignal) -> Result<Broker, StartError> {
         io::preflight().map_err(|error| StartError::Machine(error.to_string()))?;
         let layout = cpu_layout(&config).map_err(StartError::Machine)?;
         let shard_count = layout.shard_count;
@@ -90,13 +91,16 @@ impl Broker {
         let report = move |result| {
             let _ = ready.lock().expect("no panic under this lock").send(result);
         };
+        let memory = MemoryBudget::apply(&mut config, io::memory_limit(), shard_count);
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report));
+        let plan = plan.with_page_cache(memory.page_cache_bytes());
         let snapshot_requests = plan.snapshot_requests();
         let shards = io::start(options, move |reactor| run_shard(reactor, plan.clone()))
             .map_err(|error| StartError::Machine(error.to_string()))?;
         match started.recv() {
             Ok(Ok(info)) => Ok(Broker {
                 info,
+                memory,
                 stop,
                 snapshot_requests,
                 shards,
@@ -112,6 +116,11 @@ impl Broker {
 
     pub fn info(&self) -> &BrokerInfo {
         &self.info
+    }
+
+    /// Returns the memory budgets that were derived at startup.
+    pub fn memory_budget(&self) -> MemoryBudget {
+        self.memory
     }
 
     /// The metrics of all shards together, as they are now; `None` when the broker has stopped.

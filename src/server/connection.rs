@@ -483,7 +483,7 @@ async fn send_one_gather(
     lap(node, &clock, Stage::ReplyQueue);
     let mut answered = vec![(clock, charge)];
     let mut failed = None;
-    while !answer.has_ranges() && answer.ready_size() < GATHER_SIZE_MAX {
+    while !answer.has_deferred() && answer.ready_size() < GATHER_SIZE_MAX {
         let Some(mut next) = state.queue.borrow_mut().pop_front() else {
             break;
         };
@@ -523,10 +523,13 @@ async fn send(
         let now = node.reactor.now();
         state.seen_sent.set((state.sent.get(), now));
         state.is_sending.set(true);
-        let sent = writer.send(&window.pieces).await;
+        let sent = match &window.file {
+            Some(file) => node.zero_copy.send(writer, &window.pieces, file).await,
+            None => writer.send(&window.pieces).await,
+        };
         state.is_sending.set(false);
         sent.map_err(CloseReason::Io)?;
-        let size: usize = window.pieces.iter().map(Bytes::len).sum();
+        let size = window.size();
         let metrics = node.shard.metrics();
         metrics.add(Counter::SentBytes, size as u64);
         metrics.record(Distribution::SendSize, size as u64);

@@ -21,6 +21,7 @@ mod monitor;
 mod node;
 mod request_memory;
 mod shard_body;
+mod zero_copy;
 
 pub use broker::{Broker, BrokerInfo, StartError};
 pub use shard_body::{BrokerPlan, run_shard};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::connections::Connections;
 use super::request_memory::{RequestMemory, RequestPermit};
+use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
 use crate::io::{Reactor, Semaphore};
 use crate::metadata::Endpoint;
@@ -26,6 +27,7 @@ pub(super) struct Node {
     pub(super) response_memory: Semaphore,
     /// The right to validate a batch beside the shard's loop, which takes memory: one at a time.
     pub(super) unpacking: Semaphore,
+    pub(super) zero_copy: ZeroCopy,
     pub(super) connections: Connections,
 }
 

@@ -17,6 +17,7 @@ use super::listeners;
 use super::monitor::{self, Monitor, SnapshotRequests};
 use super::node::Node;
 use super::request_memory::RequestMemory;
+use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
 use crate::io::{Listener, Reactor, Semaphore, StopSignal};
 use crate::log::Landmarks;
@@ -38,6 +39,8 @@ pub struct BrokerPlan {
     stop: StopSignal,
     report: Report,
     snapshot_requests: SnapshotRequests,
+    /// Memory left to the page cache; `None` if unknown.
+    page_cache_bytes: Option<u64>,
 }
 
 impl BrokerPlan {
@@ -56,6 +59,7 @@ impl BrokerPlan {
             stop,
             report,
             snapshot_requests: SnapshotRequests::default(),
+            page_cache_bytes: None,
         }
     }
 
@@ -63,6 +67,14 @@ impl BrokerPlan {
     pub fn instrumented(self, broken: Broken, landmarks: Landmarks) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.instrumented(broken, landmarks),
+            ..self
+        }
+    }
+
+    /// Tells `fetch.path=auto` how much memory the page cache can have.
+    pub(super) fn with_page_cache(self, bytes: u64) -> BrokerPlan {
+        BrokerPlan {
+            page_cache_bytes: Some(bytes),
             ..self
         }
     }
@@ -214,6 +226,11 @@ fn serve_connections(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard, start:
         decoded_memory: RequestMemory::new(plan.config.shard_request_memory_bytes, 0),
         response_memory: Semaphore::new(plan.config.shard_response_memory_bytes),
         unpacking: Semaphore::new(1),
+        zero_copy: ZeroCopy::new(
+            plan.config.fetch_path(),
+            plan.page_cache_bytes,
+            shard.metrics().clone(),
+        ),
         connections: Connections::new(),
     });
     let probed = Rc::downgrade(&node);
@@ -278,5 +295,8 @@ fn request_memory(config: &BrokerConfig, shard_count: usize) -> RequestMemory {
     let own = config.shard_request_memory_bytes;
     let queued = config.queued_max_request_bytes;
     let capacity = queued.map_or(own, |all| own.min((all / shard_count).max(1)));
-    RequestMemory::new(capacity, config.socket_request_max_bytes)
+    // A derived budget can be smaller than the largest request, which then passes alone. Small
+    // requests keep their reserved parts.
+    let size_max = config.socket_request_max_bytes;
+    RequestMemory::new(capacity, if own < size_max { own / 2 } else { size_max })
 }

@@ -357,15 +357,11 @@ pub(super) fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Reque
         } => {
             super::produce::start(core, to, items, (acks, timeout), clock);
         }
-        Request::Fetch {
-            items,
-            limits,
-            watch,
-        } => {
-            super::fetch::start(core, to, items, limits, watch.map(|fetch| (from, fetch)));
+        Request::Fetch { query, watch } => {
+            super::partition_reads::start(core, to, query, watch.map(|fetch| (from, fetch)));
         }
         Request::GiveFetchSession { id } => super::fetch_sessions::give(core, to, id),
-        Request::ReadRanges { items } => super::ranges::start(core, to, items),
+        Request::ReadRanges { queries } => super::ranges::start(core, to, queries),
         Request::ListOffsets { items } => super::list_offsets::start(core, to, items),
         Request::LogSizes { asked } => super::describe::log_sizes(core, to, asked.as_deref()),
         Request::Producers { partitions } => super::describe::producers(core, to, &partitions),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::describe::{LogSize, Producers};
 use super::directories::DirectoryPlan;
 use super::error::ShardError;
+use super::fetch_query::{FetchQuery, PartitionRead, RangeQuery};
 use super::image::OpenedLogs;
 use super::leader_epochs::EpochEnd;
 use super::lifecycle::ServerStart;
@@ -59,8 +60,7 @@ pub(super) enum Request {
         clock: StageClock,
     },
     Fetch {
-        items: Vec<FetchItem>,
-        limits: FetchLimits,
+        query: FetchQuery,
         watch: Option<u64>,
     },
     /// The shard that has this fetch session gives it away.
@@ -68,7 +68,7 @@ pub(super) enum Request {
         id: i32,
     },
     ReadRanges {
-        items: Vec<RangeItem>,
+        queries: Vec<RangeQuery>,
     },
     ListOffsets {
         items: Vec<ListOffsetsItem>,
@@ -124,7 +124,7 @@ pub(super) enum Request {
 
 pub(super) enum Reply {
     Produce(Vec<ProduceOutcome>, StageClock),
-    Fetch(Vec<FetchOutcome>),
+    Fetch(Vec<PartitionRead>),
     FetchSession(Option<Box<FetchSession>>),
     Ranges(Vec<Result<RangeRead, ErrorCode>>),
     ListOffsets(Vec<ListedOffset>),

@@ -24,6 +24,7 @@ mod directories;
 mod directory_format;
 mod error;
 mod fetch;
+mod fetch_query;
 mod fetch_sessions;
 mod gauges;
 mod hanging_disk;
@@ -36,6 +37,7 @@ mod list_offsets;
 mod message;
 mod metadata_log;
 mod owners;
+mod partition_reads;
 mod peers;
 mod plan;
 mod produce;
@@ -59,6 +61,9 @@ pub use describe::{DescribedLogDir, LogSize};
 pub use directories::LogDirState;
 pub use error::ShardError;
 pub use fetch::FetchWait;
+pub(crate) use fetch_query::{
+    DeferredRecords, DiskPath, FetchQuery, FetchReader, GenerationRange, PartitionRead, RangeQuery,
+};
 pub use leader_epochs::EpochEnd;
 pub use lifecycle::{Formatted, Opened, ServerStart};
 pub use message::{

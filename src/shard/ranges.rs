@@ -13,8 +13,9 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 
 use super::core::{Core, ReplyTo, Shard};
-use super::fetch::{count_bytes, read_in_turn};
+use super::fetch_query::RangeQuery;
 use super::message::{RangeItem, RangeRead, RecordsRange, Reply, Request};
+use super::partition_reads::{count_bytes, read_in_turn};
 use crate::log::{Log, ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 use crate::types::{ErrorCode, ShardId};
 
@@ -29,18 +30,33 @@ impl Shard {
         &self,
         items: Vec<RangeItem>,
     ) -> impl Future<Output = Option<Vec<Result<RangeRead, ErrorCode>>>> + use<> {
-        let count = items.len();
-        let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<RangeItem>)> = BTreeMap::new();
-        for (index, item) in items.into_iter().enumerate() {
-            let owner = self.core.owner(item.range.partition);
-            let (indexes, items) = by_owner.entry(owner).or_default();
+        let query = |item| RangeQuery {
+            item,
+            generation: None,
+        };
+        self.query_ranges(items.into_iter().map(query).collect())
+    }
+
+    /// As [`Shard::read_ranges`]. A range whose log has changed its generation is an error too.
+    pub(crate) fn query_ranges(
+        &self,
+        queries: Vec<RangeQuery>,
+    ) -> impl Future<Output = Option<Vec<Result<RangeRead, ErrorCode>>>> + use<> {
+        let count = queries.len();
+        let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<RangeQuery>)> = BTreeMap::new();
+        for (index, query) in queries.into_iter().enumerate() {
+            let owner = self.core.owner(query.item.range.partition);
+            let (indexes, queries) = by_owner.entry(owner).or_default();
             indexes.push(index);
-            items.push(item);
+            queries.push(query);
         }
         let asked: Vec<_> = by_owner
             .into_iter()
-            .map(|(owner, (indexes, items))| {
-                (indexes, self.core.ask(owner, Request::ReadRanges { items }))
+            .map(|(owner, (indexes, queries))| {
+                (
+                    indexes,
+                    self.core.ask(owner, Request::ReadRanges { queries }),
+                )
             })
             .collect();
         async move {
@@ -59,14 +75,14 @@ impl Shard {
 }
 
 /// Reads ranges of partitions that this shard owns.
-pub(super) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<RangeItem>) {
+pub(super) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<RangeQuery>) {
     let waiting = Rc::clone(core);
-    let reads: Vec<_> = items
+    let reads: Vec<_> = queries
         .into_iter()
-        .map(|item| {
-            let log = core.serving(&item.range.partition);
+        .map(|query| {
+            let log = core.serving(&query.item.range.partition);
             let log = log.map(|replica| replica.log().clone());
-            core.reactor.spawn(read(Rc::clone(core), log, item))
+            core.reactor.spawn(read(Rc::clone(core), log, query))
         })
         .collect();
     let finish = async move {
@@ -82,17 +98,20 @@ pub(super) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<RangeItem>) {
 async fn read(
     core: Rc<Core>,
     log: Result<Log, ErrorCode>,
-    item: RangeItem,
+    query: RangeQuery,
 ) -> Result<RangeRead, ErrorCode> {
     let log = log?;
-    let RangeItem { range, size_max } = item;
+    let RangeItem { range, size_max } = query.item;
     let request = ReadRequest {
         offset: range.offset,
         size_max: range.skipped_size + size_max.min(range.size),
         end_bound: range.end_offset,
     };
     let failed = |error: crate::log::LogError| error.error_code();
-    let take = |batches| taken(&core, batches, &range, size_max);
+    let take = |batches| match query.generation {
+        Some(generation) if generation != log.generation() => Err(ErrorCode::OffsetOutOfRange),
+        _ => taken(&core, batches, &range, size_max),
+    };
     match log.read(request).map_err(failed)? {
         ReadOutcome::Batches(batches) => take(batches),
         ReadOutcome::Cold => {
@@ -110,7 +129,7 @@ fn taken(
     range: &RecordsRange,
     size_max: usize,
 ) -> Result<RangeRead, ErrorCode> {
-    // Batches do not change: what was measured is there, or it is gone.
+    // Within one generation, the measured batches are either unchanged or deleted.
     let size = batches.size.saturating_sub(range.skipped_size);
     if size == 0 || size > range.size {
         return Err(ErrorCode::OffsetOutOfRange);

@@ -304,6 +304,11 @@ impl Replica {
             Err(error) => FetchOutcome::failed(error),
         }
     }
+
+    /// Returns the offset up to which a reader with this isolation may read.
+    pub(super) fn read_bound(&self, isolation: Isolation) -> Offset {
+        self.leader.borrow().read_bound(isolation)
+    }
 }
 
 /// Where the reader's log parts from ours, if it does (KIP-595), as Kafka's

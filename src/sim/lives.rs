@@ -52,6 +52,9 @@ const CALM_PACE: u32 = 200;
 /// One seed of so many has a second log directory.
 const SECOND_DIRECTORY_EVERY: u64 = 3;
 
+/// Each seed runs with one of these values of `fetch.path`.
+const FETCH_PATHS: [&str; 4] = ["auto", "sendfile", "splice", "direct"];
+
 /// One life of so many has a disk that fails where names are looked up or changed.
 const NAME_ERRORS_EVERY: u64 = 4;
 
@@ -125,7 +128,8 @@ impl Driver {
         });
         let mut directories = sim.random("directories");
         let has_second = directories.below(SECOND_DIRECTORY_EVERY) == 0;
-        let mut scenario = Scenario::draw(&mut sim.random("scenario"), has_second);
+        let fetch_path = FETCH_PATHS[sim.random("fetch path").below(4) as usize];
+        let mut scenario = Scenario::draw(&mut sim.random("scenario"), has_second, fetch_path);
         scenario.draw_recycling(&mut sim.random("recycling"));
         if let Some(path) = scenario.second_directory() {
             sim.mount(BROKER, path);

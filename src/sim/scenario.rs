@@ -102,7 +102,11 @@ pub(super) struct Scenario {
 }
 
 impl Scenario {
-    pub(super) fn draw(random: &mut Random, has_second_directory: bool) -> Scenario {
+    pub(super) fn draw(
+        random: &mut Random,
+        has_second_directory: bool,
+        fetch_path: &str,
+    ) -> Scenario {
         let ip: IpAddr = MachineId::FIRST.address();
         let tail_cache_bytes = 1_u64 << random.between(10, 20);
         let overrides = [
@@ -115,6 +119,7 @@ impl Scenario {
             format!("shard.tail.cache.bytes={tail_cache_bytes}"),
             // What clients have deleted goes while they are there.
             format!("log.retention.check.interval.ms={}", 50 << random.below(8)),
+            format!("fetch.path={fetch_path}"),
             "message.max.bytes=65536".to_owned(),
             format!("log.index.size.max.bytes={}", random.between(60, 600)),
             format!("log.index.interval.bytes={}", 64 << random.below(6)),

@@ -18,6 +18,7 @@ use crate::topics::{
     values,
 };
 use crate::wire::Wire;
+use crate::zero_copy::FETCH_PATHS;
 
 /// Nothing is read that no client asks for.
 const QUIET: &str = "log.verify.bytes.per.second=0";
@@ -74,7 +75,13 @@ fn fetch(wire: &mut Wire, topic: &Topic, offset: i64) -> (i16, Vec<i64>) {
 
 #[test]
 fn who_reads_damage_is_told_and_the_others_go_on() {
-    let mut broker = TestBroker::start(&[QUIET]);
+    FETCH_PATHS
+        .into_iter()
+        .for_each(corrupt_batch_fails_only_its_readers);
+}
+
+fn corrupt_batch_fails_only_its_readers(path: &str) {
+    let mut broker = TestBroker::start(&[QUIET, path]);
     let mut wire = broker.connect();
     let sound = create(&mut wire, "sound", 1, &[]);
     let topic = create(&mut wire, "t", 1, &[]);
@@ -82,7 +89,7 @@ fn who_reads_damage_is_told_and_the_others_go_on() {
     let size = fill(&mut wire, &topic);
     drop(wire);
     // What is in memory is not read from disk.
-    broker.restart(&[QUIET]);
+    broker.restart(&[QUIET, path]);
     let mut wire = broker.connect();
     let segment = first_segment(broker.directory(), "t-0");
     // A record, the offset, the length, the last offset: the CRC covers the first and the last.
@@ -124,7 +131,13 @@ fn who_reads_damage_is_told_and_the_others_go_on() {
 
 #[test]
 fn a_damaged_index_entry_costs_nobody_a_record() {
-    let mut broker = TestBroker::start(&[QUIET]);
+    FETCH_PATHS
+        .into_iter()
+        .for_each(corrupt_index_entry_loses_no_record);
+}
+
+fn corrupt_index_entry_loses_no_record(path: &str) {
+    let mut broker = TestBroker::start(&[QUIET, path]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
     fill(&mut wire, &topic);
@@ -135,7 +148,7 @@ fn a_damaged_index_entry_costs_nobody_a_record() {
     // The fifth entry: its offset, and its position.
     for byte in [4 * 8 + 3, 4 * 8 + 7] {
         flip(&index, byte);
-        broker.start_again(&[QUIET]);
+        broker.start_again(&[QUIET, path]);
         let mut wire = broker.connect();
         for offset in 0..10 {
             let (error, offsets) = fetch(&mut wire, &topic, offset);
@@ -146,7 +159,7 @@ fn a_damaged_index_entry_costs_nobody_a_record() {
         broker.stop();
         flip(&index, byte);
     }
-    broker.start_again(&[QUIET]);
+    broker.start_again(&[QUIET, path]);
 }
 
 #[test]

@@ -82,6 +82,7 @@ mod startup;
 mod stop;
 mod stored_batches;
 mod topic_commands;
+mod zero_copy;
 
 use std::time::{Duration, Instant};
 

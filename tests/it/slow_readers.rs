@@ -13,6 +13,7 @@ use crate::topics::{
     values, works,
 };
 use crate::wire::{Outcome, Sent, Wire};
+use crate::zero_copy::FETCH_PATHS;
 
 /// Memory that a broker may gain by any of these tests, bytes: that of its budgets, and some.
 const GROWTH_MAX: usize = 64 << 20;
@@ -142,17 +143,24 @@ fn answers_from_memory_pin_little() {
 
 #[test]
 fn answers_from_disk_pin_little() {
-    what_is_not_read(&[SHORT_OF_MEMORY, "shard.tail.cache.bytes=0"], 4);
+    for path in FETCH_PATHS {
+        what_is_not_read(&[SHORT_OF_MEMORY, "shard.tail.cache.bytes=0", path], 4);
+    }
 }
 
 /// The least that an answer may have is a batch, which is more than a connection may hold.
 #[test]
 fn large_batches_on_disk_pin_little() {
+    many_slow_readers_of_large_batches("fetch.path=direct");
+    many_slow_readers_of_large_batches("fetch.path=sendfile");
+}
+
+fn many_slow_readers_of_large_batches(path: &str) {
     const READER_COUNT: usize = 400;
     // 64 KiB for each, as much again that was read and freed in between, and some.
     const GROWTH_MAX: usize = 128 << 20;
     let directory = directory();
-    let settings = [SHORT_OF_MEMORY, "shard.tail.cache.bytes=0"];
+    let settings = [SHORT_OF_MEMORY, "shard.tail.cache.bytes=0", path];
     let broker = BrokerProcess::start(directory.path(), &settings);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 4, &[]);

@@ -299,7 +299,8 @@ fn a_slow_way_to_the_owner() {
 fn a_slow_read_of_the_disk() {
     let inject = |sim: &Simulation| sim.delay_disk(MachineId::FIRST, DiskFault::Read, INJECTED);
     let hit = Some(("Fetch", "read_disk"));
-    let settings: (u16, &[&str]) = (2, &["shard.tail.cache.bytes=0"]);
+    // Without the page cache, every fetch reads the disk exactly once.
+    let settings: (u16, &[&str]) = (2, &["shard.tail.cache.bytes=0", "fetch.path=direct"]);
     check(settings, inject, hit, |_, mut client| async move {
         for offset in 0..REQUEST_COUNT {
             let request = client.fetch_request(offset as i64, Duration::ZERO);

@@ -20,28 +20,42 @@ pub(super) const KEYS: &[Key] = &[
              for each CPU in the affinity mask. `none` never pins them. A list such as `2-5,8` \
              pins them in that order, starting over if there are more shards than CPUs.",
         ),
+    Key::broker("memory.total.bytes", Kind::Long)
+        .own()
+        .default("0")
+        .valid(Valid::AtLeast(0))
+        .doc(
+            "Memory that is divided among the shards' request, response and tail cache budgets. \
+              0: a quarter of the smaller of RAM and the cgroup's limit.",
+        ),
     Key::broker("shard.request.memory.bytes", Kind::Long)
         .own()
         .default("268435456")
         .valid(Valid::AtLeast(1_048_576))
         .doc(
-            "Memory of one shard for requests in flight, and once more for what it takes to decode \
-             and answer them; beyond it connections are not read. Not below \
-             `socket.request.max.bytes`.",
+            "Memory of one shard for requests in flight, and the same amount again for decoding \
+              them. The shard stops reading connections when it is used up. Unless set: an eighth \
+              of the shard's share of `memory.total.bytes`, between 16 MiB and the default. If \
+              set, it must be at least `socket.request.max.bytes`.",
         ),
     Key::broker("shard.response.memory.bytes", Kind::Long)
         .own()
         .default("67108864")
         .valid(Valid::AtLeast(1_048_576))
         .doc(
-            "Memory of one shard for records that answers hold: at most 1 MiB a connection, less \
-             when the budget is short, 64 KiB whatever it says.",
+            "Memory of one shard for the records in responses. Each connection gets at least \
+              64 KiB. Unless set: a sixteenth of the shard's share of `memory.total.bytes`, \
+              between 4 MiB and the default.",
         ),
     Key::broker("shard.tail.cache.bytes", Kind::Long)
         .own()
         .default("67108864")
         .valid(Valid::AtLeast(0))
-        .doc("Memory of one shard for the newest batches of its partitions."),
+        .doc(
+            "Memory of one shard for the newest batches of its partitions, filled on demand. \
+              Unless set: what the other budgets leave of the shard's share of \
+              `memory.total.bytes`, not the default shown.",
+        ),
     Key::broker("shard.spin.before.park.us", Kind::Long)
         .own()
         .default("-1")

@@ -20,7 +20,7 @@ use super::errors::os_error;
 use super::extents;
 use super::handle::Handle;
 use super::memory::DmaMemory;
-use super::primer;
+use super::{page_cache, primer};
 use crate::io::{OpenOptions, WRITE_UNIT};
 
 /// How often a lock that somebody else holds is tried again.
@@ -30,6 +30,10 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// pause: in 10 s any queue has moved.
 const REFUSALS_MAX: usize = 10_000;
 const REFUSAL_PAUSE: Duration = Duration::from_millis(1);
+
+/// Reads of at least this size run on a thread, straight into memory that may cross shards. For
+/// smaller ones, copying out of the ring's buffer costs less than the trip to the thread.
+const UNCOPIED_READ_SIZE_MIN: usize = 512 << 10;
 
 /// A file opened for direct IO by one shard.
 pub struct UringFile {
@@ -179,6 +183,12 @@ impl UringFile {
     }
 
     pub(in crate::io) async fn read_at(&self, position: u64, size: usize) -> Result<Bytes> {
+        if size >= UNCOPIED_READ_SIZE_MIN
+            && let Ok(descriptor) = self.duplicate()
+        {
+            let read = move || read_aligned(&File::from(descriptor), position, size);
+            return self.handle.blocking(read).await;
+        }
         let _in_flight = self.handle.in_flight();
         let end = position + size as u64;
         let mut bytes = BytesMut::with_capacity(size);
@@ -219,12 +229,38 @@ impl UringFile {
         asked.await
     }
 
+    pub(in crate::io) async fn release_pages(&self, position: u64) -> Result<bool> {
+        let file = File::from(self.duplicate()?);
+        let release = move || page_cache::release(&file, position);
+        self.handle.blocking(release).await
+    }
+
     pub(in crate::io) async fn set_size(&self, size: u64) -> Result<()> {
         let file = File::from(self.duplicate()?);
         self.handle.blocking(move || file.set_len(size)).await?;
         self.size.set(size);
         Ok(())
     }
+}
+
+/// Reads the whole units around a range of a file opened for direct I/O, and returns the range.
+fn read_aligned(file: &File, position: u64, size: usize) -> Result<Bytes> {
+    let skipped = (position % WRITE_UNIT as u64) as usize;
+    let read_size = (skipped + size).next_multiple_of(WRITE_UNIT);
+    let mut buffer = Vec::<u8>::with_capacity(WRITE_UNIT + read_size);
+    let padding = buffer.as_ptr().align_offset(WRITE_UNIT);
+    buffer.resize(padding, 0);
+    let mut filled = 0;
+    // A read that ends inside a unit has reached the end of the file.
+    while filled < read_size && filled.is_multiple_of(WRITE_UNIT) {
+        let at = position - skipped as u64 + filled as u64;
+        match page_cache::append_some(file, at, read_size - filled, &mut buffer)? {
+            0 => break,
+            count => filled += count,
+        }
+    }
+    let end = buffer.len().min(padding + skipped + size);
+    Ok(Bytes::from(buffer).slice(end.min(padding + skipped)..end))
 }
 
 /// Submits a read or write, and the same again as long as the kernel only says that it could not

@@ -8,6 +8,8 @@
 //! | `memory` | aligned, zeroed memory for one write |
 //! | `locked_memory` | ring sizes and registered buffers under RLIMIT_MEMLOCK |
 //! | `file`, `direct`, `primer`, `extents` | files opened for direct IO |
+//! | `page_cache` | files read through the page cache, for sendfile and splice |
+//! | `memory_limit` | RAM and the cgroup's memory limit |
 //! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
 //! | `descriptors` | how many there are; glommio's, borrowed |
 //! | `listener`, `stream` | connections |
@@ -46,7 +48,9 @@ mod handle;
 mod listener;
 mod locked_memory;
 mod memory;
+mod memory_limit;
 mod mesh;
+mod page_cache;
 mod preflight;
 mod primer;
 mod start;
@@ -61,7 +65,9 @@ pub use file::UringFile;
 pub use handle::Handle;
 pub use listener::{UringListener, UringSocket};
 pub use memory::DmaMemory;
+pub(crate) use memory_limit::memory_limit;
 pub use mesh::{UringMesh, UringMeshBuilder};
+pub(crate) use page_cache::{UringCachedFile, UringSlice};
 pub use preflight::{PreflightError, available_cpus, preflight, preflight_threads};
 pub(crate) use preflight::{allowed_cpus, pinnable_cpus};
 pub use start::{ShardError, Shards, StartError, start};

@@ -4,6 +4,8 @@
 //! only waits. One glommio stream serves both directions: it is borrowed within a poll, never
 //! across one, and keeps what waits for reading and for writing apart.
 
+mod zero_copy;
+
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{Error, ErrorKind, IoSlice, Result};
@@ -34,14 +36,14 @@ const FIRST_READ_SIZE: usize = 2 << 10;
 const READ_SIZE: usize = 64 << 10;
 /// Pieces in one vectored write (IOV_MAX).
 const PIECES_PER_SEND_MAX: usize = 1024;
-/// What the kernel takes for a peer that reads slowly, bytes beyond what is on its way: else up to
-/// some MB, all of which are read from disk for somebody who may never want them.
-const UNSENT_SIZE_MAX: u32 = 512 << 10;
+/// Bytes that the kernel accepts for a slow peer beyond those in flight. A writer is woken when
+/// half of them are sent, so a smaller limit costs more wake-ups.
+const UNSENT_SIZE_MAX: u32 = 2 << 20;
 /// Bytes that are read before completions and other tasks are let in, and at most at once: the
 /// kernel copies as much as the socket holds, which are up to 30 MB and 20 ms.
 const BYTES_READ_PER_TURN_MAX: usize = 256 << 10;
-/// Bytes after which a writer lets other tasks in, although the peer takes more.
-const BYTES_PER_TURN_MAX: usize = 4 << 20;
+/// Bytes after which a writer lets completions and other tasks in, although the peer takes more.
+const BYTES_PER_TURN_MAX: usize = 2 << 20;
 
 /// A connection of this shard.
 pub struct UringStream {
@@ -71,6 +73,9 @@ pub struct UringWriter {
     sent: SentBytes,
     /// A send was given up in the middle or failed: what the peer would see next is not a boundary.
     is_broken: bool,
+    is_zero_copy_ready: bool,
+    /// Bytes sent from files since other tasks last ran.
+    file_bytes_in_turn: usize,
 }
 
 /// Ends the connection, as long as it is there.
@@ -136,6 +141,8 @@ impl UringStream {
             connection: self.connection,
             sent: SentBytes::default(),
             is_broken: false,
+            is_zero_copy_ready: false,
+            file_bytes_in_turn: 0,
         };
         Ok((reader, writer, closer))
     }
@@ -170,11 +177,11 @@ impl Connection {
     }
 
     /// Hands over as much as the socket takes now; `None` when it takes nothing.
-    fn send(&self, pieces: &[IoSlice<'_>]) -> Result<Option<usize>> {
+    fn send(&self, pieces: &[IoSlice<'_>], flags: libc::c_int) -> Result<Option<usize>> {
         let stream = self.stream.borrow();
         let descriptor = descriptor_of(&*stream);
         let socket = SockRef::from(&descriptor);
-        let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
+        let flags = flags | libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
         loop {
             match socket.send_vectored_with_flags(pieces, flags) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
@@ -278,6 +285,11 @@ impl UringReader {
 
 impl UringWriter {
     pub(in crate::io) async fn send(&mut self, pieces: &[Bytes]) -> Result<()> {
+        self.send_with(pieces, 0).await
+    }
+
+    /// Sends all pieces, with additional flags of sendmsg(2).
+    async fn send_with(&mut self, pieces: &[Bytes], flags: libc::c_int) -> Result<()> {
         if self.is_broken {
             return Err(Error::new(
                 ErrorKind::BrokenPipe,
@@ -290,19 +302,25 @@ impl UringWriter {
             sent_of_first: 0,
         };
         left.advance(0);
-        poll_fn(|cx| self.poll_send(cx, &mut left)).await?;
+        poll_fn(|cx| self.poll_send(cx, &mut left, flags)).await?;
+        while !left.pieces.is_empty() {
+            self.connection.handle.yield_now().await;
+            poll_fn(|cx| self.poll_send(cx, &mut left, flags)).await?;
+        }
         self.is_broken = false;
         Ok(())
     }
 
-    fn poll_send(&self, cx: &mut Context<'_>, left: &mut Unsent<'_>) -> Poll<Result<()>> {
+    /// Sends until all pieces are sent or the turn is over.
+    fn poll_send(
+        &self,
+        cx: &mut Context<'_>,
+        left: &mut Unsent<'_>,
+        flags: libc::c_int,
+    ) -> Poll<Result<()>> {
         let mut sent_in_turn = 0;
-        while !left.pieces.is_empty() {
-            if sent_in_turn >= BYTES_PER_TURN_MAX {
-                cx.waker().wake_by_ref();
-                return Poll::Pending;
-            }
-            let sent = match self.connection.send(&left.gather())? {
+        while !left.pieces.is_empty() && sent_in_turn < BYTES_PER_TURN_MAX {
+            let sent = match self.connection.send(&left.gather(), flags)? {
                 Some(sent) => sent,
                 // No room. glommio waits for it, and then has to send something itself.
                 None => {

@@ -13,6 +13,7 @@ mod strays;
 mod truncation;
 mod write_window;
 mod zero_ahead;
+mod zero_copy;
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;

@@ -45,7 +45,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let results = results(&call, &request).await?;
         call.lap(Stage::Handle);
         let frame = describe_configs_response(&call.header, &results)?;
-        Ok(Answer::with_ranges(frame, [], None))
+        Ok(Answer::with_deferred(frame, [], None))
     }))
 }
 

@@ -36,6 +36,7 @@ use crate::fetch_session::{FetchContext, PartitionAnswer};
 use crate::io::Permit;
 use crate::log::COLD_READ_SIZE;
 use crate::metrics::{Counter, Stage};
+use crate::partition::Isolation;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::protocol::messages::fetch_response::{
@@ -47,7 +48,10 @@ use crate::protocol::{
 use crate::purgatory::{DelayedFetch, FetchStep};
 use crate::server::answer::{Answer, WINDOW_SIZE_MAX, grant};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::shard::{FetchItem, FetchLimits, FetchOutcome, FetchWait, RecordsRange, TopicView};
+use crate::shard::{
+    DeferredRecords, FetchItem, FetchLimits, FetchOutcome, FetchQuery, FetchReader, FetchWait,
+    PartitionRead, TopicView,
+};
 use crate::types::{ErrorCode, ShardId, TopicIdPartition};
 
 /// From this version on topics are named by id.
@@ -78,6 +82,10 @@ const NO_REPLICA: i32 = -1;
 /// memory, the others from disk, in enough reads at a time to keep a disk busy, and at least
 /// [`HELD_OF_OWNER_MIN`] of each owner. Partitions on disk beyond that come with a later answer.
 const HELD_SIZE_MAX: usize = 4 << 20;
+
+/// Further bytes from the tail cache that a response holds while more than half of the budget for
+/// responses stays free. It then needs no more messages to the owners while it is sent.
+const EXTRA_HELD_SIZE_MAX: usize = 16 << 20;
 
 /// One batch of the usual largest size.
 const HELD_OF_OWNER_MIN: usize = COLD_READ_SIZE + (64 << 10);
@@ -110,12 +118,13 @@ fn session_error(call: &Call, error: ErrorCode, session_id: i32) -> Result<Answe
     call.count_error(error);
     let parts = response(error, session_id, Vec::new());
     let frame = parts.encode(&call.header)?;
-    Ok(Answer::with_ranges(frame, [], None))
+    Ok(Answer::with_deferred(frame, [], None))
 }
 
 /// The partitions of a request, what was read of them, and who owns which.
 struct Reading {
-    outcomes: Vec<FetchOutcome>,
+    reader: FetchReader,
+    reads: Vec<PartitionRead>,
     by_owner: BTreeMap<ShardId, Vec<(usize, FetchItem)>>,
     size_max: usize,
     /// Whether a partition is asked for in a way that has no answer: the client hears at once.
@@ -194,7 +203,8 @@ impl Reading {
         let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
         let size_max = usize::try_from(request.max_bytes).unwrap_or(0);
         let mut reading = Reading {
-            outcomes: Vec::new(),
+            reader: reader_of(request),
+            reads: Vec::new(),
             by_owner: BTreeMap::new(),
             size_max: size_max.min(call.node.config.fetch_max_bytes),
             has_malformed: false,
@@ -203,13 +213,13 @@ impl Reading {
         for topic in &request.topics {
             let found = find_topic(call, topic, by_id);
             for partition in &topic.partitions {
-                let index = reading.outcomes.len();
+                let index = reading.reads.len();
                 let view = found.as_ref().map_err(|&error| error);
                 let item = view.and_then(|view| item(call, request, view, partition));
                 let error = item.as_ref().err().copied();
                 reading.has_malformed |= error == Some(ErrorCode::InvalidRequest);
                 let unread = FetchOutcome::failed(error.unwrap_or(ErrorCode::UnknownServerError));
-                reading.outcomes.push(unread);
+                reading.reads.push(unread.into());
                 if let Ok(item) = item {
                     let owner = call.node.shard.owner(item.partition);
                     reading
@@ -234,8 +244,13 @@ impl Reading {
         let owner_count = self.by_owner.len().max(1);
         let held_size_max = WINDOW_SIZE_MAX + owner_count * HELD_OF_OWNER_MIN;
         let held_size_max = held_size_max.max(HELD_SIZE_MAX);
-        let granted = grant(&call.node.response_memory, held_size_max);
-        let taken_size_max = (granted.size / 2).min(WINDOW_SIZE_MAX);
+        let budget = &call.node.response_memory;
+        let spare_size = budget
+            .available()
+            .saturating_sub(budget.capacity() / 2 + held_size_max);
+        let extra_size = spare_size.min(self.size_max).min(EXTRA_HELD_SIZE_MAX);
+        let granted = grant(budget, held_size_max + extra_size);
+        let taken_size_max = (granted.size / 2).min(WINDOW_SIZE_MAX) + extra_size;
         let limits = FetchLimits {
             size_max: self.size_max / owner_count,
             taken_size_max: taken_size_max / owner_count,
@@ -248,17 +263,23 @@ impl Reading {
                     .iter()
                     .map(|(_, item)| item.clone())
                     .collect();
-                (*owner, call.node.shard.fetch(*owner, items, limits, wait))
+                let query = FetchQuery {
+                    items,
+                    limits,
+                    reader: self.reader,
+                    disk_path: call.node.zero_copy.disk_path(owner_count),
+                };
+                (*owner, call.node.shard.read_partitions(*owner, query, wait))
             })
             .collect();
         for (owner, read) in asked {
-            let read = read.await.ok_or(CloseReason::Stopping)?;
-            for ((index, _), outcome) in self.by_owner[&owner].iter().zip(read) {
-                self.outcomes[*index] = outcome;
+            let reads = read.await.ok_or(CloseReason::Stopping)?;
+            for ((index, _), read) in self.by_owner[&owner].iter().zip(reads) {
+                self.reads[*index] = read;
             }
         }
         self.keep_limit();
-        let taken = self.outcomes.iter().map(FetchOutcome::taken_size).sum();
+        let taken = self.reads.iter().map(PartitionRead::taken_size).sum();
         self.memory = granted.permit;
         if let Some(memory) = &mut self.memory {
             memory.shrink_to(taken);
@@ -271,10 +292,10 @@ impl Reading {
     /// asked for, and ask for the same again.
     fn keep_limit(&mut self) {
         let mut size = 0;
-        for outcome in &mut self.outcomes {
-            let more = outcome.size_in_bytes();
+        for read in &mut self.reads {
+            let more = read.size_in_bytes();
             if size > 0 && size + more > self.size_max {
-                outcome.leave_out();
+                read.leave_out();
             } else {
                 size += more;
             }
@@ -282,7 +303,7 @@ impl Reading {
     }
 
     fn is_cold(&self) -> bool {
-        self.outcomes.iter().any(|outcome| outcome.is_from_disk)
+        self.reads.iter().any(|read| read.outcome.is_from_disk)
     }
 
     fn is_enough(&self, min_bytes: usize) -> bool {
@@ -295,14 +316,26 @@ impl Reading {
 
     /// Bytes that were read of an owner's partitions, and whether the client must hear at once.
     fn of_owner(&self, owner: ShardId) -> (usize, bool) {
-        let outcomes = || {
+        let reads = || {
             self.by_owner[&owner]
                 .iter()
-                .map(|(index, _)| &self.outcomes[*index])
+                .map(|(index, _)| &self.reads[*index])
         };
-        let size = outcomes().map(FetchOutcome::size_in_bytes).sum();
-        let ends = |outcome: &FetchOutcome| outcome.ends_the_wait() || outcome.is_cut_short;
-        (size, outcomes().any(ends))
+        let size = reads().map(PartitionRead::size_in_bytes).sum();
+        let ends = |read: &PartitionRead| read.outcome.ends_the_wait() || read.outcome.is_cut_short;
+        (size, reads().any(ends))
+    }
+}
+
+fn reader_of(request: &FetchRequest) -> FetchReader {
+    // The id is in `replica_state` from version 15 on; the field that a version lacks is -1.
+    let replica_id = request.replica_id.0.max(request.replica_state.replica_id.0);
+    FetchReader {
+        replica_id: (replica_id >= 0).then_some(replica_id),
+        isolation: match request.isolation_level {
+            READ_COMMITTED => Isolation::ReadCommitted,
+            _ => Isolation::ReadUncommitted,
+        },
     }
 }
 
@@ -352,7 +385,7 @@ fn answer(
     reading: Reading,
     context: &FetchContext,
 ) -> Result<Answer, CloseReason> {
-    let answers = reading.outcomes.iter().map(session_answer);
+    let answers = reading.reads.iter().map(session_answer);
     let version = call.header.api_version;
     let (session_id, selected) = match context {
         FetchContext::Sessionless => (NO_SESSION, None),
@@ -366,9 +399,8 @@ fn answer(
             Err(error) => return session_error(call, error, fetch.session_id()),
         },
     };
-    let rests = reading.outcomes.iter().filter_map(|outcome| outcome.rest);
-    let rests: Vec<RecordsRange> = rests.collect();
-    let mut outcomes = reading.outcomes.into_iter();
+    let mut reads = reading.reads.into_iter();
+    let mut deferred = Vec::new();
     // Without a session every partition is in the answer.
     let mut selected = selected.map(Vec::into_iter);
     let mut is_selected = || selected.as_mut().is_none_or(|all| all.next() == Some(true));
@@ -376,9 +408,15 @@ fn answer(
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let outcome = outcomes.next().expect("an outcome for each partition");
+            let mut read = reads.next().expect("a read for each partition");
             if is_selected() {
-                partitions.push(fetched(call, &request, partition.partition, outcome));
+                let records = read.take_deferred();
+                partitions.push(FetchedPartition {
+                    data: partition_data(call, &request, partition.partition, &read.outcome),
+                    records: read.outcome.records,
+                    gap_size: records.as_ref().map_or(0, DeferredRecords::size),
+                });
+                deferred.extend(records);
             }
         }
         if !partitions.is_empty() {
@@ -392,13 +430,14 @@ fn answer(
     let mut parts = response(ErrorCode::None, session_id, topics);
     name_leaders(call, &mut parts);
     let frame = parts.encode(&call.header)?;
-    Ok(Answer::with_ranges(frame, rests, reading.memory))
+    Ok(Answer::with_deferred(frame, deferred, reading.memory))
 }
 
 /// What a session keeps of an answer.
-fn session_answer(outcome: &FetchOutcome) -> PartitionAnswer {
+fn session_answer(read: &PartitionRead) -> PartitionAnswer {
+    let outcome = &read.outcome;
     PartitionAnswer {
-        has_records: outcome.size_in_bytes() > 0,
+        has_records: read.size_in_bytes() > 0,
         is_error: outcome.error.is_error(),
         is_diverging: outcome.diverging_epoch.is_some(),
         high_watermark: outcome.high_watermark,
@@ -450,12 +489,12 @@ fn name_leaders(call: &Call, parts: &mut FetchResponseParts) {
     }
 }
 
-fn fetched(
+fn partition_data(
     call: &Call,
     request: &FetchRequest,
     index: i32,
-    outcome: FetchOutcome,
-) -> FetchedPartition {
+    outcome: &FetchOutcome,
+) -> PartitionData {
     call.count_error(outcome.error);
     let error = match outcome.error {
         ErrorCode::KafkaStorageError if call.header.api_version < STORAGE_ERROR_VERSION_MIN => {
@@ -483,9 +522,5 @@ fn fetched(
                 .with_end_offset(diverging.end_offset),
         );
     }
-    FetchedPartition {
-        data,
-        gap_size: outcome.rest.map_or(0, |rest| rest.size),
-        records: outcome.records,
-    }
+    data
 }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::super::world::SharedWorld;
 use super::super::{Handle, MachineId};
+use super::inode::Inode;
 use super::operation::{Completion, DiskOperation, DiskOutput};
 use crate::io::disk::renames_on;
 use crate::io::{DirEntry, DiskFacts, DiskSpace, FileSystem, OpenOptions, WRITE_UNIT, WriteCache};
@@ -331,9 +332,13 @@ impl SimFile {
     }
 
     pub(in crate::io) async fn has_own_blocks(&self) -> Result<bool> {
+        Ok(self.with_inode(|inode| inode.has_own_units()))
+    }
+
+    pub(super) fn with_inode<T>(&self, act: impl FnOnce(&mut Inode) -> T) -> T {
         let mut world = self.opened.world.lock();
-        let disk = &world.machine(self.opened.machine).disk;
-        Ok(disk.has_own_blocks(self.opened.descriptor))
+        let disk = &mut world.machine(self.opened.machine).disk;
+        act(disk.inode_of(self.opened.descriptor))
     }
 
     /// Takes the flock of this descriptor, waiting at most so long.

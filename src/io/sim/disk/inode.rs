@@ -137,6 +137,8 @@ impl SyncPoint {
 /// A file's blocks and metadata.
 #[derive(Default)]
 pub(super) struct Inode {
+    /// Ranges that were handed to sockets.
+    pub(super) loans: Vec<super::page_cache::Loan>,
     /// The number of the device that it is on.
     pub(super) device: u64,
     /// When it was written as a whole small file.

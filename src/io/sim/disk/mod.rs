@@ -22,6 +22,7 @@ mod file;
 mod inode;
 mod names;
 mod operation;
+mod page_cache;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -31,5 +32,6 @@ mod zeros;
 pub use file::{SimFile, SimFileLock};
 use operation::Survival;
 pub(super) use operation::{Completion, DiskOperation};
+pub(crate) use page_cache::{SimCachedFile, SimSlice};
 pub(super) use state::{Conditions, DiskState};
 pub(in crate::io) use zeros::zeros;

@@ -148,6 +148,7 @@ impl DiskState {
                 .inodes
                 .get_mut(&descriptor.inode)
                 .expect("open files are kept");
+            inode.check_loans(process, &operation)?;
             point = inode.sync_point(self.sequence, self.sync_age_max);
             point.device_wide &= self.syncs_alone.is_none();
             if let DiskOperation::Write { position, data, .. } = &operation {
@@ -623,8 +624,9 @@ impl DiskState {
         self.names.count_of(self.descriptors[&descriptor].inode)
     }
 
-    pub(in crate::io::sim) fn has_own_blocks(&self, descriptor: u64) -> bool {
-        self.inodes[&self.descriptors[&descriptor].inode].has_own_units()
+    pub(super) fn inode_of(&mut self, descriptor: u64) -> &mut Inode {
+        let inode = self.inodes.get_mut(&self.descriptors[&descriptor].inode);
+        inode.expect("open files are kept")
     }
 
     /// The last handle of a descriptor is gone. The file is closed, and its lock released, after

@@ -1,0 +1,156 @@
+//! Sending cached file pages with sendfile(2) or splice(2).
+//!
+//! # Non-obvious
+//! - Both calls block on a page that is not resident. A slow client can take long enough for pages
+//!   to be evicted, so residency is checked again and missing pages are loaded off the reactor.
+//! - glommio waits for a writable socket only as part of a send. When the socket is full, a few
+//!   bytes are therefore copied and sent the ordinary way.
+
+use std::fs::File;
+use std::io::{ErrorKind, Result};
+use std::ops::Range;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, OFlag, SpliceFFlags, fcntl, splice};
+use nix::libc;
+use nix::sys::sendfile::sendfile64;
+use nix::sys::signal::{SigSet, Signal};
+use nix::unistd::pipe2;
+use socket2::SockRef;
+
+use super::super::descriptors::descriptor_of;
+use super::super::page_cache::{self, UringSlice};
+use super::{BYTES_PER_TURN_MAX, UringWriter};
+use crate::io::{Semaphore, SendCall};
+
+/// Bytes of one system call, and of one load after an eviction.
+const CHUNK_SIZE: u64 = 1 << 20;
+
+/// Pages that were resident this recently are assumed to be resident still.
+const RESIDENT_TIME_MAX: Duration = Duration::from_millis(100);
+
+/// Bytes that are copied to wait for a full socket.
+const WAITING_SIZE: u64 = 4 << 10;
+
+impl UringWriter {
+    pub(in crate::io) async fn send_file(
+        &mut self,
+        before: &[Bytes],
+        slice: &UringSlice,
+        call: SendCall,
+        loads: &Semaphore,
+    ) -> Result<()> {
+        self.prepare_zero_copy()?;
+        self.send_with(before, libc::MSG_MORE).await?;
+        let Range { mut start, end } = slice.range;
+        let (mut resident_end, mut resident_at) = (end, slice.resident_at);
+        while start < end {
+            if self.file_bytes_in_turn >= BYTES_PER_TURN_MAX {
+                self.file_bytes_in_turn = 0;
+                self.connection.handle.yield_now().await;
+            }
+            if start >= resident_end || resident_at.elapsed() > RESIDENT_TIME_MAX {
+                resident_end = end.min(start + CHUNK_SIZE);
+                self.make_resident(slice, start..resident_end, loads)
+                    .await?;
+                resident_at = Instant::now();
+            }
+            let chunk = start..resident_end.min(start + CHUNK_SIZE);
+            start += self.send_some(slice, chunk, call).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the socket non-blocking and blocks SIGPIPE on this thread: unlike sendmsg(2), neither
+    /// call takes flags for that.
+    fn prepare_zero_copy(&mut self) -> Result<()> {
+        if !self.is_zero_copy_ready {
+            let stream = self.connection.stream.borrow();
+            SockRef::from(&descriptor_of(&*stream)).set_nonblocking(true)?;
+            SigSet::from(Signal::SIGPIPE).thread_block()?;
+            self.is_zero_copy_ready = true;
+        }
+        Ok(())
+    }
+
+    async fn make_resident(
+        &self,
+        slice: &UringSlice,
+        range: Range<u64>,
+        loads: &Semaphore,
+    ) -> Result<()> {
+        if page_cache::is_resident(&*slice.file()?, range.clone()) {
+            return Ok(());
+        }
+        let _load = loads.acquire(1).await;
+        let file = slice.file()?;
+        let load = move || page_cache::read(&file, range).map(drop);
+        self.connection.handle.blocking(load).await
+    }
+
+    /// Sends at least one byte of a resident range and returns how many.
+    async fn send_some(
+        &mut self,
+        slice: &UringSlice,
+        range: Range<u64>,
+        call: SendCall,
+    ) -> Result<u64> {
+        let file = slice.file()?;
+        let sent = {
+            let stream = self.connection.stream.borrow();
+            transfer(&file, range.clone(), descriptor_of(&*stream), call)
+        };
+        match sent {
+            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+            Ok(size) => {
+                self.sent.add(size);
+                self.file_bytes_in_turn += size;
+                return Ok(size as u64);
+            }
+            Err(Errno::EAGAIN | Errno::EINTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let end = range.end.min(range.start + WAITING_SIZE);
+        let piece = page_cache::read(&file, range.start..end)?;
+        drop(file);
+        if piece.is_empty() {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        let size = piece.len() as u64;
+        let flags = if end < range.end { libc::MSG_MORE } else { 0 };
+        self.send_with(&[piece.into()], flags).await?;
+        self.file_bytes_in_turn = 0;
+        Ok(size)
+    }
+}
+
+/// Moves as much of `range` to the socket as it takes without waiting.
+fn transfer(
+    file: &File,
+    range: Range<u64>,
+    socket: BorrowedFd<'_>,
+    call: SendCall,
+) -> nix::Result<usize> {
+    let size = (range.end - range.start) as usize;
+    let mut position = range.start as i64;
+    // sendfile also serves when the process has no descriptors left for a pipe.
+    let Some((output, input)) = (call == SendCall::Splice).then(pipe).flatten() else {
+        return sendfile64(socket, file, Some(&mut position), size);
+    };
+    let flags = SpliceFFlags::SPLICE_F_NONBLOCK;
+    match splice(file, Some(&mut position), &input, None, size, flags)? {
+        0 => Ok(0),
+        // What the socket does not take is dropped with the pipe: a slow client holds no pipe.
+        piped => splice(&output, None, socket, None, piped, flags),
+    }
+}
+
+fn pipe() -> Option<(OwnedFd, OwnedFd)> {
+    let (output, input) = pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK).ok()?;
+    // A pipe of the default size works too, with more calls.
+    let _ = fcntl(&input, FcntlArg::F_SETPIPE_SZ(CHUNK_SIZE as i32));
+    Some((output, input))
+}

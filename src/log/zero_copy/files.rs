@@ -1,0 +1,168 @@
+//! The segments of a log directory that one shard has open for zero-copy reads.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use super::super::log::LogInner;
+use super::super::segment::{Segment, extension, segment_path};
+use super::runs::VerifiedRuns;
+use crate::io::{CachedFile, FileStamp, Semaphore};
+use crate::types::Monotonic;
+
+/// Verified runs that are remembered per directory and shard: about 16 MiB for 32 GiB of records.
+const RUN_COUNT_MAX: usize = 256 << 10;
+
+/// A file that was read this recently is not closed for another one, unless it was read to its end.
+/// With more readers than files, some then read directly instead of all reopening in turn.
+const IN_USE_TIME: Duration = Duration::from_secs(5);
+
+/// A segment that is open for zero-copy reads.
+pub(in crate::log) struct CachedSegment {
+    pub(super) file: CachedFile,
+    /// One load at a time, so that readers of the same range verify it once.
+    pub(super) loading: Semaphore,
+    pub(super) is_prefetching: Cell<bool>,
+    runs: RefCell<VerifiedRuns>,
+    /// The state of the file that `runs` belongs to.
+    version: Cell<Option<Version>>,
+    /// `None` after a read that reached the end of a sealed segment.
+    pub(super) read_at: Cell<Option<Monotonic>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Version {
+    /// Changes with the broker's own writes.
+    written_position: u64,
+    stamp: Option<FileStamp>,
+}
+
+impl CachedSegment {
+    /// Returns the verified runs, after discarding them if another program may have modified the
+    /// file. While the broker itself writes to the file, such a change cannot be seen.
+    pub(super) fn current_runs(&self, segment: &Segment) -> RefMut<'_, VerifiedRuns> {
+        let written_position = segment.written_position.get();
+        let before = self.version.get();
+        let is_idle = segment.is_all_written()
+            && before.is_none_or(|before| before.written_position == written_position);
+        let is_sealed = segment.is_sealed.get();
+        let stamp = (is_idle || is_sealed).then(|| self.file.stamp()).flatten();
+        let is_changed = match before.and_then(|before| before.stamp) {
+            Some(earlier) => is_idle && stamp != Some(earlier),
+            None => is_sealed,
+        };
+        self.version.set(Some(Version {
+            written_position,
+            stamp,
+        }));
+        if is_changed {
+            self.runs.take();
+        }
+        self.runs.borrow_mut()
+    }
+
+    /// Returns the verified runs as of the last [`CachedSegment::current_runs`].
+    pub(super) fn runs(&self) -> RefMut<'_, VerifiedRuns> {
+        self.runs.borrow_mut()
+    }
+
+    fn may_close(self: &Rc<CachedSegment>, now: Monotonic) -> bool {
+        let is_recent = self
+            .read_at
+            .get()
+            .is_some_and(|at| now.since(at) < IN_USE_TIME);
+        Rc::strong_count(self) == 1 && !self.file.has_slices() && !is_recent
+    }
+}
+
+/// Bounds the open files and the verified runs of one directory on one shard.
+pub(in crate::log) struct CachedFiles {
+    count_max: usize,
+    /// Oldest first.
+    segments: RefCell<Vec<Weak<Segment>>>,
+    opening_count: Cell<usize>,
+}
+
+impl CachedFiles {
+    pub(in crate::log) fn new(count_max: usize) -> CachedFiles {
+        CachedFiles {
+            count_max,
+            segments: RefCell::default(),
+            opening_count: Cell::new(0),
+        }
+    }
+
+    fn open_segments(&self) -> Vec<Rc<Segment>> {
+        let mut segments = self.segments.borrow_mut();
+        let is_open = |segment: Rc<Segment>| segment.cached.borrow().is_some();
+        segments.retain(|segment| segment.upgrade().is_some_and(is_open));
+        segments.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Returns whether one more file may be opened, after closing an unused one if necessary.
+    fn make_room(&self, now: Monotonic) -> bool {
+        let segments = self.open_segments();
+        let close = |segment: &Rc<Segment>| {
+            let mut cached = segment.cached.borrow_mut();
+            cached.take_if(|cached| cached.may_close(now)).is_some()
+        };
+        segments.len() + self.opening_count.get() < self.count_max || segments.iter().any(close)
+    }
+
+    /// Forgets the verified runs of the oldest files beyond [`RUN_COUNT_MAX`].
+    pub(super) fn limit_runs(&self) {
+        let mut count = 0;
+        for segment in self.segments.borrow().iter().rev() {
+            let Some(cached) = segment.upgrade().and_then(|segment| segment.cached()) else {
+                continue;
+            };
+            let own_count = cached.runs().count();
+            match count + own_count > RUN_COUNT_MAX {
+                true => drop(cached.runs.take()),
+                false => count += own_count,
+            }
+        }
+    }
+}
+
+/// Opens a segment for zero-copy reads, unless it is open. Returns `None` if that fails or the
+/// directory has too many open files in use.
+pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Option<Rc<CachedSegment>> {
+    if let Some(cached) = segment.cached() {
+        return Some(cached);
+    }
+    let _names = log.names.acquire(1).await;
+    if let Some(cached) = segment.cached() {
+        return Some(cached);
+    }
+    let files = log.directory.cold_reads().cached_files();
+    let is_readable = log.check_readable().is_ok() && !segment.is_dropped.get();
+    if !is_readable || !files.make_room(log.reactor.now()) {
+        return None;
+    }
+    let path = segment_path(&log.path, segment.base_offset, extension::LOG);
+    files.opening_count.update(|count| count + 1);
+    let opened = log.directory.disk().open_cached(&path).await;
+    files.opening_count.update(|count| count - 1);
+    let cached = Rc::new(CachedSegment {
+        file: opened.ok()?,
+        loading: Semaphore::new(1),
+        is_prefetching: Cell::new(false),
+        runs: RefCell::default(),
+        version: Cell::new(None),
+        read_at: Cell::new(Some(log.reactor.now())),
+    });
+    // Entries of an earlier opening of this segment must not count twice.
+    files.open_segments();
+    files.segments.borrow_mut().push(Rc::downgrade(segment));
+    segment.cached.replace(Some(Rc::clone(&cached)));
+    Some(cached)
+}
+
+/// Ends zero-copy reads of a segment that is out of use and that no read leases any more.
+/// Responses that have not sent their part of it yet fail.
+pub(in crate::log) async fn revoke(segment: &Segment) {
+    if let Some(cached) = segment.cached.take() {
+        cached.file.revoke().await;
+    }
+}
