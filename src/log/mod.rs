@@ -8,7 +8,7 @@
 //!
 //! | question | answered by |
 //! |---|---|
-//! | what is in memory, and what is still to be written? | `tail` |
+//! | what is in memory, and what is still to be written? | `tail`, `tail_budget` |
 //! | which bytes go out in which write? | `writer` |
 //! | when is a write durable, and with which flush? | `committer` (rules 1, 5), `zero_ahead` (6) |
 //! | how does a segment end, and the next begin? | `roll`, `index_files` |
@@ -73,6 +73,7 @@ mod spare;
 mod spare_buffers;
 mod stop;
 mod tail;
+mod tail_budget;
 #[cfg(test)]
 mod tests;
 mod time_lookup;
@@ -112,7 +113,8 @@ pub use segment::{extension, parse_segment_name, segment_path};
 pub(crate) use space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, default_reserve};
 pub(crate) use space_monitor::RESERVE_FILE;
 pub use stop::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
-pub use tail::TailBudget;
+pub(crate) use tail_budget::ProducedBytes;
+pub use tail_budget::TailBudget;
 pub use unwritten::UnwrittenBytes;
 pub use verification::VerifyPace;
 pub use write_window::SmallWrites;

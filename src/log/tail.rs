@@ -1,14 +1,12 @@
 //! The newest batches of a log, in memory: at once the queue of what is to be written and what
 //! fetches near the end are served from.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 
 use super::append_types::BatchToAppend;
-use super::log::LogInner;
 use super::read_types::{ReadBatches, ReadRequest, ReadSource, Rest};
 use super::segment::Segment;
 use crate::batch::HEAD_SIZE;
@@ -112,7 +110,7 @@ impl Tail {
         self.batches.get(index as usize)
     }
 
-    fn evict_front(&mut self) {
+    pub(super) fn evict_front(&mut self) {
         if self.forgotten_count > 0 {
             self.forgotten_count -= 1;
         } else if self.batches.pop_front().is_some() {
@@ -166,83 +164,5 @@ impl Tail {
             read.next_offset = batch.last_offset + 1;
         }
         read
-    }
-}
-
-/// Bytes that the tails of all logs of a shard may keep after they were written. The oldest go
-/// first, whichever log they are of.
-#[derive(Clone)]
-pub struct TailBudget {
-    inner: Rc<RefCell<BudgetInner>>,
-}
-
-struct BudgetInner {
-    size_max: usize,
-    used: usize,
-    written: VecDeque<WrittenRun>,
-}
-
-/// Batches of one log that were written one after the other.
-struct WrittenRun {
-    log: Weak<LogInner>,
-    batch_count: usize,
-    charge: usize,
-}
-
-/// A run ends at this charge, so that eviction is even.
-const RUN_CHARGE_MAX: usize = 64 << 10;
-
-impl TailBudget {
-    pub fn new(size_max: usize) -> TailBudget {
-        TailBudget {
-            inner: Rc::new(RefCell::new(BudgetInner {
-                size_max,
-                used: 0,
-                written: VecDeque::new(),
-            })),
-        }
-    }
-
-    /// Bytes in use by batches that could be dropped.
-    pub fn used(&self) -> usize {
-        self.inner.borrow().used
-    }
-
-    /// The next unaccounted batch of `log` was written: from now on it may be dropped.
-    pub(super) fn batch_written(&self, log: &Rc<LogInner>, charge: usize) {
-        let mut inner = self.inner.borrow_mut();
-        inner.used += charge;
-        if let Some(last) = inner.written.back_mut()
-            && last.charge < RUN_CHARGE_MAX
-            && last.log.as_ptr() == Rc::as_ptr(log)
-        {
-            last.batch_count += 1;
-            last.charge += charge;
-            return;
-        }
-        inner.written.push_back(WrittenRun {
-            log: Rc::downgrade(log),
-            batch_count: 1,
-            charge,
-        });
-    }
-
-    /// Drops the oldest written batches beyond the budget. No tail may be borrowed.
-    pub(super) fn evict(&self) {
-        loop {
-            let mut inner = self.inner.borrow_mut();
-            if inner.used <= inner.size_max {
-                return;
-            }
-            let Some(run) = inner.written.pop_front() else {
-                return;
-            };
-            inner.used -= run.charge;
-            drop(inner);
-            if let Some(log) = run.log.upgrade() {
-                let mut core = log.core.borrow_mut();
-                (0..run.batch_count).for_each(|_| core.tail.evict_front());
-            }
-        }
     }
 }

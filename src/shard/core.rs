@@ -115,6 +115,9 @@ impl Shard {
         reactor.keep_until_end(plan.locks);
         let mesh = plan.mesh.join(reactor).await;
         let metrics = ShardMetrics::new();
+        let cache_size = plan.config.shard_tail_cache_bytes;
+        let tail_budget =
+            TailBudget::of_shard(cache_size, reactor.shard_count(), plan.produced_bytes);
         let shard = Shard {
             core: Rc::new(Core {
                 reactor: reactor.clone(),
@@ -127,7 +130,7 @@ impl Shard {
                 dynamic: RefCell::new(Arc::new(DynamicBrokerConfig::new(Arc::clone(&plan.config)))),
                 topic_configs: RefCell::new(BTreeMap::new()),
                 directories: RefCell::default(),
-                tail_budget: TailBudget::new(plan.config.shard_tail_cache_bytes),
+                tail_budget,
                 missing: RefCell::default(),
                 opening: Opening::default(),
                 replicas: RefCell::new(BTreeMap::new()),
@@ -219,6 +222,11 @@ impl Shard {
         image
             .broker(self.core.config.node_id)
             .map_or(0, |broker| broker.broker_epoch)
+    }
+
+    /// Counts a produce request of `size` bytes, which the tail caches may keep in memory.
+    pub(crate) fn produce_request_received(&self, size: usize) {
+        self.core.tail_budget.request_received(size);
     }
 
     /// Lends the shard's decompressor, which keeps its state between batches.

@@ -8,12 +8,13 @@ use super::published::Published;
 use super::startup::DirectoryLocks;
 use crate::config::BrokerConfig;
 use crate::io::MeshBuilder;
-use crate::log::Landmarks;
+use crate::log::{Landmarks, ProducedBytes};
 
 /// Made once, cloned to each shard.
 #[derive(Clone)]
 pub struct ShardPlan {
     pub(super) config: Arc<BrokerConfig>,
+    pub(super) produced_bytes: ProducedBytes,
     pub(super) mesh: MeshBuilder<Message>,
     pub(super) broken: Broken,
     pub(super) landmarks: Landmarks,
@@ -26,6 +27,7 @@ impl ShardPlan {
         ShardPlan {
             published: Published::new(&config),
             config,
+            produced_bytes: ProducedBytes::default(),
             mesh: MeshBuilder::new(shard_count),
             broken: Broken::default(),
             landmarks: Landmarks::default(),

@@ -281,6 +281,8 @@ pub(super) async fn expire_waiters(core: Rc<Core>) {
         let late = now.since(due_at);
         core.metrics
             .record_time(Distribution::ReactorStallTime, late);
+        // A shard without appends must still release frames that it shares with other shards.
+        core.tail_budget.evict();
         let due: Vec<Rc<Replica>> = {
             let replicas = core.replicas.borrow();
             let due = replicas

@@ -84,14 +84,23 @@ fn answers_that_are_not_read_yet_take_little() {
 /// The tails of the logs keep the newest batches: not the requests that they came with.
 #[test]
 fn a_small_batch_does_not_keep_its_large_request_in_memory() {
+    produce_beside_a_rejected_batch(5_000, "shard.tail.cache.bytes=2097152");
+}
+
+/// The batch is too large to be copied. By its own size, the cache would keep 80 requests.
+#[test]
+fn cached_batches_keep_no_more_request_bytes_than_the_budget() {
+    produce_beside_a_rejected_batch(100_000, "shard.tail.cache.bytes=8388608");
+}
+
+fn produce_beside_a_rejected_batch(value_size: usize, cache: &str) {
     const REQUEST_COUNT: usize = 150;
     const GROWTH_MAX: usize = 40 * MIB;
     let directory = directory();
-    let settings = ["shards=2", "shard.tail.cache.bytes=2097152"];
-    let broker = BrokerProcess::start(directory.path(), &settings);
+    let broker = BrokerProcess::start(directory.path(), &["shards=2", cache]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
-    let small = batch(&["x".repeat(5_000)]);
+    let small = batch(&["x".repeat(value_size)]);
     let mut request = produce_request(PRODUCE_VERSION, -1, &topic, 0, Some(small));
     let partitions = &mut request.topic_data[0].partition_data;
     let mut other = partitions[0].clone();

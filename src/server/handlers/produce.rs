@@ -65,6 +65,7 @@ enum Slot {
 /// connection's next request is not looked at.
 pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request_size = body.size();
+    call.node.shard.produce_request_received(request_size);
     let mut request: ProduceRequest = call.decode(body)?;
     let mut items = Vec::new();
     let mut slots = Vec::new();
