@@ -15,6 +15,7 @@ use ringlog::io::Reactor;
 
 use crate::checker::{Checker, Faults, Written};
 use crate::clients::{self, failed};
+use crate::fetch_paths::FetchPathBytes;
 use crate::host::{self, CpuMeter};
 use crate::interrupt::Interrupt;
 use crate::load::{LoadPlan, LoadState, watch};
@@ -100,6 +101,7 @@ pub(crate) fn read_back(
     interrupt: &Interrupt,
 ) -> Result<ConsumeReport> {
     let state = Arc::new(LoadState::default());
+    let before = target.snapshot();
     let mut meter = CpuMeter::new(target.cpu());
     let plan = ReaderPlan {
         reading: reading.clone(),
@@ -125,7 +127,9 @@ pub(crate) fn read_back(
     }
     let elapsed_s = watched.elapsed.as_secs_f64();
     let (records, bytes) = (watched.records, watched.bytes);
+    let snapshots = before.zip(target.snapshot());
     Ok(ConsumeReport {
+        fetch_path_bytes: snapshots.map(|(before, after)| FetchPathBytes::between(&before, &after)),
         broker: target.describe(),
         topic: reading.topic.clone(),
         is_cold: reading.is_cold,

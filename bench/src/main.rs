@@ -6,6 +6,7 @@
 //! | `options` | the command line |
 //! | `produce`, `producer`, `load` | writing: the run, one client thread, what they share |
 //! | `consume`, `checker`, `payload` | reading back, and checking every record |
+//! | `fetch_paths` | which paths of the embedded broker served a read |
 //! | `latency` | one record at a time |
 //! | `target`, `workspace`, `clients` | the broker, its directory, the client threads |
 //! | `appends`, `raw` | the disk limit for appends; other disk and network baselines |
@@ -23,6 +24,7 @@ mod appends;
 mod checker;
 mod clients;
 mod consume;
+mod fetch_paths;
 mod host;
 mod interrupt;
 mod latency;

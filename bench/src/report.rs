@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use crate::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::checker::Faults;
+use crate::fetch_paths::FetchPathBytes;
 use crate::host::{CpuTimes, HostFacts};
 use crate::latency_log::LatencySummary;
 use crate::options::AckClass;
@@ -131,6 +132,8 @@ pub(crate) struct ConsumeReport {
     pub(crate) is_checked: bool,
     pub(crate) rate: RateReport,
     pub(crate) cpu: CpuReport,
+    /// `None` for an external broker.
+    pub(crate) fetch_path_bytes: Option<FetchPathBytes>,
     pub(crate) faults: Faults,
     pub(crate) loopback_mb_per_s: Option<f64>,
     /// `None` in the report of a writing run, which has them.
@@ -363,6 +366,9 @@ impl Display for ConsumeReport {
         line(f, "topic", format_args!("{}{state}", self.topic))?;
         self.rate.fmt_lines(f)?;
         line(f, "CPU", self.cpu)?;
+        if let Some(bytes) = self.fetch_path_bytes {
+            line(f, "served from", bytes)?;
+        }
         loopback_line(f, self.loopback_mb_per_s, &self.rate)?;
         let faults = &self.faults;
         let count = thousands(self.rate.records);

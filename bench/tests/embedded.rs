@@ -88,3 +88,19 @@ fn overrides_reach_the_broker_of_a_consume_run() {
         "{error}"
     );
 }
+
+#[test]
+fn a_read_reports_the_bytes_of_each_fetch_path() {
+    let directory = directory();
+    for (options, path) in [
+        ("hot", "memory"),
+        ("cold", "sendfile"),
+        ("cold -o fetch.path=splice", "splice"),
+        ("cold -o fetch.path=direct", "direct"),
+    ] {
+        let arguments = format!("{SHORT_RUN} --verify {options}");
+        let report = report(&mut bench(directory.path(), &arguments));
+        let bytes = &report["verified"]["fetch_path_bytes"];
+        assert!(bytes[path].as_u64().unwrap() > 800_000, "{bytes}");
+    }
+}

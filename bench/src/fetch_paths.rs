@@ -1,0 +1,39 @@
+//! Which fetch paths of the embedded broker served a read.
+
+use std::fmt::{self, Display, Formatter};
+
+use ringlog::metrics::{Counter, ExtraCounter, Snapshot};
+
+/// Bytes of batches by path.
+#[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct FetchPathBytes {
+    memory: u64,
+    sendfile: u64,
+    splice: u64,
+    direct: u64,
+}
+
+impl FetchPathBytes {
+    /// Returns the bytes served between two snapshots.
+    pub(crate) fn between(before: &Snapshot, after: &Snapshot) -> FetchPathBytes {
+        let served = after.since(before);
+        FetchPathBytes {
+            memory: served.counter(Counter::FetchedBytesMemory),
+            sendfile: served.extra_counter(ExtraCounter::FetchedBytesSendfile),
+            splice: served.extra_counter(ExtraCounter::FetchedBytesSplice),
+            direct: served.counter(Counter::FetchedBytesDirect),
+        }
+    }
+}
+
+impl Display for FetchPathBytes {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let [memory, sendfile, splice, direct] =
+            [self.memory, self.sendfile, self.splice, self.direct].map(|bytes| bytes as f64 / 1e6);
+        write!(
+            f,
+            "{memory:.1} MB memory, {sendfile:.1} MB sendfile, {splice:.1} MB splice, \
+             {direct:.1} MB direct"
+        )
+    }
+}
