@@ -104,3 +104,15 @@ fn a_read_reports_the_bytes_of_each_fetch_path() {
         assert!(bytes[path].as_u64().unwrap() > 800_000, "{bytes}");
     }
 }
+
+#[test]
+fn a_run_on_tmpfs_warns_that_nothing_is_durable() {
+    let memory = tempfile::tempdir_in("/dev/shm").unwrap();
+    let arguments =
+        format!("{SHORT_RUN} --verify cold").replace("raw-seconds 0", "raw-seconds 1ms");
+    let report = report(&mut bench(memory.path(), &arguments));
+    assert_eq!(report["verified"]["rate"]["records"], 1000);
+    let warning = report["warnings"][0].as_str().unwrap();
+    assert!(warning.contains("nothing is durable"), "{warning}");
+    assert_eq!(report["share_of_appends"], Value::Null);
+}
