@@ -31,7 +31,7 @@ RUN groupadd --gid 10001 ringlog \
         >/etc/ringlog/server.properties
 COPY --from=build /src/target/dist/ringlog /src/target/dist/bench /usr/local/bin/
 USER 10001:10001
-# Logs need a real disk: the broker refuses tmpfs, and the container's own layer is slow.
+# Logs need a real disk: the container's own layer is slow and is deleted with it.
 VOLUME /var/lib/ringlog
 EXPOSE 9092
 # A clean shutdown finishes pending requests and flushes the logs. Allow it 30 s: docker stop -t 30.

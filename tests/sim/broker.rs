@@ -67,8 +67,8 @@ fn what_was_promised_holds_under_every_seed() {
     assert!(!is_range || missing.is_empty(), "never came: {missing:?}");
 }
 
-/// Seeds that have failed and that nothing smaller stands for: `docs/durability.md` and
-/// `docs/reliability.md` say why. Each change of the code gives them another course.
+/// Seeds that failed on earlier builds and have no smaller regression test. A seed reproduces only
+/// on the same build, so these may no longer reach the original failures.
 const FAILED_ONCE: [u64; 3] = [40_855, 45_952, 180_803];
 
 #[test]

@@ -440,8 +440,8 @@ def java_api_versions(bed, java):
 
 @dataclass(frozen=True)
 class Scenario:
-    """`needs`: the keys of APIs without which there is nothing to try; `group`: its row in the
-    table of docs/clients.md."""
+    """`needs`: the keys of the APIs that the scenario requires; `group`: its row in the table
+    that `run --table` prints."""
 
     name: str
     run: Callable[[], None]
