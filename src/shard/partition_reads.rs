@@ -264,7 +264,8 @@ impl<'a> Fetch<'a> {
             read.map(Records::Batches).map_err(|error| {
                 // Corruption is logged once, where it is found.
                 if !matches!(error, LogError::Corrupt { .. }) {
-                    tracing::warn!(partition = %log.partition(), %error, "failed to read from the log");
+                    let partition = log.partition();
+                    tracing::warn!(%partition, %error, "failed to read from the log");
                 }
                 core.report_unreadable(&error);
                 error.error_code()

@@ -74,7 +74,7 @@ fn limits_that_let_nobody_in_and_names_without_an_address() {
     let overrides = "max.connections.per.ip.overrides=no.such.host.invalid:3";
     in_vain(&[overrides]).check(&["no.such.host.invalid", "overrides"]);
     let overrides = "max.connections.per.ip.overrides=localhost";
-    in_vain(&[overrides]).check(&["`localhost`", "name:count"]);
+    in_vain(&[overrides]).check(&["overrides=localhost", "host:count"]);
 }
 
 /// Descriptors that a broker gets beyond those that it has.

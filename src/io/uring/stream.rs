@@ -36,9 +36,13 @@ const FIRST_READ_SIZE: usize = 2 << 10;
 const READ_SIZE: usize = 64 << 10;
 /// Pieces in one vectored write (IOV_MAX).
 const PIECES_PER_SEND_MAX: usize = 1024;
-/// Bytes that the kernel accepts for a slow peer beyond those in flight. A writer is woken when
-/// half of them are sent, so a smaller limit costs more wake-ups.
-const UNSENT_SIZE_MAX: u32 = 2 << 20;
+/// Bytes that the kernel accepts for a slow peer beyond those in flight. Without a limit it takes
+/// several MB, which may be read from disk for a client that never wants them.
+const UNSENT_SIZE_MAX: u32 = 512 << 10;
+/// The same for a peer that has received [`BULK_SIZE_MIN`] bytes. A writer is woken when half of
+/// them are sent, so a larger limit saves wake-ups.
+const BULK_UNSENT_SIZE_MAX: u32 = 2 << 20;
+const BULK_SIZE_MIN: u64 = 64 << 20;
 /// Bytes that are read before completions and other tasks are let in, and at most at once: the
 /// kernel copies as much as the socket holds, which are up to 30 MB and 20 ms.
 const BYTES_READ_PER_TURN_MAX: usize = 256 << 10;
@@ -73,6 +77,7 @@ pub struct UringWriter {
     sent: SentBytes,
     /// A send was given up in the middle or failed: what the peer would see next is not a boundary.
     is_broken: bool,
+    is_bulk: bool,
     is_zero_copy_ready: bool,
     /// Bytes sent from files since other tasks last ran.
     file_bytes_in_turn: usize,
@@ -141,6 +146,7 @@ impl UringStream {
             connection: self.connection,
             sent: SentBytes::default(),
             is_broken: false,
+            is_bulk: false,
             is_zero_copy_ready: false,
             file_bytes_in_turn: 0,
         };
@@ -297,6 +303,11 @@ impl UringWriter {
             ));
         }
         self.is_broken = true;
+        if !self.is_bulk && self.sent.get() >= BULK_SIZE_MIN {
+            self.is_bulk = true;
+            let stream = self.connection.stream.borrow();
+            SockRef::from(&descriptor_of(&*stream)).set_tcp_notsent_lowat(BULK_UNSENT_SIZE_MAX)?;
+        }
         let mut left = Unsent {
             pieces,
             sent_of_first: 0,

@@ -128,6 +128,9 @@ impl Source {
             ..*request
         };
         let run = self.cached.current_runs(&self.segment).find(&limited)?;
+        if self.is_load_better(&run, request) {
+            return None;
+        }
         let Some(slice) = self
             .cached
             .file
@@ -142,6 +145,21 @@ impl Source {
             tail: Bytes::new(),
             next_offset: run.next_offset,
         })
+    }
+
+    /// Returns whether `run` ends only because later batches are not verified, and a load would
+    /// return much more. A response with `run` alone could fall short of `fetch.min.bytes`.
+    fn is_load_better(&self, run: &Run, request: &ReadRequest) -> bool {
+        let left = self
+            .segment
+            .written_position
+            .get()
+            .saturating_sub(run.end_position());
+        let load_size = load_size(request).min(request.size_max) as u64;
+        left > 0
+            && run.next_offset < request.end_bound
+            && !self.cached.runs().starts_at(run.next_offset)
+            && (run.size < load_size / 2 || run.size + left <= load_size)
     }
 
     async fn miss(&self, request: &ReadRequest) -> Option<FileRecords> {
