@@ -84,6 +84,37 @@ fn file_is_recycled_only_if_no_socket_holds_its_pages() {
     }
 }
 
+/// The disk loses a block whose pages were verified and then evicted. A read of another offset
+/// loads those pages again.
+#[test]
+fn reloaded_pages_do_not_count_as_verified() {
+    for seed in 0..20 {
+        run(&simulation(seed), |reactor| async move {
+            let (_directory, log) = open(&reactor, large_segments()).await;
+            append(&reactor, &log, 20).await;
+            let from = |offset| ReadRequest {
+                offset,
+                size_max: 1 << 20,
+                end_bound: 20,
+            };
+            drop(log.read_through_cache(&from(0)).await);
+            let file = log.inner.core.borrow().active().open_file().unwrap();
+            let class = crate::io::IoClass::Background;
+            file.write_zeros(8192, 12288, class).await.unwrap();
+            for _ in 0..3 {
+                drop(log.read_through_cache(&from(2)).await);
+            }
+            // Batch 6 is the first with bytes in the lost block.
+            let verified = ReadRequest {
+                end_bound: 19,
+                ..from(0)
+            };
+            let served = log.read_resident(&verified);
+            assert!(served.is_none_or(|records| records.next_offset <= 6));
+        });
+    }
+}
+
 #[test]
 #[should_panic(expected = "is being sent")]
 fn simulated_disk_rejects_shrinking_a_lent_range() {

@@ -1,5 +1,6 @@
 //! Serving a read from the page cache: a hit, a load, and the prefetch for the next read.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use super::super::segment::Segment;
 use super::super::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Landmark, Log, ReadOutcome, ReadRequest};
 use super::super::{reader, sealed_index};
 use super::files::{self, CachedSegment};
-use super::runs::{self, Run};
+use super::runs::{self, BATCH_SIZE_MAX, Run};
 use super::scan::{ScanStart, scan};
 use crate::batch::HEADER_SIZE;
 use crate::io::{FileSlice, IoClass};
@@ -18,9 +19,6 @@ use crate::types::Offset;
 
 /// Bytes of one partition in a response, when they are already verified and resident.
 const HIT_SIZE_MAX: usize = 8 << 20;
-
-/// A larger batch is read directly, which checks its length against the index first.
-const BATCH_SIZE_MAX: usize = 16 << 20;
 
 /// Loads that may pass before one reaches the requested batch.
 const LOAD_COUNT_MAX: usize = 4;
@@ -131,20 +129,36 @@ impl Source {
         if self.is_load_better(&run, request) {
             return None;
         }
-        let Some(slice) = self
-            .cached
-            .file
-            .resident_slice(run.position..run.end_position())
-        else {
-            self.cached.runs().forget(&run);
-            return None;
-        };
+        let slice = self.slice_or_forget(&run)?;
         self.served(&run, request, true);
         Some(FileRecords {
             slice,
             tail: Bytes::new(),
             next_offset: run.next_offset,
         })
+    }
+
+    /// Returns the bytes of a verified run if they are still resident; otherwise forgets the run.
+    fn slice_or_forget(&self, run: &Run) -> Option<FileSlice> {
+        let slice = self
+            .cached
+            .file
+            .resident_slice(run.position..run.end_position());
+        if slice.is_none() {
+            self.cached.runs().forget(run);
+        }
+        slice
+    }
+
+    /// Forgets evicted runs in the pages of `range`. Loading the range makes those pages resident
+    /// again, but verifies only some of their batches.
+    fn forget_evicted(&self, offset: Offset, range: &Range<u64>) {
+        let page_size = self.cached.file.page_size();
+        let pages = range.start - range.start % page_size..range.end.next_multiple_of(page_size);
+        let runs = self.cached.runs().overlapping(offset, &pages);
+        for run in runs {
+            self.slice_or_forget(&run);
+        }
     }
 
     /// Returns whether `run` ends only because later batches are not verified, and a load would
@@ -241,8 +255,9 @@ impl Source {
                 }
                 scan(&bytes, start, offset)
             };
-            let loading = self.cached.file.load(start.position..cached_end, verify);
-            let scanned = loading.await.ok()?;
+            let range = start.position..cached_end;
+            self.forget_evicted(offset, &range);
+            let scanned = self.cached.file.load(range, verify).await.ok()?;
             if !scanned.batches.is_empty() {
                 return Some(Loaded {
                     batches: scanned.batches,

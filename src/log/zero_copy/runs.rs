@@ -1,6 +1,7 @@
 //! The verified ranges of one segment, as runs of whole batches.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::super::ReadRequest;
 use crate::types::Offset;
@@ -8,6 +9,9 @@ use crate::types::Offset;
 /// A run ends with the batch that crosses a multiple of this size. Readers that start at different
 /// offsets therefore reach the same boundaries and share one verification.
 const RUN_SIZE: u64 = 128 << 10;
+
+/// A larger batch is read directly, which checks its length against the index first.
+pub(super) const BATCH_SIZE_MAX: usize = 16 << 20;
 
 /// Consecutive whole batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,6 +89,19 @@ impl VerifiedRuns {
     pub(super) fn position_after(&self, offset: Offset) -> Option<u64> {
         let (_, run) = self.runs.range(..offset).next_back()?;
         (run.next_offset == offset).then(|| run.end_position())
+    }
+
+    /// Returns the runs that have bytes in `range`. The batch at `offset` starts in that range or
+    /// shortly after it.
+    pub(super) fn overlapping(&self, offset: Offset, range: &Range<u64>) -> Vec<Run> {
+        let position_min = range.start.saturating_sub(RUN_SIZE + BATCH_SIZE_MAX as u64);
+        let before = self.runs.range(..offset).rev().map(|(_, run)| *run);
+        let after = self.runs.range(offset..).map(|(_, run)| *run);
+        before
+            .take_while(|run| run.position >= position_min)
+            .chain(after.take_while(|run| run.position < range.end))
+            .filter(|run| run.position < range.end && run.end_position() > range.start)
+            .collect()
     }
 
     /// Forgets the runs that start inside `run`, whose pages have left the cache.

@@ -135,8 +135,13 @@ impl SimCachedFile {
         if pages.len() < end {
             pages.resize(end, None);
         }
-        pages.splice(start..end, bytes.iter().copied().map(Some));
-        Ok(inspect(bytes.into()))
+        // Resident bytes are not read again.
+        let loaded = pages[start..end].iter_mut().zip(bytes);
+        Ok(inspect(
+            loaded
+                .map(|(cached, byte)| *cached.get_or_insert(byte))
+                .collect(),
+        ))
     }
 
     pub(in crate::io) fn resident_slice(&self, range: Range<u64>) -> Option<SimSlice> {
@@ -146,12 +151,13 @@ impl SimCachedFile {
         if self.is_revoked.load(Ordering::Relaxed) {
             return None;
         }
-        let pages = self.pages.borrow();
-        let cached = pages.get(range.start as usize..range.end as usize)?;
+        let mut pages = self.pages.borrow_mut();
+        let cached = pages.get_mut(range.start as usize..range.end as usize)?;
         let process = self.handle.process();
         self.file.with_inode(|inode| {
             let bytes = inode.read(range.start, cached.len());
             if !bytes.iter().copied().map(Some).eq(cached.iter().copied()) {
+                cached.fill(None);
                 return None;
             }
             let holder = Arc::new(());
