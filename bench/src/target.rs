@@ -12,6 +12,10 @@ use ringlog::server::Broker;
 use crate::host::BrokerCpu;
 use crate::options::{AckClass, BrokerArgs};
 
+/// A cache that fills during the warm-up. With the default size a short run would measure the
+/// kernel supplying gigabytes of new pages instead of the steady state.
+const SMALL_TAIL_CACHE: &str = "shard.tail.cache.bytes=67108864";
+
 /// A broker that can be connected to.
 pub(crate) enum Target {
     Embedded(Box<Embedded>),
@@ -144,6 +148,10 @@ impl Embedded {
         if args.shards.unwrap_or(core_count) + client_count > core_count {
             // Shards and clients share cores: a shard that polls keeps a client from running.
             config.push("shard.spin.before.park.us=0".to_owned());
+        }
+        let sets_total = |setting: &String| setting.starts_with("memory.total.bytes");
+        if !args.overrides.iter().any(sets_total) {
+            config.push(SMALL_TAIL_CACHE.to_owned());
         }
         config.extend(args.overrides.iter().cloned());
         let mut overrides = vec![

@@ -116,3 +116,20 @@ fn a_run_on_tmpfs_warns_that_nothing_is_durable() {
     assert!(warning.contains("nothing is durable"), "{warning}");
     assert_eq!(report["share_of_appends"], Value::Null);
 }
+
+#[test]
+fn the_embedded_broker_has_a_small_tail_cache_unless_a_total_is_given() {
+    let directory = directory();
+    for (options, is_small) in [("", true), (" -o memory.total.bytes=1073741824", false)] {
+        let report = report(&mut bench(
+            directory.path(),
+            &format!("{SHORT_RUN}{options}"),
+        ));
+        let broker = report["broker"].as_str().unwrap();
+        assert_eq!(
+            broker.contains("tail.cache.bytes=67108864"),
+            is_small,
+            "{broker}"
+        );
+    }
+}
