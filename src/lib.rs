@@ -28,6 +28,7 @@
 //! | Layer | Module | Contents |
 //! |---|---|---|
 //! | 0 | [`types`] | Offsets, epochs, IDs, error codes and time |
+//! | 1 | [`assignor`] | Range, round-robin and sticky partition assignors (private) |
 //! | 1 | [`batch`] | Record batch v2: parsing, validation, iteration, building and compression |
 //! | 1 | [`config`] | Configuration keys, properties files and validation |
 //! | 1 | [`metrics`] | Counters, gauges, histograms and request stages |
@@ -48,6 +49,7 @@
 //! | 7 | [`sim`] | Deterministic simulation of the broker, with clients and invariant checks |
 //! | 8 | [`cli`] | The `ringlog` command line |
 
+pub(crate) mod assignor;
 pub mod batch;
 pub mod cli;
 pub mod client;

@@ -22,6 +22,7 @@ mod api;
 mod api_versions;
 mod authorized_operations;
 mod codec;
+pub(crate) mod consumer_protocol;
 mod coordinator_key;
 mod describe_configs_response;
 mod fetch_response;
