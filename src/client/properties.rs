@@ -1,6 +1,5 @@
 //! Client options from Kafka's client properties, as in `kafka-topics.sh --command-config`.
 
-mod names;
 mod values;
 
 use std::collections::BTreeMap;
@@ -10,7 +9,7 @@ use super::error::ClientError;
 use super::fetcher::{FetchOptions, StartOffset};
 use super::options::ClientOptions;
 use super::producer::{Acks, ProducerOptions};
-use crate::config::{decode_properties, properties};
+use crate::config::{client_names as names, decode_properties, properties};
 use crate::types::Timestamp;
 
 /// The kind of Kafka client whose properties apply. Properties of the other kinds are ignored, so

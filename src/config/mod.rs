@@ -21,6 +21,7 @@
 //!   called again when the broker's defaults change.
 
 mod broker;
+pub(crate) mod client_names;
 mod describe;
 mod document;
 mod dynamic;

@@ -1,7 +1,7 @@
 //! Classifies keys that are not broker keys in either Ringlog or Kafka, and suggests corrections.
 
 use super::key::Scope;
-use super::{kafka_names, table};
+use super::{client_names, kafka_names, table};
 
 /// What is known about an unknown key.
 #[derive(Default)]
@@ -65,7 +65,7 @@ pub(super) fn classify(name: &str, value: &str) -> Unknown {
     if name.starts_with(';') || name.starts_with("//") {
         return Unknown::default();
     }
-    if CLIENT_KEYS.contains(&name) {
+    if client_names::is_listed(name) {
         return harmless("it is a client setting, so set it in the client");
     }
     if VENDOR_PREFIXES
@@ -182,68 +182,3 @@ fn of_the_same_family(name: &str) -> Option<&'static str> {
     });
     related.min_by_key(|key| strsim::osa_distance(name, key))
 }
-
-/// The keys of Kafka 4.1's producer, consumer and admin client that brokers do not have.
-const CLIENT_KEYS: &[&str] = &[
-    "acks",
-    "allow.auto.create.topics",
-    "auto.commit.interval.ms",
-    "auto.offset.reset",
-    "batch.size",
-    "bootstrap.controllers",
-    "bootstrap.servers",
-    "buffer.memory",
-    "check.crcs",
-    "client.dns.lookup",
-    "client.id",
-    "client.rack",
-    "default.api.timeout.ms",
-    "delivery.timeout.ms",
-    "enable.auto.commit",
-    "enable.idempotence",
-    "enable.metrics.push",
-    "exclude.internal.topics",
-    "fetch.max.wait.ms",
-    "fetch.min.bytes",
-    "group.id",
-    "group.instance.id",
-    "group.protocol",
-    "group.remote.assignor",
-    "heartbeat.interval.ms",
-    "interceptor.classes",
-    "isolation.level",
-    "key.deserializer",
-    "key.serializer",
-    "linger.ms",
-    "max.block.ms",
-    "max.in.flight.requests.per.connection",
-    "max.partition.fetch.bytes",
-    "max.poll.interval.ms",
-    "max.poll.records",
-    "max.request.size",
-    "metadata.max.age.ms",
-    "metadata.max.idle.ms",
-    "metadata.recovery.rebootstrap.trigger.ms",
-    "metadata.recovery.strategy",
-    "partition.assignment.strategy",
-    "partitioner.adaptive.partitioning.enable",
-    "partitioner.availability.timeout.ms",
-    "partitioner.class",
-    "partitioner.ignore.keys",
-    "receive.buffer.bytes",
-    "reconnect.backoff.max.ms",
-    "reconnect.backoff.ms",
-    "retries",
-    "retry.backoff.max.ms",
-    "retry.backoff.ms",
-    "sasl.mechanism",
-    "sasl.oauthbearer.header.urlencode",
-    "security.protocol",
-    "send.buffer.bytes",
-    "session.timeout.ms",
-    "share.acknowledgement.mode",
-    "transaction.timeout.ms",
-    "transactional.id",
-    "value.deserializer",
-    "value.serializer",
-];

@@ -1,7 +1,8 @@
-//! The names of Kafka 4.1's producer, consumer and admin properties.
+//! The names of Kafka 4.1's producer, consumer and admin properties. The client validates its
+//! properties against them, and the broker recognises them when they appear in its configuration.
 
 /// Properties that the client applies, or rejects when it cannot honor them.
-pub(super) const SUPPORTED: &[&str] = &[
+pub(crate) const SUPPORTED: &[&str] = &[
     "acks",
     "allow.auto.create.topics",
     "auto.offset.reset",
@@ -71,6 +72,8 @@ const NO_EFFECT: &[&str] = &[
     "partitioner.ignore.keys",
     "receive.buffer.bytes",
     "retries",
+    "sasl.mechanism",
+    "sasl.oauthbearer.header.urlencode",
     "security.providers",
     "send.buffer.bytes",
     "session.timeout.ms",
@@ -89,7 +92,7 @@ const NO_EFFECT_PREFIXES: &[&str] = &["config.providers", "internal.", "sasl.", 
 const TYPO_DISTANCE_MAX: usize = 2;
 
 /// Translates librdkafka's name of a property, which kcat users pass to `-X`, to Kafka's.
-pub(super) fn canonical(key: &str) -> &str {
+pub(crate) fn canonical(key: &str) -> &str {
     match key {
         "compression.codec" => "compression.type",
         "fetch.message.max.bytes" => "max.partition.fetch.bytes",
@@ -104,12 +107,17 @@ pub(super) fn canonical(key: &str) -> &str {
     }
 }
 
-pub(super) fn has_no_effect(key: &str) -> bool {
+/// Returns whether `key` is one of the listed properties.
+pub(super) fn is_listed(key: &str) -> bool {
+    SUPPORTED.contains(&key) || NO_EFFECT.contains(&key)
+}
+
+pub(crate) fn has_no_effect(key: &str) -> bool {
     NO_EFFECT.contains(&key) || NO_EFFECT_PREFIXES.iter().any(|it| key.starts_with(it))
 }
 
 /// Returns the known property that `key` most likely misspells.
-pub(super) fn suggestion(key: &str) -> Option<&'static str> {
+pub(crate) fn suggestion(key: &str) -> Option<&'static str> {
     if resembles_security_protocol(key) {
         return Some("security.protocol");
     }
@@ -121,7 +129,7 @@ pub(super) fn suggestion(key: &str) -> Option<&'static str> {
 }
 
 /// Returns whether `key` is `security.protocol` misspelled, quoted or with a framework's prefix.
-pub(super) fn resembles_security_protocol(key: &str) -> bool {
+pub(crate) fn resembles_security_protocol(key: &str) -> bool {
     const NAME: &str = "security.protocol";
     let key = normalized(key);
     key.ends_with(NAME) || strsim::damerau_levenshtein(&key, NAME) <= TYPO_DISTANCE_MAX
