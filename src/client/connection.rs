@@ -186,6 +186,11 @@ impl Connection {
         newest.flatten().ok_or_else(|| self.lacks(api))
     }
 
+    /// Returns the newest version of request `R` that both sides support, up to `max`.
+    pub(super) fn version_of<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
+        self.version(api_of::<R>(), max)
+    }
+
     /// That the broker has no version of an API in which what is to be said can be said.
     pub(super) fn lacks(&self, api: ApiKey) -> ClientError {
         ClientError::UnsupportedApi {

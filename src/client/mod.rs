@@ -27,6 +27,7 @@ mod backoff;
 mod cluster_view;
 mod configs;
 mod connection;
+mod coordinator;
 mod error;
 mod fetcher;
 mod options;
