@@ -9,18 +9,11 @@ use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use counting::{measured, reserved};
-use ringlog::protocol::hostile::{Direction, Fill, sample};
-use ringlog::protocol::messages::{
-    AlterConfigsRequest, ApiVersionsRequest, CreatePartitionsRequest, CreateTopicsRequest,
-    DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest,
-    DescribeLogDirsRequest, DescribeProducersRequest, DescribeTopicPartitionsRequest, FetchRequest,
-    FindCoordinatorRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
-    ListConfigResourcesRequest, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
-    ProduceRequest,
-};
+use kafka_protocol::protocol::Request;
+use ringlog::for_request_type;
+use ringlog::protocol::hostile::{Direction, Fill};
 use ringlog::protocol::{
-    API_TABLE, ApiKey, ApiRow, CheckedBody, DECODED_SIZE_FLOOR, MalformedFrame, check_request,
-    check_response, decoded_size_limit,
+    APIS, Api, ApiSpec, CheckedBody, DECODED_SIZE_FLOOR, MalformedFrame, decoded_size_limit,
 };
 use ringlog::sim::{SeedOptions, run_seed};
 
@@ -31,53 +24,30 @@ static MEASURING: Mutex<()> = Mutex::new(());
 const SLACK_SIZE: usize = 16 << 10;
 
 fn check(
-    row: &ApiRow,
+    row: &ApiSpec,
     direction: Direction,
     version: i16,
     body: Bytes,
 ) -> Result<CheckedBody, MalformedFrame> {
     match direction {
-        Direction::Request => check_request(row.key, version, body),
-        Direction::Response => check_response(row.key, version, body),
+        Direction::Request => row.key.check_request(version, body),
+        Direction::Response => row.key.check_response(version, body),
     }
 }
 
 /// Decodes and drops.
-fn decode(key: ApiKey, direction: Direction, body: CheckedBody) -> Result<(), MalformedFrame> {
-    macro_rules! decode_as {
-        ($request:ty) => {
-            match direction {
-                Direction::Request => body.decode_request::<$request>().map(drop),
-                Direction::Response => body.decode_response::<$request>().map(drop),
-            }
-        };
+fn decode(key: Api, direction: Direction, body: CheckedBody) -> Result<(), MalformedFrame> {
+    fn typed<R: Request>(direction: Direction, body: CheckedBody) -> Result<(), MalformedFrame> {
+        match direction {
+            Direction::Request => body.decode_request::<R>().map(drop),
+            Direction::Response => body.decode_response::<R>().map(drop),
+        }
     }
-    match key {
-        ApiKey::Produce => decode_as!(ProduceRequest),
-        ApiKey::Fetch => decode_as!(FetchRequest),
-        ApiKey::ListOffsets => decode_as!(ListOffsetsRequest),
-        ApiKey::Metadata => decode_as!(MetadataRequest),
-        ApiKey::FindCoordinator => decode_as!(FindCoordinatorRequest),
-        ApiKey::ApiVersions => decode_as!(ApiVersionsRequest),
-        ApiKey::CreateTopics => decode_as!(CreateTopicsRequest),
-        ApiKey::DeleteTopics => decode_as!(DeleteTopicsRequest),
-        ApiKey::DeleteRecords => decode_as!(DeleteRecordsRequest),
-        ApiKey::InitProducerId => decode_as!(InitProducerIdRequest),
-        ApiKey::OffsetForLeaderEpoch => decode_as!(OffsetForLeaderEpochRequest),
-        ApiKey::DescribeConfigs => decode_as!(DescribeConfigsRequest),
-        ApiKey::AlterConfigs => decode_as!(AlterConfigsRequest),
-        ApiKey::IncrementalAlterConfigs => decode_as!(IncrementalAlterConfigsRequest),
-        ApiKey::ListConfigResources => decode_as!(ListConfigResourcesRequest),
-        ApiKey::DescribeLogDirs => decode_as!(DescribeLogDirsRequest),
-        ApiKey::CreatePartitions => decode_as!(CreatePartitionsRequest),
-        ApiKey::DescribeCluster => decode_as!(DescribeClusterRequest),
-        ApiKey::DescribeProducers => decode_as!(DescribeProducersRequest),
-        ApiKey::DescribeTopicPartitions => decode_as!(DescribeTopicPartitionsRequest),
-    }
+    for_request_type!(key, typed(direction, body))
 }
 
-fn for_every_message(mut visit: impl FnMut(&'static ApiRow, Direction, i16)) {
-    for row in &API_TABLE {
+fn for_every_message(mut visit: impl FnMut(&'static ApiSpec, Direction, i16)) {
+    for row in APIS {
         for version in row.decoded.iter() {
             visit(row, Direction::Request, version);
             visit(row, Direction::Response, version);
@@ -95,7 +65,7 @@ fn a_lie_about_a_length_reserves_nothing() {
         null: false,
     };
     for_every_message(|row, direction, version| {
-        let sample = sample(row, direction, version, fill);
+        let sample = row.sample(direction, version, fill);
         for (field, body) in sample.lying_bodies() {
             let body = Bytes::from(body);
             let (peak, outcome) = measured(|| {
@@ -128,7 +98,7 @@ fn decoding_takes_no_more_than_the_check_says() {
                 null: false,
             };
             for_every_message(|row, direction, version| {
-                let body = Bytes::from(sample(row, direction, version, fill).body);
+                let body = Bytes::from(row.sample(direction, version, fill).body);
                 let size = body.len();
                 let checked = check(row, direction, version, body).expect("a sound body");
                 let promised = checked.decoded_size();
@@ -153,7 +123,7 @@ fn a_greedy_body_is_refused_before_anything_is_reserved() {
     body[..4].copy_from_slice(&count.to_be_bytes());
     let body = Bytes::from(body);
     let size = body.len();
-    let (peak, outcome) = measured(|| check_request(ApiKey::Metadata, 1, body));
+    let (peak, outcome) = measured(|| Api::Metadata.check_request(1, body));
     let error = outcome.expect_err("far above the limit");
     assert_eq!(error.field, "topics");
     assert!(peak < SLACK_SIZE, "{peak} bytes reserved");

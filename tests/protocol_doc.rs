@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use ringlog::protocol::{API_TABLE, ApiRow, FEATURES, OrderingClass};
+use ringlog::protocol::{APIS, ApiSpec, FEATURES, OrderingClass};
 
 const DOCUMENT: &str = "docs/protocol.md";
 
@@ -56,7 +56,6 @@ const fn absent(key: i16, name: &'static str, versions: &'static str, why: &'sta
 }
 
 const ONE_NODE: &str = "Used only between nodes; Ringlog runs as a single node";
-const GROUPS: &str = "Consumer groups are not supported";
 const TRANSACTIONS: &str = "Transactions are not supported";
 const SECURITY: &str = "Authentication and authorization are not supported";
 const QUOTAS: &str = "Quotas are not supported";
@@ -66,14 +65,6 @@ const TELEMETRY: &str = "Ringlog has no client telemetry receiver";
 
 /// Kafka 4.1's APIs besides the table's.
 const ABSENT: &[Absent] = &[
-    absent(8, "OffsetCommit", "2-9", GROUPS),
-    absent(9, "OffsetFetch", "1-9", GROUPS),
-    absent(11, "JoinGroup", "0-9", GROUPS),
-    absent(12, "Heartbeat", "0-4", GROUPS),
-    absent(13, "LeaveGroup", "0-5", GROUPS),
-    absent(14, "SyncGroup", "0-5", GROUPS),
-    absent(15, "DescribeGroups", "0-6", GROUPS),
-    absent(16, "ListGroups", "0-5", GROUPS),
     absent(17, "SaslHandshake", "0-1", SECURITY),
     absent(24, "AddPartitionsToTxn", "0-5", TRANSACTIONS),
     absent(25, "AddOffsetsToTxn", "0-4", TRANSACTIONS),
@@ -94,11 +85,9 @@ const ABSENT: &[Absent] = &[
     absent(39, "RenewDelegationToken", "1-2", SECURITY),
     absent(40, "ExpireDelegationToken", "1-2", SECURITY),
     absent(41, "DescribeDelegationToken", "1-3", SECURITY),
-    absent(42, "DeleteGroups", "0-2", GROUPS),
     absent(43, "ElectLeaders", "0-2", REPLICAS),
     absent(45, "AlterPartitionReassignments", "0-1", REPLICAS),
     absent(46, "ListPartitionReassignments", "0", REPLICAS),
-    absent(47, "OffsetDelete", "0", GROUPS),
     absent(48, "DescribeClientQuotas", "0-1", QUOTAS),
     absent(49, "AlterClientQuotas", "0-1", QUOTAS),
     absent(50, "DescribeUserScramCredentials", "0", SECURITY),
@@ -122,8 +111,6 @@ const ABSENT: &[Absent] = &[
     absent(65, "DescribeTransactions", "0", TRANSACTIONS),
     absent(66, "ListTransactions", "0-2", TRANSACTIONS),
     absent(67, "AllocateProducerIds", "0", ONE_NODE),
-    absent(68, "ConsumerGroupHeartbeat", "0-1", GROUPS),
-    absent(69, "ConsumerGroupDescribe", "0-1", GROUPS),
     absent(70, "ControllerRegistration", "0", ONE_NODE),
     absent(71, "GetTelemetrySubscriptions", "0", TELEMETRY),
     absent(72, "PushTelemetry", "0", TELEMETRY),
@@ -221,7 +208,7 @@ fn links_into_the_code_become_their_text() {
     assert_eq!(plain, "see `a`, b and (c)");
 }
 
-fn versions(row: &ApiRow) -> String {
+fn versions(row: &ApiSpec) -> String {
     match (row.decoded.min, row.decoded.max) {
         (min, max) if min == max => min.to_string(),
         (min, max) => format!("{min}-{max}"),
@@ -229,7 +216,7 @@ fn versions(row: &ApiRow) -> String {
 }
 
 /// Returns the header of the API's handler, without its leading name and versions.
-fn prose(row: &ApiRow) -> String {
+fn prose(row: &ApiSpec) -> String {
     let path = handler_path(row.name);
     let header = head(&path);
     let (min, max) = (row.decoded.min, row.decoded.max);
@@ -270,7 +257,7 @@ fn document() -> String {
     writeln!(out, "\n## Supported APIs\n\n{PIPELINING}").unwrap();
     writeln!(out, "| Key | API | Versions | Flexible from | Pipelined |").unwrap();
     writeln!(out, "|---|---|---|---|---|").unwrap();
-    for row in &API_TABLE {
+    for row in APIS {
         let order = match row.ordering {
             OrderingClass::OnDispatch => "yes",
             OrderingClass::OnReply => "no",
@@ -283,14 +270,18 @@ fn document() -> String {
             ),
         };
         let (key, name) = (row.key.code(), row.name);
-        let (versions, flexible) = (versions(row), row.flexible_from);
+        let versions = versions(row);
+        let flexible = match row.decoded.contains(row.flexible_from) {
+            true => row.flexible_from.to_string(),
+            false => "none".to_owned(),
+        };
         writeln!(
             out,
             "| {key} | {name} | {versions}{advertised} | {flexible} | {order} |"
         )
         .unwrap();
     }
-    for row in &API_TABLE {
+    for row in APIS {
         writeln!(out, "\n### {} ({})\n", row.name, row.key.code()).unwrap();
         writeln!(out, "{}", prose(row)).unwrap();
     }
@@ -311,13 +302,13 @@ fn document() -> String {
 
 #[test]
 fn every_api_of_kafka_is_built_or_has_a_reason() {
-    let built = API_TABLE.iter().map(|row| row.key.code());
+    let built = APIS.iter().map(|row| row.key.code());
     let explained = ABSENT.iter().map(|absent| absent.key);
     let known: BTreeSet<i16> = built.chain(explained).collect();
     let gone = |key: &i16| GONE_OR_UNSTABLE.contains(key);
     let expected: BTreeSet<i16> = (0..=LAST_KEY).filter(|key| !gone(key)).collect();
     assert_eq!(known, expected);
-    assert_eq!(API_TABLE.len() + ABSENT.len(), known.len(), "one is both");
+    assert_eq!(APIS.len() + ABSENT.len(), known.len(), "one is both");
     assert!(ABSENT.is_sorted_by_key(|absent| absent.key));
 }
 

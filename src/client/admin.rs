@@ -21,7 +21,7 @@ use crate::protocol::messages::{
     CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest,
     ListOffsetsRequest, MetadataRequest, TopicName,
 };
-use crate::protocol::{ApiKey, StrBytes, from_uuid};
+use crate::protocol::{Api, StrBytes, from_uuid};
 use crate::types::{ErrorCode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 
 /// The offset of a DeleteRecords request that means all that may be read.
@@ -123,7 +123,7 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.version(ApiKey::CreateTopics, i16::MAX)?;
+                let version = connection.api_version(Api::CreateTopics, i16::MAX)?;
                 let response = connection.call(version, request).await?;
                 let codes = response.topics.iter().map(|topic| topic.error_code);
                 check_controller("CreateTopics request", codes)?;
@@ -155,7 +155,7 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.version(ApiKey::DeleteTopics, i16::MAX)?;
+                let version = connection.api_version(Api::DeleteTopics, i16::MAX)?;
                 let mut request = DeleteTopicsRequest::default()
                     .with_timeout_ms(millis(self.client.options().request_timeout));
                 let wanted = names.iter().map(|name| topic_name(name));
@@ -198,7 +198,7 @@ impl Admin {
     pub async fn describe_cluster(&self) -> Result<ClusterView, ClientError> {
         self.read(|| async move {
             let connection = self.client.any_connection().await?;
-            let Ok(version) = connection.version(ApiKey::DescribeCluster, i16::MAX) else {
+            let Ok(version) = connection.api_version(Api::DescribeCluster, i16::MAX) else {
                 return self.metadata(Some(&[])).await;
             };
             let request = DescribeClusterRequest::default();
@@ -266,7 +266,7 @@ impl Admin {
         found: &mut BTreeMap<PartitionIndex, Offset>,
     ) -> Result<(), ClientError> {
         let connection = self.client.connection(leader).await?;
-        let version = connection.version(ApiKey::ListOffsets, i16::MAX)?;
+        let version = connection.api_version(Api::ListOffsets, i16::MAX)?;
         let partitions = specs.iter().map(|(partition, spec)| {
             ListOffsetsPartition::default()
                 .with_partition_index(*partition)
@@ -339,7 +339,7 @@ impl Admin {
         before: &[(PartitionIndex, Option<Offset>)],
     ) -> Result<BTreeMap<PartitionIndex, Result<Offset, ClientError>>, ClientError> {
         let connection = self.client.connection(leader).await?;
-        let version = connection.version(ApiKey::DeleteRecords, i16::MAX)?;
+        let version = connection.api_version(Api::DeleteRecords, i16::MAX)?;
         let partitions = before.iter().map(|&(partition, offset)| {
             DeleteRecordsPartition::default()
                 .with_partition_index(partition)
@@ -370,7 +370,7 @@ impl Admin {
     async fn metadata(&self, names: Option<&[&str]>) -> Result<ClusterView, ClientError> {
         self.read(|| async move {
             let connection = self.client.any_connection().await?;
-            let version = connection.version(ApiKey::Metadata, i16::MAX)?;
+            let version = connection.api_version(Api::Metadata, i16::MAX)?;
             // In version 0 an empty list means all topics, and there is no null.
             let topics = match names {
                 None => (version == 0).then(Vec::new),

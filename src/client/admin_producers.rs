@@ -2,7 +2,7 @@
 
 use super::admin::{Admin, leader_of, topic_name};
 use super::error::ClientError;
-use crate::protocol::ApiKey;
+use crate::protocol::Api;
 use crate::protocol::messages::DescribeProducersRequest;
 use crate::protocol::messages::describe_producers_request::TopicRequest;
 use crate::protocol::messages::describe_producers_response::ProducerState;
@@ -41,7 +41,7 @@ impl Admin {
             .read(|| async move {
                 let leader = leader_of(&self.client.view(), topic, partition)?;
                 let connection = self.client.connection(leader).await?;
-                let version = connection.version(ApiKey::DescribeProducers, i16::MAX)?;
+                let version = connection.api_version(Api::DescribeProducers, i16::MAX)?;
                 let response = connection.call(version, request).await?;
                 let mut partitions = response
                     .topics

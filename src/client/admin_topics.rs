@@ -12,7 +12,7 @@ use crate::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult
 use crate::protocol::messages::{
     CreatePartitionsRequest, DeleteTopicsRequest, DescribeLogDirsRequest,
 };
-use crate::protocol::{ApiKey, from_uuid, to_uuid};
+use crate::protocol::{Api, from_uuid, to_uuid};
 use crate::types::{ErrorCode, NodeId, Offset, TopicId, TopicPartition};
 
 /// A log directory of a broker.
@@ -72,7 +72,7 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.version(ApiKey::CreatePartitions, i16::MAX)?;
+                let version = connection.api_version(Api::CreatePartitions, i16::MAX)?;
                 let response = connection.call(version, request).await?;
                 let codes = response.results.iter().map(|topic| topic.error_code);
                 check_controller("CreatePartitions request", codes)?;
@@ -123,9 +123,9 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.version(ApiKey::DeleteTopics, i16::MAX)?;
+                let version = connection.api_version(Api::DeleteTopics, i16::MAX)?;
                 if version < DELETE_TOPICS_STATES_FROM {
-                    return Err(connection.lacks(ApiKey::DeleteTopics));
+                    return Err(connection.lacks(Api::DeleteTopics));
                 }
                 let response = connection.call(version, request).await?;
                 let codes = response.responses.iter().map(|topic| topic.error_code);
@@ -159,7 +159,7 @@ impl Admin {
         let response = self
             .read(|| async move {
                 let connection = self.client.connection(broker).await?;
-                let version = connection.version(ApiKey::DescribeLogDirs, i16::MAX)?;
+                let version = connection.api_version(Api::DescribeLogDirs, i16::MAX)?;
                 let response = connection.call(version, request).await?;
                 let subject = || format!("log directories of broker {broker}");
                 ClientError::check(response.error_code, subject, None)?;

@@ -10,7 +10,7 @@ use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use crate::protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
-use crate::protocol::{ApiKey, StrBytes};
+use crate::protocol::{Api, StrBytes};
 use crate::types::NodeId;
 
 /// What has settings.
@@ -115,7 +115,7 @@ impl Admin {
         let response = self
             .read(|| async move {
                 let connection = self.connection_for(target).await?;
-                let version = connection.version(ApiKey::DescribeConfigs, i16::MAX)?;
+                let version = connection.api_version(Api::DescribeConfigs, i16::MAX)?;
                 let mut request = request.clone();
                 request.include_documentation = version >= 3;
                 connection.call(version, &request).await
@@ -157,7 +157,7 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.connection_for(target).await?;
-                let version = connection.version(ApiKey::IncrementalAlterConfigs, i16::MAX)?;
+                let version = connection.api_version(Api::IncrementalAlterConfigs, i16::MAX)?;
                 connection.call(version, request).await
             })
             .await?;

@@ -23,7 +23,7 @@ use crate::io::{
 use crate::protocol::layout::Versions;
 use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::protocol::{
-    ApiKey, EncodeError, FRAME_PREFIX_SIZE, StrBytes, decode_response, encode_request,
+    Api, ApiKey, FRAME_PREFIX_SIZE, StrBytes, Unencodable, decode_response, encode_request_frame,
     leading_throttle_time_ms, response_correlation_id, response_frame_size,
 };
 use crate::types::{ErrorCode, Monotonic};
@@ -48,7 +48,7 @@ pub struct Connection {
 /// Closes the connection when the user's last clone goes, while its tasks still hold [`Shared`].
 struct Handle {
     shared: Rc<Shared>,
-    versions: Vec<(ApiKey, Versions)>,
+    versions: Vec<(Api, Versions)>,
 }
 
 impl Drop for Handle {
@@ -90,7 +90,7 @@ struct Outgoing {
 
 struct InFlight {
     correlation_id: i32,
-    api: ApiKey,
+    api: Api,
     timeout: Duration,
     deadline: Monotonic,
     answer: OneshotSender<Result<Bytes, ClientError>>,
@@ -175,8 +175,13 @@ impl Connection {
         self.handle.shared.state.borrow().ended.clone()
     }
 
-    /// The newest version of `api` that both sides speak and that is at most `max`.
+    /// [`Connection::api_version`] for an [`ApiKey`].
     pub fn version(&self, api: ApiKey, max: i16) -> Result<i16, ClientError> {
+        self.api_version(api.into(), max)
+    }
+
+    /// Returns the newest version of `api` that both sides support and that is at most `max`.
+    pub fn api_version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
         let ours = api.row().decoded;
         let theirs = self.handle.versions.iter().find(|(key, _)| *key == api);
         let newest = theirs.map(|(_, theirs)| {
@@ -188,15 +193,12 @@ impl Connection {
 
     /// Returns the newest version of request `R` that both sides support, up to `max`.
     pub(super) fn version_of<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
-        self.version(api_of::<R>(), max)
+        self.api_version(Api::of::<R>(), max)
     }
 
     /// That the broker has no version of an API in which what is to be said can be said.
-    pub(super) fn lacks(&self, api: ApiKey) -> ClientError {
-        ClientError::UnsupportedApi {
-            peer: self.peer(),
-            api,
-        }
+    pub(super) fn lacks(&self, api: Api) -> ClientError {
+        ClientError::unsupported_api(self.peer(), api)
     }
 
     /// Sends a request and waits for its answer, within `request.timeout.ms`. Waits for a free
@@ -219,9 +221,9 @@ impl Connection {
     ) -> Result<R::Response, ClientError> {
         let shared = &self.handle.shared;
         let slot = shared.slots.acquire(1).await;
-        let api = api_of::<R>();
+        let api = Api::of::<R>();
         let answer = shared.send(slot, api, timeout, |correlation_id, client_id| {
-            let frame = encode_request(version, correlation_id, Some(client_id), request)?;
+            let frame = encode_request_frame(version, correlation_id, Some(client_id), request)?;
             Ok(vec![frame])
         })?;
         self.decode::<R>(version, answer.await?)
@@ -238,7 +240,7 @@ impl Connection {
 
     /// Honors the `throttle_time_ms` of a response. [`Connection::decode`] does this for every API
     /// except Produce.
-    pub(super) fn throttle(&self, api: ApiKey, version: i16, throttle_time_ms: i32) {
+    pub(super) fn throttle(&self, api: Api, version: i16, throttle_time_ms: i32) {
         self.handle.shared.throttle(api, version, throttle_time_ms);
     }
 
@@ -257,9 +259,9 @@ impl Connection {
     pub(super) fn send(
         &self,
         slot: Permit,
-        api: ApiKey,
+        api: Api,
         timeout: Duration,
-        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, EncodeError>,
+        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
     ) -> Result<Answer, ClientError> {
         self.handle.shared.send(slot, api, timeout, encode)
     }
@@ -267,7 +269,7 @@ impl Connection {
     /// Queues a request that has no answer (Produce with acks=0); completes when it is written.
     pub(super) fn send_unanswered(
         &self,
-        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, EncodeError>,
+        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
     ) -> Result<OneshotReceiver<()>, ClientError> {
         let shared = &self.handle.shared;
         let (sender, receiver) = oneshot();
@@ -299,9 +301,9 @@ impl Shared {
     fn send(
         self: &Rc<Self>,
         slot: Permit,
-        api: ApiKey,
+        api: Api,
         timeout: Duration,
-        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, EncodeError>,
+        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
     ) -> Result<Answer, ClientError> {
         let (sender, receiver) = oneshot();
         let deadline = self.throttled_until().unwrap_or(self.reactor.now()) + timeout;
@@ -327,7 +329,7 @@ impl Shared {
 
     fn enqueue(
         &self,
-        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, EncodeError>,
+        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
         in_flight: impl FnOnce(i32) -> Option<InFlight>,
         written: Option<OneshotSender<()>>,
     ) -> Result<(), ClientError> {
@@ -347,22 +349,18 @@ impl Shared {
     }
 
     fn decode<R: Request>(&self, version: i16, frame: Bytes) -> Result<R::Response, ClientError> {
-        let api = api_of::<R>();
+        let api = Api::of::<R>();
         if let Some(throttle_time_ms) = leading_throttle_time_ms(api, version, &frame) {
             self.throttle(api, version, throttle_time_ms);
         }
         decode_response::<R>(version, frame).map_err(|fault| {
-            let error = ClientError::Malformed {
-                peer: Arc::clone(&self.peer),
-                api,
-                reason: fault.to_string().into(),
-            };
+            let error = ClientError::malformed(Arc::clone(&self.peer), api, &fault.to_string());
             self.end(error.clone());
             error
         })
     }
 
-    fn throttle(&self, api: ApiKey, version: i16, throttle_time_ms: i32) {
+    fn throttle(&self, api: Api, version: i16, throttle_time_ms: i32) {
         let wait_time = throttle::wait_time(api, version, throttle_time_ms);
         if wait_time.is_zero() {
             return;
@@ -454,10 +452,6 @@ impl Future for Answer {
     }
 }
 
-fn api_of<R: Request>() -> ApiKey {
-    ApiKey::from_code(R::KEY).unwrap_or_else(|| panic!("API key {} is not in the table", R::KEY))
-}
-
 async fn read_loop(shared: Rc<Shared>, mut reader: Reader) {
     let mut buffer = BytesMut::new();
     let mut missing = 0;
@@ -533,15 +527,15 @@ async fn watch_deadlines(shared: Rc<Shared>) {
         // the broker could not know it.
         shared.closer.abort();
         let peer = Arc::clone(&shared.peer);
-        shared.end(ClientError::RequestTimeout { peer, api, timeout });
+        shared.end(ClientError::request_timeout(peer, api, timeout));
         return;
     }
 }
 
 /// Asks for the broker's versions in our newest version, and if that is too new for it in the one
 /// that its refusal names (KIP-511).
-async fn handshake(shared: &Rc<Shared>) -> Result<Vec<(ApiKey, Versions)>, ClientError> {
-    let api = ApiKey::ApiVersions;
+async fn handshake(shared: &Rc<Shared>) -> Result<Vec<(Api, Versions)>, ClientError> {
+    let api = Api::ApiVersions;
     let mut version = api.row().decoded.max;
     let (answer_version, frame) = loop {
         let frame = ask_versions(shared, version).await?;
@@ -555,7 +549,7 @@ async fn handshake(shared: &Rc<Shared>) -> Result<Vec<(ApiKey, Versions)>, Clien
         }
         if version == 0 {
             let peer = Arc::clone(&shared.peer);
-            return Err(ClientError::UnsupportedApi { peer, api });
+            return Err(ClientError::unsupported_api(peer, api));
         }
         // The refusal is in version 0, whatever was asked.
         let refusal = shared.decode::<ApiVersionsRequest>(0, frame)?;
@@ -581,10 +575,10 @@ async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, Client
     let timeout = shared.request_timeout;
     let answer = shared.send(
         slot,
-        ApiKey::ApiVersions,
+        Api::ApiVersions,
         timeout,
         |correlation_id, client_id| {
-            Ok(vec![encode_request(
+            Ok(vec![encode_request_frame(
                 version,
                 correlation_id,
                 Some(client_id),
@@ -595,11 +589,11 @@ async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, Client
     answer.await
 }
 
-fn versions_of(response: &ApiVersionsResponse) -> Vec<(ApiKey, Versions)> {
+fn versions_of(response: &ApiVersionsResponse) -> Vec<(Api, Versions)> {
     let listed = response.api_keys.iter();
     listed
         .filter_map(|listed| {
-            let key = ApiKey::from_code(listed.api_key)?;
+            let key = Api::from_code(listed.api_key)?;
             Some((key, Versions::new(listed.min_version, listed.max_version)))
         })
         .collect()

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::protocol::ApiKey;
+use crate::protocol::{Api, ApiKey};
 use crate::types::{ErrorCode, NodeId};
 
 /// An error of the client. Cheap to clone: one broken connection fails all that is in flight on it.
+///
+/// For an [`Api`] without an [`ApiKey`], `Connection` takes the place of `RequestTimeout` and
+/// `Malformed`, and `Broker` with UNSUPPORTED_VERSION takes the place of `UnsupportedApi`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
     /// No address of the list could be connected to.
@@ -99,6 +102,43 @@ impl ClientError {
         match self {
             ClientError::Broker { code, .. } => Some(*code),
             _ => None,
+        }
+    }
+
+    pub(super) fn request_timeout(peer: Arc<str>, api: Api, timeout: Duration) -> ClientError {
+        match ApiKey::from_code(api.code()) {
+            Some(api) => ClientError::RequestTimeout { peer, api, timeout },
+            None => ClientError::Connection {
+                peer,
+                reason: format!("no response to {api} within {} ms", timeout.as_millis()).into(),
+            },
+        }
+    }
+
+    pub(super) fn unsupported_api(peer: Arc<str>, api: Api) -> ClientError {
+        match ApiKey::from_code(api.code()) {
+            Some(api) => ClientError::UnsupportedApi { peer, api },
+            None => ClientError::Broker {
+                subject: peer,
+                code: ErrorCode::UnsupportedVersion,
+                message: Some(
+                    format!("it has no version of {api} that this client can use").into(),
+                ),
+            },
+        }
+    }
+
+    pub(super) fn malformed(peer: Arc<str>, api: Api, reason: &str) -> ClientError {
+        match ApiKey::from_code(api.code()) {
+            Some(api) => ClientError::Malformed {
+                peer,
+                api,
+                reason: reason.into(),
+            },
+            None => ClientError::Connection {
+                peer,
+                reason: format!("malformed {api} response: {reason}").into(),
+            },
         }
     }
 

@@ -14,7 +14,7 @@ use super::options::ClientOptions;
 use crate::io::{Notify, Reactor, Semaphore};
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::{MetadataRequest, TopicName};
-use crate::protocol::{ApiKey, StrBytes};
+use crate::protocol::{Api, StrBytes};
 use crate::types::{ErrorCode, Monotonic, NodeId, PartitionIndex};
 
 /// A cluster as its clients see it. Clones share the cache and the connections for short calls.
@@ -181,7 +181,7 @@ impl Client {
 
     async fn fetch_metadata(&self) -> Result<(), ClientError> {
         let connection = self.any_connection().await?;
-        let version = connection.version(ApiKey::Metadata, i16::MAX)?;
+        let version = connection.api_version(Api::Metadata, i16::MAX)?;
         let wanted: Vec<Arc<str>> = self.inner.wanted.borrow().keys().cloned().collect();
         let topics = wanted.iter().map(|name| {
             let name = StrBytes::from_string(name.to_string());

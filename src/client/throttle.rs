@@ -6,27 +6,34 @@
 
 use std::time::Duration;
 
-use crate::protocol::ApiKey;
+use crate::protocol::Api;
 
 /// The longest wait that one response can impose.
 pub(super) const THROTTLE_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// Returns how long the client must wait after a response that reports `throttle_time_ms`.
-pub(super) fn wait_time(api: ApiKey, version: i16, throttle_time_ms: i32) -> Duration {
+pub(super) fn wait_time(api: Api, version: i16, throttle_time_ms: i32) -> Duration {
     // For older versions the broker delayed the response itself, so the time has already passed.
     let first_version = match api {
-        ApiKey::Fetch => 8,
-        ApiKey::Produce | ApiKey::Metadata => 6,
-        ApiKey::ListOffsets | ApiKey::CreateTopics => 3,
-        ApiKey::ApiVersions
-        | ApiKey::FindCoordinator
-        | ApiKey::DeleteTopics
-        | ApiKey::DescribeConfigs => 2,
-        ApiKey::DeleteRecords
-        | ApiKey::InitProducerId
-        | ApiKey::AlterConfigs
-        | ApiKey::DescribeLogDirs
-        | ApiKey::CreatePartitions => 1,
+        Api::Fetch => 8,
+        Api::Produce | Api::Metadata => 6,
+        Api::OffsetCommit | Api::OffsetFetch => 4,
+        Api::ListOffsets | Api::CreateTopics | Api::JoinGroup => 3,
+        Api::ApiVersions
+        | Api::FindCoordinator
+        | Api::DeleteTopics
+        | Api::DescribeConfigs
+        | Api::Heartbeat
+        | Api::LeaveGroup
+        | Api::SyncGroup
+        | Api::DescribeGroups
+        | Api::ListGroups => 2,
+        Api::DeleteRecords
+        | Api::InitProducerId
+        | Api::AlterConfigs
+        | Api::DescribeLogDirs
+        | Api::CreatePartitions
+        | Api::DeleteGroups => 1,
         _ => 0,
     };
     match u64::try_from(throttle_time_ms) {

@@ -1,54 +1,170 @@
-//! The one table of APIs: which we serve, in which versions, in what order. No handlers here:
-//! `server/handlers` matches [`ApiKey`] exhaustively. What is not built is not in the table.
+//! The table of supported APIs: their versions, layouts and scheduling. `server/handlers` matches
+//! [`Api`] exhaustively.
+
+use kafka_protocol::protocol::Request;
 
 use super::layout::{self, Struct, Versions};
 
-/// An API that we serve, by Kafka's key.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-#[repr(i16)]
-pub enum ApiKey {
-    Produce = 0,
-    Fetch = 1,
-    ListOffsets = 2,
-    Metadata = 3,
-    FindCoordinator = 10,
-    ApiVersions = 18,
-    CreateTopics = 19,
-    DeleteTopics = 20,
-    DeleteRecords = 21,
-    InitProducerId = 22,
-    OffsetForLeaderEpoch = 23,
-    DescribeConfigs = 32,
-    AlterConfigs = 33,
-    DescribeLogDirs = 35,
-    CreatePartitions = 37,
-    IncrementalAlterConfigs = 44,
-    DescribeCluster = 60,
-    DescribeProducers = 61,
-    ListConfigResources = 74,
-    DescribeTopicPartitions = 75,
+/// When the next request of the same connection may start. Responses are always sent in request
+/// order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OrderingClass {
+    /// Once this request's messages are enqueued to the owner shards, so requests are pipelined.
+    OnDispatch,
+    /// Once this request is answered, because it changes what the next one sees.
+    OnReply,
 }
 
-impl ApiKey {
-    /// The API of a key on the wire; `None` for one that we do not serve.
-    pub fn from_code(code: i16) -> Option<ApiKey> {
-        API_TABLE
-            .iter()
-            .map(|row| row.key)
-            .find(|key| key.code() == code)
+/// What happens to a request in progress when its client disconnects.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum OnDisconnect {
+    /// The handler runs to its end.
+    Finish,
+    /// The handler is dropped. For requests that may wait long and only wait for their response.
+    Cancel,
+}
+
+/// A row of [`APIS`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ApiSpec {
+    pub key: Api,
+    pub name: &'static str,
+    /// What ApiVersions lists: the request's versions in Kafka 4.1.
+    pub advertised: Versions,
+    /// The versions that are decoded. Any other version closes the connection.
+    pub decoded: Versions,
+    /// The first version with compact lengths and tagged fields (KIP-482), or `i16::MAX` if there
+    /// is none.
+    pub flexible_from: i16,
+    pub ordering: OrderingClass,
+    pub on_disconnect: OnDisconnect,
+    pub request: &'static Struct,
+    pub response: &'static Struct,
+}
+
+/// The `flexible_from` of an API without flexible versions.
+const NEVER: i16 = i16::MAX;
+
+macro_rules! apis {
+    ($($name:ident = $key:literal: $min:literal..=$max:literal, $flexible_from:expr,
+        $ordering:ident, $on_disconnect:ident, $request:ident, $response:ident;)*) => {
+        /// A supported API, by Kafka's key.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        #[repr(i16)]
+        #[non_exhaustive]
+        pub enum Api {
+            $($name = $key,)*
+        }
+
+        /// Every supported API, in ascending order of keys.
+        pub static APIS: &[ApiSpec] = &[$(ApiSpec {
+            key: Api::$name,
+            name: stringify!($name),
+            advertised: advertised(Api::$name, Versions::new($min, $max)),
+            decoded: Versions::new($min, $max),
+            flexible_from: $flexible_from,
+            ordering: OrderingClass::$ordering,
+            on_disconnect: OnDisconnect::$on_disconnect,
+            request: &layout::$request,
+            response: &layout::$response,
+        },)*];
+
+        impl Api {
+            /// Returns the API with this key, or `None` if it is not supported.
+            pub const fn from_code(code: i16) -> Option<Api> {
+                match code {
+                    $($key => Some(Api::$name),)*
+                    _ => None,
+                }
+            }
+
+            /// Returns this API's row of [`APIS`].
+            pub const fn row(self) -> &'static ApiSpec {
+                enum Position {
+                    $($name,)*
+                }
+                &APIS[match self {
+                    $(Api::$name => Position::$name as usize,)*
+                }]
+            }
+        }
+    };
+}
+
+// Name = key: versions, first flexible version, ordering, on disconnect, layouts.
+apis! {
+    Produce = 0: 3..=13, 9, OnDispatch, Finish, PRODUCE_REQUEST, PRODUCE_RESPONSE;
+    Fetch = 1: 4..=18, 12, OnDispatch, Cancel, FETCH_REQUEST, FETCH_RESPONSE;
+    ListOffsets = 2: 1..=10, 6, OnDispatch, Cancel, LIST_OFFSETS_REQUEST, LIST_OFFSETS_RESPONSE;
+    // OnReply, because it may create topics.
+    Metadata = 3: 0..=13, 9, OnReply, Finish, METADATA_REQUEST, METADATA_RESPONSE;
+    OffsetCommit = 8: 2..=9, 8, OnDispatch, Finish, OFFSET_COMMIT_REQUEST, OFFSET_COMMIT_RESPONSE;
+    OffsetFetch = 9: 1..=9, 6, OnDispatch, Finish, OFFSET_FETCH_REQUEST, OFFSET_FETCH_RESPONSE;
+    FindCoordinator = 10: 0..=6, 3, OnDispatch, Finish,
+        FIND_COORDINATOR_REQUEST, FIND_COORDINATOR_RESPONSE;
+    JoinGroup = 11: 0..=9, 6, OnReply, Cancel, JOIN_GROUP_REQUEST, JOIN_GROUP_RESPONSE;
+    Heartbeat = 12: 0..=4, 4, OnDispatch, Finish, HEARTBEAT_REQUEST, HEARTBEAT_RESPONSE;
+    LeaveGroup = 13: 0..=5, 4, OnReply, Finish, LEAVE_GROUP_REQUEST, LEAVE_GROUP_RESPONSE;
+    SyncGroup = 14: 0..=5, 4, OnReply, Cancel, SYNC_GROUP_REQUEST, SYNC_GROUP_RESPONSE;
+    DescribeGroups = 15: 0..=6, 5, OnDispatch, Finish,
+        DESCRIBE_GROUPS_REQUEST, DESCRIBE_GROUPS_RESPONSE;
+    ListGroups = 16: 0..=5, 3, OnDispatch, Finish, LIST_GROUPS_REQUEST, LIST_GROUPS_RESPONSE;
+    ApiVersions = 18: 0..=4, 3, OnDispatch, Finish, API_VERSIONS_REQUEST, API_VERSIONS_RESPONSE;
+    CreateTopics = 19: 2..=7, 5, OnReply, Finish, CREATE_TOPICS_REQUEST, CREATE_TOPICS_RESPONSE;
+    DeleteTopics = 20: 1..=6, 4, OnReply, Finish, DELETE_TOPICS_REQUEST, DELETE_TOPICS_RESPONSE;
+    // OnReply, because a later read must see the new log start offset.
+    DeleteRecords = 21: 0..=2, 2, OnReply, Finish, DELETE_RECORDS_REQUEST, DELETE_RECORDS_RESPONSE;
+    InitProducerId = 22: 0..=5, 2, OnReply, Finish,
+        INIT_PRODUCER_ID_REQUEST, INIT_PRODUCER_ID_RESPONSE;
+    OffsetForLeaderEpoch = 23: 2..=4, 4, OnDispatch, Finish,
+        OFFSET_FOR_LEADER_EPOCH_REQUEST, OFFSET_FOR_LEADER_EPOCH_RESPONSE;
+    DescribeConfigs = 32: 1..=4, 4, OnDispatch, Finish,
+        DESCRIBE_CONFIGS_REQUEST, DESCRIBE_CONFIGS_RESPONSE;
+    AlterConfigs = 33: 0..=2, 2, OnReply, Finish, ALTER_CONFIGS_REQUEST, ALTER_CONFIGS_RESPONSE;
+    DescribeLogDirs = 35: 1..=4, 2, OnDispatch, Finish,
+        DESCRIBE_LOG_DIRS_REQUEST, DESCRIBE_LOG_DIRS_RESPONSE;
+    CreatePartitions = 37: 0..=3, 2, OnReply, Finish,
+        CREATE_PARTITIONS_REQUEST, CREATE_PARTITIONS_RESPONSE;
+    DeleteGroups = 42: 0..=2, 2, OnReply, Finish, DELETE_GROUPS_REQUEST, DELETE_GROUPS_RESPONSE;
+    IncrementalAlterConfigs = 44: 0..=1, 1, OnReply, Finish,
+        INCREMENTAL_ALTER_CONFIGS_REQUEST, INCREMENTAL_ALTER_CONFIGS_RESPONSE;
+    OffsetDelete = 47: 0..=0, NEVER, OnReply, Finish, OFFSET_DELETE_REQUEST, OFFSET_DELETE_RESPONSE;
+    DescribeCluster = 60: 0..=2, 0, OnDispatch, Finish,
+        DESCRIBE_CLUSTER_REQUEST, DESCRIBE_CLUSTER_RESPONSE;
+    DescribeProducers = 61: 0..=0, 0, OnDispatch, Finish,
+        DESCRIBE_PRODUCERS_REQUEST, DESCRIBE_PRODUCERS_RESPONSE;
+    ConsumerGroupHeartbeat = 68: 0..=1, 0, OnReply, Finish,
+        CONSUMER_GROUP_HEARTBEAT_REQUEST, CONSUMER_GROUP_HEARTBEAT_RESPONSE;
+    ConsumerGroupDescribe = 69: 0..=1, 0, OnDispatch, Finish,
+        CONSUMER_GROUP_DESCRIBE_REQUEST, CONSUMER_GROUP_DESCRIBE_RESPONSE;
+    ListConfigResources = 74: 0..=1, 0, OnDispatch, Finish,
+        LIST_CONFIG_RESOURCES_REQUEST, LIST_CONFIG_RESOURCES_RESPONSE;
+    DescribeTopicPartitions = 75: 0..=0, 0, OnDispatch, Finish,
+        DESCRIBE_TOPIC_PARTITIONS_REQUEST, DESCRIBE_TOPIC_PARTITIONS_RESPONSE;
+}
+
+/// librdkafka needs Produce to be advertised from version 0 (KAFKA-18659).
+const fn advertised(api: Api, decoded: Versions) -> Versions {
+    match api {
+        Api::Produce => Versions::new(0, decoded.max),
+        _ => decoded,
+    }
+}
+
+impl Api {
+    /// Returns the API of a request type.
+    ///
+    /// # Panics
+    /// If the API is not supported.
+    pub fn of<R: Request>() -> Api {
+        Api::from_code(R::KEY).unwrap_or_else(|| panic!("API key {} is not in the table", R::KEY))
     }
 
     /// The key on the wire.
     pub const fn code(self) -> i16 {
         self as i16
-    }
-
-    /// What the table says of it.
-    pub fn row(self) -> &'static ApiRow {
-        API_TABLE
-            .iter()
-            .find(|row| row.key == self)
-            .expect("every ApiKey has a row")
     }
 
     /// Kafka's name.
@@ -57,40 +173,13 @@ impl ApiKey {
     }
 }
 
-impl std::fmt::Display for ApiKey {
+impl std::fmt::Display for Api {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.name())
     }
 }
 
-/// When the next request of the same connection may start. Replies leave in the order of the
-/// requests in any case.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OrderingClass {
-    /// Once this one's messages are enqueued to the owner cores: five requests in flight stay five
-    /// in flight.
-    OnDispatch,
-    /// Once this one is answered: it changes what the next one sees.
-    OnReply,
-}
-
-/// One API.
-#[derive(Debug)]
-pub struct ApiRow {
-    pub key: ApiKey,
-    pub name: &'static str,
-    /// What ApiVersions lists: the request's versions in Kafka 4.1.
-    pub advertised: Versions,
-    /// What is really decoded; an advertised version outside closes the connection.
-    pub decoded: Versions,
-    /// The first version with compact lengths and tagged fields (KIP-482), of request and response.
-    pub flexible_from: i16,
-    pub ordering: OrderingClass,
-    pub request: &'static Struct,
-    pub response: &'static Struct,
-}
-
-impl ApiRow {
+impl ApiSpec {
     /// Whether bodies of this version have compact lengths and tagged fields.
     pub fn is_flexible(&self, version: i16) -> bool {
         version >= self.flexible_from
@@ -101,218 +190,9 @@ impl ApiRow {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
-    /// Version of the response header: 1 has tagged fields. ApiVersions stays at 0, for the client
-    /// cannot know yet what the broker speaks (KIP-511).
+    /// Version of the response header: 1 has tagged fields. ApiVersions stays at 0, because the
+    /// client does not know the broker's versions yet (KIP-511).
     pub fn response_header_version(&self, version: i16) -> i16 {
-        i16::from(self.is_flexible(version) && self.key != ApiKey::ApiVersions)
+        i16::from(self.is_flexible(version) && self.key != Api::ApiVersions)
     }
 }
-
-use OrderingClass::{OnDispatch, OnReply};
-
-/// In ascending order of keys, as ApiVersions lists them.
-pub static API_TABLE: [ApiRow; 20] = [
-    ApiRow {
-        key: ApiKey::Produce,
-        name: "Produce",
-        // librdkafka wants to see 0 (KAFKA-18659); a request of 0-2 closes the connection.
-        advertised: Versions::new(0, 13),
-        decoded: Versions::new(3, 13),
-        flexible_from: 9,
-        ordering: OnDispatch,
-        request: &layout::PRODUCE_REQUEST,
-        response: &layout::PRODUCE_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::Fetch,
-        name: "Fetch",
-        advertised: Versions::new(4, 18),
-        decoded: Versions::new(4, 18),
-        flexible_from: 12,
-        ordering: OnDispatch,
-        request: &layout::FETCH_REQUEST,
-        response: &layout::FETCH_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::ListOffsets,
-        name: "ListOffsets",
-        advertised: Versions::new(1, 10),
-        decoded: Versions::new(1, 10),
-        flexible_from: 6,
-        ordering: OnDispatch,
-        request: &layout::LIST_OFFSETS_REQUEST,
-        response: &layout::LIST_OFFSETS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::Metadata,
-        name: "Metadata",
-        advertised: Versions::new(0, 13),
-        decoded: Versions::new(0, 13),
-        flexible_from: 9,
-        // It may create topics.
-        ordering: OnReply,
-        request: &layout::METADATA_REQUEST,
-        response: &layout::METADATA_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::FindCoordinator,
-        name: "FindCoordinator",
-        advertised: Versions::new(0, 6),
-        decoded: Versions::new(0, 6),
-        flexible_from: 3,
-        ordering: OnDispatch,
-        request: &layout::FIND_COORDINATOR_REQUEST,
-        response: &layout::FIND_COORDINATOR_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::ApiVersions,
-        name: "ApiVersions",
-        advertised: Versions::new(0, 4),
-        decoded: Versions::new(0, 4),
-        flexible_from: 3,
-        ordering: OnDispatch,
-        request: &layout::API_VERSIONS_REQUEST,
-        response: &layout::API_VERSIONS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::CreateTopics,
-        name: "CreateTopics",
-        advertised: Versions::new(2, 7),
-        decoded: Versions::new(2, 7),
-        flexible_from: 5,
-        ordering: OnReply,
-        request: &layout::CREATE_TOPICS_REQUEST,
-        response: &layout::CREATE_TOPICS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::DeleteTopics,
-        name: "DeleteTopics",
-        advertised: Versions::new(1, 6),
-        decoded: Versions::new(1, 6),
-        flexible_from: 4,
-        ordering: OnReply,
-        request: &layout::DELETE_TOPICS_REQUEST,
-        response: &layout::DELETE_TOPICS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::DeleteRecords,
-        name: "DeleteRecords",
-        advertised: Versions::new(0, 2),
-        decoded: Versions::new(0, 2),
-        flexible_from: 2,
-        // A read behind it must find the new start.
-        ordering: OnReply,
-        request: &layout::DELETE_RECORDS_REQUEST,
-        response: &layout::DELETE_RECORDS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::InitProducerId,
-        name: "InitProducerId",
-        advertised: Versions::new(0, 5),
-        decoded: Versions::new(0, 5),
-        flexible_from: 2,
-        ordering: OnReply,
-        request: &layout::INIT_PRODUCER_ID_REQUEST,
-        response: &layout::INIT_PRODUCER_ID_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::OffsetForLeaderEpoch,
-        name: "OffsetForLeaderEpoch",
-        advertised: Versions::new(2, 4),
-        decoded: Versions::new(2, 4),
-        flexible_from: 4,
-        ordering: OnDispatch,
-        request: &layout::OFFSET_FOR_LEADER_EPOCH_REQUEST,
-        response: &layout::OFFSET_FOR_LEADER_EPOCH_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::DescribeConfigs,
-        name: "DescribeConfigs",
-        advertised: Versions::new(1, 4),
-        decoded: Versions::new(1, 4),
-        flexible_from: 4,
-        ordering: OnDispatch,
-        request: &layout::DESCRIBE_CONFIGS_REQUEST,
-        response: &layout::DESCRIBE_CONFIGS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::AlterConfigs,
-        name: "AlterConfigs",
-        advertised: Versions::new(0, 2),
-        decoded: Versions::new(0, 2),
-        flexible_from: 2,
-        ordering: OnReply,
-        request: &layout::ALTER_CONFIGS_REQUEST,
-        response: &layout::ALTER_CONFIGS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::DescribeLogDirs,
-        name: "DescribeLogDirs",
-        advertised: Versions::new(1, 4),
-        decoded: Versions::new(1, 4),
-        flexible_from: 2,
-        ordering: OnDispatch,
-        request: &layout::DESCRIBE_LOG_DIRS_REQUEST,
-        response: &layout::DESCRIBE_LOG_DIRS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::CreatePartitions,
-        name: "CreatePartitions",
-        advertised: Versions::new(0, 3),
-        decoded: Versions::new(0, 3),
-        flexible_from: 2,
-        ordering: OnReply,
-        request: &layout::CREATE_PARTITIONS_REQUEST,
-        response: &layout::CREATE_PARTITIONS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::IncrementalAlterConfigs,
-        name: "IncrementalAlterConfigs",
-        advertised: Versions::new(0, 1),
-        decoded: Versions::new(0, 1),
-        flexible_from: 1,
-        ordering: OnReply,
-        request: &layout::INCREMENTAL_ALTER_CONFIGS_REQUEST,
-        response: &layout::INCREMENTAL_ALTER_CONFIGS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::DescribeCluster,
-        name: "DescribeCluster",
-        advertised: Versions::new(0, 2),
-        decoded: Versions::new(0, 2),
-        flexible_from: 0,
-        ordering: OnDispatch,
-        request: &layout::DESCRIBE_CLUSTER_REQUEST,
-        response: &layout::DESCRIBE_CLUSTER_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::DescribeProducers,
-        name: "DescribeProducers",
-        advertised: Versions::new(0, 0),
-        decoded: Versions::new(0, 0),
-        flexible_from: 0,
-        ordering: OnDispatch,
-        request: &layout::DESCRIBE_PRODUCERS_REQUEST,
-        response: &layout::DESCRIBE_PRODUCERS_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::ListConfigResources,
-        name: "ListConfigResources",
-        advertised: Versions::new(0, 1),
-        decoded: Versions::new(0, 1),
-        flexible_from: 0,
-        ordering: OnDispatch,
-        request: &layout::LIST_CONFIG_RESOURCES_REQUEST,
-        response: &layout::LIST_CONFIG_RESOURCES_RESPONSE,
-    },
-    ApiRow {
-        key: ApiKey::DescribeTopicPartitions,
-        name: "DescribeTopicPartitions",
-        advertised: Versions::new(0, 0),
-        decoded: Versions::new(0, 0),
-        flexible_from: 0,
-        ordering: OnDispatch,
-        request: &layout::DESCRIBE_TOPIC_PARTITIONS_REQUEST,
-        response: &layout::DESCRIBE_TOPIC_PARTITIONS_RESPONSE,
-    },
-];

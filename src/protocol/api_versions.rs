@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::StrBytes;
-use super::api::{API_TABLE, ApiKey};
+use super::api::{APIS, Api};
 use super::frame::FRAME_PREFIX_SIZE;
 use super::messages::ApiVersionsResponse;
 use super::messages::api_versions_response::{
@@ -22,6 +22,12 @@ pub struct Feature {
 
 /// What a single broker of Kafka 4.1 says. A feature is listed when what it stands for is built.
 pub const FEATURES: &[Feature] = &[
+    Feature {
+        name: "group.version",
+        level_min: 0,
+        level_max: 1,
+        finalized_level: 1,
+    },
     Feature {
         name: "kraft.version",
         level_min: 0,
@@ -45,8 +51,7 @@ const ZERO_LEVEL_VERSION_MIN: i16 = 4;
 /// left at their defaults.
 pub fn api_versions_response(version: i16, finalized_epoch: i64) -> ApiVersionsResponse {
     let response = ApiVersionsResponse::default().with_api_keys(
-        API_TABLE
-            .iter()
+        APIS.iter()
             .map(|row| {
                 ApiVersion::default()
                     .with_api_key(row.key.code())
@@ -55,7 +60,7 @@ pub fn api_versions_response(version: i16, finalized_epoch: i64) -> ApiVersionsR
             })
             .collect(),
     );
-    if !ApiKey::ApiVersions.row().is_flexible(version) {
+    if !Api::ApiVersions.row().is_flexible(version) {
         return response;
     }
     let is_listed = |feature: &&Feature| version >= ZERO_LEVEL_VERSION_MIN || feature.level_min > 0;
@@ -83,7 +88,7 @@ pub fn api_versions_response(version: i16, finalized_epoch: i64) -> ApiVersionsR
 pub fn unknown_version_reply(correlation_id: i32) -> Bytes {
     const BODY_SIZE: usize = 2 + 4 + 6;
     const HEADER_SIZE: usize = 4;
-    let row = ApiKey::ApiVersions.row();
+    let row = Api::ApiVersions.row();
     let mut frame = BytesMut::with_capacity(FRAME_PREFIX_SIZE + HEADER_SIZE + BODY_SIZE);
     frame.put_i32((HEADER_SIZE + BODY_SIZE) as i32);
     frame.put_i32(correlation_id);

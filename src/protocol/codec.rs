@@ -4,27 +4,26 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 
-use super::api::ApiKey;
-use super::frame::{FRAME_PREFIX_SIZE, RequestHeader, response_body_position};
+use super::api::Api;
+use super::frame::{FRAME_PREFIX_SIZE, Header, response_body_position};
 use super::layout::Struct;
-use super::length_check::{
-    MalformedFrame, STRING_SIZE_MAX, check_own, check_request, check_response,
-};
+use super::length_check::{MalformedFrame, STRING_SIZE_MAX, check_own};
 
 /// A message that cannot be said in this version: a field is set that the version does not have,
 /// or is null where it may not be, or a string or frame is too long. A mistake of ours; the
 /// connection is closed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot encode {key} version {version}: {reason}")]
-pub struct EncodeError {
-    pub key: ApiKey,
+#[non_exhaustive]
+pub struct Unencodable {
+    pub key: Api,
     pub version: i16,
     pub reason: String,
 }
 
-impl EncodeError {
-    pub(super) fn new(key: ApiKey, version: i16, reason: impl ToString) -> EncodeError {
-        EncodeError {
+impl Unencodable {
+    pub(super) fn new(key: Api, version: i16, reason: impl ToString) -> Unencodable {
+        Unencodable {
             key,
             version,
             reason: reason.to_string(),
@@ -32,43 +31,44 @@ impl EncodeError {
     }
 }
 
-/// Checks and decodes a request body. Strings and records are slices of `body`.
-/// `R` must be the API of the header (assertion).
-pub fn decode_request<R: Request>(
-    header: &RequestHeader,
-    body: Bytes,
-) -> Result<R, MalformedFrame> {
-    check_request(header.api_key, header.api_version, body)?.decode_request()
-}
+impl Header {
+    /// Checks and decodes the request's body. Strings and records are slices of `body`.
+    /// `R` must be the header's API (assertion).
+    pub fn decode_request<R: Request>(&self, body: Bytes) -> Result<R, MalformedFrame> {
+        self.api_key
+            .check_request(self.api_version, body)?
+            .decode_request()
+    }
 
-/// A whole response frame to the request with this header.
-/// `response` must be of the header's API (assertion, as far as header versions tell).
-pub fn encode_response<T: Encodable + HeaderVersion>(
-    header: &RequestHeader,
-    response: &T,
-) -> Result<Bytes, EncodeError> {
-    let (key, version) = (header.api_key, header.api_version);
-    debug_assert_eq!(
-        T::header_version(version),
-        key.row().response_header_version(version),
-        "response of another API than {key}"
-    );
-    encode_frame(key, version, key.row().response, response, |size| {
-        let mut frame = BytesMut::with_capacity(FRAME_PREFIX_SIZE + 5 + size);
-        put_response_header(&mut frame, key, version, header.correlation_id);
-        frame
-    })
+    /// Returns the whole response frame for this request.
+    /// `response` must be of the header's API (assertion, as far as header versions tell).
+    pub fn encode_response<T: Encodable + HeaderVersion>(
+        &self,
+        response: &T,
+    ) -> Result<Bytes, Unencodable> {
+        let (key, version) = (self.api_key, self.api_version);
+        debug_assert_eq!(
+            T::header_version(version),
+            key.row().response_header_version(version),
+            "response of another API than {key}"
+        );
+        encode_frame(key, version, key.row().response, response, |size| {
+            let mut frame = BytesMut::with_capacity(FRAME_PREFIX_SIZE + 5 + size);
+            put_response_header(&mut frame, key, version, self.correlation_id);
+            frame
+        })
+    }
 }
 
 /// A whole request frame. `R` must be an API of the table, `version` one that it decodes
 /// (assertions).
-pub fn encode_request<R: Request>(
+pub fn encode_request_frame<R: Request>(
     version: i16,
     correlation_id: i32,
     client_id: Option<&str>,
     request: &R,
-) -> Result<Bytes, EncodeError> {
-    let key = api_of::<R>();
+) -> Result<Bytes, Unencodable> {
+    let key = Api::of::<R>();
     encode_frame(key, version, key.row().request, request, |size| {
         let client_id_size = client_id.map_or(0, str::len);
         let mut frame = BytesMut::with_capacity(FRAME_PREFIX_SIZE + 11 + client_id_size + size);
@@ -82,27 +82,24 @@ pub fn decode_response<R: Request>(
     version: i16,
     frame: Bytes,
 ) -> Result<R::Response, MalformedFrame> {
-    let key = api_of::<R>();
+    let key = Api::of::<R>();
     let position = response_body_position(key, version, &frame)?;
-    check_response(key, version, frame.slice(position..))?.decode_response::<R>()
-}
-
-fn api_of<R: Request>() -> ApiKey {
-    ApiKey::from_code(R::KEY).unwrap_or_else(|| panic!("API key {} is not in the table", R::KEY))
+    key.check_response(version, frame.slice(position..))?
+        .decode_response::<R>()
 }
 
 fn encode_frame<T: Encodable>(
-    key: ApiKey,
+    key: Api,
     version: i16,
     layout: &Struct,
     message: &T,
     start: impl FnOnce(usize) -> BytesMut,
-) -> Result<Bytes, EncodeError> {
+) -> Result<Bytes, Unencodable> {
     assert!(
         key.row().decoded.contains(version),
         "{key} has no version {version}"
     );
-    let fail = |reason: &dyn ToString| EncodeError::new(key, version, reason.to_string());
+    let fail = |reason: &dyn ToString| Unencodable::new(key, version, reason.to_string());
     let size = message
         .compute_size(version)
         .map_err(|error| fail(&error))?;
@@ -114,7 +111,7 @@ fn encode_frame<T: Encodable>(
     let written = frame.len() - header_end;
     if written != size {
         let reason = format!("encoded {written} bytes, expected {size}");
-        return Err(EncodeError::new(key, version, reason));
+        return Err(Unencodable::new(key, version, reason));
     }
     check_own(key.row(), layout, version, &frame[header_end..]).map_err(|error| fail(&error))?;
     let frame_size = frame.len() - FRAME_PREFIX_SIZE;
@@ -126,7 +123,7 @@ fn encode_frame<T: Encodable>(
 /// Room for the size prefix, then the response header.
 pub(super) fn put_response_header(
     frame: &mut BytesMut,
-    key: ApiKey,
+    key: Api,
     version: i16,
     correlation_id: i32,
 ) {
@@ -140,7 +137,7 @@ pub(super) fn put_response_header(
 /// Room for the size prefix, then the request header. A client id that is too long is cut.
 pub(super) fn put_request_header(
     frame: &mut BytesMut,
-    key: ApiKey,
+    key: Api,
     version: i16,
     correlation_id: i32,
     client_id: Option<&str>,

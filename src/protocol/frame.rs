@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::StrBytes;
-use super::api::ApiKey;
+use super::api::Api;
+use super::api_key::ApiKey;
 use super::length_check::{MalformedFrame, Walk};
 use super::lossy_text::decode_lossy;
 
@@ -25,14 +26,15 @@ pub enum FrameError {
     Header(#[from] MalformedFrame),
     #[error("unknown API key {key} (version {version})")]
     UnknownApi { key: i16, version: i16 },
+    /// Only from [`parse_request`](super::parse_request); see [`Parsed::UnsupportedVersion`].
     #[error("unsupported version {version} of {key}")]
     UnsupportedVersion { key: ApiKey, version: i16 },
 }
 
 /// The header of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RequestHeader {
-    pub api_key: ApiKey,
+pub struct Header {
+    pub api_key: Api,
     /// One of the table's `decoded` versions.
     pub api_version: i16,
     pub correlation_id: i32,
@@ -40,14 +42,19 @@ pub struct RequestHeader {
     pub client_id: Option<StrBytes>,
 }
 
-/// What a frame turned out to be.
+/// The result of [`Header::parse`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Incoming {
-    /// A request of a version that we decode; the body is unchecked.
-    Request { header: RequestHeader, body: Bytes },
-    /// ApiVersions in a version that we do not know, also -1. The answer is
-    /// [`unknown_version_reply`](super::unknown_version_reply); the rest is not looked at.
-    UnknownApiVersions { correlation_id: i32 },
+#[non_exhaustive]
+pub enum Parsed {
+    /// A request in a supported version. The body is unchecked.
+    Request { header: Header, body: Bytes },
+    /// Nothing after the correlation ID can be read. The response to ApiVersions is
+    /// [`unknown_version_reply`](super::unknown_version_reply); other APIs close the connection.
+    UnsupportedVersion {
+        api: Api,
+        version: i16,
+        correlation_id: i32,
+    },
 }
 
 /// The size of the request frame behind `prefix`, held against `socket.request.max.bytes`.
@@ -68,42 +75,44 @@ fn frame_size(prefix: [u8; 4], min: usize, max: usize) -> Result<usize, FrameErr
     }
 }
 
-/// Takes the header off a request frame (without its size prefix). On an error the connection is
-/// closed: in a version that is not known nothing behind the correlation id can be read.
-pub fn parse_request(frame: Bytes) -> Result<Incoming, FrameError> {
-    let mut walk = Walk::over_header(&frame);
-    let code = walk.int16("request_api_key")?;
-    let version = walk.int16("request_api_version")?;
-    let correlation_id = walk.int32("correlation_id")?;
-    let Some(api_key) = ApiKey::from_code(code) else {
-        return Err(FrameError::UnknownApi { key: code, version });
-    };
-    let row = api_key.row();
-    if !row.decoded.contains(version) {
-        return match api_key {
-            ApiKey::ApiVersions => Ok(Incoming::UnknownApiVersions { correlation_id }),
-            key => Err(FrameError::UnsupportedVersion { key, version }),
+impl Header {
+    /// Splits the header off a request frame (without its size prefix).
+    pub fn parse(frame: Bytes) -> Result<Parsed, FrameError> {
+        let mut walk = Walk::over_header(&frame);
+        let code = walk.int16("request_api_key")?;
+        let version = walk.int16("request_api_version")?;
+        let correlation_id = walk.int32("correlation_id")?;
+        let Some(api_key) = Api::from_code(code) else {
+            return Err(FrameError::UnknownApi { key: code, version });
         };
+        let row = api_key.row();
+        if !row.decoded.contains(version) {
+            return Ok(Parsed::UnsupportedVersion {
+                api: api_key,
+                version,
+                correlation_id,
+            });
+        }
+        let client_id = walk.nullable_string("client_id")?;
+        if row.request_header_version(version) >= 2 {
+            walk.skip_tagged_section("request header")?;
+        }
+        let body_position = walk.position();
+        let client_id = client_id.map(|range| {
+            StrBytes::from_utf8(frame.slice(range.clone()))
+                .unwrap_or_else(|_| StrBytes::from_string(decode_lossy(&frame[range])))
+        });
+        let header = Header {
+            api_key,
+            api_version: version,
+            correlation_id,
+            client_id,
+        };
+        Ok(Parsed::Request {
+            header,
+            body: frame.slice(body_position..),
+        })
     }
-    let client_id = walk.nullable_string("client_id")?;
-    if row.request_header_version(version) >= 2 {
-        walk.skip_tagged_section("request header")?;
-    }
-    let body_position = walk.position();
-    let client_id = client_id.map(|range| {
-        StrBytes::from_utf8(frame.slice(range.clone()))
-            .unwrap_or_else(|_| StrBytes::from_string(decode_lossy(&frame[range])))
-    });
-    let header = RequestHeader {
-        api_key,
-        api_version: version,
-        correlation_id,
-        client_id,
-    };
-    Ok(Incoming::Request {
-        header,
-        body: frame.slice(body_position..),
-    })
 }
 
 /// The correlation id of a response frame (without its size prefix): by it a client finds the
@@ -114,7 +123,7 @@ pub fn response_correlation_id(frame: &[u8]) -> Result<i32, MalformedFrame> {
 
 /// Where the body of a response frame starts, bytes.
 pub(super) fn response_body_position(
-    key: ApiKey,
+    key: Api,
     version: i16,
     frame: &[u8],
 ) -> Result<usize, MalformedFrame> {
@@ -128,7 +137,7 @@ pub(super) fn response_body_position(
 
 /// Returns the `throttle_time_ms` of a response frame whose body starts with that field. Only
 /// Produce and ApiVersions responses have it in another position.
-pub(crate) fn leading_throttle_time_ms(key: ApiKey, version: i16, frame: &[u8]) -> Option<i32> {
+pub(crate) fn leading_throttle_time_ms(key: Api, version: i16, frame: &[u8]) -> Option<i32> {
     let first = key.row().response.fields.first()?;
     if first.name != "throttle_time_ms" || !first.versions.contains(version) {
         return None;

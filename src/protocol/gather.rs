@@ -45,12 +45,8 @@ impl Gather {
         &mut self.buffer
     }
 
-    pub(super) fn put_varint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.buffer.put_u8(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.buffer.put_u8(value as u8);
+    pub(super) fn put_varint(&mut self, value: u32) {
+        put_varint(&mut self.buffer, value);
     }
 
     /// The length of an array or of bytes; `None` is null.
@@ -142,4 +138,19 @@ impl Gather {
         }
         Ok(pieces)
     }
+}
+
+fn put_varint(out: &mut impl BufMut, mut value: u32) {
+    while value >= 0x80 {
+        out.put_u8(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.put_u8(value as u8);
+}
+
+/// Returns the bytes of an unsigned varint.
+pub(super) fn varint(value: u32) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    put_varint(&mut bytes, value);
+    bytes
 }

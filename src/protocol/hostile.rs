@@ -3,9 +3,11 @@
 
 use bytes::BytesMut;
 
-use super::api::{ApiKey, ApiRow};
+use super::api::{Api, ApiSpec};
+pub use super::api_key::{request_frame, sample};
 use super::codec::put_request_header;
 use super::frame::FRAME_PREFIX_SIZE;
+use super::gather::varint;
 use super::layout::{Field, Kind, Struct};
 
 /// Which of an API's two messages.
@@ -15,13 +17,25 @@ pub enum Direction {
     Response,
 }
 
-impl ApiRow {
+impl ApiSpec {
     /// The layout of one of the two messages.
     pub fn layout(&self, direction: Direction) -> &'static Struct {
         match direction {
             Direction::Request => self.request,
             Direction::Response => self.response,
         }
+    }
+
+    /// Returns a well-formed body of one of the two messages.
+    pub fn sample(&self, direction: Direction, version: i16, fill: Fill) -> Sample {
+        let mut writer = Writer {
+            version,
+            flexible: self.is_flexible(version),
+            fill,
+            sample: Sample::default(),
+        };
+        writer.structure(self.layout(direction));
+        writer.sample
     }
 }
 
@@ -74,27 +88,16 @@ const UNKNOWN_TAG_MIN: u32 = 10_000;
 /// Every byte of a number in a sample: no field has it as its default.
 const FILL_BYTE: u8 = 1;
 
-/// A body of `row`'s message in `version`.
-pub fn sample(row: &ApiRow, direction: Direction, version: i16, fill: Fill) -> Sample {
-    let flexible = row.is_flexible(version);
-    let mut writer = Writer {
-        version,
-        flexible,
-        fill,
-        sample: Sample::default(),
-    };
-    writer.structure(row.layout(direction));
-    writer.sample
-}
-
-/// A whole request frame around a body that need not be sound; the size prefix is true.
-pub fn request_frame(key: ApiKey, version: i16, correlation_id: i32, body: &[u8]) -> Vec<u8> {
-    let mut frame = BytesMut::new();
-    put_request_header(&mut frame, key, version, correlation_id, Some("hostile"));
-    frame.extend_from_slice(body);
-    let size = (frame.len() - FRAME_PREFIX_SIZE) as u32;
-    frame[..FRAME_PREFIX_SIZE].copy_from_slice(&size.to_be_bytes());
-    frame.to_vec()
+impl Api {
+    /// Returns a whole request frame, with a correct size prefix, around any body.
+    pub fn raw_request_frame(self, version: i16, correlation_id: i32, body: &[u8]) -> Vec<u8> {
+        let mut frame = BytesMut::new();
+        put_request_header(&mut frame, self, version, correlation_id, Some("hostile"));
+        frame.extend_from_slice(body);
+        let size = (frame.len() - FRAME_PREFIX_SIZE) as u32;
+        frame[..FRAME_PREFIX_SIZE].copy_from_slice(&size.to_be_bytes());
+        frame.to_vec()
+    }
 }
 
 impl LengthSite {
@@ -143,16 +146,6 @@ impl Sample {
             lies.map(move |lie| (site.field, self.with_length(site, &lie)))
         })
     }
-}
-
-fn varint(mut value: u32) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    while value >= 0x80 {
-        bytes.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    bytes.push(value as u8);
-    bytes
 }
 
 struct Writer {

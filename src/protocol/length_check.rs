@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
 
-use super::api::{ApiKey, ApiRow};
+use super::api::{Api, ApiSpec};
 use super::layout::{Field, Kind, Struct};
 use super::lossy_text::{self, RepairedBody};
 
@@ -12,7 +12,7 @@ use super::lossy_text::{self, RepairedBody};
 /// length is a varint).
 pub(super) const STRING_SIZE_MAX: usize = 0x7fff;
 
-/// How deep structures may nest. The layouts nest four deep; only a mistake in a table gets here.
+/// How deep structures may nest. The layouts nest five deep; only a mistake in a table gets here.
 const DEPTH_MAX: usize = 8;
 
 /// Decoded memory of any body may reach this, bytes.
@@ -78,7 +78,7 @@ pub enum Fault {
 /// A body whose lengths are sound: the only way to the decoder.
 #[derive(Clone, Debug)]
 pub struct CheckedBody {
-    key: ApiKey,
+    key: Api,
     version: i16,
     body: Bytes,
     decoded_size: usize,
@@ -87,30 +87,21 @@ pub struct CheckedBody {
     repair_growth: usize,
 }
 
-/// Checks a request body. The version must be one of the table's `decoded` (assertion): the
-/// header's parser has seen to that. Bytes behind the body are ignored.
-pub fn check_request(
-    key: ApiKey,
-    version: i16,
-    body: Bytes,
-) -> Result<CheckedBody, MalformedFrame> {
-    let row = key.row();
-    checked(row, row.request, version, body)
-}
+impl Api {
+    /// Checks a request body. The version must be one of the row's `decoded` (assertion), which
+    /// parsing the header ensures. Bytes after the body are ignored.
+    pub fn check_request(self, version: i16, body: Bytes) -> Result<CheckedBody, MalformedFrame> {
+        checked(self.row(), self.row().request, version, body)
+    }
 
-/// Checks a response body (behind its header), as [`check_request`] does a request's: a client
-/// trusts a broker no more than a broker a client.
-pub fn check_response(
-    key: ApiKey,
-    version: i16,
-    body: Bytes,
-) -> Result<CheckedBody, MalformedFrame> {
-    let row = key.row();
-    checked(row, row.response, version, body)
+    /// Checks a response body, without its header, like [`Api::check_request`].
+    pub fn check_response(self, version: i16, body: Bytes) -> Result<CheckedBody, MalformedFrame> {
+        checked(self.row(), self.row().response, version, body)
+    }
 }
 
 fn checked(
-    row: &ApiRow,
+    row: &ApiSpec,
     layout: &Struct,
     version: i16,
     body: Bytes,
@@ -133,7 +124,7 @@ fn checked(
 
 /// A walk over a whole body, at its end.
 fn walk<'a>(
-    row: &ApiRow,
+    row: &ApiSpec,
     layout: &Struct,
     version: i16,
     body: &'a [u8],
@@ -160,11 +151,10 @@ fn walk<'a>(
     Ok(walk)
 }
 
-/// Whether a body of ours is one that [`check_request`] or [`check_response`] would let pass, to
-/// its last byte. The crate writes a null also where the version has none, and compact strings of
-/// any length.
+/// Checks a body that Ringlog encoded, to its last byte. The crate writes nulls in versions that do
+/// not allow them, and compact strings of any length.
 pub(super) fn check_own(
-    row: &ApiRow,
+    row: &ApiSpec,
     layout: &Struct,
     version: i16,
     body: &[u8],

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use super::gather::varint;
 use super::length_check::STRING_SIZE_MAX;
 
 /// Decodes `bytes`. The result is truncated if it has outgrown a protocol string.
@@ -42,7 +43,7 @@ impl<'a> RepairedBody<'a> {
         self.skip(field);
         let text = decode_lossy(text);
         match is_compact {
-            true => self.copy.extend(varint(text.len() + 1)),
+            true => self.copy.extend(varint(text.len() as u32 + 1)),
             false => self.copy.extend((text.len() as i16).to_be_bytes()),
         }
         self.copy.extend_from_slice(text.as_bytes());
@@ -57,7 +58,7 @@ impl<'a> RepairedBody<'a> {
     /// Inserts the new size of the tagged field that ends at `end`.
     pub(super) fn end_tagged_field(&mut self, begun: usize, end: usize) {
         self.skip(end..end);
-        let size = varint(self.copy.len() - begun);
+        let size = varint((self.copy.len() - begun) as u32);
         self.copy.splice(begun..begun, size);
     }
 
@@ -73,14 +74,4 @@ impl<'a> RepairedBody<'a> {
         self.copy.extend_from_slice(unchanged);
         self.position = range.end;
     }
-}
-
-fn varint(mut value: usize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    while value >= 0x80 {
-        bytes.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    bytes.push(value as u8);
-    bytes
 }

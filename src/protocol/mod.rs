@@ -1,10 +1,12 @@
 //! The Kafka wire protocol: API table, field layouts, length check, framing, and a thin wrap of
 //! the `kafka-protocol` crate. Pure functions over bytes; nothing here knows a shard or a socket.
 //!
-//! A request on its way in: [`request_frame_size`] bounds the frame, [`parse_request`] takes the
-//! header off, [`check_request`] holds every length against the bytes that are there and says how
-//! much memory decoding takes, [`CheckedBody::decode`] decodes. On its way out:
-//! [`encode_response`], or [`FetchResponseParts::encode`] where records must not be copied.
+//! For a request, [`request_frame_size`] bounds the frame, [`Header::parse`] splits off the header,
+//! [`Api::check_request`] checks every length and computes the memory that decoding needs, and
+//! [`CheckedBody::decode_request`] decodes. [`Header::encode_response`] encodes the response;
+//! [`FetchResponseParts`] does so without copying records.
+//!
+//! [`ApiKey`] and the items that mention it cover only 20 APIs. Use [`Api`], which covers all.
 //!
 //! # Non-obvious
 //! - **Invariant: no byte of a peer reaches the crate's decoder before the length check has walked
@@ -19,6 +21,7 @@
 //! - Left-over bytes behind a body are ignored: there are clients that send them.
 
 mod api;
+mod api_key;
 mod api_versions;
 mod authorized_operations;
 mod codec;
@@ -38,26 +41,30 @@ mod produce_request;
 mod tests;
 mod topic_id;
 
-pub use api::{API_TABLE, ApiKey, ApiRow, OrderingClass};
+pub use api::{APIS, Api, ApiSpec, OnDisconnect, OrderingClass};
+pub use api_key::{
+    API_TABLE, ApiKey, ApiRow, EncodeError, Incoming, RequestHeader, check_request, check_response,
+    decode_request, describe_configs_response, encode_request, encode_response, parse_request,
+};
 pub use api_versions::{
     FEATURES, Feature, api_versions_response, is_client_software_valid, unknown_version_reply,
 };
 pub use authorized_operations::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS};
-pub use codec::{EncodeError, decode_request, decode_response, encode_request, encode_response};
+pub use codec::{Unencodable, decode_response, encode_request_frame};
 pub use coordinator_key::{coordinator_partition, java_hash};
-pub use describe_configs_response::{describe_configs_response, encode_described_configs};
+pub use describe_configs_response::encode_described_configs;
 pub use fetch_response::{FetchResponseParts, FetchTopicParts, FetchedPartition};
 pub(crate) use frame::leading_throttle_time_ms;
 pub use frame::{
-    FRAME_PREFIX_SIZE, FrameError, Incoming, REQUEST_HEADER_SIZE_MIN, RequestHeader, parse_request,
-    request_frame_size, response_correlation_id, response_frame_size,
+    FRAME_PREFIX_SIZE, FrameError, Header, Parsed, REQUEST_HEADER_SIZE_MIN, request_frame_size,
+    response_correlation_id, response_frame_size,
 };
 pub use gather::FramePiece;
 pub use kafka_protocol::messages;
 pub use kafka_protocol::protocol::StrBytes;
 pub use length_check::{
-    CheckedBody, DECODED_SIZE_FLOOR, DECODED_SIZE_RATIO_MAX, Fault, MalformedFrame, check_request,
-    check_response, decoded_size_limit,
+    CheckedBody, DECODED_SIZE_FLOOR, DECODED_SIZE_RATIO_MAX, Fault, MalformedFrame,
+    decoded_size_limit,
 };
 pub use produce_request::{ProduceRequestParts, ProduceTopicParts, ProducedPartition};
 pub use topic_id::{from_uuid, to_uuid};

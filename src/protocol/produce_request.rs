@@ -4,8 +4,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::StrBytes;
-use super::api::ApiKey;
-use super::codec::{EncodeError, put_request_header};
+use super::api::Api;
+use super::api_key::EncodeError;
+use super::codec::{Unencodable, put_request_header};
 use super::gather::Gather;
 use crate::types::{PartitionIndex, TopicId};
 
@@ -47,7 +48,7 @@ impl ProduceRequestParts {
         correlation_id: i32,
         client_id: Option<&str>,
     ) -> Result<Vec<Bytes>, EncodeError> {
-        let key = ApiKey::Produce;
+        let key = Api::Produce;
         assert!(
             key.row().decoded.contains(version),
             "{key} has no version {version}"
@@ -60,7 +61,7 @@ impl ProduceRequestParts {
         let mut out = Gather::new(frame, key.row().is_flexible(version));
         self.put_body(&mut out, version)
             .and_then(|()| out.finish_whole())
-            .map_err(|reason| EncodeError::new(key, version, reason))
+            .map_err(|reason| Unencodable::new(key, version, reason).into())
     }
 
     fn put_body(&self, out: &mut Gather, version: i16) -> Result<(), String> {

@@ -34,7 +34,7 @@ use super::node::Node;
 use super::request_memory::{Part, RequestPermit};
 use crate::io::{Closer, Notify, Reader, SentBytes, Stream, Writer};
 use crate::metrics::{Counter, Distribution, Gauge, Stage};
-use crate::protocol::{ApiKey, FRAME_PREFIX_SIZE, OrderingClass, request_frame_size};
+use crate::protocol::{Api, FRAME_PREFIX_SIZE, OnDisconnect, OrderingClass, request_frame_size};
 use crate::types::Monotonic;
 
 /// Requests of one connection that were read and not yet answered.
@@ -112,7 +112,7 @@ pub(super) enum Overdue {
 
 struct Queued {
     reply: ReplyFuture,
-    only_reads: bool,
+    on_disconnect: OnDisconnect,
     clock: SharedClock,
     charge: Rc<RequestCharge>,
 }
@@ -335,20 +335,29 @@ async fn read_requests(
         let gone = frames.ended(&mut reader);
         let Dispatched {
             reply,
-            only_reads,
+            on_disconnect,
             clock,
             ordering,
         } = dispatch::dispatch(node, state.listener, &charge, frame, arrival, gone).await?;
         state.unanswered.set(state.unanswered.get() + 1);
         state.queue.borrow_mut().push_back(Queued {
             reply,
-            only_reads,
+            on_disconnect,
             clock,
             charge,
         });
         state.changed.notify_all();
         if ordering == OrderingClass::OnReply {
-            state.fewer_unanswered_than(1).await;
+            let answered = async {
+                state.fewer_unanswered_than(1).await;
+                Ok(())
+            };
+            // Only the reader can notice a disconnect.
+            let gone = async { Err(CloseReason::Io(frames.ended(&mut reader).await)) };
+            match on_disconnect {
+                OnDisconnect::Cancel => future::or(answered, gone).await?,
+                OnDisconnect::Finish => answered.await?,
+            }
         }
     }
 }
@@ -410,7 +419,7 @@ async fn gone<T>(
     size: usize,
 ) -> Result<T, CloseReason> {
     let error = frames.ended(reader).await;
-    let produce = ApiKey::Produce.code().to_be_bytes();
+    let produce = Api::Produce.code().to_be_bytes();
     if frames
         .whole(size)
         .is_some_and(|frame| frame.starts_with(&produce))
@@ -471,13 +480,13 @@ async fn send_one_gather(
 ) -> Result<usize, CloseReason> {
     let Queued {
         reply,
-        only_reads,
+        on_disconnect,
         clock,
         charge,
     } = first;
-    let mut answer = match only_reads {
-        true => future::or(reply, state.gone()).await?,
-        false => reply.await?,
+    let mut answer = match on_disconnect {
+        OnDisconnect::Cancel => future::or(reply, state.gone()).await?,
+        OnDisconnect::Finish => reply.await?,
     };
     charge.answered(answer.size_beside_records());
     lap(node, &clock, Stage::ReplyQueue);

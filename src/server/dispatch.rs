@@ -16,8 +16,8 @@ use super::node::Node;
 use crate::metadata::Endpoint;
 use crate::metrics::{Stage, StageClock};
 use crate::protocol::{
-    ApiKey, CheckedBody, EncodeError, FrameError, Incoming, MalformedFrame, OrderingClass,
-    RequestHeader, check_request, parse_request, unknown_version_reply,
+    Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
+    Parsed, Unencodable, unknown_version_reply,
 };
 use crate::types::{ErrorCode, Monotonic};
 
@@ -41,19 +41,21 @@ pub(super) enum CloseReason {
     Io(std::io::Error),
     #[error("{0}")]
     Frame(#[from] FrameError),
+    #[error("unsupported version {version} of {api}")]
+    UnsupportedVersion { api: Api, version: i16 },
     #[error("malformed {api} request: {error}")]
-    Malformed { api: ApiKey, error: MalformedFrame },
+    Malformed { api: Api, error: MalformedFrame },
     #[error(
         "the {api} request needs {size} bytes of memory, but the limit is {capacity}; send smaller \
          requests or raise shard.request.memory.bytes"
     )]
     TooLarge {
-        api: ApiKey,
+        api: Api,
         size: usize,
         capacity: usize,
     },
     #[error("cannot encode the response: {0}")]
-    Encode(#[from] EncodeError),
+    Encode(#[from] Unencodable),
     #[error("a Produce request with acks=0 failed: {0}")]
     UnacknowledgedProduce(String),
     #[error("records in a response became unavailable before they were sent: {0}")]
@@ -62,10 +64,21 @@ pub(super) enum CloseReason {
     Stopping,
 }
 
+impl From<EncodeError> for CloseReason {
+    fn from(error: EncodeError) -> CloseReason {
+        CloseReason::Encode(error.into())
+    }
+}
+
 impl CloseReason {
     /// Whether the client sent what cannot be understood.
     pub(super) fn is_malformed(&self) -> bool {
-        matches!(self, CloseReason::Frame(_) | CloseReason::Malformed { .. })
+        matches!(
+            self,
+            CloseReason::Frame(_)
+                | CloseReason::UnsupportedVersion { .. }
+                | CloseReason::Malformed { .. }
+        )
     }
 
     /// The one line in the log. A peer that went away is no event.
@@ -95,7 +108,7 @@ pub(super) type SharedClock = Rc<Cell<StageClock>>;
 /// A request on its way to its handler.
 pub(super) struct Call {
     pub(super) node: Rc<Node>,
-    pub(super) header: RequestHeader,
+    pub(super) header: Header,
     pub(super) clock: SharedClock,
     /// The place in `listeners` of the one that the request came by.
     pub(super) listener: usize,
@@ -138,8 +151,7 @@ pub(super) fn lap(node: &Node, clock: &SharedClock, stage: Stage) {
 /// A request whose messages to other shards are enqueued.
 pub(super) struct Dispatched {
     pub(super) reply: ReplyFuture,
-    /// It may wait for a disk, and changes nothing: nobody misses it when its client has gone.
-    pub(super) only_reads: bool,
+    pub(super) on_disconnect: OnDisconnect,
     pub(super) clock: SharedClock,
     pub(super) ordering: OrderingClass,
 }
@@ -154,18 +166,26 @@ pub(super) async fn dispatch(
     arrival: Arrival,
     gone: impl Future<Output = std::io::Error>,
 ) -> Result<Dispatched, CloseReason> {
-    match parse_request(frame)? {
-        Incoming::UnknownApiVersions { correlation_id } => Ok(Dispatched {
+    match Header::parse(frame)? {
+        Parsed::UnsupportedVersion {
+            api: Api::ApiVersions,
+            correlation_id,
+            ..
+        } => Ok(Dispatched {
             reply: ready(unknown_version_reply(correlation_id)),
-            only_reads: false,
-            clock: start_clock(node, ApiKey::ApiVersions, arrival),
+            on_disconnect: OnDisconnect::Finish,
+            clock: start_clock(node, Api::ApiVersions, arrival),
             ordering: OrderingClass::OnDispatch,
         }),
-        Incoming::Request { header, body } => {
-            let ordering = header.api_key.row().ordering;
-            let only_reads = matches!(header.api_key, ApiKey::Fetch | ApiKey::ListOffsets);
+        Parsed::UnsupportedVersion { api, version, .. } => {
+            Err(CloseReason::UnsupportedVersion { api, version })
+        }
+        Parsed::Request { header, body } => {
+            let row = header.api_key.row();
             let clock = start_clock(node, header.api_key, arrival);
-            let body = check_request(header.api_key, header.api_version, body)
+            let body = header
+                .api_key
+                .check_request(header.api_version, body)
                 .map_err(|error| malformed(&header, error))?;
             admit_answer(node, &header, &body, charge, gone).await?;
             let call = Call {
@@ -177,15 +197,15 @@ pub(super) async fn dispatch(
             };
             Ok(Dispatched {
                 reply: handlers::handle(call, body).await?,
-                only_reads,
+                on_disconnect: row.on_disconnect,
                 clock,
-                ordering,
+                ordering: row.ordering,
             })
         }
     }
 }
 
-pub(super) fn malformed(header: &RequestHeader, error: MalformedFrame) -> CloseReason {
+pub(super) fn malformed(header: &Header, error: MalformedFrame) -> CloseReason {
     CloseReason::Malformed {
         api: header.api_key,
         error,
@@ -196,7 +216,7 @@ pub(super) fn malformed(header: &RequestHeader, error: MalformedFrame) -> CloseR
 /// frame is charged. What was sent to be stored waits also when its client has gone.
 async fn admit_answer(
     node: &Node,
-    header: &RequestHeader,
+    header: &Header,
     body: &CheckedBody,
     charge: &RequestCharge,
     gone: impl Future<Output = std::io::Error>,
@@ -218,14 +238,14 @@ async fn admit_answer(
     }
     let admitted = async { Ok(node.admit(memory, size).await) };
     let permit = match header.api_key {
-        ApiKey::Produce => admitted.await,
+        Api::Produce => admitted.await,
         _ => future::or(admitted, async { Err(CloseReason::Io(gone.await)) }).await,
     };
     charge.add(permit?);
     Ok(())
 }
 
-fn start_clock(node: &Node, key: ApiKey, arrival: Arrival) -> SharedClock {
+fn start_clock(node: &Node, key: Api, arrival: Arrival) -> SharedClock {
     let metrics = node.shard.metrics();
     let mut clock = StageClock::start(key.code(), arrival.began);
     clock.lap(metrics, Stage::Admit, arrival.admitted);

@@ -16,7 +16,7 @@ use crate::metrics::{
     Broker, CONTENT_TYPE, Counter, Gauge, LogDirSpace, Snapshot, log_dir_space_text,
     prometheus_text,
 };
-use crate::protocol::ApiKey;
+use crate::protocol::Api;
 use crate::shard::{LogDirState, Shard, ShardError};
 use crate::types::Monotonic;
 
@@ -116,7 +116,7 @@ impl Monitor {
             node_id: self.config.node_id,
             uptime: self.reactor.now().since(self.started),
             log_dirs: &log_dirs.collect::<Vec<_>>(),
-            api_name: |key| ApiKey::from_code(key).map(ApiKey::name),
+            api_name: |key| Api::from_code(key).map(Api::name),
         };
         prometheus_text(&broker, shards) + &log_dir_space_text(&self.shard.log_dir_spaces())
     }

@@ -1,7 +1,7 @@
 //! ApiVersions: what the broker says it can do, also to clients from the future.
 
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use ringlog::protocol::{API_TABLE, ApiKey};
+use ringlog::protocol::{APIS, Api};
 use ringlog::types::ErrorCode;
 
 use crate::broker::TestBroker;
@@ -26,12 +26,12 @@ fn ask(wire: &mut Wire, version: i16) -> ApiVersionsResponse {
 fn every_version_lists_what_is_served_and_nothing_else() {
     let broker = TestBroker::start(&[]);
     let mut wire = broker.connect();
-    let served = API_TABLE.iter().map(|row| {
+    let served = APIS.iter().map(|row| {
         let versions = row.advertised;
         (row.key.code(), versions.min, versions.max)
     });
     let served: Vec<_> = served.collect();
-    for version in versions(ApiKey::ApiVersions) {
+    for version in versions(Api::ApiVersions) {
         let response = ask(&mut wire, version);
         assert_eq!(response.error_code, 0);
         let listed = response

@@ -1,8 +1,8 @@
 //! Bodies that lie or end too early. Each closes its connection, none takes memory or is stored.
 
 use ringlog::batch::{BatchBuilder, BatchOptions, Codec, NO_TIMESTAMP};
-use ringlog::protocol::hostile::{Direction, request_frame, sample};
-use ringlog::protocol::{API_TABLE, ApiRow};
+use ringlog::protocol::hostile::Direction;
+use ringlog::protocol::{APIS, ApiSpec};
 use ringlog::types::ErrorCode;
 
 use crate::bad_frames::{SMALL, Victim};
@@ -10,7 +10,7 @@ use crate::topics::{ACKS_ALL, code, create, end_offset, produce_in};
 use crate::wire::Outcome;
 
 /// First, last, and the first with compact lengths.
-fn telling_versions(row: &ApiRow) -> Vec<i16> {
+fn telling_versions(row: &ApiSpec) -> Vec<i16> {
     let versions = row.decoded;
     let mut telling = vec![versions.min, versions.max, row.flexible_from];
     telling.retain(|&version| versions.contains(version));
@@ -22,11 +22,11 @@ fn telling_versions(row: &ApiRow) -> Vec<i16> {
 #[test]
 fn a_body_cut_at_any_byte_closes_the_connection() {
     let victim = Victim::start();
-    for row in &API_TABLE {
+    for row in APIS {
         for version in telling_versions(row) {
-            let body = sample(row, Direction::Request, version, SMALL).body;
+            let body = row.sample(Direction::Request, version, SMALL).body;
             for end in 0..body.len() {
-                let frame = request_frame(row.key, version, 1, &body[..end]);
+                let frame = row.key.raw_request_frame(version, 1, &body[..end]);
                 let outcome = victim.send_and_stay(&frame);
                 let name = row.name;
                 assert_eq!(outcome, Outcome::Closed, "{name} v{version} cut at {end}");
@@ -39,11 +39,11 @@ fn a_body_cut_at_any_byte_closes_the_connection() {
 #[test]
 fn every_length_that_lies_closes_the_connection() {
     let victim = Victim::start();
-    for row in &API_TABLE {
+    for row in APIS {
         for version in telling_versions(row) {
-            let sound = sample(row, Direction::Request, version, SMALL);
+            let sound = row.sample(Direction::Request, version, SMALL);
             for (field, body) in sound.lying_bodies() {
-                let frame = request_frame(row.key, version, 1, &body);
+                let frame = row.key.raw_request_frame(version, 1, &body);
                 let outcome = victim.send_and_stay(&frame);
                 let name = row.name;
                 assert_eq!(outcome, Outcome::Closed, "{name} v{version}: {field} lies");
@@ -56,9 +56,11 @@ fn every_length_that_lies_closes_the_connection() {
 #[test]
 fn requests_before_a_bad_one_are_answered() {
     let victim = Victim::start();
-    let row = &API_TABLE[3];
-    let good = request_frame(row.key, 12, 1, &[0, 0, 0, 0]);
-    let bad = request_frame(row.key, 12, 2, &[0xff, 0xff, 0xff, 0xff, 0x7f]);
+    let row = &APIS[3];
+    let good = row.key.raw_request_frame(12, 1, &[0, 0, 0, 0]);
+    let bad = row
+        .key
+        .raw_request_frame(12, 2, &[0xff, 0xff, 0xff, 0xff, 0x7f]);
     let mut wire = victim.broker.connect();
     wire.write(&[&good[..], &good, &good, &bad, &good].concat());
     for _ in 0..3 {

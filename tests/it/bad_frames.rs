@@ -2,8 +2,8 @@
 //! closed; the broker goes on as if nothing had been.
 
 use kafka_protocol::messages::MetadataRequest;
-use ringlog::protocol::hostile::{Direction, Fill, request_frame, sample};
-use ringlog::protocol::{API_TABLE, ApiKey, decode_response};
+use ringlog::protocol::hostile::{Direction, Fill};
+use ringlog::protocol::{APIS, Api, decode_response};
 
 use crate::broker::directory;
 use crate::process::BrokerProcess;
@@ -85,10 +85,10 @@ fn impossible_sizes_close_the_connection() {
 #[test]
 fn a_stream_that_ends_anywhere_is_the_end_of_that_connection_only() {
     let victim = Victim::start();
-    for row in &API_TABLE {
+    for row in APIS {
         let version = row.decoded.max;
-        let body = sample(row, Direction::Request, version, SMALL).body;
-        let frame = request_frame(row.key, version, 1, &body);
+        let body = row.sample(Direction::Request, version, SMALL).body;
+        let frame = row.key.raw_request_frame(version, 1, &body);
         for end in 0..frame.len() {
             let outcome = victim.send(&frame[..end]);
             assert_eq!(outcome, Outcome::Closed, "{} ends at {end}", row.name);
@@ -109,10 +109,7 @@ fn unknown_keys_and_versions_close_the_connection() {
         (i16::MAX, 0),
         (i16::MIN, 0),
     ];
-    for row in API_TABLE
-        .iter()
-        .filter(|row| row.key != ApiKey::ApiVersions)
-    {
+    for row in APIS.iter().filter(|row| row.key != Api::ApiVersions) {
         let versions = row.decoded;
         for version in [versions.min - 1, versions.max + 1, -1, i16::MAX, i16::MIN] {
             pairs.push((row.key.code(), version));
@@ -151,11 +148,11 @@ fn bytes_behind_a_body_are_ignored() {
         assert_eq!(response.topics.len(), 1);
     }
     // For every API.
-    for row in &API_TABLE {
+    for row in APIS {
         for version in row.decoded.iter() {
-            let mut body = sample(row, Direction::Request, version, SMALL).body;
+            let mut body = row.sample(Direction::Request, version, SMALL).body;
             body.extend_from_slice(&[0xff; 9]);
-            let frame = request_frame(row.key, version, 8, &body);
+            let frame = row.key.raw_request_frame(version, 8, &body);
             let outcome = victim.send_and_stay(&frame);
             let is_answered = matches!(&outcome, Outcome::Frame(f) if f[..4] == [0, 0, 0, 8]);
             assert!(is_answered, "{} v{version}: {outcome:?}", row.name);
@@ -171,14 +168,14 @@ fn tagged_fields_that_nobody_knows_are_skipped() {
         unknown_tag_count: 3,
         ..SMALL
     };
-    for row in &API_TABLE {
+    for row in APIS {
         for version in row
             .decoded
             .iter()
             .filter(|&version| row.is_flexible(version))
         {
-            let body = sample(row, Direction::Request, version, fill).body;
-            let frame = request_frame(row.key, version, 8, &body);
+            let body = row.sample(Direction::Request, version, fill).body;
+            let frame = row.key.raw_request_frame(version, 8, &body);
             let outcome = victim.send_and_stay(&frame);
             let is_answered = matches!(&outcome, Outcome::Frame(f) if f[..4] == [0, 0, 0, 8]);
             assert!(is_answered, "{} v{version}: {outcome:?}", row.name);

@@ -2,7 +2,7 @@
 //! values nobody would send, and broken ones. Deterministic: a case is a number.
 
 use bytes::Bytes;
-use ringlog::protocol::ApiRow;
+use ringlog::protocol::ApiSpec;
 use ringlog::protocol::hostile::{LengthKind, LengthSite};
 use ringlog::protocol::layout::{Field, Kind, Struct};
 
@@ -48,7 +48,7 @@ pub(crate) struct Body {
 }
 
 /// The body of a request of `row` in `version`.
-pub(crate) fn body(row: &ApiRow, version: i16, subject: &Subject, spoilt: Spoilt) -> Body {
+pub(crate) fn body(row: &ApiSpec, version: i16, subject: &Subject, spoilt: Spoilt) -> Body {
     let seed = match spoilt {
         Spoilt::Some { seed } => seed,
         _ => 0,

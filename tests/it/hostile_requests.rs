@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog::protocol::hostile::request_frame;
-use ringlog::protocol::{API_TABLE, ApiKey, ApiRow, check_response};
+use ringlog::protocol::{APIS, Api, ApiSpec};
 
 use crate::broker::directory;
 use crate::extremes::{Body, Random, Spoilt, Subject, body};
@@ -31,7 +30,7 @@ const PATIENCE: Duration = Duration::from_millis(20);
 /// One request.
 #[derive(Clone, Copy, Debug)]
 struct Case {
-    row: &'static ApiRow,
+    row: &'static ApiSpec,
     version: i16,
     spoilt: Spoilt,
     /// Bytes of the body that are sent.
@@ -45,7 +44,7 @@ impl Case {
             topic: "nowhere".to_owned(),
             topic_id: [9; 16],
         };
-        let is_deletion = self.row.key == ApiKey::DeleteTopics;
+        let is_deletion = self.row.key == Api::DeleteTopics;
         let subject = if is_deletion { &nowhere } else { subject };
         let mut body = body(self.row, self.version, subject, self.spoilt).bytes;
         body.truncate(self.cut.unwrap_or(usize::MAX));
@@ -56,7 +55,7 @@ impl Case {
 /// Every field of every API and version at each of its extremes; sound bodies cut at every byte.
 fn all_cases(subject: &Subject) -> Vec<Case> {
     let mut cases = Vec::new();
-    for row in &API_TABLE {
+    for row in APIS {
         for version in row.decoded.iter() {
             let case = |spoilt, cut| Case {
                 row,
@@ -81,7 +80,7 @@ fn all_cases(subject: &Subject) -> Vec<Case> {
 
 /// A request with several fields at their extremes.
 fn random_case(random: &mut Random) -> Case {
-    let row = &API_TABLE[random.below(API_TABLE.len() as u64) as usize];
+    let row = &APIS[random.below(APIS.len() as u64) as usize];
     let versions: Vec<i16> = row.decoded.iter().collect();
     Case {
         row,
@@ -121,11 +120,13 @@ struct Attacker<'b> {
 
 impl Attacker<'_> {
     fn send(&mut self, case: &Case, subject: &Subject) {
-        let frame = request_frame(case.row.key, case.version, 1, &case.body(subject));
+        let frame = case
+            .row
+            .key
+            .raw_request_frame(case.version, 1, &case.body(subject));
         let mut wire = self.wire.take().unwrap_or_else(|| self.broker.connect());
         wire.write(&frame);
-        if matches!(case.row.key, ApiKey::Fetch | ApiKey::Produce) && !wire.answers_within(PATIENCE)
-        {
+        if matches!(case.row.key, Api::Fetch | Api::Produce) && !wire.answers_within(PATIENCE) {
             // The connection goes while the request waits.
             self.tally.unanswered += 1;
             return;
@@ -144,7 +145,10 @@ impl Attacker<'_> {
 fn well_formed(case: &Case, answer: &Bytes) {
     assert_eq!(answer[..4], [0, 0, 0, 1], "{case:?}: the correlation id");
     let header = 4 + usize::from(case.row.response_header_version(case.version) == 1);
-    let checked = check_response(case.row.key, case.version, answer.slice(header..));
+    let checked = case
+        .row
+        .key
+        .check_response(case.version, answer.slice(header..));
     if let Err(error) = checked {
         panic!("{case:?}: the answer is malformed: {error}");
     }

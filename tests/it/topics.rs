@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, ListOffsetsRequest, ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use ringlog::protocol::{ApiKey, to_uuid};
+use ringlog::protocol::{Api, to_uuid};
 use ringlog::types::{ErrorCode, TopicId};
 use uuid::Uuid;
 
@@ -72,8 +72,8 @@ pub(crate) fn topic_name(name: &str) -> TopicName {
 }
 
 /// Every version of an API that the broker advertises and decodes.
-pub(crate) fn versions(key: ApiKey) -> impl Iterator<Item = i16> {
-    key.row().decoded.iter()
+pub(crate) fn versions(api: impl Into<Api>) -> impl Iterator<Item = i16> {
+    api.into().row().decoded.iter()
 }
 
 /// A topic of a CreateTopics request.

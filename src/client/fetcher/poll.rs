@@ -21,7 +21,7 @@ use crate::io::{Notify, Reactor};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use crate::protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 use crate::protocol::messages::{FetchRequest, FetchResponse, TopicName};
-use crate::protocol::{ApiKey, StrBytes, from_uuid, to_uuid};
+use crate::protocol::{Api, StrBytes, from_uuid, to_uuid};
 use crate::types::{ErrorCode, Monotonic, NodeId, Offset, TopicId, TopicPartition};
 
 /// First version in which topics go by id alone.
@@ -144,7 +144,7 @@ impl Shared {
         let shared = Rc::clone(self);
         let part = async move {
             if let Some(plan) = session.end()
-                && let Ok(version) = connection.version(ApiKey::Fetch, i16::MAX)
+                && let Ok(version) = connection.api_version(Api::Fetch, i16::MAX)
             {
                 let request = shared.request(version, &plan, &[]);
                 let request = request.with_max_wait_ms(0).with_min_bytes(0);
@@ -645,7 +645,7 @@ async fn poll(
         } else {
             TOPIC_IDS_FROM - 1
         };
-        let version = connection.version(ApiKey::Fetch, max)?;
+        let version = connection.api_version(Api::Fetch, max)?;
         let plan = session.plan(version, version >= TOPIC_IDS_FROM, &wanted);
         let request = shared.request(version, &plan, &wanted);
         let timeout = shared.client.options().request_timeout + shared.options.max_wait;

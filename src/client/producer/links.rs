@@ -9,7 +9,7 @@ use crate::client::backoff::Backoff;
 use crate::client::cluster_view::TopicView;
 use crate::client::connection::Connection;
 use crate::client::error::ClientError;
-use crate::protocol::ApiKey;
+use crate::protocol::Api;
 use crate::protocol::messages::InitProducerIdRequest;
 use crate::types::{Monotonic, NodeId, PartitionIndex, ProducerEpoch, ProducerId};
 
@@ -257,7 +257,7 @@ async fn ask_identity(shared: Rc<Shared>) {
 
 async fn init_producer_id(shared: &Shared) -> Result<(ProducerId, ProducerEpoch), ClientError> {
     let connection = shared.client.any_connection().await?;
-    let version = connection.version(ApiKey::InitProducerId, i16::MAX)?;
+    let version = connection.api_version(Api::InitProducerId, i16::MAX)?;
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(i32::MAX)

@@ -10,14 +10,14 @@ use super::sender::{Shared, Wake};
 use crate::client::connection::{Answer, Connection};
 use crate::client::error::ClientError;
 use crate::io::Permit;
-use crate::protocol::ApiKey;
 use crate::protocol::messages::ProduceRequest;
+use crate::protocol::{Api, Unencodable};
 use crate::types::TopicId;
 
 impl Shared {
     /// Hands a request to the connection, and its answer to a task.
     pub(super) fn send(self: &Rc<Self>, connection: &Connection, slot: Permit, batches: Vec<Sent>) {
-        let version = match connection.version(ApiKey::Produce, version_max(&batches)) {
+        let version = match connection.api_version(Api::Produce, version_max(&batches)) {
             Ok(version) => version,
             Err(error) => return self.settle_all(batches, || Verdict::GiveUp(error.clone())),
         };
@@ -25,7 +25,9 @@ impl Shared {
         let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
         let parts = request_parts(&batches, self.options.acks.code(), timeout_ms);
         let encode = |correlation_id, client_id: &str| {
-            parts.encode(version, correlation_id, Some(client_id))
+            parts
+                .encode(version, correlation_id, Some(client_id))
+                .map_err(Unencodable::from)
         };
         let retry = |error: ClientError| Verdict::Retry(error);
         let shared = Rc::clone(self);
@@ -44,7 +46,7 @@ impl Shared {
             }
             return;
         }
-        match connection.send(slot, ApiKey::Produce, timeout, encode) {
+        match connection.send(slot, Api::Produce, timeout, encode) {
             Err(error) => self.settle_all(batches, || retry(error.clone())),
             Ok(answer) => {
                 let connection = connection.clone();
@@ -88,16 +90,16 @@ impl Shared {
             Ok(response) => response,
             Err(error) => return self.settle_all(batches, || Verdict::Retry(error.clone())),
         };
-        connection.throttle(ApiKey::Produce, version, response.throttle_time_ms);
+        connection.throttle(Api::Produce, version, response.throttle_time_ms);
         let mut answers = Answers::new(&response, version);
         let mut has_failed = false;
         for (sent, id) in batches.into_iter().zip(ids) {
             let verdict = answers.verdict(&sent, id).unwrap_or_else(|| {
-                let error = ClientError::Malformed {
-                    peer: connection.peer(),
-                    api: ApiKey::Produce,
-                    reason: "a requested partition is missing".into(),
-                };
+                let error = ClientError::malformed(
+                    connection.peer(),
+                    Api::Produce,
+                    "a requested partition is missing",
+                );
                 // Without it nothing else of this broker can be relied on.
                 connection.close(error.clone());
                 Verdict::Retry(error)

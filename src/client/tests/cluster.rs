@@ -9,7 +9,7 @@ use crate::client::{
     Admin, Client, ClientError, ClientOptions, FetchOptions, Fetcher, NewTopic, ProducerOptions,
     StartOffset,
 };
-use crate::protocol::ApiKey;
+use crate::protocol::Api;
 use crate::types::ErrorCode;
 
 /// Long enough that a request sent during it would time out.
@@ -159,11 +159,8 @@ fn a_throttled_fetcher_waits_but_closes_promptly() {
 
 #[test]
 fn throttle_times_are_bounded_and_ignored_for_old_versions() {
-    assert_eq!(
-        wait_time(ApiKey::Produce, 6, 250),
-        Duration::from_millis(250)
-    );
-    assert_eq!(wait_time(ApiKey::Produce, 5, 250), Duration::ZERO);
-    assert_eq!(wait_time(ApiKey::Fetch, 18, -1), Duration::ZERO);
-    assert_eq!(wait_time(ApiKey::Fetch, 18, i32::MAX), THROTTLE_TIME_MAX);
+    assert_eq!(wait_time(Api::Produce, 6, 250), Duration::from_millis(250));
+    assert_eq!(wait_time(Api::Produce, 5, 250), Duration::ZERO);
+    assert_eq!(wait_time(Api::Fetch, 18, -1), Duration::ZERO);
+    assert_eq!(wait_time(Api::Fetch, 18, i32::MAX), THROTTLE_TIME_MAX);
 }

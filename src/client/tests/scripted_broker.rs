@@ -25,8 +25,8 @@ use crate::protocol::messages::metadata_response::{
 use crate::protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use crate::protocol::messages::*;
 use crate::protocol::{
-    ApiKey, FRAME_PREFIX_SIZE, Incoming, RequestHeader, StrBytes, api_versions_response,
-    decode_request, encode_response, from_uuid, parse_request, to_uuid, unknown_version_reply,
+    Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, api_versions_response, from_uuid, to_uuid,
+    unknown_version_reply,
 };
 use crate::types::{ErrorCode, Monotonic, TopicId};
 
@@ -133,8 +133,8 @@ pub(crate) struct State {
 
 impl State {
     /// Of the first partition that is asked for; the logs start at 3.
-    fn list_offsets(&self, header: &RequestHeader, body: Bytes) -> ListOffsetsResponse {
-        let request: ListOffsetsRequest = decode_request(header, body).unwrap();
+    fn list_offsets(&self, header: &Header, body: Bytes) -> ListOffsetsResponse {
+        let request: ListOffsetsRequest = header.decode_request(body).unwrap();
         let is_end = request.topics[0].partitions[0].timestamp == -1;
         let offset = match request.isolation_level {
             _ if !is_end => 3,
@@ -336,55 +336,55 @@ impl Broker {
 
     /// The answer to one request, empty where there is none; `None` closes the connection.
     async fn answer(&self, node: usize, frame: Bytes) -> Option<Bytes> {
-        let (header, body) = match parse_request(frame).expect("a request that we can read") {
-            Incoming::Request { header, body } => (header, body),
-            Incoming::UnknownApiVersions { .. } => panic!("a version that nobody has"),
+        let (header, body) = match Header::parse(frame).expect("a request that we can read") {
+            Parsed::Request { header, body } => (header, body),
+            Parsed::UnsupportedVersion { .. } => panic!("a version that nobody has"),
         };
         if self.state.borrow().is_broken {
             return None;
         }
         let answer = match header.api_key {
-            ApiKey::ApiVersions if header.api_version > self.state.borrow().api_versions_max => {
+            Api::ApiVersions if header.api_version > self.state.borrow().api_versions_max => {
                 unknown_version_reply(header.correlation_id)
             }
-            ApiKey::ApiVersions => {
-                encode_response(&header, &api_versions_response(header.api_version, 0)).unwrap()
-            }
-            ApiKey::Metadata => {
+            Api::ApiVersions => header
+                .encode_response(&api_versions_response(header.api_version, 0))
+                .unwrap(),
+            Api::Metadata => {
                 let garbage = self.state.borrow_mut().garbage.take();
                 garbage.unwrap_or_else(|| {
                     let metadata = self.metadata(&header, body);
-                    encode_response(&header, &metadata).unwrap()
+                    header.encode_response(&metadata).unwrap()
                 })
             }
-            ApiKey::InitProducerId => {
+            Api::InitProducerId => {
                 let response = InitProducerIdResponse::default()
                     .with_producer_id(PRODUCER_ID.into())
                     .with_producer_epoch(0);
-                encode_response(&header, &response).unwrap()
+                header.encode_response(&response).unwrap()
             }
-            ApiKey::ListOffsets => {
+            Api::ListOffsets => {
                 let mut state = self.state.borrow_mut();
                 if let Some(left) = state.lost_lookup_count.checked_sub(1) {
                     state.lost_lookup_count = left;
                     return None;
                 }
                 let response = state.list_offsets(&header, body);
-                encode_response(&header, &response).unwrap()
+                header.encode_response(&response).unwrap()
             }
-            ApiKey::Produce => return self.produce(node, &header, body).await,
-            ApiKey::Fetch => {
+            Api::Produce => return self.produce(node, &header, body).await,
+            Api::Fetch => {
                 let response = self.fetch(&header, body);
                 let response = response.with_throttle_time_ms(self.throttle());
                 let released = self.released.notified();
                 if node == 0 && self.state.borrow().is_first_reading_slowly {
                     released.await;
                 }
-                encode_response(&header, &response).unwrap()
+                header.encode_response(&response).unwrap()
             }
-            ApiKey::CreateTopics => {
-                encode_response(&header, &self.create_topics(&header, body)).unwrap()
-            }
+            Api::CreateTopics => header
+                .encode_response(&self.create_topics(&header, body))
+                .unwrap(),
             other => panic!("no script for {other}"),
         };
         Some(answer)
@@ -400,8 +400,8 @@ impl Broker {
     }
 
     /// Accepts every topic. A throttled response accepts only the first.
-    fn create_topics(&self, header: &RequestHeader, body: Bytes) -> CreateTopicsResponse {
-        let request: CreateTopicsRequest = decode_request(header, body).unwrap();
+    fn create_topics(&self, header: &Header, body: Bytes) -> CreateTopicsResponse {
+        let request: CreateTopicsRequest = header.decode_request(body).unwrap();
         let names = request.topics.iter().map(|topic| topic.name.0.to_string());
         self.state.borrow_mut().creations.push(names.collect());
         let throttle_time_ms = self.throttle();
@@ -424,8 +424,8 @@ impl Broker {
     }
 
     /// Of the topics that are asked for: there is one.
-    fn metadata(&self, header: &RequestHeader, body: Bytes) -> MetadataResponse {
-        let request: MetadataRequest = decode_request(header, body).unwrap();
+    fn metadata(&self, header: &Header, body: Bytes) -> MetadataResponse {
+        let request: MetadataRequest = header.decode_request(body).unwrap();
         self.state.borrow_mut().metadata_count += 1;
         let names = request.topics.into_iter().flatten();
         let names = names.map(|topic| topic.name.unwrap());
@@ -473,8 +473,8 @@ impl Broker {
             .with_partitions(partitions.collect())
     }
 
-    async fn produce(&self, node: usize, header: &RequestHeader, body: Bytes) -> Option<Bytes> {
-        let request: ProduceRequest = decode_request(header, body).unwrap();
+    async fn produce(&self, node: usize, header: &Header, body: Bytes) -> Option<Bytes> {
+        let request: ProduceRequest = header.decode_request(body).unwrap();
         let is_held = |state: &State| state.is_holding || state.is_other_holding && node > 0;
         loop {
             let released = self.released.notified();
@@ -504,7 +504,7 @@ impl Broker {
         match request.acks {
             _ if fault == Fault::Mute => Some(Bytes::new()),
             0 => Some(Bytes::new()),
-            _ => Some(encode_response(header, &response).unwrap()),
+            _ => Some(header.encode_response(&response).unwrap()),
         }
     }
 
@@ -547,8 +547,8 @@ impl Broker {
         answers
     }
 
-    fn fetch(&self, header: &RequestHeader, body: Bytes) -> FetchResponse {
-        let request: FetchRequest = decode_request(header, body).unwrap();
+    fn fetch(&self, header: &Header, body: Bytes) -> FetchResponse {
+        let request: FetchRequest = header.decode_request(body).unwrap();
         let mut state = self.state.borrow_mut();
         let asked_id = from_uuid(request.topics[0].topic_id);
         let asked = &request.topics[0].partitions[0];

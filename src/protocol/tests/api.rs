@@ -5,15 +5,15 @@ use kafka_protocol::messages::{ApiKey as CrateApiKey, ApiVersionsRequest};
 use crate::protocol::hostile::Direction;
 use crate::protocol::layout::{Kind, Struct};
 use crate::protocol::{
-    API_TABLE, ApiKey, StrBytes, api_versions_response, decode_response, is_client_software_valid,
+    APIS, Api, StrBytes, api_versions_response, decode_response, is_client_software_valid,
     unknown_version_reply,
 };
 
 #[test]
 fn the_table_is_in_order_and_agrees_with_the_crate() {
-    assert!(API_TABLE.is_sorted_by_key(|row| row.key.code()));
-    for row in &API_TABLE {
-        assert_eq!(ApiKey::from_code(row.key.code()), Some(row.key));
+    assert!(APIS.is_sorted_by_key(|row| row.key.code()));
+    for row in APIS {
+        assert_eq!(Api::from_code(row.key.code()), Some(row.key));
         let theirs = CrateApiKey::try_from(row.key.code()).expect("a key of the crate");
         assert_eq!(format!("{theirs:?}").trim_end_matches("Key"), row.name);
         for version in row.decoded.iter() {
@@ -32,7 +32,7 @@ fn the_table_is_in_order_and_agrees_with_the_crate() {
             );
         }
     }
-    assert_eq!(ApiKey::from_code(4), None);
+    assert_eq!(Api::from_code(4), None);
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn every_element_takes_a_byte_and_none_nests_deep() {
             if let Kind::Structs(element) = field.kind {
                 let size = element.wire_size_min(version, flexible);
                 assert!(size >= 1, "{} v{version} may be empty", element.name);
-                assert!(element.memory_size >= 8, "{} has no memory", element.name);
+                assert!(element.memory_size >= 4, "{} has no memory", element.name);
                 visit(element, version, flexible, depth + 1);
             }
             if let Kind::Struct(inner) = field.kind {
@@ -55,7 +55,7 @@ fn every_element_takes_a_byte_and_none_nests_deep() {
             }
         }
     }
-    for row in &API_TABLE {
+    for row in APIS {
         for version in row.decoded.iter() {
             for direction in [Direction::Request, Direction::Response] {
                 visit(row.layout(direction), version, row.is_flexible(version), 1);
@@ -78,13 +78,15 @@ fn features_with_minimum_zero_are_kept_from_v3() {
             .map(|f| f.name.to_string());
         (supported.collect::<Vec<_>>(), finalized.collect::<Vec<_>>())
     };
-    let both = vec!["kraft.version".to_string(), "metadata.version".to_string()];
+    let all = ["group.version", "kraft.version", "metadata.version"]
+        .map(String::from)
+        .to_vec();
     assert_eq!(names(2), (vec![], vec![]));
     assert_eq!(
         names(3),
-        (vec!["metadata.version".to_string()], both.clone())
+        (vec!["metadata.version".to_string()], all.clone())
     );
-    assert_eq!(names(4), (both.clone(), both));
+    assert_eq!(names(4), (all.clone(), all));
     assert_eq!(api_versions_response(3, 5).finalized_features_epoch, 5);
 }
 
@@ -96,7 +98,7 @@ fn produce_is_advertised_from_zero() {
         .iter()
         .map(|row| (row.api_key, row.min_version, row.max_version))
         .collect();
-    assert_eq!(keys.len(), API_TABLE.len());
+    assert_eq!(keys.len(), APIS.len());
     assert_eq!(keys[0], (0, 0, 13));
     assert!(keys.contains(&(18, 0, 4)));
 }

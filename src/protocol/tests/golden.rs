@@ -4,15 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kafka_protocol::messages::{self, *};
+use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
 use serde::Deserialize;
 
 use super::{encoded, round_trip, unhex};
 use crate::protocol::hostile::Direction;
-use crate::protocol::{
-    ApiKey, Incoming, decode_request, decode_response, parse_request, unknown_version_reply,
-};
+use crate::protocol::{Api, Header, Parsed, decode_response, unknown_version_reply};
 
 const MESSAGES: &str = include_str!("../../../tests/golden/corpus/messages.jsonl");
 const FRAMES: &str = include_str!("../../../tests/golden/corpus/frames.jsonl");
@@ -142,7 +140,7 @@ fn kafkas_messages_come_back_byte_for_byte() {
 fn kafkas_messages_of_our_apis_pass_the_length_check() {
     let mut kinds = BTreeSet::new();
     for row in rows(MESSAGES) {
-        let Some(key) = ApiKey::from_code(row.key) else {
+        let Some(key) = Api::from_code(row.key) else {
             continue;
         };
         if !key.row().decoded.contains(row.version) {
@@ -153,7 +151,7 @@ fn kafkas_messages_of_our_apis_pass_the_length_check() {
         assert_eq!(again, Ok(body), "{} {key} v{}", row.kind, row.version);
         kinds.insert((row.kind, row.key, row.version));
     }
-    let version_count = crate::protocol::API_TABLE
+    let version_count = crate::protocol::APIS
         .iter()
         .map(|row| row.decoded.iter().count());
     assert_eq!(
@@ -167,7 +165,7 @@ fn kafkas_messages_of_our_apis_pass_the_length_check() {
 fn real_frames_decode() {
     let mut frame_count = 0;
     for row in rows(FRAMES) {
-        let Some(key) = ApiKey::from_code(row.key) else {
+        let Some(key) = Api::from_code(row.key) else {
             continue;
         };
         if !key.row().decoded.contains(row.version) {
@@ -187,32 +185,32 @@ fn real_frames_decode() {
 }
 
 fn request_frame_decodes(row: &Row) -> Result<(), String> {
-    let incoming = parse_request(unhex(&row.frame)).map_err(|error| error.to_string())?;
-    let Incoming::Request { header, body } = incoming else {
+    let incoming = Header::parse(unhex(&row.frame)).map_err(|error| error.to_string())?;
+    let Parsed::Request { header, body } = incoming else {
         return Err("taken for an unknown version".to_string());
     };
     if (header.api_key.code(), header.api_version) != (row.key, row.version) {
         return Err(format!("parsed as {header:?}"));
     }
-    let decoded = for_request_type!(header.api_key, request_decodes(&header, body));
+    let decoded = crate::for_request_type!(header.api_key, request_decodes(&header, body));
     decoded.map_err(|error| error.to_string())
 }
 
 fn request_decodes<R: Request>(
-    header: &crate::protocol::RequestHeader,
+    header: &crate::protocol::Header,
     body: Bytes,
 ) -> Result<(), crate::protocol::MalformedFrame> {
-    decode_request::<R>(header, body).map(|_| ())
+    header.decode_request::<R>(body).map(|_| ())
 }
 
-fn response_frame_decodes(key: ApiKey, row: &Row) -> Result<(), String> {
+fn response_frame_decodes(key: Api, row: &Row) -> Result<(), String> {
     fn decodes<R: Request>(
         version: i16,
         frame: Bytes,
     ) -> Result<(), crate::protocol::MalformedFrame> {
         decode_response::<R>(version, frame).map(|_| ())
     }
-    let decoded = for_request_type!(key, decodes(row.version, unhex(&row.frame)));
+    let decoded = crate::for_request_type!(key, decodes(row.version, unhex(&row.frame)));
     decoded.map_err(|error| error.to_string())
 }
 

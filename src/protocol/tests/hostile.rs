@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::round_trip;
-use crate::protocol::hostile::{Direction, Fill, Sample, sample};
-use crate::protocol::{API_TABLE, ApiKey, ApiRow, Fault, check_request};
+use crate::protocol::hostile::{Direction, Fill, Sample};
+use crate::protocol::{APIS, Api, ApiSpec, Fault};
 
 const FILLS: [Fill; 4] = [
     Fill {
@@ -34,8 +34,8 @@ const FILLS: [Fill; 4] = [
 ];
 
 /// Every sample with its API, direction and version.
-fn samples() -> impl Iterator<Item = (&'static ApiRow, Direction, i16, Sample)> {
-    API_TABLE.iter().flat_map(|row| {
+fn samples() -> impl Iterator<Item = (&'static ApiSpec, Direction, i16, Sample)> {
+    APIS.iter().flat_map(|row| {
         row.decoded.iter().flat_map(move |version| {
             [Direction::Request, Direction::Response]
                 .into_iter()
@@ -46,7 +46,7 @@ fn samples() -> impl Iterator<Item = (&'static ApiRow, Direction, i16, Sample)> 
                             row,
                             direction,
                             version,
-                            sample(row, direction, version, fill),
+                            row.sample(direction, version, fill),
                         )
                     })
                 })
@@ -119,7 +119,7 @@ fn bytes_behind_a_body_are_ignored() {
 
 #[test]
 fn the_bodies_that_ended_the_process() {
-    let metadata = check_request(ApiKey::Metadata, 1, vec![0x7f, 0xff, 0xff, 0xff].into());
+    let metadata = Api::Metadata.check_request(1, vec![0x7f, 0xff, 0xff, 0xff].into());
     let error = metadata.expect_err("2^31-1 topics in no bytes");
     assert_eq!(error.field, "topics");
     assert_eq!(
@@ -140,7 +140,9 @@ fn the_bodies_that_ended_the_process() {
         &[0x7f, 0xff, 0xff, 0xff],
     ]
     .concat();
-    let error = check_request(ApiKey::Produce, 7, produce.into()).expect_err("2^31-1 topics");
+    let error = Api::Produce
+        .check_request(7, produce.into())
+        .expect_err("2^31-1 topics");
     assert_eq!(error.field, "topic_data");
 }
 
@@ -153,14 +155,16 @@ fn a_known_tag_must_be_as_long_as_it_says() {
         unknown_tag_count: 0,
         null: false,
     };
-    let sample = sample(ApiKey::Fetch.row(), Direction::Request, 15, fill);
+    let sample = Api::Fetch.row().sample(Direction::Request, 15, fill);
     let site = sample
         .lengths
         .iter()
         .find(|site| site.field == "replica_state");
     let site = site.expect("replica_state is tagged in v15");
     let body = sample.with_length(site, &[12]);
-    let error = check_request(ApiKey::Fetch, 15, body.into()).expect_err("size 12 of 13");
+    let error = Api::Fetch
+        .check_request(15, body.into())
+        .expect_err("size 12 of 13");
     assert_eq!(
         (error.field, error.fault),
         (
@@ -182,7 +186,9 @@ fn empty_elements_may_not_fill_the_memory() {
     body[0] = length as u8 | 0x80;
     body.extend(std::iter::repeat_n([1, 0], TOPIC_COUNT as usize).flatten());
     body.extend([0; 4]);
-    let error = check_request(ApiKey::Metadata, 9, body.into()).expect_err("too large");
+    let error = Api::Metadata
+        .check_request(9, body.into())
+        .expect_err("too large");
     assert_eq!(error.field, "topics");
     assert!(matches!(error.fault, Fault::TooLarge { .. }), "{error}");
 }

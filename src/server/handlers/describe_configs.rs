@@ -25,7 +25,7 @@ use crate::protocol::messages::describe_configs_request::DescribeConfigsResource
 use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use crate::protocol::{CheckedBody, StrBytes, describe_configs_response, encode_described_configs};
+use crate::protocol::{CheckedBody, StrBytes, encode_described_configs};
 use crate::server::answer::Answer;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::ErrorCode;
@@ -44,7 +44,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move {
         let results = results(&call, &request).await?;
         call.lap(Stage::Handle);
-        let frame = describe_configs_response(&call.header, &results)?;
+        let frame = call.header.encode_describe_configs(&results)?;
         Ok(Answer::with_deferred(frame, [], None))
     }))
 }

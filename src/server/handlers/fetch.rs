@@ -117,7 +117,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 fn session_error(call: &Call, error: ErrorCode, session_id: i32) -> Result<Answer, CloseReason> {
     call.count_error(error);
     let parts = response(error, session_id, Vec::new());
-    let frame = parts.encode(&call.header)?;
+    let frame = parts.encode_for(&call.header)?;
     Ok(Answer::with_deferred(frame, [], None))
 }
 
@@ -429,7 +429,7 @@ fn answer(
     }
     let mut parts = response(ErrorCode::None, session_id, topics);
     name_leaders(call, &mut parts);
-    let frame = parts.encode(&call.header)?;
+    let frame = parts.encode_for(&call.header)?;
     Ok(Answer::with_deferred(frame, deferred, reading.memory))
 }
 

@@ -10,7 +10,7 @@ use super::{
     produce,
 };
 use crate::metrics::Stage;
-use crate::protocol::{ApiKey, CheckedBody, encode_response};
+use crate::protocol::{Api, CheckedBody};
 use crate::server::answer::Answer;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed, ready};
 use crate::types::ErrorCode;
@@ -21,26 +21,41 @@ pub(in crate::server) async fn handle(
     body: CheckedBody,
 ) -> Result<ReplyFuture, CloseReason> {
     match call.header.api_key {
-        ApiKey::Produce => produce::handle(call, body).await,
-        ApiKey::Fetch => fetch::handle(call, body),
-        ApiKey::ListOffsets => list_offsets::handle(call, body),
-        ApiKey::Metadata => metadata::handle(call, body),
-        ApiKey::FindCoordinator => find_coordinator::handle(call, body),
-        ApiKey::ApiVersions => api_versions::handle(&call, body),
-        ApiKey::CreateTopics => create_topics::handle(call, body),
-        ApiKey::DeleteTopics => delete_topics::handle(call, body),
-        ApiKey::DeleteRecords => delete_records::handle(call, body),
-        ApiKey::InitProducerId => init_producer_id::handle(call, body),
-        ApiKey::OffsetForLeaderEpoch => offset_for_leader_epoch::handle(call, body),
-        ApiKey::DescribeConfigs => describe_configs::handle(call, body),
-        ApiKey::AlterConfigs => alter_configs::handle(call, body),
-        ApiKey::IncrementalAlterConfigs => incremental_alter_configs::handle(call, body),
-        ApiKey::ListConfigResources => list_config_resources::handle(call, body),
-        ApiKey::DescribeLogDirs => describe_log_dirs::handle(call, body),
-        ApiKey::CreatePartitions => create_partitions::handle(call, body),
-        ApiKey::DescribeCluster => describe_cluster::handle(&call, body),
-        ApiKey::DescribeProducers => describe_producers::handle(call, body),
-        ApiKey::DescribeTopicPartitions => describe_topic_partitions::handle(call, body),
+        Api::Produce => produce::handle(call, body).await,
+        Api::Fetch => fetch::handle(call, body),
+        Api::ListOffsets => list_offsets::handle(call, body),
+        Api::Metadata => metadata::handle(call, body),
+        Api::FindCoordinator => find_coordinator::handle(call, body),
+        Api::ApiVersions => api_versions::handle(&call, body),
+        Api::CreateTopics => create_topics::handle(call, body),
+        Api::DeleteTopics => delete_topics::handle(call, body),
+        Api::DeleteRecords => delete_records::handle(call, body),
+        Api::InitProducerId => init_producer_id::handle(call, body),
+        Api::OffsetForLeaderEpoch => offset_for_leader_epoch::handle(call, body),
+        Api::DescribeConfigs => describe_configs::handle(call, body),
+        Api::AlterConfigs => alter_configs::handle(call, body),
+        Api::IncrementalAlterConfigs => incremental_alter_configs::handle(call, body),
+        Api::ListConfigResources => list_config_resources::handle(call, body),
+        Api::DescribeLogDirs => describe_log_dirs::handle(call, body),
+        Api::CreatePartitions => create_partitions::handle(call, body),
+        Api::DescribeCluster => describe_cluster::handle(&call, body),
+        Api::DescribeProducers => describe_producers::handle(call, body),
+        Api::DescribeTopicPartitions => describe_topic_partitions::handle(call, body),
+        Api::OffsetCommit
+        | Api::OffsetFetch
+        | Api::JoinGroup
+        | Api::Heartbeat
+        | Api::LeaveGroup
+        | Api::SyncGroup
+        | Api::DescribeGroups
+        | Api::ListGroups
+        | Api::DeleteGroups
+        | Api::OffsetDelete
+        | Api::ConsumerGroupHeartbeat
+        | Api::ConsumerGroupDescribe => Err(CloseReason::UnsupportedVersion {
+            api: call.header.api_key,
+            version: call.header.api_version,
+        }),
     }
 }
 
@@ -75,7 +90,7 @@ impl Call {
         &self,
         response: &T,
     ) -> Result<Answer, CloseReason> {
-        Ok(encode_response(&self.header, response)?.into())
+        Ok(self.header.encode_response(response)?.into())
     }
 
     /// An answer that is known already, and small: it may wait behind a hundred others.

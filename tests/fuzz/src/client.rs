@@ -18,7 +18,7 @@ use ringlog::client::{
 };
 use ringlog::io::sim::{MachineId, SimOptions, Simulation};
 use ringlog::io::{Accepted, Reactor};
-use ringlog::protocol::hostile::{Direction, Fill, sample};
+use ringlog::protocol::hostile::{Direction, Fill};
 use ringlog::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ringlog::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -28,8 +28,7 @@ use ringlog::protocol::messages::metadata_response::{
 };
 use ringlog::protocol::messages::*;
 use ringlog::protocol::{
-    ApiKey, FRAME_PREFIX_SIZE, Incoming, RequestHeader, StrBytes, api_versions_response,
-    encode_response, parse_request, to_uuid,
+    Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, api_versions_response, to_uuid,
 };
 use ringlog::types::TopicId;
 
@@ -185,7 +184,7 @@ fn take_frame(buffer: &mut BytesMut) -> Option<Bytes> {
 
 /// The next answer of the script; `None` closes the connection.
 fn answer(frame: Bytes, script: &Script) -> Option<Bytes> {
-    let Ok(Incoming::Request { header, .. }) = parse_request(frame) else {
+    let Ok(Parsed::Request { header, .. }) = Header::parse(frame) else {
         panic!("our client sent what is no request");
     };
     let all = std::mem::take(&mut *script.borrow_mut());
@@ -218,13 +217,13 @@ fn answer(frame: Bytes, script: &Script) -> Option<Bytes> {
 }
 
 /// What a broker with one topic of two partitions would say.
-fn sound(header: &RequestHeader) -> Bytes {
+fn sound(header: &Header) -> Bytes {
     let version = header.api_version;
     let encoded = match header.api_key {
-        ApiKey::ApiVersions => encode_response(header, &api_versions_response(version, 0)),
-        ApiKey::Metadata => encode_response(header, &metadata()),
-        ApiKey::ListOffsets => encode_response(header, &list_offsets()),
-        ApiKey::Fetch => encode_response(header, &fetched(version)),
+        Api::ApiVersions => header.encode_response(&api_versions_response(version, 0)),
+        Api::Metadata => header.encode_response(&metadata()),
+        Api::ListOffsets => header.encode_response(&list_offsets()),
+        Api::Fetch => header.encode_response(&fetched(version)),
         _ => return sampled(header),
     };
     encoded.expect("an answer of ours")
@@ -283,7 +282,7 @@ fn fetched(version: i16) -> FetchResponse {
 }
 
 /// Made from the layout: the right shape, and numbers that mean nothing.
-fn sampled(header: &RequestHeader) -> Bytes {
+fn sampled(header: &Header) -> Bytes {
     let fill = Fill {
         element_count: 1,
         text_size: 1,
@@ -291,7 +290,9 @@ fn sampled(header: &RequestHeader) -> Bytes {
         null: false,
     };
     let row = header.api_key.row();
-    let body = sample(row, Direction::Response, header.api_version, fill).body;
+    let body = row
+        .sample(Direction::Response, header.api_version, fill)
+        .body;
     let tags: &[u8] = match row.response_header_version(header.api_version) {
         0 => &[],
         _ => &[0],

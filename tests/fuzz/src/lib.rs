@@ -17,6 +17,8 @@
 
 use std::path::Path;
 
+use ringlog::protocol::{APIS, Api, ApiSpec};
+
 pub mod batch;
 mod client;
 #[cfg(test)]
@@ -40,36 +42,8 @@ fn repository() -> &'static Path {
     }
 }
 
-/// Runs `$function::<R>` for the request type of an API.
-macro_rules! for_request_type {
-    ($key:expr, $function:ident $arguments:tt) => {{
-        use ringlog::protocol::{ApiKey, messages::*};
-        match $key {
-            ApiKey::Produce => $function::<ProduceRequest>$arguments,
-            ApiKey::Fetch => $function::<FetchRequest>$arguments,
-            ApiKey::ListOffsets => $function::<ListOffsetsRequest>$arguments,
-            ApiKey::Metadata => $function::<MetadataRequest>$arguments,
-            ApiKey::FindCoordinator => $function::<FindCoordinatorRequest>$arguments,
-            ApiKey::ApiVersions => $function::<ApiVersionsRequest>$arguments,
-            ApiKey::CreateTopics => $function::<CreateTopicsRequest>$arguments,
-            ApiKey::DeleteTopics => $function::<DeleteTopicsRequest>$arguments,
-            ApiKey::DeleteRecords => $function::<DeleteRecordsRequest>$arguments,
-            ApiKey::InitProducerId => $function::<InitProducerIdRequest>$arguments,
-            ApiKey::OffsetForLeaderEpoch => $function::<OffsetForLeaderEpochRequest>$arguments,
-            ApiKey::DescribeConfigs => $function::<DescribeConfigsRequest>$arguments,
-            ApiKey::AlterConfigs => $function::<AlterConfigsRequest>$arguments,
-            ApiKey::IncrementalAlterConfigs => {
-                $function::<IncrementalAlterConfigsRequest>$arguments
-            }
-            ApiKey::DescribeLogDirs => $function::<DescribeLogDirsRequest>$arguments,
-            ApiKey::CreatePartitions => $function::<CreatePartitionsRequest>$arguments,
-            ApiKey::DescribeCluster => $function::<DescribeClusterRequest>$arguments,
-            ApiKey::DescribeProducers => $function::<DescribeProducersRequest>$arguments,
-            ApiKey::ListConfigResources => $function::<ListConfigResourcesRequest>$arguments,
-            ApiKey::DescribeTopicPartitions => {
-                $function::<DescribeTopicPartitionsRequest>$arguments
-            }
-        }
-    }};
+/// Returns the API that an input byte selects. Its key selects it, so that committed inputs keep
+/// their meaning when APIs are added.
+fn selected_api(byte: u8) -> &'static ApiSpec {
+    Api::from_code(byte.into()).map_or(&APIS[usize::from(byte) % APIS.len()], Api::row)
 }
-pub(crate) use for_request_type;

@@ -1,19 +1,17 @@
 //! A request, from its frame to what a handler is given.
 //!
-//! Input: a byte, even for `key index, version index, body`, odd for a whole frame without its
+//! Input: a byte, even for `API key, version index, body`, odd for a whole frame without its
 //! size.
 
 use std::fmt::Debug;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
-use ringlog::protocol::hostile::request_frame;
+use ringlog::for_request_type;
 use ringlog::protocol::{
-    API_TABLE, EncodeError, FRAME_PREFIX_SIZE, Incoming, RequestHeader, check_request,
-    decode_request, encode_request, parse_request, request_frame_size,
+    FRAME_PREFIX_SIZE, Header, Parsed, Unencodable, encode_request_frame, request_frame_size,
 };
 
-use crate::for_request_type;
 use crate::input::Input;
 use crate::memory::measured;
 
@@ -27,10 +25,11 @@ pub fn run(data: &[u8]) {
     let mut input = Input::new(data);
     let frame = match input.u8() % 2 {
         0 => {
-            let row = &API_TABLE[usize::from(input.u8()) % API_TABLE.len()];
+            let row = crate::selected_api(input.u8());
             let versions: Vec<i16> = row.decoded.iter().collect();
             let version = versions[usize::from(input.u8()) % versions.len()];
-            Bytes::from(request_frame(row.key, version, 1, input.rest())).slice(FRAME_PREFIX_SIZE..)
+            Bytes::from(row.key.raw_request_frame(version, 1, input.rest()))
+                .slice(FRAME_PREFIX_SIZE..)
         }
         _ => Bytes::copy_from_slice(input.rest()),
     };
@@ -38,15 +37,15 @@ pub fn run(data: &[u8]) {
     if request_frame_size(size, FRAME_SIZE_MAX).is_err() {
         return;
     }
-    if let Ok(Incoming::Request { header, body }) = parse_request(frame) {
+    if let Ok(Parsed::Request { header, body }) = Header::parse(frame) {
         for_request_type!(header.api_key, check(&header, body));
     }
 }
 
 /// What is decoded takes the memory that was promised, can be said again, and says the same then.
-fn check<R: Request + PartialEq + Debug>(header: &RequestHeader, body: Bytes) {
+fn check<R: Request + PartialEq + Debug>(header: &Header, body: Bytes) {
     let (key, version) = (header.api_key, header.api_version);
-    let (peak, checked) = measured(|| check_request(key, version, body));
+    let (peak, checked) = measured(|| key.check_request(version, body));
     assert!(
         peak <= SLACK_SIZE,
         "checking {key} v{version} took {peak} bytes"
@@ -59,14 +58,14 @@ fn check<R: Request + PartialEq + Debug>(header: &RequestHeader, body: Bytes) {
         "{key} v{version} took {peak} bytes, not {promised}"
     );
     let Ok(request) = request else { return };
-    let encode = |request: &R| encode_request(version, 1, None, request);
+    let encode = |request: &R| encode_request_frame(version, 1, None, request);
     let Some(again) = encoded(encode(&request), &request) else {
         return;
     };
-    let Ok(Incoming::Request { body, .. }) = parse_request(again.slice(FRAME_PREFIX_SIZE..)) else {
+    let Ok(Parsed::Request { body, .. }) = Header::parse(again.slice(FRAME_PREFIX_SIZE..)) else {
         panic!("{request:?} comes back as no request");
     };
-    let decoded: R = decode_request(header, body).expect("a body of ours");
+    let decoded: R = header.decode_request(body).expect("a body of ours");
     assert_eq!(decoded, request);
     assert_eq!(encode(&decoded), Ok(again));
 }
@@ -74,7 +73,7 @@ fn check<R: Request + PartialEq + Debug>(header: &RequestHeader, body: Bytes) {
 /// The frame of a message that was decoded; `None` for one that the crate reads and cannot write: a
 /// tag above 2^31 is negative to it, and its encoder begins at tag 0
 /// (`write_unknown_tagged_fields`, kafka-protocol 0.18).
-pub(crate) fn encoded(encoded: Result<Bytes, EncodeError>, message: &impl Debug) -> Option<Bytes> {
+pub(crate) fn encoded(encoded: Result<Bytes, Unencodable>, message: &impl Debug) -> Option<Bytes> {
     let error = match encoded {
         Ok(frame) => return Some(frame),
         Err(error) => error,

@@ -1,18 +1,15 @@
 //! A response, as our client reads it.
 //!
-//! Input: a byte, even for `key index, version index, frame` without its size, odd for a client
+//! Input: a byte, even for `API key, version index, frame` without its size, odd for a client
 //! that asks and is answered ([`crate::client`]).
 
 use std::fmt::Debug;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
-use ringlog::protocol::{
-    API_TABLE, ApiKey, FRAME_PREFIX_SIZE, RequestHeader, check_response, decode_response,
-    encode_response,
-};
+use ringlog::for_request_type;
+use ringlog::protocol::{Api, FRAME_PREFIX_SIZE, Header, decode_response};
 
-use crate::for_request_type;
 use crate::input::Input;
 use crate::memory::measured;
 use crate::request::encoded;
@@ -25,7 +22,7 @@ pub fn run(data: &[u8]) {
     if input.u8() % 2 == 1 {
         return crate::client::run(input.rest());
     }
-    let row = &API_TABLE[usize::from(input.u8()) % API_TABLE.len()];
+    let row = crate::selected_api(input.u8());
     let versions: Vec<i16> = row.decoded.iter().collect();
     let version = versions[usize::from(input.u8()) % versions.len()];
     let frame = Bytes::copy_from_slice(input.rest());
@@ -33,11 +30,11 @@ pub fn run(data: &[u8]) {
 }
 
 /// What is decoded takes the memory that was promised, can be said again, and says the same then.
-fn check<R: Request>(key: ApiKey, version: i16, frame: Bytes)
+fn check<R: Request>(key: Api, version: i16, frame: Bytes)
 where
     R::Response: Encodable + HeaderVersion + PartialEq + Debug,
 {
-    if let Ok(checked) = check_response(key, version, frame.clone()) {
+    if let Ok(checked) = key.check_response(version, frame.clone()) {
         let promised = checked.decoded_size();
         let (peak, _) = measured(|| checked.decode_response::<R>().map(drop));
         assert!(
@@ -48,17 +45,17 @@ where
     let Ok(response) = decode_response::<R>(version, frame) else {
         return;
     };
-    let header = RequestHeader {
+    let header = Header {
         api_key: key,
         api_version: version,
         correlation_id: 1,
         client_id: None,
     };
-    let Some(again) = encoded(encode_response(&header, &response), &response) else {
+    let Some(again) = encoded(header.encode_response(&response), &response) else {
         return;
     };
     let decoded = decode_response::<R>(version, again.slice(FRAME_PREFIX_SIZE..));
     let decoded = decoded.expect("a frame of ours");
     assert_eq!(decoded, response);
-    assert_eq!(encode_response(&header, &decoded), Ok(again));
+    assert_eq!(header.encode_response(&decoded), Ok(again));
 }

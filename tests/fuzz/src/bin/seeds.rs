@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ringlog::batch::Codec;
 use ringlog::log_state::RecoveryCheckpoint;
-use ringlog::protocol::API_TABLE;
+use ringlog::protocol::Api;
 use serde::Deserialize;
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../golden");
@@ -41,30 +41,28 @@ impl Seeds {
         let text = fs::read_to_string(Path::new(GOLDEN).join("corpus").join(file));
         for line in text.expect("the golden corpus").lines() {
             let row: Row = serde_json::from_str(line).expect("a row of the corpus");
-            let index = API_TABLE.iter().position(|api| api.key.code() == row.key);
-            let Some(index) = index else { continue };
-            let mut versions = API_TABLE[index].decoded.iter();
-            let Some(version) = versions.position(|version| version == row.version) else {
+            let Some(api) = Api::from_code(row.key).map(Api::row) else {
                 continue;
             };
-            let (index, version) = (index as u8, version as u8);
-            let api = &API_TABLE[usize::from(index)];
+            let Some(version) = api
+                .decoded
+                .iter()
+                .position(|version| version == row.version)
+            else {
+                continue;
+            };
+            let (key, version) = (row.key as u8, version as u8);
             match (row.kind.as_str(), row.frame.is_empty()) {
-                ("request", true) => {
-                    self.add("request", &[&[0, index, version], &unhex(&row.body)])
-                }
+                ("request", true) => self.add("request", &[&[0, key, version], &unhex(&row.body)]),
                 ("request", false) => self.add("request", &[&[1], &unhex(&row.frame)]),
                 (_, true) => {
                     let header: &[u8] = match api.response_header_version(row.version) {
                         0 => &[0, 0, 0, 1],
                         _ => &[0, 0, 0, 1, 0],
                     };
-                    self.add(
-                        "response",
-                        &[&[0, index, version], header, &unhex(&row.body)],
-                    );
+                    self.add("response", &[&[0, key, version], header, &unhex(&row.body)]);
                 }
-                (_, false) => self.add("response", &[&[0, index, version], &unhex(&row.frame)]),
+                (_, false) => self.add("response", &[&[0, key, version], &unhex(&row.frame)]),
             }
         }
     }
