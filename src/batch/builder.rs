@@ -8,6 +8,7 @@ use super::header::{
     Producer, TimestampType,
 };
 use super::record::{Header, RecordParts};
+use super::validate::ValidatedBatch;
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// What a batch is to be, besides its records. The default is a producer's plain batch.
@@ -169,6 +170,14 @@ impl BatchBuilder {
         header.batch_length = length.expect("a batch has less than 2 GiB");
         header.seal(&mut batch);
         Bytes::from(batch)
+    }
+
+    /// As [`BatchBuilder::close`], for the broker's own logs. All records must have one timestamp.
+    pub(crate) fn close_validated(self) -> ValidatedBatch {
+        assert_eq!(self.base_timestamp, self.max_timestamp);
+        let bytes = self.close();
+        let batch = BatchView::parse(&bytes).expect("the builder makes valid batches");
+        ValidatedBatch::new(*batch.header(), bytes.clone(), 0)
     }
 
     /// The header but for the length and the CRC.

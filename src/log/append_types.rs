@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::LogError;
-use crate::batch::HEAD_SIZE;
-use crate::types::{Offset, Timestamp};
+use crate::batch::{HEAD_SIZE, ValidatedBatch};
+use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// What must be known of a batch before its offsets are: whether it still fits into the segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,3 +46,25 @@ pub struct LogProgress {
 
 /// Called on the log's shard, from a task of its own: it may call back into the log.
 pub type OnProgress = std::rc::Rc<dyn Fn(LogProgress)>;
+
+impl AppendPlan {
+    pub(crate) fn of(batch: &ValidatedBatch) -> AppendPlan {
+        AppendPlan {
+            size: batch.size_in_bytes(),
+            last_offset_delta: batch.header().last_offset_delta,
+            max_timestamp: batch.max_timestamp(),
+        }
+    }
+}
+
+impl BatchToAppend {
+    pub(crate) fn of(batch: &ValidatedBatch, base_offset: Offset, epoch: LeaderEpoch) -> Self {
+        BatchToAppend {
+            head: batch.head(base_offset, epoch),
+            body: batch.body(),
+            base_offset,
+            last_offset: base_offset + batch.offset_count() - 1,
+            max_timestamp: batch.max_timestamp(),
+        }
+    }
+}

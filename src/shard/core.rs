@@ -1,33 +1,31 @@
 //! One shard: what it owns, and its handle.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use super::broken_promise::{Broken, BrokenPromise};
-use super::controller_log::ControllerQueue;
 use super::directories::Directories;
-use super::error::ShardError;
-use super::fetch::Woken;
+use super::fetch::state::Fetches;
+use super::fetch::{partition_reads, ranges, sessions};
 use super::gauges::Probe;
-use super::image::Opening;
-use super::lifecycle::ServerStart;
-use super::message::{self, Incoming, Message, Reply, Request, ServerEvent};
+use super::message::{self, Command, Incoming, Message, Reply, Request, ServerEvent};
+use super::metadata::controller_log;
+use super::metadata::state::MetadataState;
 use super::peers::{Peers, ReturnAddress};
 use super::plan::ShardPlan;
-use super::producer_ids::ProducerIds;
-use super::published::Published;
-use super::replica::Replica;
-use super::watchers::Watchers;
+use super::replicas::state::Replicas;
+use super::replicas::{
+    delete_records, describe, leader_epochs, list_offsets, produce, producer_expiry,
+};
+use super::startup::lifecycle;
+use super::startup::state::Lifecycle;
 use crate::batch::Decompressor;
-use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
-use crate::fetch_session::SessionCache;
-use crate::io::{Notify, OneshotSender, Reactor};
+use crate::config::BrokerConfig;
+use crate::io::{OneshotReceiver, OneshotSender, Reactor, oneshot};
 use crate::log::{DamageReport, Landmarks, LogError, TailBudget};
-use crate::metadata::MetadataImage;
 use crate::metrics::ShardMetrics;
-use crate::types::{ErrorCode, LeaderEpoch, NodeId, ShardId, TopicId, TopicIdPartition};
+use crate::types::{ShardId, TopicIdPartition};
 
 /// One core's part of the broker. Cheap to clone, stays on its shard.
 #[derive(Clone)]
@@ -42,65 +40,16 @@ pub(super) struct Core {
     pub(super) landmarks: Landmarks,
     pub(super) peers: Peers,
     pub(super) metrics: ShardMetrics,
-    /// Of all shards.
-    pub(super) published: Published,
-    /// Of this shard.
-    pub(super) image: RefCell<Arc<MetadataImage>>,
-    /// The broker's settings, with what the image says of them.
-    pub(super) dynamic: RefCell<Arc<DynamicBrokerConfig>>,
-    /// Of the topics in the image, resolved.
-    pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicConfig>>>,
     pub(super) directories: RefCell<Directories>,
     /// Shared by all directories.
     pub(super) tail_budget: TailBudget,
-    /// Partitions that were not found at the start, while a directory could not be looked into.
-    pub(super) missing: RefCell<Arc<BTreeSet<TopicIdPartition>>>,
-    pub(super) opening: Opening,
-    /// The partitions that this shard owns.
-    pub(super) replicas: RefCell<BTreeMap<TopicIdPartition, Rc<Replica>>>,
-    /// Partitions of this shard whose log cannot be opened, or whose directory has failed: clients
-    /// are told so.
-    pub(super) offline: RefCell<BTreeSet<TopicIdPartition>>,
-    /// Partitions whose log has come further since their machine last stepped.
-    pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
-    pub(super) progress: Notify,
-    /// Fetches of any shard that watch partitions of this one.
-    pub(super) watchers: RefCell<Watchers>,
-    /// Fetches of this shard that wait.
-    pub(super) fetch_waits: RefCell<BTreeMap<u64, Rc<Woken>>>,
-    pub(super) next_fetch: Cell<u64>,
-    /// Of the connections of this shard.
-    pub(super) fetch_sessions: RefCell<SessionCache>,
-    pub(super) next_ticket: Cell<u64>,
-    pub(super) producer_ids: ProducerIds,
     pub(super) decompressor: RefCell<Decompressor>,
-    pub(super) server: RefCell<Option<ServerHandler>>,
     pub(super) probe: RefCell<Option<Probe>>,
-    pub(super) server_start: RefCell<Option<ServerStart>>,
-    pub(super) controller: RefCell<Option<ControllerQueue>>,
-    /// On shard 0: the directories are open, until a clean stop.
-    pub(super) is_open: Cell<bool>,
-    pub(super) failure: RefCell<Option<ShardError>>,
-    pub(super) has_ended: Cell<bool>,
-    /// Something of the lifecycle changed: server started, failed, ended.
-    pub(super) lifecycle: Notify,
-}
-
-/// Handles what happens on a shard for its server part.
-pub(super) type ServerHandler = Rc<dyn Fn(ServerEvent)>;
-
-/// A topic as requests see it.
-#[derive(Clone)]
-pub struct TopicView {
-    pub topic_id: TopicId,
-    pub partition_count: i32,
-    pub config: Arc<TopicConfig>,
-}
-
-impl TopicView {
-    pub fn has_partition(&self, partition: i32) -> bool {
-        (0..self.partition_count).contains(&partition)
-    }
+    // The fields of each of these are private to its submodule.
+    pub(super) metadata: MetadataState,
+    pub(super) replicas: Replicas,
+    pub(super) fetches: Fetches,
+    pub(super) lifecycle: Lifecycle,
 }
 
 /// Where an answer goes.
@@ -125,103 +74,31 @@ impl Shard {
                 landmarks: plan.landmarks,
                 peers: Peers::new(mesh, metrics.clone()),
                 metrics,
-                published: plan.published,
-                image: RefCell::new(Arc::new(MetadataImage::default())),
-                dynamic: RefCell::new(Arc::new(DynamicBrokerConfig::new(Arc::clone(&plan.config)))),
-                topic_configs: RefCell::new(BTreeMap::new()),
                 directories: RefCell::default(),
                 tail_budget,
-                missing: RefCell::default(),
-                opening: Opening::default(),
-                replicas: RefCell::new(BTreeMap::new()),
-                offline: RefCell::new(BTreeSet::new()),
-                progressed: RefCell::new(Vec::new()),
-                progress: Notify::new(),
-                watchers: RefCell::new(Watchers::default()),
-                fetch_waits: RefCell::new(BTreeMap::new()),
-                next_fetch: Cell::new(0),
-                fetch_sessions: RefCell::new(SessionCache::of_shard(
-                    plan.config.max_incremental_fetch_session_cache_slots,
-                    reactor.shard().index(),
-                    reactor.shard_count(),
-                )),
-                next_ticket: Cell::new(0),
-                producer_ids: ProducerIds::default(),
                 decompressor: RefCell::new(Decompressor::new()),
-                server: RefCell::new(None),
                 probe: RefCell::new(None),
-                server_start: RefCell::new(None),
-                controller: RefCell::new(None),
-                is_open: Cell::new(false),
-                failure: RefCell::new(None),
-                has_ended: Cell::new(false),
-                lifecycle: Notify::new(),
+                metadata: MetadataState::new(&plan.config, plan.published),
+                replicas: Replicas::default(),
+                fetches: Fetches::new(&plan.config, reactor),
+                lifecycle: Lifecycle::default(),
                 config: plan.config,
             }),
         };
         let core = Rc::clone(&shard.core);
         reactor.spawn(receive_messages(Rc::clone(&core))).detach();
         reactor
-            .spawn(super::produce::step_progressed(Rc::clone(&core)))
+            .spawn(produce::step_progressed(Rc::clone(&core)))
             .detach();
         reactor
-            .spawn(super::producer_expiry::run(Rc::clone(&core)))
+            .spawn(producer_expiry::run(Rc::clone(&core)))
             .detach();
-        reactor.spawn(super::produce::expire_waiters(core)).detach();
+        reactor.spawn(produce::expire_waiters(core)).detach();
         shard
-    }
-
-    /// The metadata that all shards have made true, the same on each of them.
-    pub fn image(&self) -> Arc<MetadataImage> {
-        self.core.published.image()
-    }
-
-    /// The broker's settings by that metadata.
-    pub fn broker_settings(&self) -> Arc<DynamicBrokerConfig> {
-        self.core.published.settings()
     }
 
     pub fn metrics(&self) -> &ShardMetrics {
         &self.core.metrics
-    }
-
-    pub fn topic(&self, topic_id: TopicId) -> Option<TopicView> {
-        let image = self.core.image.borrow();
-        let topic = match self.core.breaks(BrokenPromise::ServesUnknownIds) {
-            false => image.topic(topic_id)?,
-            true => image.topic(topic_id).or_else(|| image.topics().next())?,
-        };
-        let topic_id = topic.topic_id;
-        Some(TopicView {
-            topic_id,
-            partition_count: i32::try_from(topic.partitions.len()).ok()?,
-            config: Arc::clone(self.core.topic_configs.borrow().get(&topic_id)?),
-        })
-    }
-
-    pub fn topic_by_name(&self, name: &str) -> Option<TopicView> {
-        let topic_id = self.core.image.borrow().topic_by_name(name)?.topic_id;
-        self.topic(topic_id)
-    }
-
-    pub fn has_partition(&self, partition: TopicIdPartition) -> bool {
-        self.core.image.borrow().partition(partition).is_some()
-    }
-
-    /// Who leads a partition, and under which epoch.
-    pub fn leader_of(&self, partition: TopicIdPartition) -> Option<(NodeId, LeaderEpoch)> {
-        let image = self.core.image.borrow();
-        let partition = image.partition(partition)?;
-        Some((partition.leader, partition.leader_epoch))
-    }
-
-    /// Epoch of the finalized features: grows with each broker registration, as does the log that
-    /// holds both.
-    pub fn finalized_features_epoch(&self) -> i64 {
-        let image = self.core.image.borrow();
-        image
-            .broker(self.core.config.node_id)
-            .map_or(0, |broker| broker.broker_epoch)
     }
 
     /// Counts a produce request of `size` bytes, which the tail caches may keep in memory.
@@ -238,12 +115,6 @@ impl Shard {
     pub fn hand_over(&self, to: ShardId, incoming: Incoming) {
         self.core.peers.tell(to, Message::Connection(incoming));
     }
-
-    /// Registers who handles this shard's server events.
-    pub fn on_server_event(&self, handler: ServerHandler) {
-        *self.core.server.borrow_mut() = Some(handler);
-        self.core.lifecycle.notify_all();
-    }
 }
 
 impl Core {
@@ -254,24 +125,6 @@ impl Core {
 
     pub(super) fn owner(&self, partition: TopicIdPartition) -> ShardId {
         message::owner(partition, self.reactor.shard_count())
-    }
-
-    pub(super) fn replica(&self, partition: &TopicIdPartition) -> Option<Rc<Replica>> {
-        self.replicas.borrow().get(partition).cloned()
-    }
-
-    /// The partition, or why this shard does not serve it.
-    pub(super) fn serving(&self, partition: &TopicIdPartition) -> Result<Rc<Replica>, ErrorCode> {
-        self.replica(partition).ok_or_else(|| {
-            if self.offline.borrow().contains(partition) {
-                ErrorCode::KafkaStorageError
-            } else if self.image.borrow().partition(*partition).is_some() {
-                ErrorCode::NotLeaderOrFollower
-            } else {
-                // It was deleted after the request had found it.
-                ErrorCode::UnknownTopicOrPartition
-            }
-        })
     }
 
     /// Whether a simulation has this promise broken.
@@ -296,10 +149,24 @@ impl Core {
         }
     }
 
-    pub(super) fn ticket(&self) -> u64 {
-        let ticket = self.next_ticket.get();
-        self.next_ticket.set(ticket + 1);
-        ticket
+    /// Sends a request to a shard; to this one it is a plain call.
+    pub(super) fn ask(self: &Rc<Core>, to: ShardId, request: Request) -> OneshotReceiver<Reply> {
+        let here = self.reactor.shard();
+        if to != here {
+            return self.peers.call(to, request);
+        }
+        let (sender, receiver) = oneshot();
+        handle(self, ReplyTo::Here(sender), here, request);
+        receiver
+    }
+
+    /// Sends a command to every shard.
+    pub(super) fn ask_all(
+        self: &Rc<Core>,
+        command: impl Fn() -> Command,
+    ) -> Vec<OneshotReceiver<Reply>> {
+        let ask = |shard| self.ask(shard, Request::Command(command()));
+        self.shard_ids().map(ask).collect()
     }
 
     pub(super) fn answer(&self, to: ReplyTo, reply: Reply) {
@@ -307,12 +174,6 @@ impl Core {
             ReplyTo::Here(sender) => sender.send(reply),
             ReplyTo::There(address) => self.peers.answer(address, reply),
         }
-    }
-
-    /// Notes a failure that ends the broker; the first one counts.
-    pub(super) fn fail(&self, error: ShardError) {
-        self.failure.borrow_mut().get_or_insert(error);
-        self.lifecycle.notify_all();
     }
 }
 
@@ -329,33 +190,21 @@ async fn receive_messages(core: Rc<Core>) {
                 );
             }
             Message::Reply { call, reply } => core.peers.answered(call, reply),
-            Message::Wake { fetch } => {
-                let waiting = core.fetch_waits.borrow().get(&fetch).cloned();
-                if let Some(waiting) = waiting {
-                    waiting.wake(from);
-                }
-            }
-            Message::Unwatch { fetch } => {
-                let watcher = super::watchers::Watcher { shard: from, fetch };
-                core.watchers.borrow_mut().forget(&watcher);
-            }
+            Message::Wake { fetch } => core.fetches.wake(fetch, from),
+            Message::Unwatch { fetch } => core.fetches.unwatch(fetch, from),
             Message::Connection(incoming) => {
-                let server = core.server.borrow().clone();
+                let server = core.server();
                 let server = server.expect("shard 0 accepts when every shard serves");
                 server(ServerEvent::Connection(incoming));
             }
             Message::DirectoryFailed => core.notice_failed_directories(),
-            Message::End => {
-                core.has_ended.set(true);
-                core.lifecycle.notify_all();
-                return;
-            }
+            Message::End => return core.end(),
         }
     }
 }
 
 /// Starts a request on the shard that it was sent to.
-pub(super) fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
+fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
     match request {
         Request::Produce {
             items,
@@ -363,19 +212,19 @@ pub(super) fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Reque
             timeout,
             clock,
         } => {
-            super::produce::start(core, to, items, (acks, timeout), clock);
+            produce::start(core, to, items, (acks, timeout), clock);
         }
         Request::Fetch { query, watch } => {
-            super::partition_reads::start(core, to, query, watch.map(|fetch| (from, fetch)));
+            partition_reads::start(core, to, query, watch.map(|fetch| (from, fetch)));
         }
-        Request::GiveFetchSession { id } => super::fetch_sessions::give(core, to, id),
-        Request::ReadRanges { queries } => super::ranges::start(core, to, queries),
-        Request::ListOffsets { items } => super::list_offsets::start(core, to, items),
-        Request::LogSizes { asked } => super::describe::log_sizes(core, to, asked.as_deref()),
-        Request::Producers { partitions } => super::describe::producers(core, to, &partitions),
-        Request::DeleteRecords { items } => super::delete_records::start(core, to, items),
-        Request::EpochEnds { items } => super::leader_epochs::start(core, to, items),
-        Request::Controller(request) => super::controller_log::enqueue(core, to, request),
-        other => super::lifecycle::start(core, to, other),
+        Request::GiveFetchSession { id } => sessions::give(core, to, id),
+        Request::ReadRanges { queries } => ranges::start(core, to, queries),
+        Request::ListOffsets { items } => list_offsets::start(core, to, items),
+        Request::LogSizes { asked } => describe::log_sizes(core, to, asked.as_deref()),
+        Request::Producers { partitions } => describe::producers(core, to, &partitions),
+        Request::DeleteRecords { items } => delete_records::start(core, to, items),
+        Request::EpochEnds { items } => leader_epochs::start(core, to, items),
+        Request::Controller(request) => controller_log::enqueue(core, to, request),
+        Request::Command(command) => lifecycle::start(core, to, command),
     }
 }

@@ -21,11 +21,11 @@ use std::time::Duration;
 
 use super::broken_promise::BrokenPromise;
 use super::core::{Core, Shard};
-use super::descriptors::sealed_files_max;
 use super::error::ShardError;
 use super::message::Message;
-use super::replica::Replica;
-use super::startup::PreparedDirectory;
+use super::metadata::descriptors::sealed_files_max;
+use super::replicas::replica::Replica;
+use super::startup::prepare::PreparedDirectory;
 use crate::controller::DirectorySpace;
 use crate::log::{
     DirectoryFault, DirectoryOptions, DirectoryState, FlushFault, Landmark, LogDirectory, LogError,
@@ -355,12 +355,8 @@ impl Core {
             directory.notice_failure();
         }
         if self.has_several_directories() {
-            let lost: Vec<_> = {
-                let replicas = self.replicas.borrow();
-                let lost = replicas.values().filter(|replica| replica.log().is_lost());
-                lost.cloned().collect()
-            };
-            for replica in lost {
+            let replicas = self.replicas.all().into_iter();
+            for replica in replicas.filter(|replica| replica.log().is_lost()) {
                 self.take_offline(&replica);
             }
         }
@@ -375,8 +371,8 @@ impl Core {
     pub(super) fn take_offline(&self, replica: &Replica) {
         self.landmarks.reached(Landmark::PartitionLost);
         let partition = replica.partition();
-        self.replicas.borrow_mut().remove(&partition);
-        self.offline.borrow_mut().insert(partition);
+        self.replicas.remove(&partition);
+        self.replicas.mark_offline(partition);
         replica.log_progressed(self);
         self.wake_watchers(&partition);
     }

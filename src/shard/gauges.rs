@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::core::{Core, Shard};
-use crate::metrics::{Counter, Gauge, ShardMetrics};
+use crate::metrics::{Gauge, ShardMetrics};
 
 /// Sets gauges of what the shard's server part owns.
 pub(super) type Probe = Rc<dyn Fn(&ShardMetrics)>;
@@ -23,8 +23,8 @@ impl Core {
         let mut unwritten = 0;
         let mut unflushed = 0;
         let mut parked_produces = 0;
-        let replicas = self.replicas.borrow();
-        for replica in replicas.values() {
+        let replicas = self.replicas.all();
+        for replica in &replicas {
             let log = replica.log();
             log_size += log.size_in_bytes();
             unwritten += log.unwritten_bytes();
@@ -36,25 +36,17 @@ impl Core {
         let tail_bytes = self.tail_budget.used();
         let metrics = &self.metrics;
         metrics.set(Gauge::Partitions, gauge(replicas.len()));
-        metrics.set(Gauge::OfflinePartitions, gauge(self.offline.borrow().len()));
+        metrics.set(
+            Gauge::OfflinePartitions,
+            gauge(self.replicas.offline_count()),
+        );
         metrics.set(Gauge::LogSizeBytes, gauge(log_size));
         metrics.set(Gauge::LogOffsets, offsets);
         metrics.set(Gauge::UnwrittenBytes, gauge(unwritten));
         metrics.set(Gauge::UnflushedBytes, gauge(unflushed));
         metrics.set(Gauge::TailCacheBytes, gauge(tail_bytes));
         metrics.set(Gauge::ParkedProduces, gauge(parked_produces));
-        metrics.set(Gauge::ParkedFetches, gauge(self.fetch_waits.borrow().len()));
-        let mut sessions = self.fetch_sessions.borrow_mut();
-        metrics.add(Counter::FetchSessionEvictions, sessions.take_evictions());
-        for (gauge_of, value) in [
-            (Gauge::FetchSessions, gauge(sessions.session_count())),
-            (
-                Gauge::FetchSessionPartitions,
-                gauge(sessions.partition_count()),
-            ),
-        ] {
-            metrics.set(gauge_of, value);
-        }
+        self.fetches.set_gauges(metrics);
         if let Some(load) = self.reactor.load() {
             metrics.set(Gauge::ReactorTasks, gauge(load.tasks));
             metrics.set(Gauge::ReactorOperations, gauge(load.operations));
@@ -66,6 +58,6 @@ impl Core {
     }
 }
 
-fn gauge<T: TryInto<i64>>(value: T) -> i64 {
+pub(super) fn gauge<T: TryInto<i64>>(value: T) -> i64 {
     value.try_into().unwrap_or(i64::MAX)
 }

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::describe::{LogSize, Producers};
 use super::directories::DirectoryPlan;
 use super::error::ShardError;
-use super::fetch_query::{FetchQuery, PartitionRead, RangeQuery};
-use super::image::OpenedLogs;
-use super::leader_epochs::EpochEnd;
-use super::lifecycle::ServerStart;
-use super::replica::ProduceOutcome;
+use super::fetch::query::{FetchQuery, PartitionRead, RangeQuery};
+use super::metadata::image::OpenedLogs;
+use super::replicas::describe::{LogSize, Producers};
+use super::replicas::leader_epochs::EpochEnd;
+use super::replicas::replica::ProduceOutcome;
+use super::startup::lifecycle::ServerStart;
 use crate::batch::ValidatedBatch;
 use crate::controller::{ControllerReply, ControllerRequest};
 use crate::fetch_session::FetchSession;
@@ -87,6 +87,11 @@ pub(super) enum Request {
         items: Vec<EpochEndItem>,
     },
     Controller(ControllerRequest),
+    Command(Command),
+}
+
+/// What shard 0 tells the shards to do.
+pub(super) enum Command {
     OpenLogs {
         image: Arc<MetadataImage>,
         directories: Arc<[DirectoryPlan]>,

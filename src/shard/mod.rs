@@ -15,60 +15,35 @@
 //!   steps in a task of the shard.
 
 mod broken_promise;
-mod controller_log;
 mod core;
-mod delete_records;
-mod describe;
-mod descriptors;
 mod directories;
-mod directory_format;
 mod error;
 mod fetch;
-mod fetch_query;
-mod fetch_sessions;
 mod gauges;
 mod hanging_disk;
-mod identity;
-mod image;
-mod latest_epoch;
-mod leader_epochs;
-mod lifecycle;
-mod list_offsets;
 mod message;
-mod metadata_log;
+mod metadata;
 mod owners;
-mod partition_reads;
 mod peers;
 mod plan;
-mod produce;
-mod producer_expiry;
-mod producer_ids;
-mod published;
-mod ranges;
-mod refused_producers;
-mod replica;
-mod retention;
-mod room;
+mod replicas;
 mod startup;
-mod survey;
-mod takeover;
-mod verification;
-mod watchers;
 
-pub use self::core::{Shard, TopicView};
+pub use self::core::Shard;
 pub use broken_promise::{Broken, BrokenPromise};
-pub use describe::{DescribedLogDir, LogSize};
 pub use directories::LogDirState;
 pub use error::ShardError;
-pub use fetch::FetchWait;
-pub(crate) use fetch_query::{
+pub(crate) use fetch::query::{
     DeferredRecords, DiskPath, FetchQuery, FetchReader, GenerationRange, PartitionRead, RangeQuery,
 };
-pub use leader_epochs::EpochEnd;
-pub use lifecycle::{Formatted, Opened, ServerStart};
+pub use fetch::wait::FetchWait;
 pub use message::{
     DeleteRecordsItem, EpochEndItem, FetchItem, FetchLimits, FetchOutcome, Incoming,
     ListOffsetsItem, ListedOffset, ProduceItem, RangeItem, RangeRead, RecordsRange, ServerEvent,
 };
+pub use metadata::state::TopicView;
 pub use plan::ShardPlan;
-pub use replica::ProduceOutcome;
+pub use replicas::describe::{DescribedLogDir, LogSize};
+pub use replicas::leader_epochs::EpochEnd;
+pub use replicas::replica::ProduceOutcome;
+pub use startup::lifecycle::{Formatted, Opened, ServerStart};

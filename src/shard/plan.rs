@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::Broken;
 use super::message::Message;
-use super::published::Published;
-use super::startup::DirectoryLocks;
+use super::metadata::published::Published;
+use super::startup::prepare::DirectoryLocks;
 use crate::config::BrokerConfig;
 use crate::io::MeshBuilder;
 use crate::log::{Landmarks, ProducedBytes};

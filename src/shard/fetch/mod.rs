@@ -1,0 +1,9 @@
+//! Fetches: reading from the owners of partitions, waiting for records, and sessions.
+
+pub(super) mod partition_reads;
+pub(super) mod query;
+pub(super) mod ranges;
+pub(super) mod sessions;
+pub(super) mod state;
+pub(super) mod wait;
+mod watchers;

@@ -1,0 +1,380 @@
+//! Reading the partitions of a fetch on the shard that owns them.
+//!
+//! Each partition takes the first path that has its records: the tail cache, verified pages in the
+//! page cache, a load into the page cache, a direct read.
+
+use std::cell::{Cell, OnceCell};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use futures_lite::future;
+
+use super::query::{DiskPath, FetchQuery, PartitionRead};
+use super::ranges::{COPIED_SIZE_MAX, copied};
+use super::watchers::Watcher;
+use crate::io::{Notify, Task};
+use crate::log::{
+    COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, LogError, ReadBatches, ReadOutcome,
+    ReadRequest, ReadSource, Rest, Turn,
+};
+use crate::metrics::Counter;
+use crate::shard::broken_promise::{self, BrokenPromise};
+use crate::shard::core::{Core, ReplyTo};
+use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
+use crate::shard::message::{FetchItem, FetchOutcome, RecordsRange, Reply};
+use crate::types::{ErrorCode, Monotonic, NodeId, Offset, ShardId, TopicIdPartition};
+
+/// The state of one partition after everything that needs no waiting.
+enum Started {
+    Done(PartitionRead),
+    Cold(ColdFetch),
+}
+
+/// A partition that is being read from disk.
+struct ColdFetch {
+    target: Target,
+    log: Log,
+    reading: Task<Result<Records, ErrorCode>>,
+}
+
+enum Records {
+    Batches(ReadBatches),
+    File(FileRecords),
+}
+
+/// A partition's result before it has records.
+struct Target {
+    partition: TopicIdPartition,
+    bounds: FetchOutcome,
+    /// The offset up to which this client may read.
+    end_bound: Offset,
+    generation: u64,
+}
+
+/// Reads the items that this shard owns. Partitions on disk are read concurrently. Those on a disk
+/// that hangs get no records, so that the others are still served.
+pub(in crate::shard) fn start(
+    core: &Rc<Core>,
+    to: ReplyTo,
+    query: FetchQuery,
+    watch: Option<(ShardId, u64)>,
+) {
+    if let Some((shard, fetch)) = watch {
+        let mut watchers = core.fetches.watchers.borrow_mut();
+        for item in &query.items {
+            watchers.watch(Watcher { shard, fetch }, item.partition);
+        }
+    }
+    let mut fetch = Fetch::new(core, &query);
+    let started: Vec<Started> = query.items.iter().map(|item| fetch.read(item)).collect();
+    let Some(answered) = fetch.answered else {
+        let reads = started.into_iter().map(|one| match one {
+            Started::Done(read) => read,
+            Started::Cold(cold) => cold.target.bounds.into(),
+        });
+        core.answer(to, Reply::Fetch(reads.collect()));
+        return;
+    };
+    let (waiting, began) = (Rc::clone(core), core.reactor.now());
+    let finish = async move {
+        let mut reads = Vec::with_capacity(started.len());
+        for one in started {
+            reads.push(match one {
+                Started::Done(read) => read,
+                Started::Cold(cold) => finish_cold(&waiting, began, cold).await,
+            });
+        }
+        waiting.answer(to, Reply::Fetch(reads));
+        answered.notify_all();
+    };
+    core.reactor.spawn(finish).detach();
+}
+
+async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> PartitionRead {
+    match unless_it_hangs(&core.reactor, &cold.log, (began, cold.reading)).await {
+        Some(Ok(records)) => cold.target.filled(core, records),
+        Some(Err(error)) => cold.target.failed(error),
+        None => cold.target.bounds.into(),
+    }
+}
+
+/// One query, and what its response may still take.
+struct Fetch<'a> {
+    core: &'a Rc<Core>,
+    query: &'a FetchQuery,
+    /// Bytes of records; `None` once earlier partitions have used them up.
+    size_left: Option<usize>,
+    /// Bytes of records from the tail cache that the response may hold.
+    taken_left: usize,
+    /// Bytes that direct reads may be started for.
+    direct_left: Option<usize>,
+    /// Bytes from direct reads that the response may hold.
+    held_left: Rc<Cell<usize>>,
+    /// Present once a partition is read from disk. Cancels the reads that still wait for their turn
+    /// when the response is complete.
+    answered: Option<Notify>,
+    fits_page_cache: OnceCell<bool>,
+}
+
+/// Subtracts `size`; `None` when nothing is left.
+fn spend(left: usize, size: usize) -> Option<usize> {
+    left.checked_sub(size).filter(|&left| left > 0)
+}
+
+impl<'a> Fetch<'a> {
+    fn new(core: &'a Rc<Core>, query: &'a FetchQuery) -> Fetch<'a> {
+        let limits = query.limits;
+        Fetch {
+            core,
+            query,
+            size_left: Some(limits.size_max),
+            taken_left: limits.taken_size_max,
+            direct_left: Some(limits.cold_size_max),
+            held_left: Rc::new(Cell::new(limits.cold_size_max)),
+            answered: None,
+            fits_page_cache: OnceCell::new(),
+        }
+    }
+
+    fn read(&mut self, item: &FetchItem) -> Started {
+        let core = self.core;
+        let replica = match core.serving(&item.partition) {
+            Ok(replica) => replica,
+            Err(error) => return Started::Done(FetchOutcome::failed(error).into()),
+        };
+        let bounds = replica.fetch_bounds(item);
+        let isolation = self
+            .query
+            .reader
+            .isolation(|id| is_follower(core, item.partition, id));
+        let end_bound = replica.read_bound(isolation);
+        if bounds.ends_the_wait() || item.fetch_offset >= end_bound {
+            return Started::Done(bounds.into());
+        }
+        let log = replica.log();
+        let target = Target {
+            partition: item.partition,
+            bounds,
+            end_bound,
+            generation: log.generation(),
+        };
+        let Some(size_left) = self.size_left else {
+            return Started::Done(target.skipped());
+        };
+        let request = ReadRequest {
+            offset: item.fetch_offset,
+            size_max: item.size_max.min(size_left),
+            end_bound,
+        };
+        match log.read_taking(request, self.taken_left) {
+            Ok(ReadOutcome::Batches(batches)) => self.done(target, Records::Batches(batches)),
+            Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, request),
+            Err(error) => Started::Done(target.failed(error.error_code())),
+        }
+    }
+
+    fn done(&mut self, target: Target, records: Records) -> Started {
+        let read = target.filled(self.core, records);
+        self.spend(read.size_in_bytes());
+        self.taken_left = self.taken_left.saturating_sub(read.taken_size());
+        Started::Done(read)
+    }
+
+    fn spend(&mut self, size: usize) {
+        self.size_left = self.size_left.and_then(|left| spend(left, size));
+    }
+
+    fn read_from_disk(&mut self, target: Target, log: &Log, mut request: ReadRequest) -> Started {
+        // Sockets keep the pages that they are given, so only records that no truncation removes
+        // are sent without a copy.
+        let high_watermark = target.bounds.high_watermark;
+        let is_allowed = matches!(self.query.disk_path, DiskPath::PageCache { .. });
+        let is_zero_copy = is_allowed && request.offset < high_watermark;
+        if is_zero_copy {
+            request.end_bound = request.end_bound.min(high_watermark);
+            if let Some(records) = log.read_resident(&request) {
+                return self.done(target, Records::File(records));
+            }
+        }
+        if !log.may_read_cold(HANGS_AFTER) {
+            return Started::Done(target.bounds.into());
+        }
+        let is_loaded = is_zero_copy && self.fits_page_cache();
+        if !is_loaded {
+            let Some(direct_left) = self.direct_left else {
+                return Started::Done(target.skipped());
+            };
+            request.size_max = request.size_max.min(direct_left.max(COLD_READ_SIZE_MIN));
+            self.direct_left = spend(direct_left, request.size_max.min(COLD_READ_SIZE));
+        }
+        request.size_max = request.size_max.min(COLD_READ_SIZE);
+        self.spend(request.size_max);
+        Started::Cold(ColdFetch {
+            target,
+            log: log.clone(),
+            reading: self.spawn_read(log.clone(), request, is_loaded),
+        })
+    }
+
+    /// Returns whether the unread records of the query's partitions fit into the page cache. Pages
+    /// of a larger backlog would be evicted before another client could read them.
+    fn fits_page_cache(&self) -> bool {
+        let DiskPath::PageCache {
+            backlog_size_max: Some(size_max),
+        } = self.query.disk_path
+        else {
+            return true;
+        };
+        *self.fits_page_cache.get_or_init(|| {
+            let left = self.query.items.iter().try_fold(size_max, |left, item| {
+                let replica = self.core.replica(&item.partition);
+                let backlog =
+                    replica.map(|replica| replica.log().backlog_size(item.fetch_offset, left));
+                left.checked_sub(backlog.unwrap_or(0))
+            });
+            left.is_some()
+        })
+    }
+
+    fn spawn_read(
+        &mut self,
+        log: Log,
+        request: ReadRequest,
+        is_loaded: bool,
+    ) -> Task<Result<Records, ErrorCode>> {
+        let (core, held_left) = (Rc::clone(self.core), Rc::clone(&self.held_left));
+        let answered = self.answered.get_or_insert_default().notified();
+        self.core.reactor.spawn(async move {
+            if core.breaks(BrokenPromise::NeverReadsCold) {
+                std::future::pending::<()>().await;
+            }
+            let turn = async { Some(log.cold_turn(&request).await) };
+            let unwanted = async {
+                answered.await;
+                None
+            };
+            // After a cancellation no client sees the error.
+            let turn = future::or(turn, unwanted).await;
+            let turn = turn.ok_or(ErrorCode::RequestTimedOut)?;
+            if is_loaded && let Some(records) = log.read_through_cache(&request).await {
+                return Ok(Records::File(records));
+            }
+            let hold = |batches| held_or_deferred(batches, request.offset, &held_left);
+            let read = read_in_turn(&log, request, turn, hold).await;
+            read.map(Records::Batches).map_err(|error| {
+                // Corruption is logged once, where it is found.
+                if !matches!(error, LogError::Corrupt { .. }) {
+                    let partition = log.partition();
+                    tracing::warn!(%partition, %error, "failed to read from the log");
+                }
+                core.report_unreadable(&error);
+                error.error_code()
+            })
+        })
+    }
+}
+
+fn is_follower(core: &Core, partition: TopicIdPartition, node_id: NodeId) -> bool {
+    let image = core.image();
+    let partition = image.partition(partition);
+    partition.is_some_and(|it| it.leader != node_id && it.replicas.contains(&node_id))
+}
+
+impl Target {
+    /// The partition has more records, but the response has no room for them.
+    fn skipped(self) -> PartitionRead {
+        PartitionRead::from(FetchOutcome {
+            is_cut_short: true,
+            ..self.bounds
+        })
+    }
+
+    fn failed(self, error: ErrorCode) -> PartitionRead {
+        PartitionRead::from(FetchOutcome {
+            error,
+            ..self.bounds
+        })
+    }
+
+    fn filled(self, core: &Core, records: Records) -> PartitionRead {
+        let (mut outcome, mut file) = (self.bounds, None);
+        match records {
+            Records::File(records) => {
+                count_bytes(core, ReadSource::Disk, std::slice::from_ref(&records.tail));
+                outcome.is_from_disk = true;
+                outcome.is_cut_short = records.next_offset < self.end_bound;
+                file = Some(records);
+            }
+            Records::Batches(batches) => {
+                count_bytes(core, batches.source, &batches.pieces);
+                let is_from_disk = batches.source == ReadSource::Disk;
+                outcome.is_from_disk = is_from_disk;
+                outcome.is_cut_short = batches.size > 0 && batches.next_offset < self.end_bound;
+                outcome.records = batches.pieces;
+                outcome.rest = batches.rest.map(|rest| RecordsRange {
+                    partition: self.partition,
+                    offset: rest.offset,
+                    skipped_size: 0,
+                    end_offset: batches.next_offset,
+                    size: rest.size,
+                    // A direct read exceeds its usual size only for a single large batch.
+                    preferred_size: if is_from_disk { rest.size } else { 0 },
+                });
+            }
+        }
+        if core.broken.promise.is_some() {
+            broken_promise::at_fetch(core, &mut outcome);
+        }
+        PartitionRead {
+            outcome,
+            generation: self.generation,
+            file,
+        }
+    }
+}
+
+/// Reads directly from disk within a turn. `keep` takes the part that another budget accounts for;
+/// the rest is freed before the next read starts.
+pub(in crate::shard) async fn read_in_turn<T>(
+    log: &Log,
+    request: ReadRequest,
+    turn: Turn<'_>,
+    keep: impl FnOnce(ReadBatches) -> T,
+) -> Result<T, LogError> {
+    let (batches, _permit) = log.read_cold_in_turn(request, turn).await?;
+    Ok(keep(batches))
+}
+
+/// Drops the bytes of a direct read if the response may not hold them. They are read again when the
+/// response reaches them.
+fn held_or_deferred(batches: ReadBatches, offset: Offset, left: &Cell<usize>) -> ReadBatches {
+    let size = batches.size;
+    if size == 0 {
+        return batches;
+    }
+    let Some(after) = left.get().checked_sub(size) else {
+        return ReadBatches {
+            pieces: Vec::new(),
+            rest: Some(Rest { offset, size }),
+            ..batches
+        };
+    };
+    left.set(after);
+    ReadBatches {
+        pieces: match size <= COPIED_SIZE_MAX {
+            true => vec![copied(&batches.pieces, 0, size)],
+            false => batches.pieces,
+        },
+        ..batches
+    }
+}
+
+/// Counts bytes that are sent from memory by the path that read them.
+pub(in crate::shard) fn count_bytes(core: &Core, source: ReadSource, pieces: &[Bytes]) {
+    let counter = match source {
+        ReadSource::Memory => Counter::FetchedBytesMemory,
+        ReadSource::Disk => Counter::FetchedBytesDirect,
+    };
+    let size: usize = pieces.iter().map(Bytes::len).sum();
+    core.metrics.add(counter, size as u64);
+}

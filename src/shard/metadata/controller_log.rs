@@ -1,0 +1,408 @@
+//! Shard 0's controller: one request after the other, each durable and made true by every shard
+//! before it is answered. The next ones do not wait for a disk that hangs.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::descriptors::partitions_left;
+use super::metadata_log::MetadataLog;
+use crate::controller::{
+    AlterConfigs, AlterResult, Controller, ControllerReply, ControllerRequest, CreatePartitions,
+    CreatePartitionsResult, CreateTopicResult, CreateTopics, DeleteTopicResult, DeleteTopics,
+    LogsAhead, RECORDS_PER_REQUEST_MAX,
+};
+use crate::io::{Notify, OneshotReceiver};
+use crate::metadata::{ConfigResource, ConfigResourceType, MetadataDelta, MetadataRecord};
+use crate::shard::broken_promise::BrokenPromise;
+use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::error::ShardError;
+use crate::shard::message::{Command, Reply, Request};
+use crate::types::{ErrorCode, LeaderEpoch, ShardId, TopicId};
+
+/// Bytes of the records of one request, hence of one batch of the metadata log: what one read of it
+/// at a start must hold. Kafka's is 8 MiB too (`MAX_BATCH_SIZE_BYTES`).
+const RECORDS_SIZE_MAX: usize = 8 << 20;
+
+/// Requests that wait for the controller. Each belongs to a request of a connection, of which each
+/// has a bounded number.
+#[derive(Clone, Default)]
+pub(in crate::shard) struct ControllerQueue {
+    waiting: Rc<RefCell<VecDeque<(ReplyTo, ControllerRequest)>>>,
+    changed: Notify,
+}
+
+impl ControllerQueue {
+    async fn next(&self) -> (ReplyTo, ControllerRequest) {
+        loop {
+            let changed = self.changed.notified();
+            if let Some(next) = self.waiting.borrow_mut().pop_front() {
+                return next;
+            }
+            changed.await;
+        }
+    }
+}
+
+pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: ControllerRequest) {
+    let queue = core.metadata.controller.borrow().clone();
+    match queue {
+        Some(queue) => {
+            queue.waiting.borrow_mut().push_back((to, request));
+            queue.changed.notify_all();
+        }
+        // As those were told who waited: clients ask again, and the broker may be back by then.
+        None => core.answer(to, Reply::Controller(Err(ErrorCode::KafkaStorageError))),
+    }
+}
+
+/// Answers everything that waits for a controller that has ended, and lets nothing more wait: the
+/// end of the broker waits for what its connections have asked.
+fn refuse_all(core: &Core) {
+    let queue = core.metadata.controller.take().unwrap_or_default();
+    for (to, _) in queue.waiting.take() {
+        core.answer(to, Reply::Controller(Err(ErrorCode::KafkaStorageError)));
+    }
+}
+
+/// What a request is answered, or why it is not served.
+type Answer = Result<ControllerReply, ErrorCode>;
+
+/// The shards that are still making a change true; none when there was none.
+#[derive(Default)]
+struct Settling(Vec<OneshotReceiver<Reply>>);
+
+impl Settling {
+    async fn ended(self) {
+        for settled in self.0 {
+            let _ = settled.await;
+        }
+    }
+}
+
+/// The controller with its log, before it serves requests.
+pub(in crate::shard) struct ControllerDriver {
+    core: Rc<Core>,
+    controller: Controller,
+    log: MetadataLog,
+}
+
+impl ControllerDriver {
+    pub(in crate::shard) fn new(core: Rc<Core>, controller: Controller, log: MetadataLog) -> Self {
+        ControllerDriver {
+            core,
+            controller,
+            log,
+        }
+    }
+
+    pub(in crate::shard) fn controller(&self) -> &Controller {
+        &self.controller
+    }
+
+    /// Where the next record goes: the epoch of a broker that registers now.
+    pub(in crate::shard) fn end_offset(&self) -> i64 {
+        self.log.end_offset()
+    }
+
+    /// Has the next registration pass an epoch that an earlier start has noted; `true` if the
+    /// metadata say something else.
+    pub(in crate::shard) fn recall_epoch(&mut self, epoch: LeaderEpoch) -> bool {
+        self.controller.recall_epoch(epoch)
+    }
+
+    /// Before any partition is opened.
+    pub(in crate::shard) async fn lead_all_in_latest_epoch(&mut self) -> Result<(), ShardError> {
+        let records = self.controller.lead_all_in_latest_epoch();
+        if !records.is_empty() {
+            tracing::warn!(
+                partitions = records.len(),
+                "raising leader epochs above those in the metadata log, which may have been \
+                 restored from an older backup; clients may have seen later epochs"
+            );
+        }
+        for some in records.chunks(RECORDS_PER_REQUEST_MAX) {
+            self.commit(some).await?;
+        }
+        Ok(())
+    }
+
+    /// Has the metadata know, before anybody is served, what the logs have seen given out: they may
+    /// have been restored from a copy that is older.
+    pub(in crate::shard) async fn catch_up(&mut self, ahead: LogsAhead) -> Result<(), ShardError> {
+        let request = ControllerRequest::CatchUp(ahead);
+        let now = self.core.reactor.now();
+        let outcome = self.controller.handle(now, &[], request);
+        for some in outcome.records.chunks(RECORDS_PER_REQUEST_MAX) {
+            let delta = self.commit(some).await?;
+            self.publish(delta).await.ended().await;
+        }
+        Ok(())
+    }
+
+    /// Serves requests until the broker stops or the metadata log fails. If the log's directory
+    /// is read-only for lack of space, only requests that change nothing succeed.
+    pub(in crate::shard) async fn run(mut self) {
+        let queue = ControllerQueue::default();
+        *self.core.metadata.controller.borrow_mut() = Some(queue.clone());
+        loop {
+            let (to, request) = queue.next().await;
+            match self.serve(request).await {
+                Ok((reply, settling)) => {
+                    let core = Rc::clone(&self.core);
+                    let answered = self.core.reactor.spawn(async move {
+                        settling.ended().await;
+                        core.answer(to, Reply::Controller(reply));
+                    });
+                    self.core.unless_it_hangs(answered).await;
+                }
+                Err(error) => {
+                    self.core
+                        .answer(to, Reply::Controller(Err(ErrorCode::KafkaStorageError)));
+                    let is_stopped = matches!(error, ShardError::Stopped);
+                    if is_stopped || !self.core.metadata_directory().is_full() {
+                        refuse_all(&self.core);
+                        if !is_stopped {
+                            self.core.fail(error);
+                        }
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn serve(
+        &mut self,
+        request: ControllerRequest,
+    ) -> Result<(Answer, Settling), ShardError> {
+        let done = |answer| Ok((answer, Settling::default()));
+        let directories = match request {
+            ControllerRequest::CreateTopics(_)
+            | ControllerRequest::AutoCreateTopics(_)
+            | ControllerRequest::CreatePartitions(_) => self.core.directory_spaces().await,
+            _ => Vec::new(),
+        };
+        let now = self.core.reactor.now();
+        let is_forgotten = self.is_forgotten(&request);
+        let is_tried = is_tried(&request);
+        let outcome = self.controller.handle(now, &directories, request);
+        if is_forgotten {
+            return done(Ok(outcome.reply));
+        }
+        let made = partitions_made(&outcome.records);
+        if made as u64 > self.core.partitions_that_fit(&directories) {
+            let message = "No log directory can hold the new partitions: each is offline or has \
+                           too little free space. Free disk space, or check the broker's log.";
+            let refused = outcome.reply.refused(ErrorCode::KafkaStorageError, message);
+            return done(Ok(refused));
+        }
+        if made > 0
+            && let Some(left) = partitions_left(&self.core.reactor, self.controller.image())
+            && left < made
+        {
+            let message = format!(
+                "The broker's open file limit allows only {left} more partitions; raise \
+                 RLIMIT_NOFILE."
+            );
+            let refused = outcome.reply.refused(ErrorCode::PolicyViolation, &message);
+            return done(Ok(refused));
+        }
+        let size: usize = outcome.records.iter().map(|r| r.encode().len()).sum();
+        if size > RECORDS_SIZE_MAX {
+            return done(Err(ErrorCode::PolicyViolation));
+        }
+        let altered = match is_tried {
+            true => Vec::new(),
+            false => altered(&outcome.reply),
+        };
+        let mut delta = match outcome.records.is_empty() {
+            true if altered.is_empty() => return done(Ok(outcome.reply)),
+            true => MetadataDelta::default(),
+            false => self.commit(&outcome.records).await?,
+        };
+        delta.configs_changed.extend(altered);
+        Ok((Ok(outcome.reply), self.publish(delta).await))
+    }
+
+    /// Whether a simulation has it acknowledged and not carried out.
+    fn is_forgotten(&self, request: &ControllerRequest) -> bool {
+        match request {
+            ControllerRequest::DeleteTopics(_) => {
+                self.core.breaks(BrokenPromise::KeepsDeletedTopics)
+            }
+            ControllerRequest::AlterConfigs(_) => self.core.breaks(BrokenPromise::ForgetsSettings),
+            _ => false,
+        }
+    }
+
+    /// Makes records durable as one batch and replays them.
+    pub(in crate::shard) async fn commit(
+        &mut self,
+        records: &[MetadataRecord],
+    ) -> Result<MetadataDelta, ShardError> {
+        self.log.append(&self.core.reactor, records).await?;
+        let mut delta = MetadataDelta::default();
+        for record in records {
+            self.controller
+                .replay(record, &mut delta)
+                .map_err(|error| ShardError::Metadata(error.to_string()))?;
+        }
+        Ok(delta)
+    }
+
+    /// Gives all shards the new image and publishes it when each serves by it. What is left is that
+    /// each makes it true.
+    async fn publish(&self, delta: MetadataDelta) -> Settling {
+        let image = Arc::new(self.controller.image().clone());
+        let delta = Arc::new(delta);
+        for reply in self.core.ask_all(|| Command::ApplyImage {
+            image: Arc::clone(&image),
+            delta: Arc::clone(&delta),
+        }) {
+            if let Some(Reply::Applied(Err(error))) = reply.await {
+                tracing::error!(%error, "failed to apply a metadata change");
+            }
+        }
+        self.core.publish(Arc::clone(&image));
+        Settling(self.core.ask_all(|| Command::SettleImage {
+            image: Arc::clone(&image),
+            delta: Arc::clone(&delta),
+        }))
+    }
+}
+
+/// Whether a request wants only to know what would become of a change of settings.
+fn is_tried(request: &ControllerRequest) -> bool {
+    matches!(request, ControllerRequest::AlterConfigs(asked) if asked.validate_only)
+}
+
+/// What has the settings that a request wants, changed or not: an earlier one that wanted the same
+/// may still be made true, and its client have given up waiting.
+fn altered(reply: &ControllerReply) -> Vec<ConfigResource> {
+    let ControllerReply::AlterConfigs(results) = reply else {
+        return Vec::new();
+    };
+    let altered = results.iter().filter(|result| !result.error.is_error());
+    let is_topic = |result: &AlterResult| result.resource_type == ConfigResourceType::Topic as i8;
+    let resources = altered.map(|result| match is_topic(result) {
+        true => ConfigResource::topic(result.name.as_str()),
+        false => ConfigResource::cluster(),
+    });
+    resources.collect()
+}
+
+/// Of the records that answer a request: whatever is asked here changes no partition.
+fn partitions_made(records: &[MetadataRecord]) -> usize {
+    let is_partition = |record: &&MetadataRecord| matches!(record, MetadataRecord::Partition(_));
+    records.iter().filter(is_partition).count()
+}
+
+impl Shard {
+    /// `None` when the broker stops.
+    pub(in crate::shard) async fn control(
+        &self,
+        request: ControllerRequest,
+    ) -> Option<Result<ControllerReply, ErrorCode>> {
+        match self
+            .core
+            .ask(ShardId(0), Request::Controller(request))
+            .await
+        {
+            Some(Reply::Controller(reply)) => Some(reply),
+            _ => None,
+        }
+    }
+
+    /// `None` when the broker stops.
+    pub async fn create_topics(
+        &self,
+        request: CreateTopics,
+    ) -> Option<Result<Vec<CreateTopicResult>, ErrorCode>> {
+        Some(
+            self.control(ControllerRequest::CreateTopics(request))
+                .await?
+                .map(created),
+        )
+    }
+
+    /// `None` when the broker stops.
+    pub async fn alter_configs(
+        &self,
+        request: AlterConfigs,
+    ) -> Option<Result<Vec<AlterResult>, ErrorCode>> {
+        let reply = self
+            .control(ControllerRequest::AlterConfigs(request))
+            .await?;
+        Some(reply.map(|reply| match reply {
+            ControllerReply::AlterConfigs(results) => results,
+            other => panic!("AlterConfigs was answered with {other:?}"),
+        }))
+    }
+
+    /// `None` when the broker stops.
+    pub async fn delete_topics(
+        &self,
+        request: DeleteTopics,
+    ) -> Option<Result<Vec<DeleteTopicResult>, ErrorCode>> {
+        let reply = self
+            .control(ControllerRequest::DeleteTopics(request))
+            .await?;
+        Some(reply.map(|reply| match reply {
+            ControllerReply::DeleteTopics(results) => results,
+            other => panic!("DeleteTopics was answered with {other:?}"),
+        }))
+    }
+
+    /// `None` when the broker stops.
+    pub async fn create_partitions(
+        &self,
+        request: CreatePartitions,
+    ) -> Option<Result<Vec<CreatePartitionsResult>, ErrorCode>> {
+        let request = ControllerRequest::CreatePartitions(request);
+        let reply = self.control(request).await?;
+        Some(reply.map(|reply| match reply {
+            ControllerReply::CreatePartitions(results) => results,
+            other => panic!("CreatePartitions was answered with {other:?}"),
+        }))
+    }
+
+    /// Creates topics that a client named; which could not be created, and why. `None` when the
+    /// broker stops.
+    pub async fn auto_create(&self, names: Vec<String>) -> Option<Vec<(String, ErrorCode)>> {
+        let named = names
+            .iter()
+            .map(|name| (name.clone(), self.new_topic_id()))
+            .collect();
+        let reply = self
+            .control(ControllerRequest::AutoCreateTopics(named))
+            .await?;
+        Some(match reply.map(created) {
+            Ok(results) => {
+                let failed = results.into_iter().filter(|result| result.error.is_error());
+                failed.map(|result| (result.name, result.error)).collect()
+            }
+            Err(error) => names.into_iter().map(|name| (name, error)).collect(),
+        })
+    }
+
+    /// A random id for a new topic; never one of Kafka's two reserved ones.
+    pub fn new_topic_id(&self) -> TopicId {
+        let (high, low) = (self.core.reactor.random(), self.core.reactor.random());
+        let mut bytes = [0; 16];
+        bytes[..8].copy_from_slice(&high.to_be_bytes());
+        bytes[8..].copy_from_slice(&low.to_be_bytes());
+        // Version 4, variant 1 of RFC 9562: as Kafka's Uuid.randomUuid().
+        bytes[6] = bytes[6] & 0x0f | 0x40;
+        bytes[8] = bytes[8] & 0x3f | 0x80;
+        TopicId(bytes)
+    }
+}
+
+fn created(reply: ControllerReply) -> Vec<CreateTopicResult> {
+    match reply {
+        ControllerReply::CreateTopics(results) => results,
+        other => panic!("CreateTopics was answered with {other:?}"),
+    }
+}

@@ -1,0 +1,142 @@
+//! A shard's copy of the metadata, and lookups in it.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::controller_log::ControllerQueue;
+use super::image::Opening;
+use super::producer_ids::ProducerIds;
+use super::published::Published;
+use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
+use crate::metadata::MetadataImage;
+use crate::shard::broken_promise::BrokenPromise;
+use crate::shard::core::{Core, Shard};
+use crate::types::{LeaderEpoch, NodeId, TopicId, TopicIdPartition};
+
+pub(in crate::shard) struct MetadataState {
+    /// Shared by all shards.
+    pub(super) published: Published,
+    /// The image by which this shard serves requests.
+    pub(super) image: RefCell<Arc<MetadataImage>>,
+    /// The broker's settings, with the image's overrides.
+    pub(super) dynamic: RefCell<Arc<DynamicBrokerConfig>>,
+    /// The resolved settings of the topics in the image.
+    pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicConfig>>>,
+    /// Partitions that were not found at startup while a log directory was unreadable.
+    pub(super) missing: RefCell<Arc<BTreeSet<TopicIdPartition>>>,
+    pub(super) opening: Opening,
+    pub(super) producer_ids: ProducerIds,
+    /// Set on shard 0 while the controller runs.
+    pub(super) controller: RefCell<Option<ControllerQueue>>,
+}
+
+impl MetadataState {
+    pub(in crate::shard) fn new(config: &Arc<BrokerConfig>, published: Published) -> Self {
+        MetadataState {
+            published,
+            image: RefCell::default(),
+            dynamic: RefCell::new(Arc::new(DynamicBrokerConfig::new(Arc::clone(config)))),
+            topic_configs: RefCell::default(),
+            missing: RefCell::default(),
+            opening: Opening::default(),
+            producer_ids: ProducerIds::default(),
+            controller: RefCell::default(),
+        }
+    }
+}
+
+impl Core {
+    /// The image by which this shard serves requests.
+    pub(in crate::shard) fn image(&self) -> Arc<MetadataImage> {
+        Arc::clone(&self.metadata.image.borrow())
+    }
+
+    pub(in crate::shard) fn dynamic(&self) -> Arc<DynamicBrokerConfig> {
+        Arc::clone(&self.metadata.dynamic.borrow())
+    }
+
+    pub(in crate::shard) fn topic_config(&self, topic_id: TopicId) -> Option<Arc<TopicConfig>> {
+        self.metadata.topic_configs.borrow().get(&topic_id).cloned()
+    }
+
+    pub(in crate::shard) fn set_missing(&self, missing: Arc<BTreeSet<TopicIdPartition>>) {
+        *self.metadata.missing.borrow_mut() = missing;
+    }
+}
+
+/// A topic as requests see it.
+#[derive(Clone)]
+pub struct TopicView {
+    pub topic_id: TopicId,
+    pub partition_count: i32,
+    pub config: Arc<TopicConfig>,
+}
+
+impl TopicView {
+    pub fn has_partition(&self, partition: i32) -> bool {
+        (0..self.partition_count).contains(&partition)
+    }
+}
+
+impl Shard {
+    /// The metadata that all shards have made true, the same on each of them.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.core.metadata.published.image()
+    }
+
+    /// The broker's settings by that metadata.
+    pub fn broker_settings(&self) -> Arc<DynamicBrokerConfig> {
+        self.core.metadata.published.settings()
+    }
+
+    pub fn topic(&self, topic_id: TopicId) -> Option<TopicView> {
+        let image = self.core.metadata.image.borrow();
+        let topic = match self.core.breaks(BrokenPromise::ServesUnknownIds) {
+            false => image.topic(topic_id)?,
+            true => image.topic(topic_id).or_else(|| image.topics().next())?,
+        };
+        let topic_id = topic.topic_id;
+        Some(TopicView {
+            topic_id,
+            partition_count: i32::try_from(topic.partitions.len()).ok()?,
+            config: Arc::clone(self.core.metadata.topic_configs.borrow().get(&topic_id)?),
+        })
+    }
+
+    pub fn topic_by_name(&self, name: &str) -> Option<TopicView> {
+        let topic_id = self
+            .core
+            .metadata
+            .image
+            .borrow()
+            .topic_by_name(name)?
+            .topic_id;
+        self.topic(topic_id)
+    }
+
+    pub fn has_partition(&self, partition: TopicIdPartition) -> bool {
+        self.core
+            .metadata
+            .image
+            .borrow()
+            .partition(partition)
+            .is_some()
+    }
+
+    /// Who leads a partition, and under which epoch.
+    pub fn leader_of(&self, partition: TopicIdPartition) -> Option<(NodeId, LeaderEpoch)> {
+        let image = self.core.metadata.image.borrow();
+        let partition = image.partition(partition)?;
+        Some((partition.leader, partition.leader_epoch))
+    }
+
+    /// Epoch of the finalized features: grows with each broker registration, as does the log that
+    /// holds both.
+    pub fn finalized_features_epoch(&self) -> i64 {
+        let image = self.core.metadata.image.borrow();
+        image
+            .broker(self.core.config.node_id)
+            .map_or(0, |broker| broker.broker_epoch)
+    }
+}

@@ -1,0 +1,115 @@
+//! The append path of a partition, for batches of clients and of the broker's coordinators.
+
+use std::rc::Rc;
+
+use super::replica::{ProduceOutcome, Replica};
+use crate::batch::ValidatedBatch;
+use crate::metrics::Counter;
+use crate::partition::Acks;
+use crate::shard::core::Core;
+use crate::shard::hanging_disk::HANGS_AFTER;
+use crate::types::{ErrorCode, Monotonic};
+
+/// Says that nothing was stored, which REQUEST_TIMED_OUT does not: after a timeout, librdkafka
+/// treats an out-of-order error for the next batch as fatal.
+const BACKLOG: Rejection = (
+    ErrorCode::NotEnoughReplicas,
+    "The log directory's disk has too many pending writes; retry later.",
+);
+
+const DISK_FULL: Rejection = (
+    ErrorCode::KafkaStorageError,
+    "The log directory's disk is full. Writes resume when space is freed: delete topics or \
+     records, shorten retention, or add disk space.",
+);
+
+const AFTER_REJECTED: Rejection = (
+    ErrorCode::OutOfOrderSequenceNumber,
+    "An earlier batch of this producer was rejected; send that batch again first.",
+);
+
+/// A retriable error and its message.
+pub(in crate::shard) type Rejection = (ErrorCode, &'static str);
+
+/// Who appends a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::shard) enum Origin {
+    /// A Produce request, which times out at `deadline`.
+    Client { acks: Acks, deadline: Monotonic },
+    /// A coordinator. It waits for the high watermark without a timeout, because its state already
+    /// includes the batch.
+    Coordinator,
+}
+
+/// Receives the progress of appended batches. It must not append from these calls.
+pub(in crate::shard) trait Completion {
+    /// A batch has been assigned offsets and queued for the disk.
+    fn appended(&self) {}
+
+    /// A batch has been written.
+    fn written(&self, _core: &Core) {}
+
+    /// The batch appended with `slot` is acknowledged or has failed.
+    fn complete(&self, core: &Core, slot: usize, outcome: ProduceOutcome);
+}
+
+/// A batch to append, and who waits for it.
+pub(in crate::shard) struct Append {
+    pub(in crate::shard) batch: ValidatedBatch,
+    pub(in crate::shard) origin: Origin,
+    pub(in crate::shard) completion: Rc<dyn Completion>,
+    /// Tells the batches of one completion apart.
+    pub(in crate::shard) slot: usize,
+}
+
+impl Core {
+    /// Appends a batch, or returns why the disk cannot take it now. The completion is called
+    /// exactly once, possibly before this returns, unless the batch is rejected here.
+    pub(in crate::shard) fn append(
+        &self,
+        replica: &Replica,
+        append: Append,
+    ) -> Result<(), Rejection> {
+        if let Some(rejection) = self.refusal(replica, &append.batch) {
+            return Err(rejection);
+        }
+        replica.append(self, append);
+        Ok(())
+    }
+
+    /// Returns why a batch cannot be appended now, if it cannot.
+    fn refusal(&self, replica: &Replica, batch: &ValidatedBatch) -> Option<Rejection> {
+        let log = replica.log();
+        // The leader rejects batches for a log that is closed or has failed.
+        let rejection = if !log.admit(batch.size_in_bytes()) && log.takes_batches() {
+            Some(DISK_FULL)
+        } else if self.has_too_much_unwritten(replica) {
+            self.metrics.increment(Counter::ProducesExpired);
+            Some(BACKLOG)
+        } else {
+            None
+        };
+        let (known, refused) = (&log.state().producers, &replica.refused_producers);
+        let has_gap = refused.has_gap(batch.producer(), known, rejection.is_some());
+        rejection.or(has_gap.then_some(AFTER_REJECTED))
+    }
+
+    /// Whether the disk of a partition owes more than all requests in flight can be, those of all
+    /// shards: then some have timed out, whose batches are held still. Another would not be in time
+    /// either, and without this a disk that hangs would let those that come again and again take
+    /// all memory.
+    ///
+    /// A disk that hangs is given nothing more while it owes anything: whoever writes to others as
+    /// well would wait for it each time until the time of the request is up. What it owes shows
+    /// when it goes on.
+    fn has_too_much_unwritten(&self, replica: &Replica) -> bool {
+        let log = replica.log();
+        if !log.takes_batches() {
+            // Its disk is full or has failed, and owes what it does for good: the leader says so.
+            return false;
+        }
+        let own_max = self.config.shard_request_memory_bytes as u64;
+        let requests_max = own_max * self.reactor.shard_count() as u64;
+        log.unwritten_bytes_of_directory() > requests_max || log.is_directory_stuck(HANGS_AFTER)
+    }
+}

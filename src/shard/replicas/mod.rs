@@ -1,0 +1,14 @@
+//! The partitions that a shard owns: appends, offset lookups and background maintenance.
+
+pub(super) mod append;
+pub(super) mod delete_records;
+pub(super) mod describe;
+pub(super) mod leader_epochs;
+pub(super) mod list_offsets;
+pub(super) mod produce;
+pub(super) mod producer_expiry;
+mod refused_producers;
+pub(super) mod replica;
+pub(super) mod retention;
+pub(super) mod state;
+pub(super) mod verification;

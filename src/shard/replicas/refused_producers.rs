@@ -1,0 +1,56 @@
+//! Producers whose first batch was refused for a while, and that may have sent more behind it.
+//!
+//! A partition takes a producer that it does not know with any sequence: its earlier batches may
+//! have been deleted. Were one batch refused and the next one taken, the first would be out of
+//! order for ever, and its records lost.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+
+use crate::batch::Producer;
+use crate::log_state::ProducerState;
+
+/// Of one partition. More forget the oldest: most of its batches have come by then.
+const REFUSED_PRODUCERS_MAX: usize = 256;
+
+/// The first batch that was refused of each, oldest first.
+#[derive(Default)]
+pub(in crate::shard) struct RefusedProducers(RefCell<VecDeque<Producer>>);
+
+impl RefusedProducers {
+    /// Returns whether a batch follows a rejected first batch of its producer. The client then
+    /// sends that batch again, or starts a new epoch. Remembers a first batch that `is_rejected`.
+    pub(in crate::shard) fn has_gap(
+        &self,
+        producer: Option<Producer>,
+        known: &ProducerState,
+        is_rejected: bool,
+    ) -> bool {
+        let mut refused = self.0.borrow_mut();
+        if !is_rejected && refused.is_empty() {
+            return false;
+        }
+        let Some(producer) = producer.filter(|producer| known.get(producer.id).is_none()) else {
+            return false;
+        };
+        if refused.iter().any(|first| is_behind(first, &producer)) {
+            return true;
+        }
+        refused.retain(|first| first.id != producer.id);
+        if is_rejected {
+            if refused.len() == REFUSED_PRODUCERS_MAX {
+                refused.pop_front();
+            }
+            refused.push_back(producer);
+        }
+        false
+    }
+}
+
+/// Whether a batch comes after another one of its producer. Under a new epoch that begins anew, and
+/// behind the largest sequence comes 0.
+fn is_behind(first: &Producer, producer: &Producer) -> bool {
+    let distance = producer.base_sequence.wrapping_sub(first.base_sequence) & i32::MAX;
+    (first.id, first.epoch) == (producer.id, producer.epoch)
+        && (1..=i32::MAX / 2).contains(&distance)
+}

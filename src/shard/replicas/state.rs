@@ -1,0 +1,89 @@
+//! The set of partitions that a shard owns.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use super::replica::Replica;
+use crate::io::Notify;
+use crate::shard::core::Core;
+use crate::types::{ErrorCode, TopicIdPartition};
+
+#[derive(Default)]
+pub(in crate::shard) struct Replicas {
+    pub(super) open: RefCell<BTreeMap<TopicIdPartition, Rc<Replica>>>,
+    /// Partitions whose log cannot be opened or whose directory has failed.
+    offline: RefCell<BTreeSet<TopicIdPartition>>,
+    /// Partitions whose log has progressed since their leader last stepped.
+    pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
+    pub(super) progress: Notify,
+    next_ticket: Cell<u64>,
+}
+
+impl Replicas {
+    /// The open partitions, in order.
+    pub(in crate::shard) fn all(&self) -> Vec<Rc<Replica>> {
+        self.open.borrow().values().cloned().collect()
+    }
+
+    pub(in crate::shard) fn insert(&self, replica: Rc<Replica>) {
+        self.open.borrow_mut().insert(replica.partition(), replica);
+    }
+
+    pub(in crate::shard) fn remove(&self, partition: &TopicIdPartition) -> Option<Rc<Replica>> {
+        self.open.borrow_mut().remove(partition)
+    }
+
+    pub(in crate::shard) fn mark_offline(&self, partition: TopicIdPartition) {
+        self.offline.borrow_mut().insert(partition);
+    }
+
+    /// Forgets a deleted partition, and returns whether it was offline.
+    pub(in crate::shard) fn forget_offline(&self, partition: &TopicIdPartition) -> bool {
+        self.offline.borrow_mut().remove(partition)
+    }
+
+    pub(in crate::shard) fn offline_count(&self) -> usize {
+        self.offline.borrow().len()
+    }
+}
+
+impl Core {
+    pub(in crate::shard) fn replica(&self, partition: &TopicIdPartition) -> Option<Rc<Replica>> {
+        self.replicas.open.borrow().get(partition).cloned()
+    }
+
+    /// The partition, or why this shard does not serve it.
+    pub(in crate::shard) fn serving(
+        &self,
+        partition: &TopicIdPartition,
+    ) -> Result<Rc<Replica>, ErrorCode> {
+        self.replica(partition).ok_or_else(|| {
+            if self.replicas.offline.borrow().contains(partition) {
+                ErrorCode::KafkaStorageError
+            } else if self.image().partition(*partition).is_some() {
+                ErrorCode::NotLeaderOrFollower
+            } else {
+                // It was deleted after the request had found it.
+                ErrorCode::UnknownTopicOrPartition
+            }
+        })
+    }
+
+    pub(super) fn ticket(&self) -> u64 {
+        let ticket = self.replicas.next_ticket.get();
+        self.replicas.next_ticket.set(ticket + 1);
+        ticket
+    }
+
+    /// Called from the log's own task: the machine steps in the shard's.
+    pub(in crate::shard) fn note_progress(&self, partition: TopicIdPartition) {
+        if self
+            .replica(&partition)
+            .is_some_and(|replica| !replica.is_noted.replace(true))
+        {
+            self.replicas.progressed.borrow_mut().push(partition);
+            self.replicas.progress.notify_all();
+        }
+    }
+}

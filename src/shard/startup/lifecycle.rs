@@ -1,0 +1,487 @@
+//! Start and stop: shard 0 leads, the others follow its requests.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::identity::KnownTopics;
+use super::prepare::{self, DirectoryLocks, Purpose};
+use crate::config::BrokerConfig;
+use crate::controller::{
+    Controller, ControllerReply, ControllerRequest, RECORDS_PER_REQUEST_MAX, bootstrap_records,
+};
+use crate::io::{Reactor, oneshot};
+use crate::metadata::{Endpoint, MetadataImage, RegisterBroker};
+use crate::metrics::Snapshot;
+use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::directories::{DirectoryPlan, LogDirState, storage};
+use crate::shard::error::ShardError;
+use crate::shard::message::{Command, EntriesByDirectory, Message, Reply, Request, ServerEvent};
+use crate::shard::metadata::controller_log::ControllerDriver;
+use crate::shard::metadata::descriptors;
+use crate::shard::metadata::image::OpenedLogs;
+use crate::shard::metadata::latest_epoch;
+use crate::shard::metadata::metadata_log::MetadataLog;
+use crate::shard::plan::ShardPlan;
+use crate::shard::replicas::retention;
+use crate::shard::replicas::verification;
+use crate::types::{TopicId, TopicIdPartition};
+
+/// How often the checkpoint files of the directories are written (Kafka's
+/// `log.flush.offset.checkpoint.interval.ms` is 60 s; ours also hold less per log).
+const CHECKPOINT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
+
+/// What shard 0 opened.
+pub struct Opened {
+    pub cluster_id: Arc<str>,
+    pub partition_count: usize,
+    pub log_dirs: Vec<LogDirState>,
+    /// What an operator should know of the disks, a line each.
+    pub disk: Vec<String>,
+}
+
+/// What was formatted.
+pub struct Formatted {
+    pub cluster_id: String,
+    /// In the order of `log.dirs`, and whether each had been formatted before.
+    pub directories: Vec<(PathBuf, bool)>,
+}
+
+/// What a shard needs to serve clients.
+#[derive(Clone)]
+pub struct ServerStart {
+    pub cluster_id: Arc<str>,
+    /// What clients are told, for each listener; `None` for one that is not advertised.
+    pub endpoints: Arc<[Option<Endpoint>]>,
+}
+
+impl Shard {
+    /// Formats the configured log directories that are empty, without starting anything.
+    pub async fn format(reactor: &Reactor, config: &BrokerConfig) -> Result<Formatted, ShardError> {
+        let locks = DirectoryLocks::default();
+        let claimed = prepare::claim(reactor, config, Purpose::Format, &locks).await?;
+        let mut directories = Vec::new();
+        for (directory, was_there) in claimed.directories.iter().zip(claimed.were_formatted) {
+            if let Some(reason) = &directory.refused {
+                return Err(ShardError::Directory(reason.clone()));
+            }
+            directories.push((directory.path.clone(), was_there));
+        }
+        Ok(Formatted {
+            cluster_id: claimed.cluster_id,
+            directories,
+        })
+    }
+
+    /// On shard 0: prepares the log directories, replays the metadata, lets every shard open and
+    /// recover its partitions, and starts the controller. `endpoints` are those that clients are
+    /// told, `plan` the one that this shard has joined with.
+    pub async fn open_all(
+        &self,
+        endpoints: Vec<Endpoint>,
+        plan: &ShardPlan,
+    ) -> Result<Opened, ShardError> {
+        let opened = self.try_open_all(endpoints, &plan.locks).await;
+        if opened.is_err() {
+            self.core.failures_noted().await;
+        }
+        opened
+    }
+
+    async fn try_open_all(
+        &self,
+        endpoints: Vec<Endpoint>,
+        locks: &DirectoryLocks,
+    ) -> Result<Opened, ShardError> {
+        let core = &self.core;
+        let prepared = prepare::prepare(&core.reactor, &core.config, locks).await?;
+        let cluster_id = Arc::from(prepared.cluster_id.as_str());
+        let mut disk = Vec::new();
+        let directories = prepared.directories.iter();
+        for (directory, &was_formatted) in directories.zip(&prepared.were_formatted) {
+            disk.extend(prepare::describe(directory, prepared.directories.len() > 1));
+            let is_used = was_formatted && directory.refused.is_none();
+            if is_used && !directory.was_stopped_cleanly {
+                tracing::info!(
+                    directory = %directory.path.display(),
+                    "no clean shutdown marker; recovering logs from their checkpoints"
+                );
+            }
+        }
+        let directories = core.open_prepared(&prepared.directories).await?;
+        let log = MetadataLog::open(&core.metadata_directory()).await?;
+        let mut controller = Controller::new(Arc::clone(&core.config));
+        let deleted = log.replay_into(&mut controller).await?;
+        descriptors::check_start(&core.reactor, controller.image())?;
+        let mut driver = ControllerDriver::new(Rc::clone(core), controller, log);
+        register(core, &mut driver, endpoints).await?;
+        let missing = place(core, &mut driver, &deleted).await?;
+        let image = Arc::new(driver.controller().image().clone());
+        let to_open = Arc::clone(&image);
+        let opened = open_on_all_shards(core, to_open, directories, missing).await?;
+        core.publish(image);
+        driver.catch_up(opened.ahead).await?;
+        if let Some(epoch) = driver.controller().latest_epoch() {
+            latest_epoch::note(core, epoch).await;
+        }
+        core.reactor.spawn(driver.run()).detach();
+        for (index, directory) in core.opened_directories() {
+            directory.start_space_monitor().await;
+            let writing = write_checkpoints(Rc::clone(core), index);
+            core.reactor.spawn(writing).detach();
+            let retaining = retention::run(Rc::clone(core), index);
+            core.reactor.spawn(retaining).detach();
+        }
+        core.lifecycle.is_open.set(true);
+        Ok(Opened {
+            cluster_id,
+            partition_count: opened.partition_count,
+            log_dirs: self.log_dirs().await,
+            disk,
+        })
+    }
+
+    /// On shard 0: lets the other shards serve connections, and waits until they do.
+    pub async fn start_servers(&self, start: &ServerStart) {
+        let here = self.core.reactor.shard();
+        let others = self.core.shard_ids().filter(|&shard| shard != here);
+        let asked = others.map(|shard| {
+            self.core
+                .ask(shard, Request::Command(Command::StartServer(start.clone())))
+        });
+        for started in asked.collect::<Vec<_>>() {
+            let _ = started.await;
+        }
+    }
+
+    /// On the other shards: what to serve with; `None` when the broker ends before it serves.
+    pub async fn wait_for_server_start(&self) -> Option<ServerStart> {
+        loop {
+            let changed = self.core.lifecycle.changed.notified();
+            if let Some(start) = self.core.lifecycle.server_start.borrow().clone() {
+                return Some(start);
+            }
+            if self.core.lifecycle.has_ended.get() {
+                return None;
+            }
+            changed.await;
+        }
+    }
+
+    /// Completes when something failed that ends the broker.
+    pub async fn failed(&self) {
+        loop {
+            let changed = self.core.lifecycle.changed.notified();
+            if self.core.lifecycle.failure.borrow().is_some() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Completes when shard 0 has told this shard to end.
+    pub async fn ended(&self) {
+        loop {
+            let changed = self.core.lifecycle.changed.notified();
+            if self.core.lifecycle.has_ended.get() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// On shard 0: every connection answers what it has read, and ends.
+    pub async fn drain_connections(&self) {
+        for reply in self.core.ask_all(|| Command::DrainConnections) {
+            let _ = reply.await;
+        }
+    }
+
+    /// On shard 0: a clean stop of all logs; the markers if nothing had failed. One of several
+    /// directories that has failed goes without.
+    pub async fn close(&self) -> Result<(), ShardError> {
+        let core = &self.core;
+        let mut entries = EntriesByDirectory::new();
+        let mut failure = core.lifecycle.failure.borrow().clone();
+        for reply in core.ask_all(|| Command::StopLogs) {
+            match reply.await {
+                Some(Reply::Stopped(Ok(of_shard))) => merge(&mut entries, of_shard),
+                Some(Reply::Stopped(Err(error))) => failure = failure.or(Some(error)),
+                _ => failure = failure.or(Some(ShardError::Stopped)),
+            }
+        }
+        if let Some(error) = failure {
+            return Err(error);
+        }
+        if !core.lifecycle.is_open.take() {
+            return Ok(());
+        }
+        for (index, directory) in core.opened_directories() {
+            if directory.has_failed() && core.has_several_directories() {
+                let path = directory.path().display();
+                tracing::warn!(%path, "the log directory has failed and was not shut down cleanly");
+                continue;
+            }
+            let entries = entries.remove(&index).unwrap_or_default();
+            let written = directory.write_checkpoints(&entries).await;
+            written.map_err(storage)?;
+            prepare::write_marker(&core.reactor.disk(), directory.path()).await?;
+        }
+        Ok(())
+    }
+
+    /// On shard 0: the last message to every shard.
+    pub async fn end_all(&self) {
+        for shard in self.core.shard_ids() {
+            self.core.peers.tell(shard, Message::End);
+        }
+        self.ended().await;
+    }
+
+    /// The metrics of each shard, in their order. `None` when the broker stops.
+    pub async fn metrics_by_shard(&self) -> Option<Vec<Snapshot>> {
+        let asked = self.core.ask_all(|| Command::Metrics);
+        let mut shards = Vec::with_capacity(asked.len());
+        for reply in asked {
+            match reply.await {
+                Some(Reply::Metrics(snapshot)) => shards.push(*snapshot),
+                _ => return None,
+            }
+        }
+        Some(shards)
+    }
+}
+
+impl Core {
+    /// Writes a directory's checkpoint files from what all shards say; `false` when the broker
+    /// stops.
+    pub(in crate::shard) async fn write_checkpoint_files(self: &Rc<Core>, index: usize) -> bool {
+        let mut entries = Vec::new();
+        for reply in self.ask_all(|| Command::CheckpointEntries { directory: index }) {
+            if let Some(Reply::CheckpointEntries(of_shard)) = reply.await {
+                entries.extend(of_shard);
+            }
+        }
+        if !self.lifecycle.is_open.get() {
+            return false;
+        }
+        let directory = self.directory_at(index);
+        let Some(directory) = directory.filter(|directory| !directory.has_failed()) else {
+            return true;
+        };
+        match directory.write_checkpoints(&entries).await {
+            // The directory is gone, while what is open in it could be written for ever.
+            Err(error) if error.is_not_found() => directory.fail(&error),
+            Err(error) => tracing::error!(%error, "failed to write the checkpoint files"),
+            Ok(()) => {}
+        }
+        true
+    }
+}
+
+fn merge(all: &mut EntriesByDirectory, of_shard: EntriesByDirectory) {
+    for (index, entries) in of_shard {
+        all.entry(index).or_default().extend(entries);
+    }
+}
+
+/// This process's registration: it bumps the leader epochs, so that what an earlier process
+/// appended is told from what this one will.
+async fn register(
+    core: &Rc<Core>,
+    driver: &mut ControllerDriver,
+    endpoints: Vec<Endpoint>,
+) -> Result<(), ShardError> {
+    if driver.end_offset() == 0 {
+        core.check_is_first_start().await?;
+        driver.commit(&bootstrap_records()).await?;
+    }
+    let noted = latest_epoch::noted(core).await;
+    let is_behind = noted.is_some_and(|epoch| driver.recall_epoch(epoch));
+    let mut incarnation_id = [0; 16];
+    incarnation_id[..8].copy_from_slice(&core.reactor.random().to_be_bytes());
+    incarnation_id[8..].copy_from_slice(&core.reactor.random().to_be_bytes());
+    let request = ControllerRequest::RegisterBroker(RegisterBroker {
+        node_id: core.config.node_id,
+        incarnation_id,
+        broker_epoch: driver.end_offset(),
+        endpoints,
+        rack: None,
+    });
+    let now = core.reactor.now();
+    let outcome = driver.controller().handle(now, &[], request);
+    if outcome.reply != ControllerReply::RegisterBroker(Ok(())) {
+        return Err(ShardError::Metadata(
+            "the controller rejected the broker's registration".to_owned(),
+        ));
+    }
+    driver.commit(&outcome.records).await?;
+    match is_behind {
+        true => driver.lead_all_in_latest_epoch().await,
+        false => Ok(()),
+    }
+}
+
+/// Finds out where the partitions are and records what the metadata has elsewhere; gives those that
+/// may be in a directory that nobody can look into.
+async fn place(
+    core: &Rc<Core>,
+    driver: &mut ControllerDriver,
+    deleted: &BTreeSet<TopicId>,
+) -> Result<Arc<BTreeSet<TopicIdPartition>>, ShardError> {
+    let image = driver.controller().image().clone();
+    let node_id = core.config.node_id;
+    let known = KnownTopics {
+        image: &image,
+        deleted,
+    };
+    let survey = core.survey_directories(&known).await?;
+    let online = core.online_directories();
+    let Some((first, _)) = online.first() else {
+        return Err(ShardError::Stopped);
+    };
+    let moved = survey.moved(&image, node_id, *first);
+    for some in moved.chunks(RECORDS_PER_REQUEST_MAX) {
+        let request = ControllerRequest::AssignDirectories(some.to_vec());
+        let now = core.reactor.now();
+        let outcome = driver.controller().handle(now, &[], request);
+        driver.commit(&outcome.records).await?;
+        tracing::info!(
+            partitions = some.len(),
+            "recorded the log directory assignments of partitions"
+        );
+    }
+    Ok(match core.misses_directories() {
+        true => Arc::new(survey.missing(&image, node_id)),
+        false => {
+            core.report_vanished(&survey, &image).await;
+            Arc::default()
+        }
+    })
+}
+
+async fn open_on_all_shards(
+    core: &Rc<Core>,
+    image: Arc<MetadataImage>,
+    directories: Arc<[DirectoryPlan]>,
+    missing: Arc<BTreeSet<TopicIdPartition>>,
+) -> Result<OpenedLogs, ShardError> {
+    let mut all = OpenedLogs::default();
+    for reply in core.ask_all(|| Command::OpenLogs {
+        image: Arc::clone(&image),
+        directories: Arc::clone(&directories),
+        missing: Arc::clone(&missing),
+    }) {
+        match reply.await {
+            Some(Reply::Opened(opened)) => all.merge(opened?),
+            _ => return Err(ShardError::Stopped),
+        }
+    }
+    Ok(all)
+}
+
+/// Shard 0 writes a directory's checkpoint files from what all shards say. Each has a task of its
+/// own: a disk that hangs holds up only its own.
+async fn write_checkpoints(core: Rc<Core>, index: usize) {
+    loop {
+        core.reactor.sleep(CHECKPOINT_INTERVAL).await;
+        if !core.write_checkpoint_files(index).await {
+            return;
+        }
+    }
+}
+
+/// Starts a command on the shard that it was sent to.
+pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
+    let serving = Rc::clone(core);
+    let serve = async move {
+        let reply = match command {
+            Command::OpenLogs {
+                image,
+                directories,
+                missing,
+            } => Reply::Opened(match serving.open_directories(&directories).await {
+                Ok(()) => {
+                    serving.set_missing(missing);
+                    let opened = serving.open_logs(image).await;
+                    let verifying = verification::run(Rc::clone(&serving));
+                    serving.reactor.spawn(verifying).detach();
+                    opened
+                }
+                Err(error) => Err(error),
+            }),
+            Command::ApplyImage { image, delta } => {
+                Reply::Applied(serving.apply_image(image, &delta).await)
+            }
+            Command::SettleImage { image, delta } => {
+                serving.settle_image(&image, &delta).await;
+                Reply::Settled
+            }
+            Command::StartServer(start) => {
+                start_server(&serving, start).await;
+                Reply::ServerStarted
+            }
+            Command::DrainConnections => {
+                drain(&serving).await;
+                Reply::Drained
+            }
+            Command::CheckpointEntries { directory } => {
+                let directory = serving.directory_at(directory);
+                let entries = directory.map(|directory| directory.checkpoint_entries());
+                Reply::CheckpointEntries(entries.unwrap_or_default())
+            }
+            Command::ApplyRetention { directory } => {
+                Reply::RetentionApplied(retention::apply(&serving, directory).await)
+            }
+            Command::DropOldSegments { directory } => {
+                retention::drop_old_segments(&serving, directory).await;
+                Reply::OldSegmentsDropped
+            }
+            Command::StopLogs => Reply::Stopped(stop_logs(&serving).await),
+            Command::Metrics => {
+                serving.set_gauges();
+                Reply::Metrics(Box::new(serving.metrics.snapshot()))
+            }
+        };
+        serving.answer(to, reply);
+    };
+    core.reactor.spawn(serve).detach();
+}
+
+/// Lets this shard's server part start, and waits until it takes connections.
+async fn start_server(core: &Core, start: ServerStart) {
+    *core.lifecycle.server_start.borrow_mut() = Some(start);
+    core.lifecycle.changed.notify_all();
+    loop {
+        let changed = core.lifecycle.changed.notified();
+        if core.lifecycle.server.borrow().is_some() || core.lifecycle.has_ended.get() {
+            return;
+        }
+        changed.await;
+    }
+}
+
+async fn drain(core: &Core) {
+    let server = core.lifecycle.server.borrow().clone();
+    let Some(server) = server else { return };
+    let (done, drained) = oneshot();
+    server(ServerEvent::Drain(done));
+    let _ = drained.await;
+}
+
+/// One of several directories that has failed has nothing to say any more.
+async fn stop_logs(core: &Core) -> Result<EntriesByDirectory, ShardError> {
+    let mut entries = EntriesByDirectory::new();
+    let mut failure = None;
+    for (index, directory) in core.opened_directories() {
+        match directory.stop().await {
+            Ok(()) => {
+                entries.insert(index, directory.checkpoint_entries());
+            }
+            Err(_) if directory.has_failed() && core.can_do_without(&directory) => {}
+            Err(error) => failure = failure.or(Some(storage(error))),
+        }
+    }
+    failure.map_or(Ok(entries), Err)
+}

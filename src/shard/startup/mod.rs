@@ -1,0 +1,10 @@
+//! Startup and shutdown: checking and scanning the log directories, and ordering the shards.
+
+mod directory_format;
+pub(super) mod identity;
+pub(super) mod lifecycle;
+pub(super) mod prepare;
+mod room;
+pub(super) mod state;
+pub(super) mod survey;
+mod takeover;
