@@ -16,6 +16,7 @@ use super::flush_file::{
     FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, is_replaceable_flush_file,
     make_device_flush,
 };
+use super::format::FormatState;
 use super::log::LogInner;
 use super::reader::AheadData;
 use super::recovery::SMALL_FILE_SIZE_MAX;
@@ -161,6 +162,7 @@ struct DirectoryInner {
     checkpoints: checkpoint::Schedule,
     removals: Removals,
     corruptions: Corruptions,
+    format: FormatState,
 }
 
 /// Returns whether a file in a log directory is one that the broker writes again by itself.
@@ -225,6 +227,7 @@ impl LogDirectory {
                 checkpoints: checkpoint::Schedule::default(),
                 removals: Removals::default(),
                 corruptions: Corruptions::default(),
+                format: FormatState::default(),
                 options,
             }),
         };
@@ -251,6 +254,10 @@ impl LogDirectory {
 
     pub(super) fn space(&self) -> &ShardSpace {
         &self.inner.space
+    }
+
+    pub(super) fn format_state(&self) -> &FormatState {
+        &self.inner.format
     }
 
     pub(super) fn metrics(&self) -> &ShardMetrics {

@@ -43,6 +43,7 @@ mod failed_flush;
 mod fault;
 mod flush_file;
 mod foreign;
+mod format;
 mod hardening;
 mod index_files;
 mod judgement;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::FormatError;
-use super::format_version::{FORMAT_KEY, FORMAT_VERSION};
+use super::format_version::{FORMAT_KEY, INITIAL_FORMAT_VERSION};
 use crate::types::{DirectoryId, NodeId, Offset, TopicId, TopicPartition};
 
 /// The text of a per-directory checkpoint (`recovery-point-offset-checkpoint`,
@@ -132,11 +132,16 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    /// The text of the file, as Kafka reads it, with the version of our formats and a checksum.
+    /// The text of the file, as Kafka reads it, with the initial format version and a checksum.
     pub fn encode(&self) -> String {
+        self.encode_with_format(INITIAL_FORMAT_VERSION)
+    }
+
+    /// Works like [`MetaProperties::encode`] for any format version.
+    pub(crate) fn encode_with_format(&self, format: u32) -> String {
         let text = format!(
             "version=1\ncluster.id={}\nnode.id={}\ndirectory.id={}\n\
-             {FORMAT_KEY}={FORMAT_VERSION}\n",
+             {FORMAT_KEY}={format}\n",
             self.cluster_id, self.node_id, self.directory_id
         );
         format!(

@@ -2,10 +2,12 @@
 
 use super::FormatError;
 
-/// The version that this release writes, and the highest that it reads. It is raised together with
-/// any change on disk that the release before would misread; a directory of a lower one opens for
-/// ever (`tests/data/` has one of each).
-pub const FORMAT_VERSION: u32 = 1;
+/// The highest version that this release reads and writes. It increases with any change on disk
+/// that the previous release would misread. Lower versions always open (`tests/data/` has samples).
+pub const FORMAT_VERSION: u32 = 2;
+
+/// The version of a new directory. It is raised when a feature first needs a higher one.
+pub(super) const INITIAL_FORMAT_VERSION: u32 = 1;
 
 /// Our key in `meta.properties`; Kafka's tools pass over it. Directories that were formatted before
 /// there was the key are in version 1.

@@ -28,7 +28,7 @@ mod stage;
 mod tests;
 
 pub use histogram::Summary;
-pub use names::{Counter, Distribution, ExtraCounter, Gauge, Metric, Unit};
+pub use names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge, Metric, Unit};
 pub use prometheus::{Broker, CONTENT_TYPE, prometheus_text};
 pub(crate) use prometheus::{LogDirSpace, log_dir_space_text};
 pub use shard_metrics::ShardMetrics;

@@ -137,6 +137,15 @@ metrics! {
 }
 
 metrics! {
+    /// More gauges. New ones go here, because [`Gauge`] is exhaustive and cannot grow.
+    #[non_exhaustive]
+    ExtraGauge {
+        UncleanablePartitions, "cleaner_uncleanable_partitions", Count,
+            "Compacted partitions whose last cleaning failed.";
+    }
+}
+
+metrics! {
     /// How values are spread.
     Distribution {
         DiskWriteTime, "disk_write_time", Nanoseconds,

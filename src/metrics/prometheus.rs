@@ -10,9 +10,9 @@ use std::time::Duration;
 use crate::types::ErrorCode;
 
 use super::names::{
-    BUILD_INFO, Counter, Distribution, ExtraCounter, Gauge, LOG_DIRECTORY_FREE, LOG_DIRECTORY_FULL,
-    LOG_DIRECTORY_ONLINE, LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE, Metric, REQUEST_ERRORS,
-    REQUEST_TIME, STAGE_TIME, UPTIME, Unit,
+    BUILD_INFO, Counter, Distribution, ExtraCounter, ExtraGauge, Gauge, LOG_DIRECTORY_FREE,
+    LOG_DIRECTORY_FULL, LOG_DIRECTORY_ONLINE, LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE,
+    Metric, REQUEST_ERRORS, REQUEST_TIME, STAGE_TIME, UPTIME, Unit,
 };
 use super::snapshot::{HistogramSnapshot, Snapshot};
 
@@ -221,6 +221,15 @@ impl Text {
             for (shard, snapshot) in shards.iter().enumerate() {
                 let label = [("shard", &*shard.to_string())];
                 self.sample(&name, &label, snapshot.gauge(gauge));
+            }
+        }
+        for &gauge in ExtraGauge::ALL {
+            let metric = gauge.metric();
+            self.head(&metric, "gauge");
+            let name = full_name(&metric, false);
+            for (shard, snapshot) in shards.iter().enumerate() {
+                let label = [("shard", &*shard.to_string())];
+                self.sample(&name, &label, snapshot.extra_gauge(gauge));
             }
         }
     }

@@ -10,13 +10,14 @@ use std::time::Duration;
 use crate::types::ErrorCode;
 
 use super::histogram::ShardHistogram;
-use super::names::{Counter, Distribution, ExtraCounter, Gauge};
+use super::names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge};
 use super::snapshot::{ApiSnapshot, HistogramSnapshot, Snapshot};
 use super::stage::Stage;
 
 const COUNTERS: usize = Counter::ALL.len();
 const EXTRA_COUNTERS: usize = ExtraCounter::ALL.len();
 const GAUGES: usize = Gauge::ALL.len();
+const EXTRA_GAUGES: usize = ExtraGauge::ALL.len();
 const DISTRIBUTIONS: usize = Distribution::ALL.len();
 const STAGES: usize = Stage::ALL.len();
 
@@ -32,6 +33,7 @@ struct Inner {
     counters: [Cell<u64>; COUNTERS],
     extra_counters: [Cell<u64>; EXTRA_COUNTERS],
     gauges: [Cell<i64>; GAUGES],
+    extra_gauges: [Cell<i64>; EXTRA_GAUGES],
     distributions: [Slot; DISTRIBUTIONS],
     apis: [RefCell<Option<Box<Api>>>; APIS],
 }
@@ -65,6 +67,7 @@ impl ShardMetrics {
             counters: array::from_fn(|_| Cell::new(0)),
             extra_counters: array::from_fn(|_| Cell::new(0)),
             gauges: array::from_fn(|_| Cell::new(0)),
+            extra_gauges: array::from_fn(|_| Cell::new(0)),
             distributions: array::from_fn(|_| RefCell::new(None)),
             apis: array::from_fn(|_| RefCell::new(None)),
         }))
@@ -85,6 +88,11 @@ impl ShardMetrics {
 
     pub fn set(&self, gauge: Gauge, value: i64) {
         self.0.gauges[gauge as usize].set(value);
+    }
+
+    #[allow(dead_code, reason = "the first extra gauges follow")]
+    pub(crate) fn set_extra(&self, gauge: ExtraGauge, value: i64) {
+        self.0.extra_gauges[gauge as usize].set(value);
     }
 
     /// Moves a gauge by `change`.
@@ -132,6 +140,7 @@ impl ShardMetrics {
         let counters = Counter::ALL.iter().zip(&inner.counters);
         let extra_counters = ExtraCounter::ALL.iter().zip(&inner.extra_counters);
         let gauges = Gauge::ALL.iter().zip(&inner.gauges);
+        let extra_gauges = ExtraGauge::ALL.iter().zip(&inner.extra_gauges);
         let apis = (0i16..).zip(&inner.apis);
         Snapshot {
             counters: counters
@@ -141,6 +150,9 @@ impl ShardMetrics {
                 .map(|(&counter, cell)| (counter, cell.get()))
                 .collect(),
             gauges: gauges.map(|(&gauge, cell)| (gauge, cell.get())).collect(),
+            extra_gauges: extra_gauges
+                .map(|(&gauge, cell)| (gauge, cell.get()))
+                .collect(),
             distributions: used(Distribution::ALL, &inner.distributions),
             apis: apis
                 .filter_map(|(api_key, api)| Some((api_key, api.borrow().as_ref()?.snapshot())))

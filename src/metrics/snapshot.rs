@@ -6,7 +6,7 @@ use std::fmt;
 use hdrhistogram::Histogram;
 
 use super::histogram::{Summary, empty};
-use super::names::{Counter, Distribution, ExtraCounter, Gauge};
+use super::names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge};
 use super::stage::Stage;
 
 /// The metrics of a shard, or the sum over several, at one moment.
@@ -15,6 +15,7 @@ pub struct Snapshot {
     pub(super) counters: BTreeMap<Counter, u64>,
     pub(super) extra_counters: BTreeMap<ExtraCounter, u64>,
     pub(super) gauges: BTreeMap<Gauge, i64>,
+    pub(super) extra_gauges: BTreeMap<ExtraGauge, i64>,
     pub(super) distributions: BTreeMap<Distribution, HistogramSnapshot>,
     /// By API key; only those that were used.
     pub apis: BTreeMap<i16, ApiSnapshot>,
@@ -136,6 +137,10 @@ impl Snapshot {
         self.gauges.get(&gauge).copied().unwrap_or(0)
     }
 
+    pub fn extra_gauge(&self, gauge: ExtraGauge) -> i64 {
+        self.extra_gauges.get(&gauge).copied().unwrap_or(0)
+    }
+
     pub fn distribution(&self, distribution: Distribution) -> Option<&HistogramSnapshot> {
         self.distributions.get(&distribution)
     }
@@ -164,6 +169,9 @@ impl Snapshot {
         }
         for (&gauge, value) in &other.gauges {
             *self.gauges.entry(gauge).or_default() += value;
+        }
+        for (&gauge, value) in &other.extra_gauges {
+            *self.extra_gauges.entry(gauge).or_default() += value;
         }
         merge_all(&mut self.distributions, &other.distributions);
         for (&api_key, api) in &other.apis {
@@ -196,6 +204,7 @@ impl Snapshot {
             counters: counts_since(&self.counters, &earlier.counters),
             extra_counters: counts_since(&self.extra_counters, &earlier.extra_counters),
             gauges: self.gauges.clone(),
+            extra_gauges: self.extra_gauges.clone(),
             distributions: histograms_since(&self.distributions, &earlier.distributions),
             apis: self.apis.iter().map(api).collect(),
         }

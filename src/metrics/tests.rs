@@ -1,4 +1,4 @@
-use super::ExtraCounter;
+use super::{ExtraCounter, ExtraGauge};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ fn names_are_unique_and_in_snake_case() {
     rows.extend(Counter::ALL.iter().map(|m| m.metric()));
     rows.extend(ExtraCounter::ALL.iter().map(|m| m.metric()));
     rows.extend(Gauge::ALL.iter().map(|m| m.metric()));
+    rows.extend(ExtraGauge::ALL.iter().map(|m| m.metric()));
     rows.extend(Distribution::ALL.iter().map(|m| m.metric()));
     rows.extend(FAMILIES);
     let mut seen = BTreeSet::new();
@@ -274,4 +275,13 @@ fn the_text_for_prometheus() {
     assert!(text.contains(escaped), "{text}");
     // An API without a name is not shown.
     assert!(!text.contains("OFFSET_OUT_OF_RANGE"), "{text}");
+}
+
+#[test]
+fn extra_gauges_add_up_over_shards() {
+    let (metrics, gauge) = (ShardMetrics::new(), ExtraGauge::UncleanablePartitions);
+    metrics.set_extra(gauge, 3);
+    let mut sum = metrics.snapshot();
+    sum.merge(&metrics.snapshot());
+    assert_eq!(sum.extra_gauge(gauge), 6);
 }

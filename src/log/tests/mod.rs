@@ -3,6 +3,7 @@
 mod adoption;
 mod checkpoints;
 mod failure;
+mod format;
 mod indexes;
 mod reading;
 mod recycling;
