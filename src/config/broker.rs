@@ -11,7 +11,7 @@ use super::inputs::Inputs;
 use super::listener::{self, HostPort, Listener};
 use super::settings::{Settings, Source};
 use super::topic::TopicConfig;
-use super::{loader, together};
+use super::{assignors, loader, together};
 
 /// `metrics.listener`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,6 +112,7 @@ impl BrokerConfig {
     pub(crate) fn from_inputs(inputs: Inputs<'_>) -> Result<BrokerConfig, ConfigErrors> {
         let mut settings = loader::load(inputs)?;
         together::follow_size_keys(&mut settings);
+        assignors::normalize(&mut settings);
         check_together(&settings)?;
         settings.shard_cpus()?;
         let listeners = listeners(&settings)?;

@@ -20,6 +20,7 @@
 //! - A topic's overrides are stored as text in the metadata, so [`TopicConfig::resolve`] can be
 //!   called again when the broker's defaults change.
 
+mod assignors;
 mod broker;
 pub(crate) mod client_names;
 mod describe;

@@ -1,4 +1,5 @@
 mod dynamic;
+mod groups;
 mod kafka_files;
 mod sources;
 
@@ -119,7 +120,9 @@ fn every_key_that_is_honoured_reaches_a_field() {
     let default = BrokerConfig::default();
     for key in table::keys() {
         let honoured = key.support == Support::Full && !CHECKED_ELSEWHERE.contains(&key.name);
-        if !honoured {
+        // The coordinator and the controller read the group keys from the settings.
+        let is_of_groups = key.name.starts_with("group.") || key.name.starts_with("offset");
+        if !honoured || is_of_groups {
             continue;
         }
         let value = another_value(key);

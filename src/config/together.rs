@@ -1,5 +1,7 @@
 //! Rules between broker keys.
 
+use std::cmp::Ordering;
+
 use super::settings::{Setting, Settings};
 use super::value::Value;
 
@@ -36,6 +38,7 @@ pub(super) fn first_mistake(settings: &Settings) -> Option<Mistake> {
         .or_else(|| too_small(settings))
         .or_else(|| compaction_lags(settings))
         .or_else(|| nobody_let_in(settings))
+        .or_else(|| consumer_timeouts(settings))
 }
 
 /// Checks only the key that takes effect, as Kafka does.
@@ -96,5 +99,40 @@ fn nobody_let_in(settings: &Settings) -> Option<Mistake> {
         other,
         reason: format!("no client could connect, because `{other}` is empty"),
         advice: "raise the limit or add an override",
+    })
+}
+
+/// The rules of Kafka's `GroupCoordinatorConfig`.
+fn consumer_timeouts(settings: &Settings) -> Option<Mistake> {
+    const SESSION: &str = "group.consumer.session.timeout.ms";
+    const SESSION_MIN: &str = "group.consumer.min.session.timeout.ms";
+    const SESSION_MAX: &str = "group.consumer.max.session.timeout.ms";
+    const HEARTBEAT: &str = "group.consumer.heartbeat.interval.ms";
+    const HEARTBEAT_MIN: &str = "group.consumer.min.heartbeat.interval.ms";
+    const HEARTBEAT_MAX: &str = "group.consumer.max.heartbeat.interval.ms";
+    let rules = [
+        (HEARTBEAT_MAX, Ordering::Less, HEARTBEAT_MIN),
+        (HEARTBEAT, Ordering::Less, HEARTBEAT_MIN),
+        (HEARTBEAT, Ordering::Greater, HEARTBEAT_MAX),
+        (SESSION_MAX, Ordering::Less, SESSION_MIN),
+        (SESSION, Ordering::Less, SESSION_MIN),
+        (SESSION, Ordering::Greater, SESSION_MAX),
+        (HEARTBEAT, Ordering::Greater, SESSION),
+        (HEARTBEAT, Ordering::Equal, SESSION),
+    ];
+    let (name, wrong, other) = rules.into_iter().find(|(name, wrong, other)| {
+        settings.number(name).cmp(&settings.number(other)) == *wrong
+    })?;
+    let (relation, advice) = match wrong {
+        Ordering::Less => ("less than", "raise it, or lower the other key"),
+        Ordering::Equal => ("equal to", "lower it, or raise the other key"),
+        Ordering::Greater => ("greater than", "lower it, or raise the other key"),
+    };
+    let limit = settings.number(other);
+    Some(Mistake {
+        name,
+        other,
+        reason: format!("the value is {relation} `{other}` ({limit})"),
+        advice,
     })
 }

@@ -10,6 +10,9 @@ use super::key::{Key, Kind, Support, Valid};
 /// so that every client can be told.
 pub const VALUE_SIZE_MAX: usize = i16::MAX as usize;
 
+/// The only key whose words Kafka compares without regard to case.
+const CASE_INSENSITIVE_KEY: &str = "group.consumer.migration.policy";
+
 /// A checked value. Numbers of all widths are `Number`; their range is that of the key's type.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Value {
@@ -73,6 +76,7 @@ impl Value {
                 Ok(value) if value.is_finite() => Value::Double(value),
                 _ => return Err(not_a_number(key.kind)),
             },
+            Kind::String if key.name == CASE_INSENSITIVE_KEY => Value::Text(text.to_lowercase()),
             Kind::String => Value::Text(text.to_owned()),
             Kind::List => Value::List(list(text)),
             Kind::StringList => {

@@ -16,10 +16,12 @@ use crate::types::{ErrorCode, TopicId};
 /// `MAX_RECORDS_PER_USER_OP`): a request for more partitions is refused before it reserves memory.
 pub const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
-/// Partitions of the topics that the broker writes itself, when they are created on their first use
-/// (`offsets.topic.num.partitions`, `transaction.state.log.num.partitions`). Clients compute a
-/// group's coordinator from this number: it must never change later.
-const INTERNAL_TOPIC_PARTITION_COUNT: i32 = 50;
+/// Kafka's defaults of `transaction.state.log.num.partitions` and `.segment.bytes`.
+const TRANSACTION_TOPIC_PARTITION_COUNT: i64 = 50;
+const TRANSACTION_TOPIC_SEGMENT_SIZE: i64 = 100 << 20;
+
+/// The smallest valid `segment.bytes`.
+const SEGMENT_SIZE_MIN: i64 = 1 << 20;
 
 impl Controller {
     pub(super) fn create_topics(
@@ -91,7 +93,7 @@ impl Controller {
                 results.push(CreateTopicResult::error(&name, error, message));
                 continue;
             }
-            let topic = auto_created(name, topic_id);
+            let topic = self.auto_created(name, topic_id);
             let created = match self.too_many_records(&topic, records.len()) {
                 true => Err(Refusal(
                     ErrorCode::PolicyViolation,
@@ -107,6 +109,41 @@ impl Controller {
             records,
             reply: ControllerReply::CreateTopics(results),
         }
+    }
+
+    /// An auto-created topic has the broker's defaults, unless it is an internal topic.
+    fn auto_created(&self, name: String, topic_id: TopicId) -> NewTopic {
+        let mut topic = NewTopic::with_defaults(name, topic_id);
+        let settings = &self.config.settings;
+        let (partition_count, segment_size) = match topic.name.as_str() {
+            GROUP_METADATA_TOPIC => {
+                let factor = settings.number("offsets.topic.replication.factor");
+                let broker_count = self.image.brokers().count().max(1) as i64;
+                topic.replication_factor = factor.min(broker_count) as i16;
+                (
+                    settings.number("offsets.topic.num.partitions"),
+                    settings.number("offsets.topic.segment.bytes"),
+                )
+            }
+            TRANSACTION_STATE_TOPIC => (
+                TRANSACTION_TOPIC_PARTITION_COUNT,
+                TRANSACTION_TOPIC_SEGMENT_SIZE,
+            ),
+            _ => return topic,
+        };
+        topic.partition_count = partition_count as i32;
+        let configs = [
+            ("cleanup.policy", "compact".to_owned()),
+            ("compression.type", "producer".to_owned()),
+            (
+                "segment.bytes",
+                segment_size.max(SEGMENT_SIZE_MIN).to_string(),
+            ),
+        ];
+        topic.configs = configs
+            .map(|(key, value)| (key.to_owned(), Some(value)))
+            .into();
+        topic
     }
 
     fn too_many_partitions(&self, topics: &[NewTopic]) -> bool {
@@ -287,21 +324,4 @@ fn split_duplicates(topics: Vec<NewTopic>) -> (Vec<NewTopic>, BTreeSet<String>) 
     let mut topics = topics;
     topics.retain(|topic| !duplicates.contains(&topic.name));
     (topics, duplicates)
-}
-
-/// What an auto-created topic looks like: the broker's defaults, but for the internal ones.
-fn auto_created(name: String, topic_id: TopicId) -> NewTopic {
-    let internal = name == GROUP_METADATA_TOPIC || name == TRANSACTION_STATE_TOPIC;
-    let mut topic = NewTopic::with_defaults(name, topic_id);
-    if internal {
-        topic.partition_count = INTERNAL_TOPIC_PARTITION_COUNT;
-        for (key, value) in [
-            ("cleanup.policy", "compact"),
-            ("compression.type", "producer"),
-            ("segment.bytes", "104857600"),
-        ] {
-            topic.configs.push((key.to_owned(), Some(value.to_owned())));
-        }
-    }
-    topic
 }

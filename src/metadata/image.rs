@@ -20,6 +20,7 @@ pub struct MetadataImage {
     topics: Arc<BTreeMap<TopicId, Arc<TopicImage>>>,
     topics_by_name: Arc<BTreeMap<Arc<str>, Arc<TopicImage>>>,
     configs: Arc<BTreeMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
+    group_configs: Arc<BTreeMap<Arc<str>, Arc<Overrides>>>,
     brokers: Arc<BTreeMap<NodeId, Arc<BrokerImage>>>,
     features: Arc<BTreeMap<Arc<str>, i16>>,
     next_producer_id: ProducerId,
@@ -101,6 +102,11 @@ impl MetadataImage {
     /// What was set for `resource`, as `config::TopicConfig::resolve` takes it.
     pub fn config(&self, resource: &ConfigResource) -> Option<&Arc<BTreeMap<String, String>>> {
         self.configs.get(resource)
+    }
+
+    /// Returns the settings of a group, if it has any. The group itself need not exist.
+    pub(crate) fn group_config(&self, group_id: &str) -> Option<&Overrides> {
+        self.group_configs.get(group_id).map(|set| &**set)
     }
 
     /// What was set for all brokers, and for this one alone.

@@ -33,6 +33,7 @@ pub use codec::RecordError;
 pub use delta::MetadataDelta;
 pub use image::{ApplyError, BrokerImage, MetadataImage, PartitionImage, TopicImage};
 pub use placement::owner_shard;
+pub(crate) use record::GROUP_RESOURCE_TYPE;
 pub use record::{
     ConfigRecord, ConfigResource, ConfigResourceType, Endpoint, FeatureRecord, MetadataRecord,
     PartitionRecord, ProducerIdsRecord, RegisterBroker, RemoveTopicRecord, TopicRecord,

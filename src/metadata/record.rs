@@ -57,6 +57,9 @@ pub enum ConfigResourceType {
     Broker = 4,
 }
 
+/// Kafka's `ConfigResource.Type` for groups. [`ConfigResourceType`] is public and cannot grow.
+pub(crate) const GROUP_RESOURCE_TYPE: i8 = 32;
+
 /// A topic by name, or a broker by its id in decimal ("" for all brokers).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConfigResource {

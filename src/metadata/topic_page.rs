@@ -54,9 +54,20 @@ impl MetadataImage {
         cursor: Option<&TopicCursor>,
         partition_limit: usize,
     ) -> Result<TopicPage, CursorError> {
+        self.visible_topic_page(names, cursor, partition_limit, |_| true)
+    }
+
+    /// Like [`MetadataImage::topic_page`], but omits the topics that the client may not see.
+    pub(crate) fn visible_topic_page(
+        &self,
+        names: &[String],
+        cursor: Option<&TopicCursor>,
+        partition_limit: usize,
+        is_visible: impl Fn(&str) -> bool,
+    ) -> Result<TopicPage, CursorError> {
         let from = cursor.map_or("", |cursor| cursor.topic.as_str());
         let is_behind = |name: &&str| *name >= from;
-        let asked: BTreeSet<&str> = match names.is_empty() {
+        let mut asked: BTreeSet<&str> = match names.is_empty() {
             true => self
                 .topics()
                 .map(|topic| &*topic.name)
@@ -72,6 +83,7 @@ impl MetadataImage {
             start =
                 usize::try_from(cursor.partition).map_err(|_| CursorError::NegativePartition)?;
         }
+        asked.retain(|name| is_visible(name));
         Ok(self.fill_page(&asked, (from, start), partition_limit.max(1)))
     }
 

@@ -1,7 +1,6 @@
 //! Which operations a client may carry out, as answers say it: a bit for each (KIP-430).
 //!
-//! There is no authorizer: whoever asks may do all that a resource has (Kafka's `AuthHelper` says
-//! the same without one).
+//! The constants hold every operation that applies to a type of resource.
 
 /// An operation that may be allowed or denied; the numbers are those of Kafka's `AclOperation`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

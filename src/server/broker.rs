@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use super::authorization::Authorizer;
 use super::cpu_layout::{CpuLayout, HostCpus};
 use super::monitor::SnapshotRequests;
 use super::shard_body::{BrokerPlan, run_shard};
@@ -72,7 +73,17 @@ fn cpu_layout(config: &BrokerConfig) -> Result<CpuLayout, String> {
 impl Broker {
     /// Starts all shards and returns when clients can connect. Formats an empty directory.
     /// `stop` may be set from anywhere, a signal handler for example.
-    pub fn start(mut config: BrokerConfig, stop: StopSignal) -> Result<Broker, StartError> {
+    pub fn start(config: BrokerConfig, stop: StopSignal) -> Result<Broker, StartError> {
+        Broker::start_with_authorizer(config, stop, None)
+    }
+
+    /// Like [`Broker::start`], for tests of authorization. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn start_with_authorizer(
+        mut config: BrokerConfig,
+        stop: StopSignal,
+        authorizer: Option<Arc<dyn Authorizer>>,
+    ) -> Result<Broker, StartError> {
         io::preflight().map_err(|error| StartError::Machine(error.to_string()))?;
         let layout = cpu_layout(&config).map_err(StartError::Machine)?;
         let shard_count = layout.shard_count;
@@ -94,6 +105,7 @@ impl Broker {
         let memory = MemoryBudget::apply(&mut config, io::memory_limit(), shard_count);
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report));
         let plan = plan.with_page_cache(memory.page_cache_bytes());
+        let plan = plan.with_authorizer(authorizer);
         let snapshot_requests = plan.snapshot_requests();
         let shards = io::start(options, move |reactor| run_shard(reactor, plan.clone()))
             .map_err(|error| StartError::Machine(error.to_string()))?;

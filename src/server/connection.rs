@@ -26,6 +26,7 @@ use bytes::Bytes;
 use futures_lite::future;
 
 use super::answer::Answer;
+use super::authorization::Session;
 use super::connection_memory::{ConnectionMemory, RequestCharge};
 use super::connections::REAP_INTERVAL;
 use super::dispatch::{self, Arrival, CloseReason, Dispatched, ReplyFuture, SharedClock, lap};
@@ -62,8 +63,7 @@ const UNREAD_TIME_MAX: Duration = Duration::from_secs(30);
 /// What the reaper looks at, and how it ends a connection.
 pub(super) struct ConnectionState {
     pub(super) peer: SocketAddr,
-    /// The place in `listeners` of the one that it came by.
-    listener: usize,
+    session: Rc<Session>,
     closer: Closer,
     last_activity: Cell<Monotonic>,
     /// When the request that has begun to arrive must be there; `None` between requests, and while
@@ -259,7 +259,7 @@ pub(super) async fn serve(node: Rc<Node>, stream: Stream, listener: usize) {
     };
     let state = Rc::new(ConnectionState {
         peer,
-        listener,
+        session: Rc::new(Session::anonymous(peer, listener)),
         closer,
         last_activity: Cell::new(node.reactor.now()),
         arrival_deadline: Cell::new(None),
@@ -338,7 +338,7 @@ async fn read_requests(
             on_disconnect,
             clock,
             ordering,
-        } = dispatch::dispatch(node, state.listener, &charge, frame, arrival, gone).await?;
+        } = dispatch::dispatch(node, &state.session, &charge, frame, arrival, gone).await?;
         state.unanswered.set(state.unanswered.get() + 1);
         state.queue.borrow_mut().push_back(Queued {
             reply,

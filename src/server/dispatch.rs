@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_lite::future;
 
 use super::answer::Answer;
+use super::authorization::Session;
 use super::connection_memory::RequestCharge;
 use super::handlers;
 use super::node::Node;
@@ -110,8 +111,7 @@ pub(super) struct Call {
     pub(super) node: Rc<Node>,
     pub(super) header: Header,
     pub(super) clock: SharedClock,
-    /// The place in `listeners` of the one that the request came by.
-    pub(super) listener: usize,
+    pub(super) session: Rc<Session>,
     pub(super) charge: Rc<RequestCharge>,
 }
 
@@ -132,7 +132,7 @@ impl Call {
     /// Where this client reaches the broker: the advertised address of the listener that it came
     /// by, if it has one.
     pub(super) fn endpoint(&self) -> Option<&Endpoint> {
-        self.node.endpoints[self.listener].as_ref()
+        self.node.endpoints[self.session.listener].as_ref()
     }
 
     /// A stage of this request has ended.
@@ -160,7 +160,7 @@ pub(super) struct Dispatched {
 /// has `gone`.
 pub(super) async fn dispatch(
     node: &Rc<Node>,
-    listener: usize,
+    session: &Rc<Session>,
     charge: &Rc<RequestCharge>,
     frame: Bytes,
     arrival: Arrival,
@@ -192,7 +192,7 @@ pub(super) async fn dispatch(
                 node: Rc::clone(node),
                 header,
                 clock: Rc::clone(&clock),
-                listener,
+                session: Rc::clone(session),
                 charge: Rc::clone(charge),
             };
             Ok(Dispatched {

@@ -7,6 +7,8 @@
 
 mod acceptor;
 mod answer;
+#[doc(hidden)]
+pub mod authorization;
 mod broker;
 mod connection;
 mod connection_memory;

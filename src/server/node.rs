@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::authorization::Authorizer;
 use super::connections::Connections;
 use super::request_memory::{RequestMemory, RequestPermit};
 use super::zero_copy::ZeroCopy;
@@ -29,6 +30,8 @@ pub(super) struct Node {
     pub(super) unpacking: Semaphore,
     pub(super) zero_copy: ZeroCopy,
     pub(super) connections: Connections,
+    /// `None` allows everything.
+    pub(super) authorizer: Option<Arc<dyn Authorizer>>,
 }
 
 impl Node {

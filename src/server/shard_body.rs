@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_lite::future::or;
 
 use super::acceptor::{Acceptor, Told};
+use super::authorization::Authorizer;
 use super::broker::BrokerInfo;
 use super::connection::serve;
 use super::connections::{ConnectionCounts, Connections};
@@ -41,6 +42,7 @@ pub struct BrokerPlan {
     snapshot_requests: SnapshotRequests,
     /// Memory left to the page cache; `None` if unknown.
     page_cache_bytes: Option<u64>,
+    authorizer: Option<Arc<dyn Authorizer>>,
 }
 
 impl BrokerPlan {
@@ -60,6 +62,7 @@ impl BrokerPlan {
             report,
             snapshot_requests: SnapshotRequests::default(),
             page_cache_bytes: None,
+            authorizer: None,
         }
     }
 
@@ -77,6 +80,10 @@ impl BrokerPlan {
             page_cache_bytes: Some(bytes),
             ..self
         }
+    }
+
+    pub(super) fn with_authorizer(self, authorizer: Option<Arc<dyn Authorizer>>) -> BrokerPlan {
+        BrokerPlan { authorizer, ..self }
     }
 
     /// Where other threads ask for metrics.
@@ -232,6 +239,7 @@ fn serve_connections(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard, start:
             shard.metrics().clone(),
         ),
         connections: Connections::new(),
+        authorizer: plan.authorizer.clone(),
     });
     let probed = Rc::downgrade(&node);
     shard.on_snapshot(Rc::new(move |metrics| {

@@ -1,10 +1,12 @@
 //! A broker in this process, on a directory of its own.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use ringlog::config::BrokerConfig;
 use ringlog::io::StopSignal;
 use ringlog::metrics::Snapshot;
+use ringlog::server::authorization::Authorizer;
 use ringlog::server::{Broker, BrokerInfo};
 use tempfile::TempDir;
 
@@ -52,15 +54,24 @@ pub(crate) struct TestBroker {
     /// `None` while it is stopped.
     running: Option<Broker>,
     directory: TempDir,
+    authorizer: Option<Arc<dyn Authorizer>>,
 }
 
 impl TestBroker {
     /// Starts one on a new directory.
     pub(crate) fn start(more: &[&str]) -> TestBroker {
+        TestBroker::start_with_authorizer(more, None)
+    }
+
+    pub(crate) fn start_with_authorizer(
+        more: &[&str],
+        authorizer: Option<Arc<dyn Authorizer>>,
+    ) -> TestBroker {
         let directory = directory();
         let mut broker = TestBroker {
             running: None,
             directory,
+            authorizer,
         };
         broker.start_again(more);
         broker
@@ -78,7 +89,8 @@ impl TestBroker {
         log_to_stderr();
         let overrides = settings(self.directory.path(), more);
         let config = BrokerConfig::load(None, &overrides).expect("a sound configuration");
-        let started = Broker::start(config, StopSignal::new());
+        let authorizer = self.authorizer.clone();
+        let started = Broker::start_with_authorizer(config, StopSignal::new(), authorizer);
         self.running = Some(started.expect("the broker starts"));
     }
 

@@ -66,7 +66,10 @@ fn each_client_is_told_the_address_of_the_listener_that_it_came_by() {
     let topics = other
         .call(12, &MetadataRequest::default().with_topics(None))
         .topics;
-    assert_eq!(topics[0].name.as_ref().unwrap().as_str(), "t");
+    let names = topics
+        .iter()
+        .map(|topic| topic.name.as_ref().unwrap().as_str());
+    assert!(names.eq(["__consumer_offsets", "t"]));
     works(other, "u");
 }
 

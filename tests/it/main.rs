@@ -29,6 +29,7 @@ mod topics;
 mod wire;
 
 mod api_versions;
+mod authorization;
 mod bad_bodies;
 mod bad_frames;
 mod client_properties;
@@ -69,6 +70,7 @@ mod log_output;
 mod metadata;
 mod metrics;
 mod odd_values;
+mod offsets_topic;
 mod pipelining;
 mod produce;
 mod produce_command;

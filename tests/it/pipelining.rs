@@ -59,7 +59,9 @@ fn fifty_requests_of_all_kinds_are_answered_in_their_order() {
             (0, (round / 4) as i64)
         );
         assert_eq!(wire.receive(found).coordinators[0].error_code, 0);
-        assert_eq!(wire.receive(listed).topics[0].partitions.len(), 4);
+        let topics = wire.receive(listed).topics;
+        let counts = topics.iter().map(|topic| topic.partitions.len());
+        assert!(counts.eq([50, 4]), "__consumer_offsets and t");
         assert_eq!(partitions_of(wire.receive(fetched))[0].error_code, 0);
         if let Some(described) = described {
             assert_eq!(wire.receive(described).error_code, 0);

@@ -1,7 +1,7 @@
 //! Finding rows.
 
 use super::super::key::{Key, Scope};
-use super::{compaction, fetch, log, network, node, retention, shard, topics};
+use super::{compaction, fetch, groups, log, network, node, retention, shard, topics};
 
 /// In the order in which documents show them.
 static THEMES: &[Theme] = &[
@@ -12,6 +12,7 @@ static THEMES: &[Theme] = &[
     theme("Retention", retention::KEYS),
     theme("Compaction and tiered storage", compaction::KEYS),
     theme("Fetching", fetch::KEYS),
+    theme("Consumer groups", groups::KEYS),
     theme("Cores and memory", shard::KEYS),
 ];
 

@@ -2,6 +2,7 @@
 
 mod compaction;
 mod fetch;
+mod groups;
 mod log;
 mod lookup;
 mod network;

@@ -7,12 +7,15 @@
 //! If a request lists a resource twice, both entries are rejected. Kafka 4.1 sends no response in
 //! that case.
 
-use crate::controller::{AlterConfigs, AlterResource, AlterResult, ConfigChange};
+use super::config_access;
+use crate::controller::{AlterConfigs, AlterResource, ConfigChange};
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use crate::protocol::{CheckedBody, StrBytes};
+use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::ErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterConfigsRequest = call.decode(body)?;
@@ -24,7 +27,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let responses = call.alter_configs(asked).await?.into_iter();
         let responses = responses.map(|result| {
             AlterConfigsResourceResponse::default()
-                .with_error_code(result.error.code())
+                .with_error_code(result.error_code)
                 .with_error_message(result.message.map(StrBytes::from_string))
                 .with_resource_type(result.resource_type)
                 .with_resource_name(StrBytes::from_string(result.name))
@@ -45,32 +48,45 @@ fn resource(resource: &AlterConfigsResource) -> AlterResource {
     }
 }
 
+/// The outcome for one resource, in either API.
+pub(super) struct Altered {
+    pub(super) resource_type: i8,
+    pub(super) name: String,
+    pub(super) error_code: i16,
+    pub(super) message: Option<String>,
+}
+
 impl Call {
-    /// What the controller says to a change; an error of it as a whole is one of each resource.
+    /// Sends the authorized resources to the controller and returns a result for every resource, in
+    /// request order. If the controller fails as a whole, each resource gets that error.
     pub(super) async fn alter_configs(
         &self,
-        asked: AlterConfigs,
-    ) -> Result<Vec<AlterResult>, CloseReason> {
-        let named: Vec<_> = asked
-            .resources
-            .iter()
-            .map(|resource| (resource.resource_type, resource.name.clone()))
-            .collect();
-        let altered = self.node.shard.alter_configs(asked).await;
-        let results = altered
-            .ok_or(CloseReason::Stopping)?
-            .unwrap_or_else(|error| {
-                let failed = named.into_iter().map(|(resource_type, name)| AlterResult {
-                    resource_type,
-                    name,
-                    error,
-                    message: None,
-                });
-                failed.collect()
+        mut asked: AlterConfigs,
+    ) -> Result<Vec<Altered>, CloseReason> {
+        let mut results = Vec::new();
+        asked.resources.retain(|resource| {
+            let (resource_type, name) = (resource.resource_type, resource.name.clone());
+            let operation = Operation::AlterConfigs;
+            let denial = config_access::authorize(self, operation, resource_type, &name).err();
+            results.push(Altered {
+                resource_type,
+                name,
+                error_code: denial.map_or(0, |(error, _)| error.code()),
+                message: denial.map(|(_, message)| message.to_owned()),
             });
-        results
-            .iter()
-            .for_each(|result| self.count_error(result.error));
+            denial.is_none()
+        });
+        let altered = self.node.shard.alter_configs(asked).await;
+        let allowed = results.iter_mut().filter(|result| result.error_code == 0);
+        match altered.ok_or(CloseReason::Stopping)? {
+            Ok(altered) => allowed.zip(altered).for_each(|(result, altered)| {
+                (result.error_code, result.message) = (altered.error.code(), altered.message);
+            }),
+            Err(error) => allowed.for_each(|result| result.error_code = error.code()),
+        }
+        for result in &results {
+            self.count_error(ErrorCode::from_code(result.error_code));
+        }
         Ok(results)
     }
 }

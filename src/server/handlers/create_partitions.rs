@@ -15,14 +15,19 @@ use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::ErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreatePartitionsRequest = call.decode(body)?;
     Ok(Box::pin(async move {
+        let (allowed, denied): (Vec<_>, Vec<_>) = request
+            .topics
+            .into_iter()
+            .partition(|topic| call.is_authorized(Operation::Alter, Resource::Topic(&topic.name)));
         let asked = CreatePartitions {
-            topics: request.topics.iter().map(grown_topic).collect(),
+            topics: allowed.iter().map(grown_topic).collect(),
             validate_only: request.validate_only,
         };
         let created = match request.timeout_ms {
@@ -30,17 +35,20 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             _ => Some(Err(ErrorCode::RequestTimedOut)),
         };
         let created = created.ok_or(CloseReason::Stopping)?;
-        let results = created.unwrap_or_else(|error| {
-            let failed = request.topics.iter().map(|topic| CreatePartitionsResult {
-                name: topic.name.to_string(),
-                error,
-                message: None,
-            });
-            failed.collect()
-        });
+        let mut results = created.unwrap_or_else(|error| failed(&allowed, error));
+        results.extend(failed(&denied, ErrorCode::TopicAuthorizationFailed));
         let results = results.into_iter().map(|result| response(&call, result));
         call.finish(&CreatePartitionsResponse::default().with_results(results.collect()))
     }))
+}
+
+fn failed(topics: &[CreatePartitionsTopic], error: ErrorCode) -> Vec<CreatePartitionsResult> {
+    let results = topics.iter().map(|topic| CreatePartitionsResult {
+        name: topic.name.to_string(),
+        error,
+        message: None,
+    });
+    results.collect()
 }
 
 fn grown_topic(topic: &CreatePartitionsTopic) -> GrownTopic {

@@ -16,6 +16,7 @@ use crate::protocol::messages::create_topics_response::{
 };
 use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes, to_uuid};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::ErrorCode;
 
@@ -26,9 +27,11 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         return call.reply_now(&CreateTopicsResponse::default().with_topics(late));
     }
     Ok(Box::pin(async move {
+        let topics = request.topics.into_iter();
+        let (allowed, denied): (Vec<_>, Vec<_>) =
+            topics.partition(|topic| call.may_create_topic(&topic.name));
         let asked = CreateTopics {
-            topics: request
-                .topics
+            topics: allowed
                 .iter()
                 .map(|topic| new_topic(&call, topic))
                 .collect(),
@@ -41,20 +44,26 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             .await
             .ok_or(CloseReason::Stopping)?;
         let description = call.node.shard.broker_settings().describe_topics();
-        let results = match created {
+        let mut results: Vec<_> = match created {
             Ok(results) => results
                 .into_iter()
                 .map(|result| {
                     call.count_error(result.error);
-                    response(&description, result)
+                    response(&call, &description, result)
                 })
                 .collect(),
             Err(error) => {
                 call.count_error(error);
-                let topics = request.topics.iter();
+                let topics = allowed.iter();
                 topics.map(|topic| failed(&topic.name, error)).collect()
             }
         };
+        results.extend(denied.iter().map(|topic| {
+            let error = ErrorCode::TopicAuthorizationFailed;
+            call.count_error(error);
+            let message = StrBytes::from_static_str("Authorization failed.");
+            failed(&topic.name, error).with_error_message(Some(message))
+        }));
         call.finish(&CreateTopicsResponse::default().with_topics(results))
     }))
 }
@@ -97,7 +106,19 @@ fn failed(name: &TopicName, error: ErrorCode) -> CreatableTopicResult {
         .with_configs(Some(Vec::new()))
 }
 
-fn response(description: &TopicDescription, result: CreateTopicResult) -> CreatableTopicResult {
+fn response(
+    call: &Call,
+    description: &TopicDescription,
+    result: CreateTopicResult,
+) -> CreatableTopicResult {
+    let resource = Resource::Topic(&result.name);
+    if !result.error.is_error() && !call.is_authorized(Operation::DescribeConfigs, resource) {
+        let name = TopicName(StrBytes::from_string(result.name));
+        return failed(&name, ErrorCode::None)
+            .with_topic_id(to_uuid(result.topic_id))
+            .with_error_message(None)
+            .with_topic_config_error_code(ErrorCode::TopicAuthorizationFailed.code());
+    }
     let configs = match result.error.is_error() {
         true => Vec::new(),
         false => configs(description, &result.configs),

@@ -8,24 +8,19 @@
 
 use std::collections::BTreeMap;
 
+use crate::metadata::is_internal_topic;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::DeleteRecordsItem;
 use crate::types::{ErrorCode, Offset, TopicIdPartition};
 
 /// The low watermark of an answer with an error.
 const NO_LOW_WATERMARK: Offset = -1;
-
-/// Kafka's own topics, whose records only Kafka deletes (`Topic.INTERNAL_TOPICS`).
-const INTERNAL_TOPICS: [&str; 3] = [
-    "__consumer_offsets",
-    "__transaction_state",
-    "__share_group_state",
-];
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DeleteRecordsRequest = call.decode(body)?;
@@ -76,10 +71,13 @@ fn item(
     partition: i32,
     before_offset: Offset,
 ) -> Result<DeleteRecordsItem, ErrorCode> {
+    if !call.is_authorized(Operation::Delete, Resource::Topic(name)) {
+        return Err(ErrorCode::TopicAuthorizationFailed);
+    }
     let view = call.node.shard.topic_by_name(name);
     let view = view.filter(|view| view.has_partition(partition));
     let view = view.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if INTERNAL_TOPICS.contains(&name) {
+    if is_internal_topic(name) {
         return Err(ErrorCode::InvalidTopicException);
     }
     Ok(DeleteRecordsItem {

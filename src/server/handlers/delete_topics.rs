@@ -8,6 +8,7 @@ use crate::controller::{DeleteTopicResult, DeleteTopics, TopicReference};
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{ErrorCode, TopicId};
 
@@ -20,7 +21,14 @@ const DELETION_DISABLED_VERSION_MIN: i16 = 3;
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DeleteTopicsRequest = call.decode(body)?;
     Ok(Box::pin(async move {
-        let topics = references(&call, &request);
+        let mut topics = references(&call, &request);
+        let mut denied = Vec::new();
+        topics.retain(|topic| {
+            let denial = denial(&call, topic);
+            let is_allowed = denial.is_none();
+            denied.extend(denial);
+            is_allowed
+        });
         let asked = DeleteTopics {
             topics: topics.clone(),
         };
@@ -38,7 +46,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             });
             failed.collect()
         });
-        let responses = results.into_iter().map(|result| response(&call, result));
+        let responses = results
+            .into_iter()
+            .chain(denied)
+            .map(|result| response(&call, result));
         call.finish(&DeleteTopicsResponse::default().with_responses(responses.collect()))
     }))
 }
@@ -56,6 +67,34 @@ fn references(call: &Call, request: &DeleteTopicsRequest) -> Vec<TopicReference>
         topic_id: from_uuid(topic.topic_id),
     });
     named.collect()
+}
+
+/// Deleting needs DELETE on the cluster, or DESCRIBE and DELETE on the topic. The name behind an
+/// ID is revealed only to a client that may describe the topic.
+fn denial(call: &Call, topic: &TopicReference) -> Option<DeleteTopicResult> {
+    if call.is_authorized(Operation::Delete, Resource::Cluster) {
+        return None;
+    }
+    let by_id = || {
+        call.node
+            .shard
+            .with_topic_name(topic.topic_id, str::to_owned)
+    };
+    let name = topic.name.clone().or_else(by_id)?;
+    let may = |operation| call.is_authorized(operation, Resource::Topic(&name));
+    let may_describe = may(Operation::Describe);
+    let is_unknown = || call.node.shard.topic_by_name(&name).is_none();
+    let error = match (may_describe, may(Operation::Delete)) {
+        (true, true) => return None,
+        (true, false) if is_unknown() => ErrorCode::UnknownTopicOrPartition,
+        _ => ErrorCode::TopicAuthorizationFailed,
+    };
+    Some(DeleteTopicResult {
+        name: (may_describe || topic.name.is_some()).then_some(name),
+        topic_id: topic.topic_id,
+        error,
+        message: None,
+    })
 }
 
 fn response(call: &Call, result: DeleteTopicResult) -> DeletableTopicResult {

@@ -1,15 +1,15 @@
 //! DescribeCluster (60), versions 0-2: lists the cluster's brokers (KIP-700, KIP-919).
 //!
 //! The controller ID in the response is the broker to which clients send controller requests. A
-//! single broker is never fenced, so asking for fenced brokers (KIP-1073) has no effect. Authorized
-//! operations include every operation, because there is no authorizer.
+//! single broker is never fenced, so asking for fenced brokers (KIP-1073) has no effect.
 //!
 //! Not supported: endpoint type 2 (controllers), which only a controller endpoint serves. Types
 //! other than 1 and 2 are rejected with UNSUPPORTED_ENDPOINT_TYPE.
 
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use crate::protocol::{CLUSTER_OPERATIONS, CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
+use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
+use crate::server::authorization::Resource;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::ErrorCode;
 
@@ -53,7 +53,7 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
             .with_port(i32::from(endpoint.port))
     });
     let operations = match request.include_cluster_authorized_operations {
-        true => CLUSTER_OPERATIONS,
+        true => call.authorized_operations(Resource::Cluster),
         false => OPERATIONS_NOT_ASKED,
     };
     let controller = broker.as_ref().map_or(NO_BROKER, |_| node_id);

@@ -14,7 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::ResponseError;
 
+use super::config_access;
 use crate::config::{
     BrokerLevel, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
 };
@@ -27,6 +29,7 @@ use crate::protocol::messages::describe_configs_response::{
 };
 use crate::protocol::{CheckedBody, StrBytes, encode_described_configs};
 use crate::server::answer::Answer;
+use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::ErrorCode;
 
@@ -86,7 +89,7 @@ async fn results(call: &Call, request: &DescribeConfigsRequest) -> Result<Vec<By
             continue;
         }
         let described = match is_described {
-            true => describer.describe(resource),
+            true => authorize(call, resource).and_then(|()| describer.describe(resource)),
             false => Err(invalid(format!(
                 "A request may describe at most {RESOURCES_MAX} resources."
             ))),
@@ -102,6 +105,12 @@ async fn results(call: &Call, request: &DescribeConfigsRequest) -> Result<Vec<By
     Ok(results)
 }
 
+fn authorize(call: &Call, resource: &DescribeConfigsResource) -> Result<(), Failure> {
+    let (resource_type, name) = (resource.resource_type, &resource.resource_name);
+    config_access::authorize(call, Operation::DescribeConfigs, resource_type, name)
+        .map_err(|(error, message)| (error, Some(message.to_owned())))
+}
+
 fn result(
     call: &Call,
     resource: &DescribeConfigsResource,
@@ -113,7 +122,7 @@ fn result(
     match described {
         Ok(configs) => result.with_configs(configs),
         Err((error, message)) => {
-            call.count_error(error);
+            call.count_error(ErrorCode::from_code(error.code()));
             let result = result.with_error_code(error.code());
             match message {
                 // With nothing to say Kafka's message is empty, not null.
@@ -124,10 +133,10 @@ fn result(
     }
 }
 
-type Failure = (ErrorCode, Option<String>);
+type Failure = (ResponseError, Option<String>);
 
 fn invalid(message: String) -> Failure {
-    (ErrorCode::InvalidRequest, Some(message))
+    (ResponseError::InvalidRequest, Some(message))
 }
 
 /// What a client wants to see of each key.
@@ -174,9 +183,9 @@ impl Describer<'_> {
 
     fn topic(&self, name: &str) -> Result<Vec<Described>, Failure> {
         validate_topic_name(name)
-            .map_err(|message| (ErrorCode::InvalidTopicException, Some(message)))?;
+            .map_err(|message| (ResponseError::InvalidTopicException, Some(message)))?;
         if self.image.topic_by_name(name).is_none() {
-            return Err((ErrorCode::UnknownTopicOrPartition, None));
+            return Err((ResponseError::UnknownTopicOrPartition, None));
         }
         let overrides = self.image.config(&ConfigResource::topic(name));
         let none = Overrides::new();

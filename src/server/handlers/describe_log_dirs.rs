@@ -17,6 +17,7 @@ use crate::protocol::messages::describe_log_dirs_response::{
 };
 use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{DescribedLogDir, LogSize};
 use crate::types::{ErrorCode, TopicIdPartition};
@@ -26,6 +27,11 @@ const UNKNOWN_BYTES: i64 = -1;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeLogDirsRequest = call.decode(body)?;
+    if !call.is_authorized(Operation::Describe, Resource::Cluster) {
+        let error = ErrorCode::ClusterAuthorizationFailed;
+        call.count_error(error);
+        return call.reply_now(&DescribeLogDirsResponse::default().with_error_code(error.code()));
+    }
     Ok(Box::pin(async move {
         let asked = request.topics.as_deref().map(|topics| asked(&call, topics));
         let described = call.node.shard.describe_log_dirs(asked).await;

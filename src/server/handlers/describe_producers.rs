@@ -17,6 +17,7 @@ use crate::protocol::messages::describe_producers_response::{
 };
 use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
 use crate::protocol::{CheckedBody, StrBytes};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{ErrorCode, TopicIdPartition};
 
@@ -71,6 +72,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 fn find(call: &Call, topic: &TopicRequest, number: i32) -> Result<TopicIdPartition, Refused> {
     validate_topic_name(&topic.name)
         .map_err(|message| (ErrorCode::InvalidTopicException, Some(message)))?;
+    if !call.is_authorized(Operation::Read, Resource::Topic(&topic.name)) {
+        let message = Some("Topic authorization failed.".to_owned());
+        return Err((ErrorCode::TopicAuthorizationFailed, message));
+    }
     let view = call.node.shard.topic_by_name(&topic.name).ok_or_else(|| {
         let message = "This server does not host this topic-partition.";
         let message = Some(message.to_owned());

@@ -8,6 +8,8 @@
 //! The eligible leader replica lists are always empty, as they are in Kafka for a partition with
 //! one replica.
 
+use std::collections::BTreeSet;
+
 use crate::metadata::{
     CursorError, PagedTopic, PartitionImage, TopicCursor, TopicPage, is_internal_topic,
     validate_topic_name,
@@ -18,8 +20,9 @@ use crate::protocol::messages::describe_topic_partitions_response::{
 use crate::protocol::messages::{
     BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
 };
-use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, TOPIC_OPERATIONS, to_uuid};
+use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, to_uuid};
 use crate::server::answer::Answer;
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{ErrorCode, TopicId};
 
@@ -40,11 +43,31 @@ fn answer(call: &Call, request: &DescribeTopicPartitionsRequest) -> Result<Answe
     let asked_limit = usize::try_from(request.response_partition_limit).unwrap_or(0);
     let limit = asked_limit.min(call.node.config.max_request_partition_size_limit);
     let image = call.node.shard.image();
-    let response = match image.topic_page(&names, cursor.as_ref(), limit) {
-        Ok(page) => page_response(call, page),
+    let is_visible = |name: &str| call.is_authorized(Operation::Describe, Resource::Topic(name));
+    let response = match image.visible_topic_page(&names, cursor.as_ref(), limit, is_visible) {
+        Ok(page) => {
+            let from = cursor.as_ref().map_or("", |cursor| cursor.topic.as_str());
+            let names = names.iter().map(String::as_str);
+            let denied: BTreeSet<&str> = names
+                .filter(|name| *name >= from && !is_visible(name))
+                .collect();
+            let mut response = page_response(call, page);
+            response
+                .topics
+                .extend(denied.into_iter().map(|name| denial(call, name)));
+            response
+        }
         Err(error) => refused(call, request, error),
     };
     call.finish(&response)
+}
+
+fn denial(call: &Call, name: &str) -> DescribeTopicPartitionsResponseTopic {
+    call.count_error(ErrorCode::TopicAuthorizationFailed);
+    DescribeTopicPartitionsResponseTopic::default()
+        .with_name(Some(TopicName(StrBytes::from_string(name.to_owned()))))
+        .with_error_code(ErrorCode::TopicAuthorizationFailed.code())
+        .with_topic_authorized_operations(OPERATIONS_NOT_ASKED)
 }
 
 fn page_response(call: &Call, page: TopicPage) -> DescribeTopicPartitionsResponse {
@@ -98,7 +121,7 @@ fn topic_response(call: &Call, paged: &PagedTopic) -> DescribeTopicPartitionsRes
         .with_topic_id(to_uuid(topic_id))
         .with_is_internal(is_internal_topic(&paged.name))
         .with_partitions(partitions)
-        .with_topic_authorized_operations(TOPIC_OPERATIONS)
+        .with_topic_authorized_operations(call.authorized_operations(Resource::Topic(&paged.name)))
 }
 
 fn partition_response(

@@ -47,6 +47,7 @@ use crate::protocol::{
 };
 use crate::purgatory::{DelayedFetch, FetchStep};
 use crate::server::answer::{Answer, WINDOW_SIZE_MAX, grant};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{
     DeferredRecords, FetchItem, FetchLimits, FetchOutcome, FetchQuery, FetchReader, FetchWait,
@@ -210,8 +211,9 @@ impl Reading {
             has_malformed: false,
             memory: None,
         };
+        let is_follower = reading.reader.replica_id.is_some();
         for topic in &request.topics {
-            let found = find_topic(call, topic, by_id);
+            let found = find_topic(call, topic, by_id, is_follower);
             for partition in &topic.partitions {
                 let index = reading.reads.len();
                 let view = found.as_ref().map_err(|&error| error);
@@ -339,12 +341,26 @@ fn reader_of(request: &FetchRequest) -> FetchReader {
     }
 }
 
-fn find_topic(call: &Call, topic: &FetchTopic, by_id: bool) -> Result<TopicView, ErrorCode> {
+/// A consumer needs READ on the topic; a follower needs CLUSTER_ACTION instead.
+fn find_topic(
+    call: &Call,
+    topic: &FetchTopic,
+    by_id: bool,
+    is_follower: bool,
+) -> Result<TopicView, ErrorCode> {
     let shard = &call.node.shard;
-    if by_id {
-        shard
-            .topic(from_uuid(topic.topic_id))
-            .ok_or(ErrorCode::UnknownTopicId)
+    let denied = Err(ErrorCode::TopicAuthorizationFailed);
+    if is_follower && !call.is_authorized(Operation::ClusterAction, Resource::Cluster) {
+        denied
+    } else if by_id {
+        let view = shard.topic(from_uuid(topic.topic_id));
+        let view = view.ok_or(ErrorCode::UnknownTopicId)?;
+        match is_follower || call.is_authorized_on_topic_id(Operation::Read, view.topic_id) {
+            true => Ok(view),
+            false => denied,
+        }
+    } else if !is_follower && !call.is_authorized(Operation::Read, Resource::Topic(&topic.topic)) {
+        denied
     } else {
         shard
             .topic_by_name(&topic.topic)
@@ -504,7 +520,9 @@ fn partition_data(
     };
     // Null where nobody asked for them, and with an error of the partition itself.
     let has_aborted = match outcome.error {
-        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => true,
+        ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::UnknownTopicId
+        | ErrorCode::TopicAuthorizationFailed => true,
         _ => request.isolation_level == READ_COMMITTED && !outcome.ends_the_wait(),
     };
     let mut data = PartitionData::default()

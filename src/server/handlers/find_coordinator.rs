@@ -1,20 +1,27 @@
-//! FindCoordinator (10), versions 0-6: returns the coordinator of a group or transaction, which is
-//! always this node.
+//! FindCoordinator (10), versions 0-6: returns the coordinator of a group or transaction.
 //!
-//! Ringlog serves this API although it has no group or transaction APIs: without it, librdkafka
-//! sends lz4 batches uncompressed and closes consumers slowly. From v4, a request can carry several
-//! keys (KIP-699).
+//! A group's coordinator is the leader of its partition of `__consumer_offsets`. The first request
+//! for a group creates that topic, regardless of `auto.create.topics.enable`, and waits for it;
+//! Kafka returns COORDINATOR_NOT_AVAILABLE instead of waiting. Ringlog returns that error if the
+//! topic cannot be created, which it logs, or if the partition's log directory is offline. From v4,
+//! a request can carry several keys (KIP-699).
+//!
+//! The coordinator of a transactional ID is always this node, which then rejects InitProducerId.
 //!
 //! Not supported: share groups (key type 2), which get INVALID_REQUEST.
 
+use kafka_protocol::ResponseError;
+
+use crate::metadata::{Endpoint, GROUP_METADATA_TOPIC, MetadataImage};
 use crate::protocol::messages::find_coordinator_response::Coordinator;
 use crate::protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use crate::protocol::{CheckedBody, StrBytes, coordinator_partition};
 use crate::server::answer::Answer;
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::types::{ErrorCode, NodeId};
 
-/// From this version on a request carries a list of keys.
+/// The first version in which a request carries a list of keys.
 const KEY_LIST_VERSION_MIN: i16 = 4;
 
 const GROUP: i8 = 0;
@@ -22,44 +29,100 @@ const TRANSACTION: i8 = 1;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: FindCoordinatorRequest = call.decode(body)?;
-    Ok(Box::pin(async move { answer(&call, request) }))
+    let key_type = request.key_type;
+    let keys = match call.header.api_version < KEY_LIST_VERSION_MIN {
+        true => vec![request.key],
+        false => request.coordinator_keys,
+    };
+    Ok(Box::pin(async move {
+        let is_allowed = |key: &StrBytes| authorize(&call, key_type, key).is_ok();
+        let shard = &call.node.shard;
+        if key_type == GROUP
+            && shard.topic_by_name(GROUP_METADATA_TOPIC).is_none()
+            && keys.iter().any(is_allowed)
+        {
+            let created = shard.auto_create(vec![GROUP_METADATA_TOPIC.to_owned()]);
+            created.await.ok_or(CloseReason::Stopping)?;
+        }
+        respond(&call, key_type, keys)
+    }))
 }
 
-fn answer(call: &Call, request: FindCoordinatorRequest) -> Result<Answer, CloseReason> {
-    let is_known_type = matches!(request.key_type, GROUP | TRANSACTION);
-    let (error, endpoint) = match call.endpoint() {
-        _ if !is_known_type => (ErrorCode::InvalidRequest, None),
-        Some(endpoint) => (ErrorCode::None, Some(endpoint)),
-        None => (ErrorCode::CoordinatorNotAvailable, None),
-    };
-    call.count_error(error);
-    let (node_id, host, port) = match endpoint {
-        Some(endpoint) => (
-            BrokerId(call.node.config.node_id),
-            StrBytes::from_string(endpoint.host.to_string()),
-            i32::from(endpoint.port),
+fn authorize(call: &Call, key_type: i8, key: &str) -> Result<(), ResponseError> {
+    let (resource, denied) = match key_type {
+        GROUP => (
+            Resource::Group(key),
+            ResponseError::GroupAuthorizationFailed,
         ),
-        None => (BrokerId(-1), StrBytes::default(), -1),
+        TRANSACTION => (
+            Resource::TransactionalId(key),
+            ResponseError::TransactionalIdAuthorizationFailed,
+        ),
+        _ => return Err(ResponseError::InvalidRequest),
     };
-    let message = (!is_known_type)
-        .then(|| StrBytes::from_string(format!("unknown coordinator type {}", request.key_type)));
-    if call.header.api_version < KEY_LIST_VERSION_MIN {
-        let response = FindCoordinatorResponse::default()
-            .with_error_code(error.code())
-            .with_error_message(message)
-            .with_node_id(node_id)
-            .with_host(host)
-            .with_port(port);
-        return call.finish(&response);
+    match call.is_authorized(Operation::Describe, resource) {
+        true => Ok(()),
+        false => Err(denied),
     }
-    let coordinators = request.coordinator_keys.into_iter().map(|key| {
-        Coordinator::default()
+}
+
+/// Returns the leader of the group's partition, if the client can reach it.
+fn group_coordinator(call: &Call, image: &MetadataImage, group_id: &str) -> Option<NodeId> {
+    let partitions = &image.topic_by_name(GROUP_METADATA_TOPIC)?.partitions;
+    let index = coordinator_partition(group_id, i32::try_from(partitions.len()).ok()?);
+    let partition = &partitions[index as usize];
+    (!call.node.shard.has_lost(partition)).then_some(partition.leader)
+}
+
+fn locate<'a>(
+    call: &'a Call,
+    image: &MetadataImage,
+    key_type: i8,
+    key: &str,
+) -> Result<&'a Endpoint, ResponseError> {
+    authorize(call, key_type, key)?;
+    let node_id = call.node.config.node_id;
+    let is_here = key_type != GROUP || group_coordinator(call, image, key) == Some(node_id);
+    let endpoint = call.endpoint().filter(|_| is_here);
+    endpoint.ok_or(ResponseError::CoordinatorNotAvailable)
+}
+
+fn respond(call: &Call, key_type: i8, keys: Vec<StrBytes>) -> Result<Answer, CloseReason> {
+    let image = call.node.shard.image();
+    // All entries share these strings.
+    let host = call.endpoint().map(|endpoint| endpoint.host.to_string());
+    let host = StrBytes::from_string(host.unwrap_or_default());
+    let message = (!matches!(key_type, GROUP | TRANSACTION))
+        .then(|| StrBytes::from_string(format!("unknown coordinator type {key_type}")));
+    let coordinators = keys.into_iter().map(|key| {
+        let located = locate(call, &image, key_type, &key);
+        let coordinator = Coordinator::default()
             .with_key(key)
-            .with_node_id(node_id)
-            .with_host(host.clone())
-            .with_port(port)
-            .with_error_code(error.code())
-            .with_error_message(message.clone())
+            .with_error_message(message.clone());
+        match located {
+            Ok(endpoint) => coordinator
+                .with_node_id(BrokerId(call.node.config.node_id))
+                .with_host(host.clone())
+                .with_port(i32::from(endpoint.port)),
+            Err(error) => {
+                call.count_error(ErrorCode::from_code(error.code()));
+                coordinator
+                    .with_error_code(error.code())
+                    .with_node_id(BrokerId(-1))
+                    .with_port(-1)
+            }
+        }
     });
-    call.finish(&FindCoordinatorResponse::default().with_coordinators(coordinators.collect()))
+    let mut coordinators: Vec<Coordinator> = coordinators.collect();
+    if call.header.api_version >= KEY_LIST_VERSION_MIN {
+        return call.finish(&FindCoordinatorResponse::default().with_coordinators(coordinators));
+    }
+    let only = coordinators.remove(0);
+    let response = FindCoordinatorResponse::default()
+        .with_error_code(only.error_code)
+        .with_error_message(only.error_message)
+        .with_node_id(only.node_id)
+        .with_host(only.host)
+        .with_port(only.port);
+    call.finish(&response)
 }

@@ -26,7 +26,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let responses = call.alter_configs(asked).await?.into_iter();
         let responses = responses.map(|result| {
             AlterConfigsResourceResponse::default()
-                .with_error_code(result.error.code())
+                .with_error_code(result.error_code)
                 .with_error_message(result.message.map(StrBytes::from_string))
                 .with_resource_type(result.resource_type)
                 .with_resource_name(StrBytes::from_string(result.name))

@@ -11,6 +11,7 @@
 
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::ErrorCode;
 
@@ -26,6 +27,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             .with_producer_id(ProducerId(NO_PRODUCER_ID))
             .with_producer_epoch(NO_PRODUCER_EPOCH)
     };
+    if let Err(error) = authorize(&call, &request) {
+        call.count_error(error);
+        return call.reply_now(&failed(error));
+    }
     let (id, epoch) = (request.producer_id.0, request.producer_epoch);
     if (id == NO_PRODUCER_ID) != (epoch == NO_PRODUCER_EPOCH) {
         let error = ErrorCode::InvalidRequest;
@@ -59,4 +64,20 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             }
         }
     }))
+}
+
+/// An idempotent producer needs IDEMPOTENT_WRITE, or WRITE on any topic (KIP-679).
+fn authorize(call: &Call, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
+    let (is_allowed, error) = match &request.transactional_id {
+        Some(id) => (
+            call.is_authorized(Operation::Write, Resource::TransactionalId(id)),
+            ErrorCode::TransactionalIdAuthorizationFailed,
+        ),
+        None => (
+            call.is_authorized(Operation::IdempotentWrite, Resource::Cluster)
+                || call.is_authorized_on_any_topic(Operation::Write),
+            ErrorCode::ClusterAuthorizationFailed,
+        ),
+    };
+    if is_allowed { Ok(()) } else { Err(error) }
 }

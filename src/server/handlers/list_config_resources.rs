@@ -10,6 +10,7 @@ use crate::protocol::messages::list_config_resources_response::ConfigResource;
 use crate::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::answer::Answer;
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::ErrorCode;
 
@@ -28,6 +29,11 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<Answer, CloseReason> {
+    if !call.is_authorized(Operation::DescribeConfigs, Resource::Cluster) {
+        let error = ErrorCode::ClusterAuthorizationFailed;
+        call.count_error(error);
+        return call.finish(&ListConfigResourcesResponse::default().with_error_code(error.code()));
+    }
     if call.header.api_version < TYPES_VERSION_MIN {
         return call.finish(&ListConfigResourcesResponse::default());
     }

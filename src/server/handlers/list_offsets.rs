@@ -30,6 +30,7 @@ use crate::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{ListOffsetsItem, ListedOffset, TopicView};
 use crate::types::{ErrorCode, TopicIdPartition};
@@ -56,10 +57,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let isolation = isolation(&request);
         for topic in &request.topics {
             let view = call.node.shard.topic_by_name(&topic.name);
+            let is_allowed = call.is_authorized(Operation::Describe, Resource::Topic(&topic.name));
             for partition in &topic.partitions {
                 let key = (topic.name.as_str(), partition.partition_index);
                 let count = counts.get_mut(&key).expect("all are counted");
                 let slot = match std::mem::take(count) {
+                    _ if !is_allowed => Slot::Refused(ErrorCode::TopicAuthorizationFailed),
                     0 => Slot::Repeated,
                     1 => match isolation
                         .and_then(|isolation| item(&call, view.as_ref(), partition, isolation))

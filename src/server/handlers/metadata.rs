@@ -10,8 +10,6 @@
 //!
 //! A partition in an offline log directory has no leader. It returns LEADER_NOT_AVAILABLE and lists
 //! this node as an offline replica (KIP-112).
-//!
-//! Authorized operations (KIP-430) include every operation, because there is no authorizer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,9 +20,8 @@ use crate::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use crate::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
-use crate::protocol::{
-    CLUSTER_OPERATIONS, CheckedBody, StrBytes, TOPIC_OPERATIONS, from_uuid, to_uuid,
-};
+use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{ErrorCode, TopicId};
 
@@ -51,16 +48,24 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let mut topics = match asked(call.header.api_version, request.topics.as_deref()) {
             Asked::All => {
                 let image = call.node.shard.image();
-                let topics = image.topics().map(|topic| topic_response(&call, topic));
-                topics.collect()
+                let topics = image
+                    .topics()
+                    .filter(|topic| may_describe(&call, &topic.name));
+                topics.map(|topic| topic_response(&call, topic)).collect()
             }
             Asked::Ids(ids) => by_id(&call, &ids),
             Asked::Names(names) => by_name(&call, &request, names).await?,
             Asked::Refused => return call.finish(&refused(&call, &request)),
         };
         if request.include_topic_authorized_operations {
-            let known = topics.iter_mut().filter(|topic| topic.name.is_some());
-            known.for_each(|topic| topic.topic_authorized_operations = TOPIC_OPERATIONS);
+            for topic in &mut topics {
+                if let Some(name) = &topic.name
+                    && topic.error_code != ErrorCode::TopicAuthorizationFailed.code()
+                {
+                    let operations = call.authorized_operations(Resource::Topic(name));
+                    topic.topic_authorized_operations = operations;
+                }
+            }
         }
         let mut brokers = Vec::new();
         let node_id = BrokerId(call.node.config.node_id);
@@ -83,10 +88,14 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             .with_controller_id(node_id)
             .with_topics(topics);
         if request.include_cluster_authorized_operations {
-            response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+            response.cluster_authorized_operations = call.authorized_operations(Resource::Cluster);
         }
         call.finish(&response)
     }))
+}
+
+fn may_describe(call: &Call, name: &str) -> bool {
+    call.is_authorized(Operation::Describe, Resource::Topic(name))
 }
 
 fn asked(version: i16, topics: Option<&[MetadataRequestTopic]>) -> Asked {
@@ -140,11 +149,10 @@ fn without_leaders(call: &Call) -> impl Fn(&mut MetadataResponseTopic) + use<> {
 
 fn by_id(call: &Call, ids: &BTreeSet<TopicId>) -> Vec<MetadataResponseTopic> {
     let image = call.node.shard.image();
-    let answers = ids.iter().map(|&topic_id| {
-        image.topic(topic_id).map_or_else(
-            || unknown(None, topic_id, ErrorCode::UnknownTopicId),
-            |found| topic_response(call, found),
-        )
+    let answers = ids.iter().map(|&topic_id| match image.topic(topic_id) {
+        Some(found) if may_describe(call, &found.name) => topic_response(call, found),
+        Some(_) => unknown(None, topic_id, ErrorCode::TopicAuthorizationFailed),
+        None => unknown(None, topic_id, ErrorCode::UnknownTopicId),
     });
     answers.collect()
 }
@@ -154,9 +162,14 @@ async fn by_name(
     request: &MetadataRequest,
     names: BTreeSet<TopicName>,
 ) -> Result<Vec<MetadataResponseTopic>, CloseReason> {
+    let creates = request.allow_auto_topic_creation && call.node.config.auto_create_topics_enable;
+    let image = call.node.shard.image();
+    let (names, denied): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| {
+        let would_create = creates && image.topic_by_name(name).is_none();
+        may_describe(call, name) && (!would_create || call.may_create_topic(name))
+    });
     let mut failed = Vec::new();
-    if request.allow_auto_topic_creation && call.node.config.auto_create_topics_enable {
-        let image = call.node.shard.image();
+    if creates {
         let missing = names.iter();
         let missing = missing.filter(|name| image.topic_by_name(name).is_none());
         let missing: Vec<String> = missing.map(|name| name.to_string()).collect();
@@ -178,7 +191,11 @@ async fn by_name(
                 unknown(Some(name), TopicId::ZERO, error)
             }
         });
-    Ok(answers.collect())
+    let denied = denied.into_iter().map(|name| {
+        let error = ErrorCode::TopicAuthorizationFailed;
+        unknown(Some(name), TopicId::ZERO, error).with_is_internal(false)
+    });
+    Ok(answers.chain(denied).collect())
 }
 
 /// A name that no topic can have, or one that none has.

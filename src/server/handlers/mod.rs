@@ -7,6 +7,7 @@
 
 mod alter_configs;
 mod api_versions;
+mod config_access;
 mod create_partitions;
 mod create_topics;
 mod delete_records;

@@ -5,6 +5,8 @@
 //! A slow disk applies backpressure to the producer. With `acks=0` there is no response, so an
 //! error closes the connection. From v13, topics are identified by ID (KIP-516).
 //!
+//! Internal topics such as `__consumer_offsets` reject every batch with INVALID_TOPIC_EXCEPTION.
+//!
 //! The connection's shard also recompresses a batch whose codec differs from the topic's
 //! `compression.type`. The response identifies the first 1,000 invalid records (KIP-467).
 //!
@@ -25,6 +27,7 @@ use crate::batch::{
     ValidatedBatch, faulty_records, validate_produce,
 };
 use crate::config::{StoredCompression, TopicConfig};
+use crate::metadata::is_internal_topic;
 use crate::metrics::Stage;
 use crate::partition::{Isolation, OffsetSpec};
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -34,6 +37,7 @@ use crate::protocol::messages::produce_response::{
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
 use crate::protocol::{CheckedBody, StrBytes, from_uuid};
 use crate::server::answer::Answer;
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{ListOffsetsItem, ProduceItem, ProduceOutcome, TopicView};
 use crate::types::{ErrorCode, TopicIdPartition};
@@ -117,13 +121,30 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
 fn find_topic(call: &Call, topic: &TopicProduceData, by_id: bool) -> Result<TopicView, ErrorCode> {
     let shard = &call.node.shard;
     if by_id {
-        shard
-            .topic(from_uuid(topic.topic_id))
-            .ok_or(ErrorCode::UnknownTopicId)
+        let topic_id = from_uuid(topic.topic_id);
+        let view = shard.topic(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let checked = shard.with_topic_name(view.topic_id, |name| check_writable(call, name));
+        checked.unwrap_or(Err(ErrorCode::UnknownTopicId))?;
+        Ok(view)
     } else {
-        shard
-            .topic_by_name(&topic.name)
-            .ok_or(ErrorCode::UnknownTopicOrPartition)
+        let view = shard.topic_by_name(&topic.name);
+        match (check_writable(call, &topic.name), view) {
+            (Err(ErrorCode::TopicAuthorizationFailed), _) => {
+                Err(ErrorCode::TopicAuthorizationFailed)
+            }
+            (_, None) => Err(ErrorCode::UnknownTopicOrPartition),
+            (checked, Some(view)) => checked.map(|()| view),
+        }
+    }
+}
+
+fn check_writable(call: &Call, name: &str) -> Result<(), ErrorCode> {
+    if !call.is_authorized(Operation::Write, Resource::Topic(name)) {
+        Err(ErrorCode::TopicAuthorizationFailed)
+    } else if is_internal_topic(name) {
+        Err(ErrorCode::InvalidTopicException)
+    } else {
+        Ok(())
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::descriptors::partitions_left;
+use super::descriptors::{offsets_partitions_left, partitions_left};
 use super::metadata_log::MetadataLog;
 use crate::controller::{
     AlterConfigs, AlterResult, Controller, ControllerReply, ControllerRequest, CreatePartitions,
@@ -14,7 +14,9 @@ use crate::controller::{
     LogsAhead, RECORDS_PER_REQUEST_MAX,
 };
 use crate::io::{Notify, OneshotReceiver};
-use crate::metadata::{ConfigResource, ConfigResourceType, MetadataDelta, MetadataRecord};
+use crate::metadata::{
+    ConfigResource, ConfigResourceType, GROUP_METADATA_TOPIC, MetadataDelta, MetadataRecord,
+};
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::error::ShardError;
@@ -86,6 +88,8 @@ pub(in crate::shard) struct ControllerDriver {
     core: Rc<Core>,
     controller: Controller,
     log: MetadataLog,
+    /// The result of the last attempt to create `__consumer_offsets`.
+    offsets_topic_error: ErrorCode,
 }
 
 impl ControllerDriver {
@@ -94,6 +98,7 @@ impl ControllerDriver {
             core,
             controller,
             log,
+            offsets_topic_error: ErrorCode::None,
         }
     }
 
@@ -148,8 +153,12 @@ impl ControllerDriver {
         *self.core.metadata.controller.borrow_mut() = Some(queue.clone());
         loop {
             let (to, request) = queue.next().await;
+            let is_for_groups = creates_offsets_topic(&request);
             match self.serve(request).await {
                 Ok((reply, settling)) => {
+                    if is_for_groups {
+                        self.report_offsets_topic(&reply);
+                    }
                     let core = Rc::clone(&self.core);
                     let answered = self.core.reactor.spawn(async move {
                         settling.ended().await;
@@ -187,6 +196,10 @@ impl ControllerDriver {
         let now = self.core.reactor.now();
         let is_forgotten = self.is_forgotten(&request);
         let is_tried = is_tried(&request);
+        let partitions_left = match creates_offsets_topic(&request) {
+            true => offsets_partitions_left,
+            false => partitions_left,
+        };
         let outcome = self.controller.handle(now, &directories, request);
         if is_forgotten {
             return done(Ok(outcome.reply));
@@ -224,6 +237,24 @@ impl ControllerDriver {
         };
         delta.configs_changed.extend(altered);
         Ok((Ok(outcome.reply), self.publish(delta).await))
+    }
+
+    /// Logs why `__consumer_offsets` was not created, once per error: clients only see
+    /// COORDINATOR_NOT_AVAILABLE and retry.
+    fn report_offsets_topic(&mut self, answer: &Answer) {
+        let Ok(ControllerReply::CreateTopics(results)) = answer else {
+            return;
+        };
+        for result in results {
+            let previous = std::mem::replace(&mut self.offsets_topic_error, result.error);
+            if result.error.is_error() && result.error != previous {
+                tracing::warn!(
+                    "consumer groups are unavailable because {GROUP_METADATA_TOPIC} cannot be \
+                     created with the configured offsets.topic.num.partitions: {}",
+                    result.message.as_deref().unwrap_or_default()
+                );
+            }
+        }
     }
 
     /// Whether a simulation has it acknowledged and not carried out.
@@ -271,6 +302,13 @@ impl ControllerDriver {
             delta: Arc::clone(&delta),
         }))
     }
+}
+
+fn creates_offsets_topic(request: &ControllerRequest) -> bool {
+    let ControllerRequest::AutoCreateTopics(topics) = request else {
+        return false;
+    };
+    matches!(topics.as_slice(), [(name, _)] if name == GROUP_METADATA_TOPIC)
 }
 
 /// Whether a request wants only to know what would become of a change of settings.

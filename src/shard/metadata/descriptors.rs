@@ -33,6 +33,19 @@ pub(in crate::shard) fn partitions_left(reactor: &Reactor, image: &MetadataImage
     Some(left(reactor.descriptors()?, taken_by(image)))
 }
 
+/// How many partitions `__consumer_offsets` may be created with. It is exempt from the partitions'
+/// share, so that groups also work on a broker whose topics have used that up.
+pub(super) fn offsets_partitions_left(reactor: &Reactor, image: &MetadataImage) -> Option<usize> {
+    let descriptors = reactor.descriptors()?;
+    Some(left(descriptors, taken_by(image)).max(left_beyond_share(descriptors)))
+}
+
+/// Leaves what [`has_room`] requires at the next start.
+fn left_beyond_share(descriptors: Descriptors) -> usize {
+    let needed = descriptors.open + descriptors.for_files();
+    (descriptors.limit.saturating_sub(needed) / PER_PARTITION) as usize
+}
+
 /// Whether all partitions in the image can be opened, and somebody can connect then. A log that is
 /// recovered without a descriptor for its flush would take the directory with it.
 pub(in crate::shard) fn check_start(
@@ -84,6 +97,16 @@ mod tests {
         assert_eq!(left(768, 1024, 0), 64);
         assert_eq!(left(896, 1024, 0), 0);
         assert_eq!(left(996_000, 1_000_000, 0), 976);
+    }
+
+    #[test]
+    fn the_offsets_topic_fits_when_the_share_is_used_up() {
+        let (open, limit) = (536, 1024);
+        assert_eq!(left(Descriptors { open, limit }, 512), 0);
+        let made = left_beyond_share(Descriptors { open, limit }) as u64;
+        assert!(made >= 50, "{made}");
+        let at_start = Descriptors { open: 24, limit };
+        assert!(has_room(at_start, 512 + made * PER_PARTITION));
     }
 
     /// What could be made can be opened, by the same limit.

@@ -115,6 +115,16 @@ impl Shard {
         self.topic(topic_id)
     }
 
+    /// Calls `use_name` with the name of a topic, without copying it.
+    pub(crate) fn with_topic_name<T>(
+        &self,
+        topic_id: TopicId,
+        use_name: impl FnOnce(&str) -> T,
+    ) -> Option<T> {
+        let image = self.core.metadata.image.borrow();
+        Some(use_name(&image.topic(topic_id)?.name))
+    }
+
     pub fn has_partition(&self, partition: TopicIdPartition) -> bool {
         self.core
             .metadata

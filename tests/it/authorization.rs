@@ -1,0 +1,173 @@
+//! Every API checks Kafka's operation on Kafka's resource, and responds to a denial as Kafka does.
+
+mod probes;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
+use ringlog::protocol::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
+use ringlog::server::authorization::Operation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+    IdempotentWrite, Read, Write,
+};
+use ringlog::server::authorization::Resource::{self, Cluster};
+use ringlog::server::authorization::{Authorizer, Session};
+
+use crate::broker::TestBroker;
+use crate::topics::{Topic, create};
+use crate::wire::Wire;
+
+type Rules = &'static [(Operation, Resource<'static>)];
+
+/// Sends one request, and returns the error code or another field of the response.
+type Probe = fn(&mut Wire, &Topic) -> i32;
+
+/// Exists when a probe starts.
+const TOPIC: Resource = Resource::Topic("t");
+/// Does not exist when a probe starts.
+const NEW: Resource = Resource::Topic("new");
+const GROUP: Resource = Resource::Group("g");
+const TRANSACTION: Resource = Resource::TransactionalId("x");
+
+const TOPIC_DENIED: i32 = 29;
+const GROUP_DENIED: i32 = 30;
+const CLUSTER_DENIED: i32 = 31;
+const TRANSACTION_DENIED: i32 = 53;
+
+/// The API; the permissions of which any one suffices; the probe; its result without them.
+#[rustfmt::skip]
+const CASES: &[(ApiKey, Rules, Probe, i32)] = {
+    use ApiKey as A;
+    use probes as p;
+    &[
+    (A::Produce, &[(Write, TOPIC)], p::produce::<12>, TOPIC_DENIED),
+    (A::Produce, &[(Write, TOPIC)], p::produce::<13>, TOPIC_DENIED),
+    (A::Produce, &[(Write, NEW)], p::produce_to_new, TOPIC_DENIED),
+    (A::Fetch, &[(Read, TOPIC)], p::fetch::<12, -1>, TOPIC_DENIED),
+    (A::Fetch, &[(Read, TOPIC)], p::fetch::<13, -1>, TOPIC_DENIED),
+    (A::Fetch, &[(ClusterAction, Cluster)], p::fetch::<13, 2>, TOPIC_DENIED),
+    (A::ListOffsets, &[(Describe, TOPIC)], p::list_offsets, TOPIC_DENIED),
+    (A::Metadata, &[(Describe, TOPIC)], p::metadata_by_name, TOPIC_DENIED),
+    (A::Metadata, &[(Describe, TOPIC)], p::metadata_by_id, TOPIC_DENIED),
+    (A::Metadata, &[(Describe, TOPIC)], p::metadata_lists_topic, 0),
+    (A::Metadata, &[(Describe, NEW)], p::auto_create, TOPIC_DENIED),
+    (A::Metadata, &[(Create, Cluster), (Create, NEW)], p::auto_create, TOPIC_DENIED),
+    (A::Metadata, &[(Write, TOPIC)], p::topic_operations, TOPIC_OPERATIONS - Write.bit()),
+    (A::FindCoordinator, &[(Describe, GROUP)], p::find_coordinator::<3, 0>, GROUP_DENIED),
+    (A::FindCoordinator, &[(Describe, GROUP)], p::find_coordinator::<6, 0>, GROUP_DENIED),
+    (A::FindCoordinator, &[(Describe, TRANSACTION)], p::find_coordinator::<6, 1>,
+        TRANSACTION_DENIED),
+    (A::CreateTopics, &[(Create, Cluster), (Create, NEW)], p::create_topic, TOPIC_DENIED),
+    (A::CreateTopics, &[(DescribeConfigs, NEW)], p::created_configs, TOPIC_DENIED),
+    (A::DeleteTopics, &[(Delete, Cluster), (Delete, TOPIC)], p::delete_by_name, TOPIC_DENIED),
+    (A::DeleteTopics, &[(Delete, Cluster), (Delete, TOPIC)], p::delete_by_id, TOPIC_DENIED),
+    (A::DeleteTopics, &[(Delete, Cluster), (Describe, TOPIC)], p::deletion_names_topic, 0),
+    (A::DeleteRecords, &[(Delete, TOPIC)], p::delete_records, TOPIC_DENIED),
+    (A::InitProducerId, &[(IdempotentWrite, Cluster), (Write, TOPIC)], p::init_producer,
+        CLUSTER_DENIED),
+    (A::InitProducerId, &[(Write, TRANSACTION)], p::init_transactions, TRANSACTION_DENIED),
+    (A::OffsetForLeaderEpoch, &[(ClusterAction, Cluster), (Describe, TOPIC)], p::epoch_end,
+        TOPIC_DENIED),
+    (A::DescribeConfigs, &[(DescribeConfigs, TOPIC)], p::describe_configs::<2>, TOPIC_DENIED),
+    (A::DescribeConfigs, &[(DescribeConfigs, Cluster)], p::describe_configs::<4>, CLUSTER_DENIED),
+    (A::DescribeConfigs, &[(DescribeConfigs, GROUP)], p::describe_configs::<32>, GROUP_DENIED),
+    (A::AlterConfigs, &[(AlterConfigs, TOPIC)], p::alter_configs::<2>, TOPIC_DENIED),
+    (A::AlterConfigs, &[(AlterConfigs, Cluster)], p::alter_configs::<4>, CLUSTER_DENIED),
+    (A::IncrementalAlterConfigs, &[(AlterConfigs, TOPIC)], p::alter_one::<2>, TOPIC_DENIED),
+    (A::IncrementalAlterConfigs, &[(AlterConfigs, Cluster)], p::alter_one::<4>, CLUSTER_DENIED),
+    (A::IncrementalAlterConfigs, &[(AlterConfigs, GROUP)], p::alter_one::<32>, GROUP_DENIED),
+    (A::ListConfigResources, &[(DescribeConfigs, Cluster)], p::list_resources, CLUSTER_DENIED),
+    (A::DescribeLogDirs, &[(Describe, Cluster)], p::describe_log_dirs, CLUSTER_DENIED),
+    (A::CreatePartitions, &[(Alter, TOPIC)], p::create_partitions, TOPIC_DENIED),
+    (A::DescribeCluster, &[(Describe, Cluster)], p::cluster_operations, 0),
+    (A::DescribeCluster, &[(Alter, Cluster)], p::cluster_operations,
+        CLUSTER_OPERATIONS - Alter.bit()),
+    (A::DescribeProducers, &[(Read, TOPIC)], p::describe_producers, TOPIC_DENIED),
+    (A::DescribeTopicPartitions, &[(Describe, TOPIC)], p::describe_topic, TOPIC_DENIED),
+    (A::DescribeTopicPartitions, &[(Describe, TOPIC)], p::page_lists_topic, 0),
+    ]
+};
+
+/// ApiVersions (18) needs no permission. The others are the group APIs, which have no handlers yet.
+const WITHOUT_CASE: &[i16] = &[8, 9, 11, 12, 13, 14, 15, 16, 18, 42, 47, 68, 69];
+
+/// Allows everything that is not in its list.
+#[derive(Default)]
+struct DenyList(Mutex<Vec<(Operation, Resource<'static>)>>);
+
+impl DenyList {
+    fn set(&self, denied: &[(Operation, Resource<'static>)]) {
+        *self.0.lock().unwrap() = denied.to_vec();
+    }
+}
+
+impl Authorizer for DenyList {
+    fn allows(&self, session: &Session, operation: Operation, resource: Resource<'_>) -> bool {
+        assert_eq!(session.principal(), "User:ANONYMOUS");
+        assert!(session.peer_ip().is_loopback());
+        !self.0.lock().unwrap().contains(&(operation, resource))
+    }
+
+    fn allows_on_any_topic(&self, session: &Session, operation: Operation) -> bool {
+        self.allows(session, operation, TOPIC)
+    }
+}
+
+fn fresh_topics(wire: &mut Wire, list: &DenyList) -> Topic {
+    list.set(&[]);
+    probes::delete_if_present(wire, "t");
+    probes::delete_if_present(wire, "new");
+    create(wire, "t", 1, &[])
+}
+
+#[test]
+fn every_api_denies_as_kafka_does() {
+    let list = Arc::new(DenyList::default());
+    let settings = ["offsets.topic.num.partitions=1"];
+    let broker = TestBroker::start_with_authorizer(&settings, Some(list.clone()));
+    let wire = &mut broker.connect();
+    for (index, &(api, rules, probe, expected)) in CASES.iter().enumerate() {
+        let case = format!("case {index}, {api:?} without {rules:?}");
+        for granted in 0..rules.len() {
+            let topic = fresh_topics(wire, &list);
+            let before = probes::state(wire);
+            list.set(rules);
+            assert_eq!(probe(wire, &topic), expected, "{case}");
+            list.set(&[]);
+            assert_eq!(probes::state(wire), before, "{case}: something changed");
+            let mut still_denied = rules.to_vec();
+            still_denied.remove(granted);
+            list.set(&still_denied);
+            assert_ne!(probe(wire, &topic), expected, "{case} but {granted}");
+        }
+    }
+}
+
+#[test]
+fn every_advertised_api_has_a_case() {
+    let broker = TestBroker::start(&[]);
+    let advertised = broker.connect().call(0, &ApiVersionsRequest::default());
+    let covered: BTreeSet<i16> = CASES.iter().map(|case| case.0 as i16).collect();
+    let keys = advertised.api_keys.iter().map(|api| api.api_key);
+    let missing: Vec<i16> = keys.filter(|key| !covered.contains(key)).collect();
+    assert_eq!(missing, WITHOUT_CASE);
+}
+
+#[test]
+fn a_denied_part_does_not_affect_the_rest_of_a_request() {
+    let list = Arc::new(DenyList::default());
+    let broker = TestBroker::start_with_authorizer(&[], Some(list.clone()));
+    let wire = &mut broker.connect();
+    create(wire, "t", 1, &[]);
+    create(wire, "u", 1, &[]);
+    list.set(&[(AlterConfigs, TOPIC)]);
+    let codes = probes::replace_configs(wire, 2, &["t", "absent", "u"]);
+    let expected = [
+        ResponseError::TopicAuthorizationFailed.code(),
+        ResponseError::UnknownTopicOrPartition.code(),
+        0,
+    ];
+    assert_eq!(codes, expected);
+}
