@@ -1,15 +1,21 @@
-"""Kafka's messages to bytes and back, from the message definitions that kafka-python ships.
+"""Kafka's messages to bytes and back, from the message definitions that kafka-python ships, or
+Kafka's own for the APIs that it lacks.
 
 A message is a dict with the names of the definitions, each beginning with a capital. The
 definitions are neither Ringlog's nor those of the crate that Ringlog decodes with, so a mistake in
 either shows.
 """
 
+import json
+import re
 import struct
 import uuid
+import zipfile
 from functools import cache
 
 from kafka.protocol.schemas.load_json import load_json
+
+from driver.clients import TOOLS
 
 NUMBERS = {
     "bool": ">?", "int8": ">b", "int16": ">h", "uint16": ">H", "int32": ">i", "uint32": ">I",
@@ -31,6 +37,24 @@ def versions(text):
         return range(int(text[:-1]), VERSION_MAX)
     first, _, last = text.partition("-")
     return range(int(first), int(last or first) + 1)
+
+
+def definition_of(name: str) -> dict:
+    try:
+        return load_json(name)
+    except FileNotFoundError:
+        with zipfile.ZipFile(TOOLS / "kafka" / "kafka-clients-4.1.1.jar") as jar:
+            text = jar.read(f"common/message/{name}.json").decode()
+    definition = json.loads(re.sub(r"(?m)^\s*//.*$", "", text))
+    common = {each["name"]: each["fields"] for each in definition.get("commonStructs", [])}
+
+    def inline_common_structs(fields: list[dict]) -> None:
+        for field in fields:
+            shared = common.get(field["type"].removeprefix("[]"), [])
+            inline_common_structs(field.setdefault("fields", shared))
+
+    inline_common_structs(definition["fields"])
+    return definition
 
 
 class Field:
@@ -69,7 +93,7 @@ class Message:
     """A request or response of one API: `DescribeClusterRequest`."""
 
     def __init__(self, name):
-        definition = load_json(name)
+        definition = definition_of(name)
         self.name = name
         self.api_key = definition.get("apiKey")
         self.flexible = versions(definition["flexibleVersions"])

@@ -5,6 +5,7 @@ connection), `silent` (nothing came). What differs from run to run is replaced b
 """
 
 import itertools
+import re
 import socket
 import struct
 import time
@@ -31,6 +32,8 @@ MASKED = {
 SOME = {"ProducerId": -1, "SessionId": 0}
 # What a person reads: whether there is a text.
 TEXTS = {"ErrorMessage", "BatchIndexErrorMessage"}
+# The random part of a member ID: a UUID after the client ID, or (KIP-848) alone in base64.
+GENERATED_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$|^[\w-]{22}$")
 
 
 class Connection:
@@ -40,12 +43,14 @@ class Connection:
         self.address = address
         self.socket = None
         self.correlation_id = 0
+        self.client_id = "row"
 
     def exchange(self, api_key, version, header_version, body, timeout=ANSWER_TIMEOUT_S):
         """The response with its correlation id taken off; None if the broker closed the connection.
         TimeoutError if nothing comes."""
         self.correlation_id += 1
-        header = struct.pack(">hhi", api_key, version, self.correlation_id) + wire.string("row")
+        header = struct.pack(">hhi", api_key, version, self.correlation_id)
+        header += wire.string(self.client_id)
         header += b"\0" if header_version == 2 else b""
         return self.send(header + body, timeout)
 
@@ -212,6 +217,8 @@ class World:
             return keyed(shown) if shown and isinstance(shown[0], dict) else shown
         if isinstance(answer, str):
             return self.words(answer)
+        if isinstance(answer, bytes):
+            return self.bytes_shown(answer)
         return answer
 
     def field(self, name, value):
@@ -227,6 +234,8 @@ class World:
             return value if value is None else batch.seen(value)
         if name == "TopicId":
             return self.id_shown(value)
+        if name in ("MemberId", "Leader") and isinstance(value, str):
+            value = GENERATED_ID.sub("<uuid>", value)
         if name == "Timestamp":
             return batch.relative(value)
         return self.shown(value, name)
@@ -238,15 +247,24 @@ class World:
             return "unknown id"
         return self.ids.get(topic_id, "some id")
 
+    def bytes_shown(self, content: bytes) -> str:
+        """Member metadata or an assignment, which may hold topic names with their lengths."""
+        for name, word in self.names.items():
+            content = content.replace(wire.string(name), word.encode())
+        return repr(content)
+
     def words(self, text):
         for name, word in sorted(self.names.items(), key=lambda pair: -len(pair[0])):
             text = text.replace(name, word)
         return text
 
     def is_foreign(self, each):
-        """Whether it tells of a topic of another row: lists of all topics have them."""
+        """Whether it tells of a topic or group of another row."""
         if not isinstance(each, dict):
             return False
+        # Only ListGroups has a protocol type without members.
+        if "ProtocolType" in each and "Members" not in each:
+            return each["GroupId"] not in self.names
         name = next((each[key] for key in TOPIC_NAMES if isinstance(each.get(key), str)), "")
         return (name.startswith("row-") or name.startswith("__")) and name not in self.names
 
@@ -265,6 +283,7 @@ UNKNOWN_ID = "11111111-2222-4333-8444-555555555555"
 # What an array's structures are known by.
 KEYS = (
     "Name", "Topic", "TopicName", "TopicId", "ResourceName", "PartitionIndex", "Partition", "Index",
-    "ApiKey", "Key", "NodeId", "BrokerId", "ProducerId", "BatchIndex", "LogDir",
+    "ApiKey", "Key", "NodeId", "BrokerId", "ProducerId", "BatchIndex", "LogDir", "GroupId",
+    "MemberId",
 )
 TOPIC_NAMES = ("Name", "Topic", "TopicName", "ResourceName")

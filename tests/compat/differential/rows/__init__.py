@@ -3,6 +3,10 @@ request of every API in the same ways."""
 
 from differential import schema
 from differential.rows import cluster, configs, produce, reading, topics  # noqa: F401
+from differential.rows import classic_groups, consumer_groups, group_admin, offsets  # noqa: F401
+
+# Last, because its final row deletes __consumer_offsets.
+from differential.rows import offsets_topic  # noqa: F401
 from differential.rows.table import NORMAL, ROWS, table
 
 # Answered by a broker, with an error, where another version closes the connection.

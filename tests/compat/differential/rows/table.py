@@ -25,13 +25,14 @@ def table(api, first, last):
     """The rows of one API, whose versions are `first` to `last` in Kafka 4.1: what comes back adds
     one. `body` is a function from the World to a request's fields. The first row is asked in every
     version, the others where they can differ: the first version and the last, the first with
-    compact lengths, and the neighbours of the last."""
+    compact lengths, and the neighbours of the last. `every` asks a later row in every version."""
     flexible = schema.message(f"{api}Request").flexible.start
 
-    def add(name, body=None, *, act=None, since=first, until=last, alone=False, **how):
+    def add(name, body=None, *, act=None, since=first, until=last, alone=False, every=False,
+            **how):
         act = act or (lambda world: world.ask(body(world), **how))
         versions = range(since, until + 1)
-        if api in NORMAL:
+        if api in NORMAL and not every:
             telling = {since, flexible, until - 1, until}
             versions = sorted(telling.intersection(versions))
         ROWS.append(Row(api, name, act, tuple(versions), alone))
