@@ -1,6 +1,7 @@
 //! Codecs of record batches: compressing a payload, and bounded decompression as a stream.
 
 mod lz4;
+mod lz4_chains;
 mod snappy;
 
 use std::borrow::Cow;
@@ -83,8 +84,8 @@ impl Codec {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Compression {
     pub codec: Codec,
-    /// gzip 1-9 (default 6), zstd -131072 to 22 (default 3). snappy has no levels; lz4 has one
-    /// here, Kafka's fast one, whatever is asked for.
+    /// gzip 1-9 (default 6), zstd -131072 to 22 (default 3). snappy has no levels. lz4 1-17:
+    /// as in Kafka, the default of 9 selects the fast compressor, and the others a slower search.
     pub level: Option<i32>,
 }
 
@@ -110,7 +111,7 @@ impl Compression {
                 snappy::compress(payload, out);
                 Ok(())
             }
-            Codec::Lz4 => lz4::compress(payload, out),
+            Codec::Lz4 => lz4::compress(payload, self.level, out),
             Codec::Zstd => zstd::bulk::compress(payload, self.level.unwrap_or(3))
                 .and_then(|compressed| out.write_all(&compressed)),
         };

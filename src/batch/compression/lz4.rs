@@ -7,6 +7,8 @@ use std::io::{self, Read, Write};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use twox_hash::XxHash32;
 
+use super::lz4_chains;
+
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 
 /// Flags: version 01 and independent blocks are required, the reserved bits and the dictionary's
@@ -20,8 +22,18 @@ const FLAG_CONTENT_CHECKSUM: u8 = 0b0000_0100;
 /// In a block's size: its bytes are not compressed.
 const UNCOMPRESSED_BIT: u32 = 0x8000_0000;
 
+/// Kafka's default level, which selects the fast compressor.
+const FAST_LEVEL: i32 = 9;
+
+/// The descriptor of a frame of 64 KiB blocks without optional fields.
+const DESCRIPTOR: [u8; 2] = [FLAGS_FIXED, 4 << 4];
+
 /// Appends `payload` as a frame of 64 KiB blocks without checksums, as the Java client writes it.
-pub(super) fn compress(payload: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+pub(super) fn compress(payload: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> io::Result<()> {
+    if let Some(level) = level.filter(|level| *level != FAST_LEVEL) {
+        compress_with_chains(payload, level, out);
+        return Ok(());
+    }
     let info = FrameInfo::new()
         .block_size(BlockSize::Max64KB)
         .block_mode(BlockMode::Independent);
@@ -29,6 +41,24 @@ pub(super) fn compress(payload: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     encoder.write_all(payload)?;
     encoder.finish().map_err(io::Error::from)?;
     Ok(())
+}
+
+fn compress_with_chains(payload: &[u8], level: i32, out: &mut Vec<u8>) {
+    out.extend_from_slice(&MAGIC);
+    out.extend_from_slice(&DESCRIPTOR);
+    out.push((xxh32(&DESCRIPTOR) >> 8) as u8);
+    let mut compressed = Vec::new();
+    for block in payload.chunks(lz4_chains::BLOCK_SIZE_MAX) {
+        compressed.clear();
+        lz4_chains::compress(block, level, &mut compressed);
+        let (stored, flag) = match compressed.len() < block.len() {
+            true => (&compressed[..], 0),
+            false => (block, UNCOMPRESSED_BIT),
+        };
+        out.extend_from_slice(&(stored.len() as u32 | flag).to_le_bytes());
+        out.extend_from_slice(stored);
+    }
+    out.extend_from_slice(&[0; 4]);
 }
 
 /// Reads one frame.

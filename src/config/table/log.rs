@@ -9,7 +9,7 @@ const TIMESTAMP_TYPES: Valid = Valid::OneOf(&["CreateTime", "LogAppendTime"]);
 const COMPRESSION_TYPES: Valid =
     Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]);
 const JITTER: Support = Support::Stored("segments are rolled without jitter");
-const LZ4_LEVEL: Support = Support::Stored("Ringlog always uses the fast lz4 level");
+const LZ4_LEVEL: Support = Support::Stored("the broker always uses the fast lz4 level");
 const PREPARED: Support = Support::Stored("Ringlog manages preallocation itself");
 
 const SEGMENT_BYTES_DOC: &str = "The maximum size of a segment file.";
