@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_protocol::ResponseError;
+
 use crate::protocol::{Api, ApiKey};
 use crate::types::{ErrorCode, NodeId};
 
@@ -151,10 +153,47 @@ impl ClientError {
         if code == 0 {
             return Ok(());
         }
+        let (listed, mut message) = (ErrorCode::from_code(code), message.map(Arc::from));
+        // `ErrorCode` lacks some of Kafka's codes, such as those of groups.
+        if listed.code() != code {
+            message = Some(format!("{}{}", code_text(code), after_colon(&message)).into());
+        }
         Err(ClientError::Broker {
             subject: subject().into(),
-            code: ErrorCode::from_code(code),
-            message: message.map(Arc::from),
+            code: listed,
+            message,
         })
+    }
+}
+
+/// Returns any of Kafka's error codes in the form `GROUP_AUTHORIZATION_FAILED (30)`.
+pub(super) fn code_text(code: i16) -> String {
+    let name = match ResponseError::try_from_code(code) {
+        None | Some(ResponseError::Unknown(_)) => return format!("error code {code}"),
+        Some(error) => error.to_string(),
+    };
+    let mut text = String::new();
+    for c in name.chars() {
+        if c.is_ascii_uppercase() && !text.is_empty() {
+            text.push('_');
+        }
+        text.push(c.to_ascii_uppercase());
+    }
+    format!("{text} ({code})")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_without_a_variant_is_named_in_the_message() {
+        let text = |code| {
+            let checked = ClientError::check(code, || "g".into(), Some("denied"));
+            checked.unwrap_err().to_string()
+        };
+        assert_eq!(text(29), "g: TOPIC_AUTHORIZATION_FAILED (29): denied");
+        assert!(text(30).ends_with(": GROUP_AUTHORIZATION_FAILED (30): denied"));
+        assert!(text(9999).ends_with(": error code 9999: denied"));
     }
 }
