@@ -10,7 +10,8 @@ pub(super) const KEYS: &[Key] = &[
         .doc(
             "The number of shards, each of which is one thread. 0 uses one for each CPU that \
              `shard.cpus` lists or, without a list, that the affinity mask and the cgroup CPU \
-             quota allow. The maximum is 16 for each such CPU.",
+             quota allow. The maximum is 16 for each such CPU. DescribeConfigs reports the \
+             number that is running.",
         ),
     Key::broker("shard.cpus", Kind::String)
         .own()

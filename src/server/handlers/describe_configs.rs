@@ -58,6 +58,7 @@ async fn results(call: &Call, request: &DescribeConfigsRequest) -> Result<Vec<By
     let settings = call.node.shard.broker_settings();
     let describer = Describer {
         node_id: call.node.config.node_id,
+        shard_count: reactor.shard_count(),
         image: &call.node.shard.image(),
         topics: settings.describe_topics(),
         settings: &settings,
@@ -149,6 +150,7 @@ struct Form {
 
 struct Describer<'a> {
     node_id: i32,
+    shard_count: usize,
     image: &'a MetadataImage,
     settings: &'a DynamicBrokerConfig,
     topics: TopicDescription,
@@ -209,6 +211,10 @@ impl Describer<'_> {
             }
         };
         let mut described = named(described);
+        // Clients need the actual count to locate a partition's shard; the setting may be 0.
+        if let Some((_, shards)) = described.iter_mut().find(|(_, it)| it.key.name == "shards") {
+            shards.value = Some(self.shard_count.to_string());
+        }
         let ineffective = self.settings.describe_ineffective(level).into_iter();
         described.extend(ineffective.map(|(name, one)| (StrBytes::from_string(name), one)));
         described.sort_by(|(one, _), (other, _)| one.cmp(other));
