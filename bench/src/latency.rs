@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use ringlog::batch::Decompressor;
 use ringlog::client::{
-    Acks, ClientProperties, ClientRole, FetchOptions, Fetcher, Producer, ProducerOptions,
-    ProducerRecord, StartOffset,
+    Acks, ClientProperties, ClientRole, FetchOptions, Fetcher, ProducerOptions, ProducerRecord,
+    StartOffset,
 };
 use ringlog::io::Reactor;
 
@@ -148,7 +148,8 @@ async fn one_by_one(
     let client = clients::connect(&reactor, &plan.properties, ClientRole::Producer).await?;
     client.created_topic(&plan.topic).await?;
     let options = producer_options(&plan.properties)?;
-    let producer = Producer::new(&client, options).map_err(failed)?;
+    let builder = plan.properties.producer_builder(options)?;
+    let producer = builder.build(&client).map_err(failed)?;
     let sender = producer.topic(&plan.topic).await.map_err(failed)?;
     let fetcher = Fetcher::new(
         &client,

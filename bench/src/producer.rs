@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use ringlog::batch::HEADER_SIZE;
 use ringlog::client::{
-    BatchReport, ClientProperties, ClientRole, Producer, ProducerOptions, ProducerRecord,
-    TopicProducer, partition_for_key,
+    BatchReport, ClientProperties, ClientRole, ProducerOptions, ProducerRecord, TopicProducer,
+    partition_for_key,
 };
 use ringlog::io::Reactor;
 use ringlog::types::{Monotonic, Timestamp};
@@ -142,10 +142,11 @@ fn each_due(
 
 /// Applies the client properties to the defaults of `bench produce`.
 pub(crate) fn options(properties: &ClientProperties) -> Result<ProducerOptions> {
-    Ok(properties.producer_options(ProducerOptions {
+    let builder = properties.producer_builder(ProducerOptions {
         batch_size: DEFAULT_BATCH_SIZE,
         ..ProducerOptions::default()
-    })?)
+    })?;
+    Ok(builder.options().clone())
 }
 
 /// Runs one thread's part. A failure stops the other threads too.
@@ -170,7 +171,8 @@ async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Produced> {
         on_batch: Some(Rc::new(move |report| noting.borrow_mut().batch(report))),
         ..options(&plan.properties)?
     };
-    let producer = Producer::new(&client, options).map_err(failed)?;
+    let builder = plan.properties.producer_builder(options)?;
+    let producer = builder.build(&client).map_err(failed)?;
     let topic = producer.topic(&plan.topic).await.map_err(failed)?;
     plan.state.set_ready();
     while !plan.state.is_started() {

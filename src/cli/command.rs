@@ -11,6 +11,7 @@ use super::completions::{self, CompletionsArgs};
 use super::config::{self, ConfigCommand};
 use super::consume::{self, ConsumeArgs};
 use super::escapes::escape_control;
+use super::group::{self, GroupArgs};
 use super::log::{self, LogArgs};
 use super::log_output::LogOutput;
 use super::produce::{self, ProduceArgs};
@@ -36,6 +37,8 @@ enum Command {
     Start(ConfigArgs),
     /// Create, list, describe, alter and delete topics
     Topic(TopicArgs),
+    /// List, describe and delete consumer groups, and reset their offsets
+    Group(GroupArgs),
     /// Describe and alter topic and broker configurations
     Config(ConfigCommand),
     /// Send records from standard input, one per line
@@ -65,7 +68,11 @@ impl Command {
     fn has_multiline_errors(&self) -> bool {
         !matches!(
             self,
-            Command::Topic(_) | Command::Config(_) | Command::Produce(_) | Command::Consume(_)
+            Command::Topic(_)
+                | Command::Group(_)
+                | Command::Config(_)
+                | Command::Produce(_)
+                | Command::Consume(_)
         )
     }
 }
@@ -108,6 +115,7 @@ fn run(command: Command) -> Result<()> {
         Command::Format(args) => format::run(&args),
         Command::Start(args) => start::run(&args),
         Command::Topic(args) => topic::run(&args),
+        Command::Group(args) => group::run(&args),
         Command::Config(args) => config::run(&args),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),

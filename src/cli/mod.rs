@@ -22,6 +22,7 @@ mod delete_records;
 mod describe_producers;
 mod escapes;
 mod format;
+mod group;
 mod log;
 mod log_output;
 mod output;

@@ -18,8 +18,8 @@ use super::signals::SECOND_SIGNAL_AFTER;
 use super::time_options::parse_milliseconds;
 use crate::batch::Header;
 use crate::client::{
-    BatchReport, ClientError, ClientProperties, ClientRole, Producer, ProducerOptions,
-    ProducerRecord, TopicProducer,
+    BatchReport, ClientError, ClientProperties, ClientRole, ProducerOptions, ProducerRecord,
+    TopicProducer,
 };
 use crate::types::PartitionIndex;
 
@@ -117,14 +117,14 @@ async fn produce(
 ) -> Result<()> {
     let deliveries = Rc::new(RefCell::new(Deliveries::default()));
     let counted = Rc::clone(&deliveries);
-    let options = properties.producer_options(ProducerOptions {
+    let builder = properties.producer_builder(ProducerOptions {
         batch_size: DEFAULT_BATCH_SIZE,
         on_batch: Some(Rc::new(move |batch| counted.borrow_mut().count(batch))),
         ..ProducerOptions::default()
     })?;
-    let delivery_timeout = options.delivery_timeout;
-    let record_size_max = options.request_size_max;
-    let producer = Producer::new(&session.client, options)?;
+    let delivery_timeout = builder.options().delivery_timeout;
+    let record_size_max = builder.options().request_size_max;
+    let producer = builder.build(&session.client)?;
     let topic = producer.topic(topic).await?;
     let sending = async {
         let sent = send_input(session, &topic, layout, record_size_max, &deliveries).await;

@@ -9,7 +9,7 @@
 //! | [`Client`] | which broker leads what: metadata cache, refresh, connections |
 //! | [`Producer`], [`TopicProducer`] | accumulator, partitioner, sender; idempotent by default |
 //! | [`Fetcher`] | batches of assigned partitions, by long poll |
-//! | [`Admin`] | topics, settings, offsets, the cluster |
+//! | [`Admin`] | topics, settings, offsets, groups, the cluster |
 //! | [`ClientProperties`] | options from Kafka's client properties |
 //!
 //! # Non-obvious
@@ -30,6 +30,7 @@ mod connection;
 mod coordinator;
 mod error;
 mod fetcher;
+mod group_admin;
 mod options;
 mod producer;
 mod properties;
@@ -47,10 +48,18 @@ pub use configs::{ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget};
 pub use connection::Connection;
 pub use error::ClientError;
 pub use fetcher::{FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset, StartOffset};
+pub use group_admin::{
+    GroupDescription, GroupError, GroupListing, GroupMember, GroupOffset, PartitionLag,
+    PartitionResults,
+};
 pub use options::ClientOptions;
 pub use producer::{
     Acks, BatchReport, Delivery, OnBatch, Producer, ProducerOptions, ProducerRecord,
     RecordMetadata, TopicProducer, murmur2, partition_for_key,
+};
+pub use producer::{
+    Partitioner, PendingHeader, PendingRecord, ProducerBuilder, ProducerInterceptor,
+    RoundRobinPartitioner,
 };
 pub use properties::{ClientProperties, ClientRole};
 pub use routing::Client;

@@ -1,5 +1,6 @@
 //! Client options from Kafka's client properties, as in `kafka-topics.sh --command-config`.
 
+mod producer;
 mod values;
 
 use std::collections::BTreeMap;
@@ -112,7 +113,8 @@ impl ClientProperties {
         self.resolve(ClientRole::Admin, Options::default())?;
         let (mut warnings, mut unused) = (Vec::new(), Vec::new());
         for (key, entry) in &self.entries {
-            if names::SUPPORTED.contains(&key.as_str()) {
+            let is_built_in_class = key == "partitioner.class" && self.selects_round_robin();
+            if names::SUPPORTED.contains(&key.as_str()) || is_built_in_class {
                 continue;
             }
             if names::has_no_effect(key) {
@@ -174,7 +176,8 @@ impl ClientProperties {
     }
 
     /// Applies the producer properties to `defaults`. As in Kafka, `acks` other than `all` turns
-    /// idempotence off unless `enable.idempotence` is set.
+    /// idempotence off unless `enable.idempotence` is set. [`ClientProperties::producer_builder`]
+    /// also applies the properties that [`ProducerOptions`] has no field for.
     pub fn producer_options(
         &self,
         defaults: ProducerOptions,

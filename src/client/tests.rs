@@ -6,5 +6,6 @@ mod connection;
 mod fetcher;
 mod partitioning;
 mod producer;
+mod producer_extensions;
 mod routing;
 pub(crate) mod scripted_broker;

@@ -11,8 +11,10 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "bootstrap.servers",
     "buffer.memory",
     "check.crcs",
+    "client.dns.lookup",
     "client.id",
     "compression.gzip.level",
+    "compression.lz4.level",
     "compression.type",
     "compression.zstd.level",
     "default.api.timeout.ms",
@@ -30,9 +32,11 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "metadata.max.age.ms",
     "partitioner.adaptive.partitioning.enable",
     "partitioner.availability.timeout.ms",
+    "partitioner.ignore.keys",
     "reconnect.backoff.max.ms",
     "reconnect.backoff.ms",
     "request.timeout.ms",
+    "retries",
     "retry.backoff.max.ms",
     "retry.backoff.ms",
     "security.protocol",
@@ -40,12 +44,10 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "transactional.id",
 ];
 
-/// Kafka's remaining properties.
+/// Kafka's remaining properties. `partitioner.class` has an effect only for Kafka's own class.
 const NO_EFFECT: &[&str] = &[
     "auto.commit.interval.ms",
-    "client.dns.lookup",
     "client.rack",
-    "compression.lz4.level",
     "connections.max.idle.ms",
     "enable.auto.commit",
     "enable.metrics.push",
@@ -69,9 +71,7 @@ const NO_EFFECT: &[&str] = &[
     "metrics.sample.window.ms",
     "partition.assignment.strategy",
     "partitioner.class",
-    "partitioner.ignore.keys",
     "receive.buffer.bytes",
-    "retries",
     "sasl.mechanism",
     "sasl.oauthbearer.header.urlencode",
     "security.providers",

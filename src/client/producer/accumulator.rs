@@ -198,6 +198,7 @@ impl Queue {
         }
         let bytes = batch.seal();
         batch.sent = Some(now);
+        batch.attempt_count = batch.attempt_count.saturating_add(1);
         self.is_outdated &= self.in_flight_count > 0;
         self.is_begun &= self.in_flight_count > 0 || now - self.known_at < KNOWN_FOR_MIN;
         self.in_flight_count += 1;

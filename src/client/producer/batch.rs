@@ -51,6 +51,16 @@ impl Delivery {
     pub fn result(&self) -> Option<Result<RecordMetadata, ClientError>> {
         self.status.result(self.index)
     }
+
+    /// Calls `callback` once, when the record is acknowledged or has failed, or immediately if it
+    /// has an outcome. The callback runs on the producer's shard and must not block. Callbacks
+    /// of acknowledged records run in offset order if each was added directly after its `send`.
+    pub fn on_completion(
+        &self,
+        callback: impl FnOnce(Result<RecordMetadata, ClientError>) + 'static,
+    ) {
+        self.status.add_callback(self.index, Box::new(callback));
+    }
 }
 
 /// What a broker said of a batch that it has.
@@ -65,7 +75,11 @@ struct Status {
     outcome: RefCell<Option<Outcome>>,
     /// Also when a part of it is.
     settled: Notify,
+    /// Delivery callbacks that wait for the outcome, each with the index of its record.
+    callbacks: RefCell<Vec<(i32, Callback)>>,
 }
+
+type Callback = Box<dyn FnOnce(Result<RecordMetadata, ClientError>)>;
 
 enum Outcome {
     Settled(Result<Acknowledged, ClientError>),
@@ -79,7 +93,30 @@ impl Status {
             partition,
             outcome: RefCell::new(None),
             settled,
+            callbacks: RefCell::default(),
         })
+    }
+
+    fn add_callback(&self, index: i32, callback: Callback) {
+        if let Some(result) = self.result(index) {
+            return callback(result);
+        }
+        match &*self.outcome.borrow() {
+            Some(Outcome::Halved(cut, [first, _])) if index < *cut => {
+                first.add_callback(index, callback)
+            }
+            Some(Outcome::Halved(cut, [_, second])) => second.add_callback(index - cut, callback),
+            _ => self.callbacks.borrow_mut().push((index, callback)),
+        }
+    }
+
+    /// Sets the outcome, and runs the callbacks or moves them to the halves.
+    fn conclude(&self, outcome: Outcome) {
+        let before = self.outcome.replace(Some(outcome));
+        assert!(before.is_none(), "a batch is settled once");
+        for (index, callback) in self.callbacks.take() {
+            self.add_callback(index, callback);
+        }
     }
 
     /// What became of the record at `index`.
@@ -136,6 +173,8 @@ pub(super) struct Batch {
     pub(super) may_be_stored_whole: bool,
     pub(super) created: Monotonic,
     pub(super) sent: Option<Monotonic>,
+    /// How often it was sent, for `retries`.
+    pub(super) attempt_count: u32,
     /// Takes no more records.
     pub(super) is_closed: bool,
     pub(super) record_count: i32,
@@ -171,6 +210,7 @@ impl Batch {
             may_be_stored_whole: false,
             created,
             sent: None,
+            attempt_count: 0,
             is_closed: false,
             record_count: 0,
             producer: None,
@@ -191,8 +231,7 @@ impl Batch {
         let cut = first.record_count();
         let settled = &self.status.settled;
         let statuses = [(); 2].map(|()| Status::new(self.status.partition, settled.clone()));
-        let outcome = Outcome::Halved(cut, statuses.clone());
-        self.status.outcome.replace(Some(outcome));
+        self.status.conclude(Outcome::Halved(cut, statuses.clone()));
         let [first_status, second_status] = statuses;
         let part = |builder: BatchBuilder, before, status, permit| Batch {
             number: (self.number.0, self.number.1 + before),
@@ -200,6 +239,7 @@ impl Batch {
             may_be_stored_whole: self.is_in_doubt || self.may_be_stored_whole,
             created: self.created,
             sent: self.sent,
+            attempt_count: 0,
             is_closed: true,
             record_count: builder.record_count(),
             producer: self.producer.map(|producer| Producer {
@@ -282,9 +322,7 @@ impl Batch {
                 settled: now,
             });
         }
-        let outcome = Outcome::Settled(result);
-        let before = self.status.outcome.replace(Some(outcome));
-        assert!(before.is_none(), "a batch is settled once");
+        self.status.conclude(Outcome::Settled(result));
         self.status.settled.notify_all();
     }
 }

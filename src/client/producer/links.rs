@@ -59,6 +59,10 @@ impl Shared {
                 .for_each(|partition| partition.leader.set(None));
             return;
         }
+        if self.extensions.partitioner.is_some() {
+            let usable = Some(view).filter(|view| !view.partitions.is_empty());
+            state.view.replace(usable.cloned());
+        }
         let mut partitions = state.partitions.borrow_mut();
         if state.identity.id.replace(view.topic_id) != view.topic_id {
             for partition in &*partitions {

@@ -1,7 +1,8 @@
 //! The producer: records go straight into the batch of their partition; one task sends the batches.
 //!
 //! ```text
-//! TopicProducer::send -> partitioner -> accumulator: a deque of batches for each partition
+//! TopicProducer::send
+//!     -> interceptors -> partitioner -> accumulator: a deque of batches for each partition
 //!                                          | full, or lingered, or memory is short
 //!                                       sender: one request a broker gathers one batch of each
 //!                                          |    ready partition, by reference
@@ -10,8 +11,8 @@
 //!                      acknowledged <------+------> back to the front of the deque
 //! ```
 //!
-//! A record costs no allocation: the batch is its buffer, its acknowledgement and its permit for
-//! `buffer.memory`.
+//! Without interceptors and callbacks a record costs no allocation: the batch is its buffer, its
+//! acknowledgement and its permit for `buffer.memory`.
 //!
 //! # Non-obvious
 //! - A batch gets its sequence when it is sent first and keeps it in every repetition: that is what
@@ -28,6 +29,8 @@
 
 mod accumulator;
 mod batch;
+mod builder;
+mod interceptor;
 mod links;
 mod options;
 mod partitioner;
@@ -37,6 +40,8 @@ mod sender;
 mod settle;
 
 pub use batch::{BatchReport, Delivery, RecordMetadata};
+pub use builder::ProducerBuilder;
+pub use interceptor::{PendingHeader, PendingRecord, ProducerInterceptor};
 pub use options::{Acks, OnBatch, ProducerOptions};
-pub use partitioner::{murmur2, partition_for_key};
+pub use partitioner::{Partitioner, RoundRobinPartitioner, murmur2, partition_for_key};
 pub use producer_handle::{Producer, ProducerRecord, TopicProducer};

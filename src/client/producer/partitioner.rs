@@ -1,6 +1,47 @@
 //! Which partition a record goes to.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::producer_handle::ProducerRecord;
+use crate::client::cluster_view::TopicView;
 use crate::types::PartitionIndex;
+
+/// Chooses the partition of each record that names none. Closures implement it too.
+pub trait Partitioner {
+    /// Returns the partition, or `None` to use the built-in partitioner. Runs once for each record
+    /// on the producer's shard, and must not block. `topic` has at least one partition. A partition
+    /// that it does not have fails the `send`.
+    fn partition(&self, topic: &TopicView, record: &ProducerRecord<'_>) -> Option<PartitionIndex>;
+}
+
+impl<F: Fn(&TopicView, &ProducerRecord<'_>) -> Option<PartitionIndex>> Partitioner for F {
+    fn partition(&self, topic: &TopicView, record: &ProducerRecord<'_>) -> Option<PartitionIndex> {
+        self(topic, record)
+    }
+}
+
+/// Sends a topic's consecutive records to consecutive partitions, regardless of their keys. Skips
+/// partitions without a leader, like Kafka's `RoundRobinPartitioner`.
+#[derive(Debug, Default)]
+pub struct RoundRobinPartitioner {
+    next: RefCell<BTreeMap<Arc<str>, usize>>,
+}
+
+impl Partitioner for RoundRobinPartitioner {
+    fn partition(&self, topic: &TopicView, _: &ProducerRecord<'_>) -> Option<PartitionIndex> {
+        let mut by_topic = self.next.borrow_mut();
+        let next = by_topic.entry(Arc::clone(&topic.name)).or_default();
+        let count = topic.partitions.len();
+        let first = next.checked_rem(count)?;
+        let mut candidates = (first..count).chain(0..first);
+        let available = candidates.find(|&index| topic.partitions[index].leader.is_some());
+        let chosen = available.unwrap_or(first);
+        *next = chosen + 1;
+        Some(chosen as PartitionIndex)
+    }
+}
 
 /// Kafka's 32-bit murmur2 (`Utils.murmur2`), with its seed.
 pub fn murmur2(data: &[u8]) -> i32 {

@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::accumulator::Partition;
-use super::batch::{Batch, Delivery, Number};
+use super::batch::{Batch, Delivery, Number, RecordMetadata};
+use super::builder::{Extensions, ProducerBuilder};
+use super::interceptor::PendingRecord;
 use super::options::ProducerOptions;
 use super::partitioner::partition_for_key;
 use super::sender::{Shared, TopicState};
@@ -43,7 +45,7 @@ impl Drop for Handle {
 /// A record to be sent. The default has neither key nor value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProducerRecord<'a> {
-    /// `None`: by the key, or without one where the sticky partitioner is.
+    /// `None`: the partitioner chooses. The built-in one hashes the key, or is sticky without one.
     pub partition: Option<PartitionIndex>,
     pub key: Option<&'a [u8]>,
     /// `None` is a tombstone.
@@ -66,18 +68,30 @@ impl ProducerRecord<'_> {
 
 impl Producer {
     /// [`ClientError::Invalid`] when the options contradict each other.
-    pub fn new(client: &Client, mut options: ProducerOptions) -> Result<Producer, ClientError> {
-        options.check(client.options().in_flight_max)?;
+    pub fn new(client: &Client, options: ProducerOptions) -> Result<Producer, ClientError> {
+        Producer::builder(options).build(client)
+    }
+
+    /// Returns a builder that can also set `retries`, a partitioner and interceptors.
+    pub fn builder(options: ProducerOptions) -> ProducerBuilder {
+        ProducerBuilder::new(options)
+    }
+
+    pub(super) fn start(
+        client: &Client,
+        mut options: ProducerOptions,
+        extensions: Extensions,
+    ) -> Producer {
         options.batch_size = options.batch_size.min(options.request_size_max);
-        let shared = Shared::new(client, options);
+        let shared = Shared::new(client, options, extensions);
         client.reactor().spawn(Rc::clone(&shared).run()).detach();
         let bytes_since_yield = Cell::new(0);
-        Ok(Producer {
+        Producer {
             handle: Rc::new(Handle {
                 shared,
                 bytes_since_yield,
             }),
-        })
+        }
     }
 
     /// A topic to write to; waits until it is known, as [`Client::topic`].
@@ -150,7 +164,55 @@ impl TopicProducer {
     ///
     /// Records of one partition are delivered in the order in which these calls complete.
     pub async fn send(&self, record: &ProducerRecord<'_>) -> Result<Delivery, ClientError> {
+        match self.handle.shared.extensions.interceptors.is_empty() {
+            true => self.enqueue(record).await,
+            // Boxed to keep the future small for producers without interceptors.
+            false => Box::pin(self.send_intercepted(record)).await,
+        }
+    }
+
+    async fn send_intercepted(&self, record: &ProducerRecord<'_>) -> Result<Delivery, ClientError> {
+        let interceptors = Rc::clone(&self.handle.shared.extensions.interceptors);
+        let topic = Arc::clone(&self.state.identity.name);
+        let sending = async {
+            let mut pending = PendingRecord::from(record);
+            for interceptor in interceptors.iter() {
+                interceptor.on_send(&topic, &mut pending)?;
+            }
+            let headers = pending.borrowed_headers();
+            let changed = ProducerRecord {
+                partition: pending.partition,
+                key: pending.key.as_deref(),
+                value: pending.value.as_deref(),
+                headers: &headers,
+                timestamp: pending.timestamp,
+            };
+            self.enqueue(&changed).await
+        };
+        let sent = sending.await;
+        let acknowledge = move |result: Result<RecordMetadata, ClientError>| {
+            for interceptor in interceptors.iter() {
+                interceptor.on_acknowledgement(&topic, &result);
+            }
+        };
+        match &sent {
+            Ok(delivery) => delivery.on_completion(acknowledge),
+            Err(error) => acknowledge(Err(error.clone())),
+        }
+        sent
+    }
+
+    fn custom_partition(&self, record: &ProducerRecord<'_>) -> Option<PartitionIndex> {
+        let partitioner = self.handle.shared.extensions.partitioner.as_ref()?;
+        partitioner.partition(self.state.view.borrow().as_ref()?, record)
+    }
+
+    async fn enqueue(&self, record: &ProducerRecord<'_>) -> Result<Delivery, ClientError> {
         let shared = &self.handle.shared;
+        let record = &ProducerRecord {
+            partition: record.partition.or_else(|| self.custom_partition(record)),
+            ..*record
+        };
         let since = self.handle.bytes_since_yield.get() + record.size();
         self.handle.bytes_since_yield.set(since);
         if since >= YIELD_AFTER_SIZE {
@@ -268,7 +330,9 @@ impl TopicProducer {
         let partitions = self.state.partitions.borrow();
         let count = self.state.partition_count.get();
         let partitions = &partitions[..count];
-        let (index, is_sticky) = match (record.partition, record.key) {
+        let ignores_keys = self.handle.shared.extensions.ignores_keys;
+        let key = record.key.filter(|_| !ignores_keys);
+        let (index, is_sticky) = match (record.partition, key) {
             (Some(partition), _) => (partition, false),
             (None, Some(key)) if count > 0 => (partition_for_key(key, count), false),
             (None, _) if count > 0 => (self.sticky_partition(partitions, size), true),

@@ -9,6 +9,7 @@ use futures_lite::future::or;
 
 use super::accumulator::{Partition, Readiness, TopicIdentity};
 use super::batch::Batch;
+use super::builder::Extensions;
 use super::links::{Broker, Identity};
 use super::options::ProducerOptions;
 use super::partitioner::StickyPartitioner;
@@ -38,6 +39,7 @@ pub(super) struct Shared {
     pub(super) client: Client,
     pub(super) reactor: Reactor,
     pub(super) options: ProducerOptions,
+    pub(super) extensions: Extensions,
     /// buffer.memory
     pub(super) memory: Semaphore,
     pub(super) topics: RefCell<BTreeMap<Arc<str>, Rc<TopicState>>>,
@@ -73,10 +75,16 @@ pub(super) struct TopicState {
     /// How many of them it has now.
     pub(super) partition_count: Cell<usize>,
     pub(super) sticky: RefCell<StickyPartitioner>,
+    /// The latest metadata without an error, if a custom partitioner needs it.
+    pub(super) view: RefCell<Option<TopicView>>,
 }
 
 impl Shared {
-    pub(super) fn new(client: &Client, options: ProducerOptions) -> Rc<Shared> {
+    pub(super) fn new(
+        client: &Client,
+        options: ProducerOptions,
+        extensions: Extensions,
+    ) -> Rc<Shared> {
         let identity = match options.is_idempotent {
             true => Identity::Unknown,
             false => Identity::NotNeeded,
@@ -86,6 +94,7 @@ impl Shared {
             reactor: client.reactor().clone(),
             memory: Semaphore::new(options.buffer_memory),
             options,
+            extensions,
             topics: RefCell::default(),
             active: RefCell::default(),
             brokers: RefCell::default(),
@@ -117,6 +126,7 @@ impl Shared {
                 partitions: RefCell::default(),
                 partition_count: Cell::new(0),
                 sticky: RefCell::new(StickyPartitioner::new(self.options.batch_size)),
+                view: RefCell::default(),
             })
         });
         self.adopt_topic(state, view);

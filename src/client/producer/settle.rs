@@ -127,12 +127,17 @@ impl Shared {
             mut batch,
             ..
         } = sent;
+        let retries_max = self.extensions.retries_max;
+        let is_exhausted = retries_max.is_some_and(|max| batch.attempt_count > max);
         let verdict = match verdict {
             Verdict::Retry(_) | Verdict::Restart(_) | Verdict::Halve if self.is_closed.get() => {
                 Verdict::GiveUp(ClientError::Closed)
             }
             // As when an answer was lost and the topic's limit lowered behind it.
             Verdict::Restart(error) if batch.may_be_stored_whole => Verdict::GiveUp(error),
+            Verdict::Retry(error) | Verdict::Restart(error) if is_exhausted => {
+                Verdict::GiveUp(error)
+            }
             verdict => verdict,
         };
         let mut queue = partition.queue.borrow_mut();

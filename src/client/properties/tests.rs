@@ -97,6 +97,16 @@ fn producer_properties_apply() {
     assert_eq!(options.delivery_timeout.as_secs() / 86_400, 3650);
     let gzip = producer("compression.codec=gzip\ncompression.gzip.level=-1").compression;
     assert_eq!((gzip.codec, gzip.level), (Codec::Gzip, None));
+    let lz4 = producer("compression.type=lz4\ncompression.lz4.level=17").compression;
+    assert_eq!((lz4.codec, lz4.level), (Codec::Lz4, Some(17)));
+}
+
+#[test]
+fn java_classes_are_reported_as_having_no_effect() {
+    let properties =
+        from_file("partitioner.class=com.example.P\ninterceptor.classes=com.example.I");
+    let warnings = properties.check().unwrap();
+    assert!(warnings[0].ends_with(": interceptor.classes, partitioner.class"));
 }
 
 #[test]

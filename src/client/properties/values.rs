@@ -21,6 +21,8 @@ const INT_MAX: i64 = i32::MAX as i64;
 pub(super) struct Options {
     pub(super) client: ClientOptions,
     pub(super) producer: ProducerOptions,
+    pub(super) retries: Option<u32>,
+    pub(super) ignores_keys: bool,
     pub(super) fetch: FetchOptions,
 }
 
@@ -32,7 +34,7 @@ impl Options {
     pub(super) fn apply(&mut self, role: ClientRole, key: &str, value: &str) -> Parsed<()> {
         reject_unsupported(role, key, value)?;
         apply_to_client(&mut self.client, role, key, value)?;
-        apply_to_producer(&mut self.producer, key, value)?;
+        apply_to_producer(self, key, value)?;
         apply_to_fetcher(&mut self.fetch, key, value)
     }
 }
@@ -65,6 +67,7 @@ fn apply_to_client(
     let is_producer = role == ClientRole::Producer;
     match key {
         "bootstrap.servers" => client.bootstrap_servers = servers(value)?,
+        "client.dns.lookup" => check_dns_lookup(value)?,
         "client.id" if !value.is_empty() => value.clone_into(&mut client.client_id),
         "request.timeout.ms" => client.request_timeout = time(value)?,
         "socket.connection.setup.timeout.ms" => client.connect_timeout = time(value)?,
@@ -95,7 +98,8 @@ fn apply_to_client(
     Ok(())
 }
 
-fn apply_to_producer(producer: &mut ProducerOptions, key: &str, value: &str) -> Parsed<()> {
+fn apply_to_producer(options: &mut Options, key: &str, value: &str) -> Parsed<()> {
+    let producer = &mut options.producer;
     match key {
         "acks" => {
             producer.acks = match value.to_ascii_lowercase().as_str() {
@@ -114,6 +118,7 @@ fn apply_to_producer(producer: &mut ProducerOptions, key: &str, value: &str) -> 
         }
         // The level is applied once the codec is known.
         "compression.gzip.level" => _ = number::<i32>(value, -1..=9)?,
+        "compression.lz4.level" => _ = number::<i32>(value, 1..=17)?,
         "compression.zstd.level" => _ = number::<i32>(value, -131_072..=22)?,
         "delivery.timeout.ms" => producer.delivery_timeout = time(value)?,
         "enable.idempotence" => producer.is_idempotent = boolean(value)?,
@@ -121,6 +126,8 @@ fn apply_to_producer(producer: &mut ProducerOptions, key: &str, value: &str) -> 
         "max.request.size" => producer.request_size_max = number(value, 1..=INT_MAX)?,
         "partitioner.adaptive.partitioning.enable" => producer.is_adaptive = boolean(value)?,
         "partitioner.availability.timeout.ms" => producer.availability_timeout = time(value)?,
+        "partitioner.ignore.keys" => options.ignores_keys = boolean(value)?,
+        "retries" => options.retries = Some(number(value, 0..=INT_MAX)?),
         _ => {}
     }
     Ok(())
@@ -164,6 +171,15 @@ pub(super) fn start_offset(value: &str, now: Timestamp) -> Option<StartOffset> {
             let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
             Some(StartOffset::Timestamp(now.saturating_sub(age_ms).max(0)))
         }
+    }
+}
+
+/// Both modes try every address of a host name. They differ only in the name that Kerberos and TLS
+/// verify, and this client has neither.
+fn check_dns_lookup(value: &str) -> Parsed<()> {
+    match value.to_ascii_lowercase().as_str() {
+        "use_all_dns_ips" | "resolve_canonical_bootstrap_servers_only" => Ok(()),
+        _ => Err("expected use_all_dns_ips or resolve_canonical_bootstrap_servers_only".into()),
     }
 }
 

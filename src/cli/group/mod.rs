@@ -1,0 +1,9 @@
+//! `ringlog group`: list, describe and delete groups, and reset and delete their offsets.
+
+mod command;
+mod describe;
+mod partitions;
+mod reset;
+mod text;
+
+pub(super) use command::{GroupArgs, run};
