@@ -3,6 +3,7 @@
 
 mod cluster;
 mod connection;
+mod coordinator;
 mod fetcher;
 mod partitioning;
 mod producer;

@@ -14,11 +14,9 @@ use crate::cli::output::Output;
 use crate::client::{
     Admin, ConfigTarget, GroupDescription, GroupError, GroupMember, PartitionLag, TopicView,
 };
-use crate::metadata::owner_shard;
+use crate::metadata::{GROUP_METADATA_TOPIC, owner_shard};
 use crate::protocol::coordinator_partition;
 use crate::types::{NodeId, PartitionIndex, TopicPartition};
-
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct DescribeArgs {
@@ -84,7 +82,7 @@ impl Placement {
     async fn offsets_topic(&mut self, admin: &Admin) -> Option<&TopicView> {
         if self.offsets_topic.is_none() {
             let topic = admin
-                .describe_topics(Some(&[OFFSETS_TOPIC]))
+                .describe_topics(Some(&[GROUP_METADATA_TOPIC]))
                 .await
                 .ok()?
                 .pop();
@@ -242,7 +240,7 @@ impl Report {
         let mut placement = vec![format!("Coordinator: {node} ({address})")];
         placement.extend(
             self.partition
-                .map(|it| format!("Partition: {OFFSETS_TOPIC}-{it}")),
+                .map(|it| format!("Partition: {GROUP_METADATA_TOPIC}-{it}")),
         );
         placement.extend(self.core.map(|core| format!("Core: {core}")));
         let totals = vec![

@@ -9,12 +9,11 @@ use super::groups::non_empty;
 use crate::client::admin::Admin;
 use crate::client::cluster_view::BrokerAddress;
 use crate::client::coordinator::Coordinator;
-use crate::client::error::ClientError;
 use crate::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE};
 use crate::protocol::messages::consumer_group_describe_response::Member;
 use crate::protocol::messages::describe_groups_response::DescribedGroupMember;
 use crate::protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
-use crate::types::{NodeId, TopicPartition};
+use crate::types::{ErrorCode, NodeId, TopicPartition};
 
 /// A group and its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +74,7 @@ async fn describe_consumer_group(
     let request =
         |_| ConsumerGroupDescribeRequest::default().with_group_ids(vec![coordinator.group_id()]);
     let group = match coordinator.call(request).await {
-        Err(ClientError::UnsupportedApi { .. }) => return Ok(None),
+        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => return Ok(None),
         response => response?.groups.pop(),
     };
     let group = group.ok_or_else(|| GroupError::omitted(coordinator.subject()))?;

@@ -626,7 +626,7 @@ impl Log {
     }
 }
 
-fn take_frame(buffer: &mut BytesMut) -> Option<Bytes> {
+pub(super) fn take_frame(buffer: &mut BytesMut) -> Option<Bytes> {
     let size = i32::from_be_bytes(*buffer.first_chunk::<FRAME_PREFIX_SIZE>()?) as usize;
     if buffer.len() < FRAME_PREFIX_SIZE + size {
         return None;
