@@ -18,6 +18,7 @@
 //! - Recording never allocates after the first use, reads no clock, and cannot fail: values
 //!   beyond the largest are counted as the largest.
 
+mod groups;
 mod histogram;
 pub mod names;
 mod prometheus;
@@ -27,6 +28,7 @@ mod stage;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use groups::{GroupMetrics, GroupScrape};
 pub use histogram::Summary;
 pub use names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge, Metric, Unit};
 pub use prometheus::{Broker, CONTENT_TYPE, prometheus_text};

@@ -142,6 +142,10 @@ metrics! {
     ExtraGauge {
         UncleanablePartitions, "cleaner_uncleanable_partitions", Count,
             "Compacted partitions whose last cleaning failed.";
+        GroupMemoryBytes, "group_memory_bytes", Bytes,
+            "Estimated memory of groups, members and committed offsets.";
+        UnavailableCoordinators, "unavailable_coordinators", Count,
+            "Partitions of __consumer_offsets that are loading or have failed.";
     }
 }
 
@@ -213,6 +217,31 @@ pub const LOG_DIRECTORY_FREE: Metric = Metric {
     name: "log_directory_free",
     unit: Unit::Bytes,
     doc: "Free bytes on the log directory's file system.",
+};
+
+/// Labelled by group and topic.
+pub(super) const GROUP_LAG: Metric = Metric {
+    name: "group_lag",
+    unit: Unit::Count,
+    doc: "Offsets between the committed offsets of a group and the high watermarks of a topic.",
+};
+
+pub(super) const GROUP_MEMBERS: Metric = Metric {
+    name: "group_members",
+    unit: Unit::Count,
+    doc: "Members of a group.",
+};
+
+pub(super) const GROUP_REBALANCES: Metric = Metric {
+    name: "group_rebalances",
+    unit: Unit::Count,
+    doc: "New generations or epochs of a group since its coordinator was loaded.",
+};
+
+pub(super) const GROUPS_OMITTED: Metric = Metric {
+    name: "group_metrics_omitted",
+    unit: Unit::Count,
+    doc: "Groups without metrics, because the samples of groups are limited to 8 MiB.",
 };
 
 /// Labelled like [`LOG_DIRECTORY_ONLINE`].

@@ -7,7 +7,7 @@
 use std::fmt::{Display, Write};
 use std::time::Duration;
 
-use crate::types::ErrorCode;
+use crate::types::error_name;
 
 use super::names::{
     BUILD_INFO, Counter, Distribution, ExtraCounter, ExtraGauge, Gauge, LOG_DIRECTORY_FREE,
@@ -122,7 +122,7 @@ pub(crate) fn log_dir_space_text(directories: &[LogDirSpace]) -> String {
 }
 
 /// A name as Prometheus wants it: base units, the unit in the name, `_total` for counters.
-fn full_name(metric: &Metric, is_counter: bool) -> String {
+pub(super) fn full_name(metric: &Metric, is_counter: bool) -> String {
     let unit = match metric.unit {
         Unit::Bytes if !metric.name.ends_with("bytes") => "_bytes",
         Unit::Nanoseconds => "_seconds",
@@ -143,12 +143,12 @@ fn in_base_unit(unit: Unit, value: u64) -> f64 {
 type Labels<'a> = &'a [(&'a str, &'a str)];
 
 #[derive(Default)]
-struct Text {
-    out: String,
+pub(super) struct Text {
+    pub(super) out: String,
 }
 
 impl Text {
-    fn head(&mut self, metric: &Metric, kind: &str) {
+    pub(super) fn head(&mut self, metric: &Metric, kind: &str) {
         let name = full_name(metric, kind == "counter");
         let doc = metric.doc.trim_end_matches('.');
         self.line(format_args!("# HELP {name} {doc}"));
@@ -159,7 +159,7 @@ impl Text {
         writeln!(self.out, "{line}").expect("a string takes everything");
     }
 
-    fn sample(&mut self, name: &str, labels: Labels<'_>, value: impl Display) {
+    pub(super) fn sample(&mut self, name: &str, labels: Labels<'_>, value: impl Display) {
         self.out.push_str(name);
         for (index, (label, text)) in labels.iter().enumerate() {
             let before = if index == 0 { '{' } else { ',' };
@@ -279,7 +279,7 @@ impl Text {
         let errors_name = full_name(&REQUEST_ERRORS, true);
         for (name, api) in named() {
             for (code, count) in &api.errors {
-                let error = ErrorCode::from_code(*code).name();
+                let error = error_name(*code);
                 let labels = [("api", name), ("error", &error)];
                 self.sample(&errors_name, &labels, count);
             }

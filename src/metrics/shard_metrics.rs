@@ -44,7 +44,7 @@ type Slot = RefCell<Option<Box<ShardHistogram>>>;
 #[derive(Default)]
 struct Api {
     /// Few different ones occur, and the commonest came first.
-    errors: Vec<(ErrorCode, u64)>,
+    errors: Vec<(i16, u64)>,
     request_time: Slot,
     stages: [Slot; STAGES],
 }
@@ -126,6 +126,11 @@ impl ShardMetrics {
     /// An answer carried this code: once for a request, or for each of its partitions where the
     /// response has a code for each.
     pub fn count_error(&self, api_key: i16, error: ErrorCode) {
+        self.count_error_code(api_key, error.code());
+    }
+
+    /// As [`ShardMetrics::count_error`], also for the codes that [`ErrorCode`] lacks.
+    pub(crate) fn count_error_code(&self, api_key: i16, error: i16) {
         self.with_api(api_key, |api| {
             match api.errors.iter_mut().find(|(known, _)| *known == error) {
                 Some((_, count)) => *count += 1,
@@ -170,11 +175,7 @@ impl Api {
     fn snapshot(&self) -> ApiSnapshot {
         let request_time = self.request_time.borrow();
         ApiSnapshot {
-            errors: self
-                .errors
-                .iter()
-                .map(|(error, count)| (error.code(), *count))
-                .collect(),
+            errors: self.errors.iter().copied().collect(),
             request_time: request_time
                 .as_ref()
                 .map(|h| h.snapshot())

@@ -101,7 +101,13 @@ impl Monitor {
         };
         let log_dirs = self.shard.log_dirs().await;
         match request.path.as_str() {
-            "/metrics" => Response::ok(CONTENT_TYPE, self.metrics(&shards, &log_dirs)),
+            "/metrics" => {
+                let groups = self.shard.scrape_groups().await;
+                Response::ok(
+                    CONTENT_TYPE,
+                    self.metrics(&shards, &log_dirs) + &groups.text(),
+                )
+            }
             _ => Response::ok("application/json", self.status(&shards, &log_dirs)),
         }
     }

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::broken_promise::{Broken, BrokenPromise};
+use super::coordinators::groups::{self, GroupCoordinators};
 use super::directories::Directories;
 use super::fetch::state::Fetches;
 use super::fetch::{partition_reads, ranges, sessions};
@@ -49,6 +50,7 @@ pub(super) struct Core {
     pub(super) metadata: MetadataState,
     pub(super) replicas: Replicas,
     pub(super) fetches: Fetches,
+    pub(super) groups: GroupCoordinators,
     pub(super) lifecycle: Lifecycle,
 }
 
@@ -81,6 +83,7 @@ impl Shard {
                 metadata: MetadataState::new(&plan.config, plan.published),
                 replicas: Replicas::default(),
                 fetches: Fetches::new(&plan.config, reactor),
+                groups: GroupCoordinators::new(&plan.config, plan.group_memory),
                 lifecycle: Lifecycle::default(),
                 config: plan.config,
             }),
@@ -224,6 +227,7 @@ fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
         Request::Producers { partitions } => describe::producers(core, to, &partitions),
         Request::DeleteRecords { items } => delete_records::start(core, to, items),
         Request::EpochEnds { items } => leader_epochs::start(core, to, items),
+        Request::Group(partition, request) => groups::start(core, to, partition, *request),
         Request::Controller(request) => controller_log::enqueue(core, to, request),
         Request::Command(command) => lifecycle::start(core, to, command),
     }

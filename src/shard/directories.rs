@@ -372,6 +372,7 @@ impl Core {
         self.landmarks.reached(Landmark::PartitionLost);
         let partition = replica.partition();
         self.replicas.remove(&partition);
+        self.unload_coordinator(&partition);
         self.replicas.mark_offline(partition);
         replica.log_progressed(self);
         self.wake_watchers(&partition);

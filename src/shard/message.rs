@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::coordinators::group_metrics::HighWatermarks;
 use super::directories::DirectoryPlan;
 use super::error::ShardError;
 use super::fetch::query::{FetchQuery, PartitionRead, RangeQuery};
@@ -17,11 +18,13 @@ use super::replicas::replica::ProduceOutcome;
 use super::startup::lifecycle::ServerStart;
 use crate::batch::ValidatedBatch;
 use crate::controller::{ControllerReply, ControllerRequest};
+use crate::coordinator::Failure;
+use crate::coordinator::groups::{GroupRequest, GroupResponse};
 use crate::fetch_session::FetchSession;
 use crate::io::{Accepted, OneshotSender};
 use crate::log::CheckpointEntry;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::metrics::{Snapshot, StageClock};
+use crate::metrics::{GroupScrape, Snapshot, StageClock};
 use crate::partition::{Isolation, OffsetSpec};
 use crate::types::{ErrorCode, LeaderEpoch, NodeId, Offset, ShardId, Timestamp, TopicIdPartition};
 
@@ -87,6 +90,8 @@ pub(super) enum Request {
         items: Vec<EpochEndItem>,
     },
     Controller(ControllerRequest),
+    /// For the coordinator of a partition of `__consumer_offsets`.
+    Group(TopicIdPartition, Box<GroupRequest>),
     Command(Command),
 }
 
@@ -125,6 +130,8 @@ pub(super) enum Command {
     },
     StopLogs,
     Metrics,
+    HighWatermarks,
+    ScrapeGroups(Arc<HighWatermarks>),
 }
 
 pub(super) enum Reply {
@@ -151,6 +158,9 @@ pub(super) enum Reply {
     OldSegmentsDropped,
     Stopped(Result<EntriesByDirectory, ShardError>),
     Metrics(Box<Snapshot>),
+    Group(Box<Result<GroupResponse, Failure>>),
+    HighWatermarks(HighWatermarks),
+    Groups(GroupScrape),
 }
 
 /// What a shard has to say for the checkpoint files of each log directory, by its place in

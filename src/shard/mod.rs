@@ -15,6 +15,7 @@
 //!   steps in a task of the shard.
 
 mod broken_promise;
+mod coordinators;
 mod core;
 mod directories;
 mod error;

@@ -7,6 +7,7 @@ use super::message::Message;
 use super::metadata::published::Published;
 use super::startup::prepare::DirectoryLocks;
 use crate::config::BrokerConfig;
+use crate::coordinator::MemoryBudget;
 use crate::io::MeshBuilder;
 use crate::log::{Landmarks, ProducedBytes};
 
@@ -15,6 +16,7 @@ use crate::log::{Landmarks, ProducedBytes};
 pub struct ShardPlan {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) produced_bytes: ProducedBytes,
+    pub(super) group_memory: MemoryBudget,
     pub(super) mesh: MeshBuilder<Message>,
     pub(super) broken: Broken,
     pub(super) landmarks: Landmarks,
@@ -26,6 +28,7 @@ impl ShardPlan {
     pub fn new(config: Arc<BrokerConfig>, shard_count: usize) -> ShardPlan {
         ShardPlan {
             published: Published::new(&config),
+            group_memory: MemoryBudget::new(config.group_settings().memory_size_max),
             config,
             produced_bytes: ProducedBytes::default(),
             mesh: MeshBuilder::new(shard_count),

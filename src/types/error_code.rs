@@ -1,5 +1,7 @@
 //! Error codes of the Kafka protocol (org.apache.kafka.common.protocol.Errors).
 
+use kafka_protocol::ResponseError;
+
 /// What a client sees. Only the codes that Ringlog answers or its client understands.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord)]
 #[repr(i16)]
@@ -120,16 +122,27 @@ impl ErrorCode {
 impl ErrorCode {
     /// Kafka's name of it: `UNKNOWN_TOPIC_OR_PARTITION`.
     pub fn name(self) -> String {
-        let camel = format!("{self:?}");
-        let mut name = String::with_capacity(camel.len() + 8);
-        for (index, c) in camel.chars().enumerate() {
-            if c.is_ascii_uppercase() && index > 0 {
-                name.push('_');
-            }
-            name.push(c.to_ascii_uppercase());
-        }
-        name
+        constant_case(&format!("{self:?}"))
     }
+}
+
+/// Returns Kafka's name of any error code, also of those that [`ErrorCode`] lacks.
+pub(crate) fn error_name(code: i16) -> String {
+    match ResponseError::try_from_code(code) {
+        None | Some(ResponseError::Unknown(_)) => ErrorCode::from_code(code).name(),
+        Some(error) => constant_case(&format!("{error:?}")),
+    }
+}
+
+fn constant_case(camel: &str) -> String {
+    let mut name = String::with_capacity(camel.len() + 8);
+    for (index, c) in camel.chars().enumerate() {
+        if c.is_ascii_uppercase() && index > 0 {
+            name.push('_');
+        }
+        name.push(c.to_ascii_uppercase());
+    }
+    name
 }
 
 impl std::fmt::Display for ErrorCode {
@@ -212,7 +225,9 @@ mod tests {
     fn every_listed_code_survives_the_wire() {
         for &error in ALL {
             assert_eq!(ErrorCode::from_code(error.code()), error);
+            assert_eq!(error_name(error.code()), error.name());
         }
+        assert_eq!(error_name(25), "UNKNOWN_MEMBER_ID");
         assert_eq!(ErrorCode::from_code(9999), ErrorCode::UnknownServerError);
     }
 

@@ -6,6 +6,7 @@ mod time;
 mod time_text;
 
 pub use error_code::ErrorCode;
+pub(crate) use error_code::error_name;
 pub use ids::{
     DirectoryId, FILE_NAME_SIZE_MAX, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, ShardId, TOPIC_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition,

@@ -19,7 +19,7 @@ use crate::protocol::{CheckedBody, StrBytes, coordinator_partition};
 use crate::server::answer::Answer;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{ErrorCode, NodeId};
+use crate::types::NodeId;
 
 /// The first version in which a request carries a list of keys.
 const KEY_LIST_VERSION_MIN: i16 = 4;
@@ -105,7 +105,7 @@ fn respond(call: &Call, key_type: i8, keys: Vec<StrBytes>) -> Result<Answer, Clo
                 .with_host(host.clone())
                 .with_port(i32::from(endpoint.port)),
             Err(error) => {
-                call.count_error(ErrorCode::from_code(error.code()));
+                call.counted(error.code());
                 coordinator
                     .with_error_code(error.code())
                     .with_node_id(BrokerId(-1))

@@ -3,11 +3,13 @@
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 
 use super::{
-    alter_configs, api_versions, create_partitions, create_topics, delete_records, delete_topics,
-    describe_cluster, describe_configs, describe_log_dirs, describe_producers,
-    describe_topic_partitions, fetch, find_coordinator, incremental_alter_configs,
-    init_producer_id, list_config_resources, list_offsets, metadata, offset_for_leader_epoch,
-    produce,
+    alter_configs, api_versions, consumer_group_describe, consumer_group_heartbeat,
+    create_partitions, create_topics, delete_groups, delete_records, delete_topics,
+    describe_cluster, describe_configs, describe_groups, describe_log_dirs, describe_producers,
+    describe_topic_partitions, fetch, find_coordinator, heartbeat, incremental_alter_configs,
+    init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
+    metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch, produce,
+    sync_group,
 };
 use crate::metrics::Stage;
 use crate::protocol::{Api, CheckedBody};
@@ -41,21 +43,18 @@ pub(in crate::server) async fn handle(
         Api::DescribeCluster => describe_cluster::handle(&call, body),
         Api::DescribeProducers => describe_producers::handle(call, body),
         Api::DescribeTopicPartitions => describe_topic_partitions::handle(call, body),
-        Api::OffsetCommit
-        | Api::OffsetFetch
-        | Api::JoinGroup
-        | Api::Heartbeat
-        | Api::LeaveGroup
-        | Api::SyncGroup
-        | Api::DescribeGroups
-        | Api::ListGroups
-        | Api::DeleteGroups
-        | Api::OffsetDelete
-        | Api::ConsumerGroupHeartbeat
-        | Api::ConsumerGroupDescribe => Err(CloseReason::UnsupportedVersion {
-            api: call.header.api_key,
-            version: call.header.api_version,
-        }),
+        Api::OffsetCommit => offset_commit::handle(call, body),
+        Api::OffsetFetch => offset_fetch::handle(call, body),
+        Api::JoinGroup => join_group::handle(call, body),
+        Api::Heartbeat => heartbeat::handle(call, body),
+        Api::LeaveGroup => leave_group::handle(call, body),
+        Api::SyncGroup => sync_group::handle(call, body),
+        Api::DescribeGroups => describe_groups::handle(call, body),
+        Api::ListGroups => list_groups::handle(call, body),
+        Api::DeleteGroups => delete_groups::handle(call, body),
+        Api::OffsetDelete => offset_delete::handle(call, body),
+        Api::ConsumerGroupHeartbeat => consumer_group_heartbeat::handle(call, body),
+        Api::ConsumerGroupDescribe => consumer_group_describe::handle(call, body),
     }
 }
 

@@ -106,6 +106,7 @@ impl Core {
             ahead: self.logs_ahead(&image),
         };
         *self.metadata.image.borrow_mut() = image;
+        self.load_coordinators();
         Ok(opened)
     }
 
@@ -152,6 +153,7 @@ impl Core {
         let outcome = self.unless_it_hangs(opening).await.unwrap_or(Ok(()));
         // From here on requests see the new image.
         *self.metadata.image.borrow_mut() = image;
+        self.update_coordinators(delta);
         outcome
     }
 
@@ -306,6 +308,8 @@ impl Core {
             opening.push(self.reactor.spawn(async move {
                 let outcome = core.open_partitions(&image, &partitions).await;
                 core.metadata.opening.end(&partitions);
+                // The image is already in place if the disk has hung.
+                core.load_coordinators();
                 drop(change);
                 outcome
             }));
@@ -517,6 +521,7 @@ impl Core {
         self.metadata.opening.ended(&partition).await;
         let was_offline = self.replicas.forget_offline(&partition);
         let replica = self.replicas.remove(&partition);
+        self.unload_coordinator(&partition);
         let deleted = if let Some(replica) = replica {
             crate::shard::replicas::produce::retire(self, &replica);
             replica.log().delete().await

@@ -439,6 +439,8 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 Reply::OldSegmentsDropped
             }
             Command::StopLogs => Reply::Stopped(stop_logs(&serving).await),
+            Command::HighWatermarks => Reply::HighWatermarks(serving.high_watermarks()),
+            Command::ScrapeGroups(ends) => Reply::Groups(serving.scrape_groups(&ends).await),
             Command::Metrics => {
                 serving.set_gauges();
                 Reply::Metrics(Box::new(serving.metrics.snapshot()))
@@ -463,6 +465,7 @@ async fn start_server(core: &Core, start: ServerStart) {
 }
 
 async fn drain(core: &Core) {
+    core.drain_coordinators();
     let server = core.lifecycle.server.borrow().clone();
     let Some(server) = server else { return };
     let (done, drained) = oneshot();
@@ -472,6 +475,7 @@ async fn drain(core: &Core) {
 
 /// One of several directories that has failed has nothing to say any more.
 async fn stop_logs(core: &Core) -> Result<EntriesByDirectory, ShardError> {
+    core.stop_coordinators();
     let mut entries = EntriesByDirectory::new();
     let mut failure = None;
     for (index, directory) in core.opened_directories() {

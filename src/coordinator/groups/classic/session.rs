@@ -1,0 +1,136 @@
+//! The sessions of classic members: heartbeats, commits, leaving and timeouts.
+
+use kafka_protocol::ResponseError::{
+    self, IllegalGeneration, RebalanceInProgress, UnknownMemberId,
+};
+
+use super::group::{ClassicGroup, State};
+use crate::coordinator::groups::context::Context;
+use crate::protocol::messages::leave_group_request::MemberIdentity;
+use crate::protocol::messages::leave_group_response::MemberResponse;
+use crate::protocol::messages::{
+    HeartbeatRequest, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
+};
+use crate::types::Monotonic;
+
+/// Builds the response from the outcome of each member.
+pub(in crate::coordinator::groups) fn leave_response(
+    request: &LeaveGroupRequest,
+    mut leave: impl FnMut(&MemberIdentity) -> Result<(), ResponseError>,
+) -> LeaveGroupResponse {
+    let members = request.members.iter().map(|member| {
+        MemberResponse::default()
+            .with_member_id(member.member_id.clone())
+            .with_group_instance_id(member.group_instance_id.clone())
+            .with_error_code(leave(member).err().map_or(0, |error| error.code()))
+    });
+    LeaveGroupResponse::default().with_members(members.collect())
+}
+
+impl ClassicGroup {
+    pub(in crate::coordinator::groups) fn heartbeat(
+        &mut self,
+        context: &mut Context<'_>,
+        request: &HeartbeatRequest,
+    ) -> Result<(), ResponseError> {
+        let generation = self.generation;
+        let member = self.member(&request.member_id, request.group_instance_id.as_ref())?;
+        if request.generation_id != generation {
+            return Err(IllegalGeneration);
+        }
+        member.session_deadline = context.deadline(member.session_timeout_ms);
+        match self.state {
+            State::PreparingRebalance => Err(RebalanceInProgress),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a commit comes from a member of this generation. It counts as a heartbeat.
+    pub(in crate::coordinator::groups) fn check_commit(
+        &mut self,
+        context: &mut Context<'_>,
+        request: &OffsetCommitRequest,
+    ) -> Result<(), ResponseError> {
+        let (generation, state) = (self.generation, self.state);
+        let member = self.member(&request.member_id, request.group_instance_id.as_ref())?;
+        if request.generation_id_or_member_epoch != generation {
+            return Err(IllegalGeneration);
+        }
+        if state == State::CompletingRebalance {
+            return Err(RebalanceInProgress);
+        }
+        member.session_deadline = context.deadline(member.session_timeout_ms);
+        Ok(())
+    }
+
+    pub(in crate::coordinator::groups) fn leave(
+        &mut self,
+        context: &mut Context<'_>,
+        request: &LeaveGroupRequest,
+    ) -> LeaveGroupResponse {
+        let member_count = self.members.len();
+        let response = leave_response(request, |member| self.remove_leaving(context, member));
+        match self.members.len() < member_count {
+            true => self.rebalance(context),
+            false => self.complete_join_if_ready(context),
+        }
+        response
+    }
+
+    /// An administrator removes a static member by its instance ID alone.
+    fn remove_leaving(
+        &mut self,
+        context: &mut Context<'_>,
+        leaving: &MemberIdentity,
+    ) -> Result<(), ResponseError> {
+        let instance_id = leaving.group_instance_id.as_ref();
+        let id = match leaving.member_id.is_empty() {
+            true => instance_id.and_then(|id| self.static_members.get(id)),
+            false => Some(&leaving.member_id),
+        };
+        let id = id.cloned().ok_or(UnknownMemberId)?;
+        context.is_resized = true;
+        if self.pending.remove(&id).is_none() {
+            self.member(&id, instance_id)?;
+            self.remove(context, &id, UnknownMemberId);
+        }
+        Ok(())
+    }
+
+    pub(in crate::coordinator::groups) fn resume(&mut self, context: &mut Context<'_>) {
+        for member in self.members.values_mut() {
+            member.session_deadline = context.deadline(member.session_timeout_ms);
+        }
+        let has_no_leader = self.leader.is_none() && !self.members.is_empty();
+        if has_no_leader || self.members.len() > context.settings().classic_group_size_max {
+            self.rebalance(context);
+        }
+    }
+
+    pub(in crate::coordinator::groups) fn on_timer(&mut self, context: &mut Context<'_>) {
+        let (now, pending_count) = (context.now.monotonic, self.pending.len());
+        self.pending.retain(|_, deadline| *deadline > now);
+        context.is_resized |= self.pending.len() < pending_count;
+        for member in self.members.values_mut() {
+            // A member that waits for a response cannot send heartbeats.
+            if member.session_deadline <= now && member.join.or(member.sync).is_some() {
+                member.session_deadline = context.deadline(member.session_timeout_ms.max(1));
+            }
+        }
+        match self.remove_where(context, |member| member.session_deadline <= now) {
+            true => self.rebalance(context),
+            false => self.complete_join_if_ready(context),
+        }
+        if self
+            .phase_deadline
+            .is_some_and(|deadline| context.is_due(deadline))
+        {
+            self.end_phase(context);
+        }
+        let sessions = self.members.values().map(|member| member.session_deadline);
+        let deadlines = sessions
+            .chain(self.pending.values().copied())
+            .chain(self.phase_deadline);
+        context.wake_by(deadlines.min().unwrap_or(Monotonic::MAX));
+    }
+}

@@ -1,0 +1,377 @@
+//! The groups of one partition: routing requests to them, their timers and their memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError::{self, GroupIdNotFound, UnknownMemberId};
+
+use super::context::{Context, Shared, memory_exhausted, own};
+use super::group::{Group, Membership};
+use super::limits::GROUP_SIZE;
+use super::offset_requests;
+use super::offsets::{Committed, Offsets};
+use super::request::{Client, GroupCall, GroupRequest, GroupResponse};
+use super::{classic, consumer};
+use crate::coordinator::machine::{Failure, Now, Output, StateMachine, Token};
+use crate::metadata::{MetadataDelta, MetadataImage};
+use crate::metrics::GroupMetrics;
+use crate::protocol::StrBytes;
+use crate::purgatory::{TimerId, TimingWheel};
+use crate::types::{Monotonic, Offset, TopicIdPartition};
+
+type Out = Output<GroupResponse>;
+
+/// `None` if the response comes from a later step.
+type Handled = Result<Option<GroupResponse>, Failure>;
+
+#[derive(Default)]
+pub(super) struct Entry {
+    pub(super) group: Group,
+    timer: Option<(TimerId, Monotonic)>,
+    members_size: usize,
+    /// The bytes charged to the memory budget.
+    size: usize,
+    rebalance_count: u64,
+}
+
+/// The state machine of one partition of `__consumer_offsets`.
+pub(crate) struct GroupCoordinator {
+    pub(super) groups: BTreeMap<StrBytes, Box<Entry>>,
+    shared: Shared,
+    timers: TimingWheel<StrBytes>,
+    next_expiry_check: Monotonic,
+}
+
+fn done(response: impl Into<GroupResponse>) -> Option<GroupResponse> {
+    Some(response.into())
+}
+
+impl GroupCoordinator {
+    /// Starts with the groups that were loaded from the log.
+    pub(super) fn new(
+        shared: Shared,
+        groups: impl Iterator<Item = (StrBytes, Group)>,
+        now: Now,
+        output: &mut Out,
+    ) -> GroupCoordinator {
+        let mut coordinator = GroupCoordinator {
+            groups: BTreeMap::new(),
+            timers: TimingWheel::new(now.monotonic),
+            next_expiry_check: now.monotonic + shared.settings.offsets_retention_check_interval,
+            shared,
+        };
+        for (group_id, group) in groups {
+            let entry = Entry {
+                group,
+                ..Entry::default()
+            };
+            coordinator.groups.insert(group_id.clone(), Box::new(entry));
+            coordinator.step(now, &group_id, output, |group, context| {
+                group.membership.resume(context);
+                group.delete_stale_offsets(context);
+            });
+        }
+        coordinator
+    }
+
+    /// The estimated memory of all groups in bytes.
+    pub(crate) fn memory_size(&self) -> usize {
+        self.shared.memory.size()
+    }
+
+    /// Returns the metrics of each group. `high_watermarks` has this broker's partitions.
+    pub(crate) fn metrics<'a>(
+        &'a self,
+        high_watermarks: &'a BTreeMap<TopicIdPartition, Offset>,
+    ) -> impl ExactSizeIterator<Item = GroupMetrics> + 'a {
+        self.groups.iter().map(|(group_id, entry)| {
+            let lags = entry.group.offsets.topics().filter_map(|(topic, offsets)| {
+                let topic = self.shared.image.topic_by_name(topic)?;
+                let lags = offsets.iter().filter_map(|(&partition, committed)| {
+                    let topic_id = topic.topic_id;
+                    let end = high_watermarks.get(&TopicIdPartition {
+                        topic_id,
+                        partition,
+                    })?;
+                    (committed.offset >= 0).then(|| (end - committed.offset).max(0))
+                });
+                Some((Arc::clone(&topic.name), lags.sum()))
+            });
+            GroupMetrics {
+                group_id: group_id.to_string(),
+                member_count: entry.group.membership.member_count(),
+                rebalance_count: entry.rebalance_count,
+                lags: lags.collect(),
+            }
+        })
+    }
+
+    /// Runs one step of a group, then updates its timer and its memory. `None` without the group.
+    fn step<T>(
+        &mut self,
+        now: Now,
+        group_id: &StrBytes,
+        output: &mut Out,
+        step: impl FnOnce(&mut Group, &mut Context<'_>) -> T,
+    ) -> Option<T> {
+        let entry = self.groups.get_mut(group_id)?;
+        let mut context = Context {
+            group_id,
+            now,
+            shared: &mut self.shared,
+            output,
+            members_size: entry.members_size,
+            is_resized: false,
+            wake_at: Monotonic::MAX,
+            rebalance_count: 0,
+        };
+        let result = step(&mut entry.group, &mut context);
+        entry.rebalance_count += context.rebalance_count;
+        if context.is_resized {
+            entry.members_size = entry.group.membership.size();
+        }
+        let wake_at = context.wake_at;
+        if wake_at < entry.timer.map_or(Monotonic::MAX, |(_, at)| at) {
+            let id = entry.timer.and_then(|(timer, _)| self.timers.cancel(timer));
+            let id = id.unwrap_or_else(|| own(group_id));
+            entry.timer = Some((self.timers.insert(wake_at, id), wake_at));
+        }
+        let size = group_size(group_id) + entry.members_size + entry.group.offsets.size();
+        self.shared.memory.resize(entry.size, size);
+        entry.size = size;
+        output.allow_split();
+        Some(result)
+    }
+
+    fn remove(&mut self, group_id: &StrBytes) {
+        if let Some(entry) = self.groups.remove(group_id) {
+            self.shared.memory.resize(entry.size, 0);
+            if let Some((timer, _)) = entry.timer {
+                self.timers.cancel(timer);
+            }
+        }
+    }
+
+    /// Checks what does not depend on a group's state.
+    fn validate(&self, request: &GroupRequest) -> Result<(), Failure> {
+        match &request.call {
+            GroupCall::Join(join) => classic::validate_join(&self.shared.settings, join),
+            GroupCall::ConsumerHeartbeat(heartbeat) => {
+                consumer::validate_heartbeat(&self.shared.settings, &request.client, heartbeat)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn dispatch(
+        &mut self,
+        now: Now,
+        token: Token,
+        request: GroupRequest,
+        out: &mut Out,
+    ) -> Handled {
+        self.validate(&request)?;
+        let GroupRequest {
+            group_id,
+            client,
+            call,
+        } = request;
+        if matches!(call, GroupCall::List) {
+            let groups = self.groups.iter();
+            let listed = groups.map(|(id, entry)| entry.group.membership.listed(id));
+            return Ok(done(listed.collect::<Vec<_>>()));
+        }
+        if !self.groups.contains_key(&group_id) {
+            if !creates_group(&call) {
+                return without_group(&group_id, &client, call);
+            }
+            if !self.shared.has_room(now, group_size(&group_id)) {
+                return Err(match call {
+                    GroupCall::CommitOffsets(_) => ResponseError::InvalidCommitOffsetSize.into(),
+                    _ => memory_exhausted(),
+                });
+            }
+            self.groups.insert(own(&group_id), Box::default());
+        }
+        let is_deletion = matches!(call, GroupCall::Delete);
+        let is_commit = matches!(call, GroupCall::CommitOffsets(_));
+        let mut is_unused = false;
+        let handled = self.step(now, &group_id, out, |group, context| {
+            let handled = call_group(group, context, token, &client, call);
+            is_unused = (is_commit || handled.is_err()) && was_never_stored(group);
+            handled
+        });
+        let handled = handled.expect("the group exists");
+        if is_unused || (is_deletion && handled.is_ok()) {
+            self.remove(&group_id);
+        }
+        handled
+    }
+
+    fn group_ids(&self) -> Vec<StrBytes> {
+        self.groups.keys().cloned().collect()
+    }
+
+    /// Deletes expired offsets, and the empty groups that have no offsets left.
+    fn expire_offsets(&mut self, now: Now, output: &mut Out) {
+        for group_id in self.group_ids() {
+            let is_deleted = self.step(now, &group_id, output, |group, context| {
+                group.expire_offsets(context);
+                group.offsets.is_empty() && group.delete(context).is_ok()
+            });
+            if is_deleted == Some(true) {
+                self.remove(&group_id);
+            }
+        }
+    }
+}
+
+fn group_size(group_id: &str) -> usize {
+    // The map and the timer each hold the ID.
+    GROUP_SIZE + 2 * group_id.len()
+}
+
+/// Whether the log has no record of the group, as after a first request that was rejected.
+fn was_never_stored(group: &Group) -> bool {
+    let Membership::Classic(classic) = &group.membership else {
+        return false;
+    };
+    let has_members = !classic.members.is_empty() || !classic.pending.is_empty();
+    !classic.is_stored && !has_members && group.offsets.is_empty()
+}
+
+fn creates_group(call: &GroupCall) -> bool {
+    match call {
+        GroupCall::Join(request) => request.member_id.is_empty(),
+        GroupCall::ConsumerHeartbeat(request) => request.member_epoch == 0,
+        GroupCall::CommitOffsets(request) => request.generation_id_or_member_epoch < 0,
+        _ => false,
+    }
+}
+
+/// Responds to a request for a group that does not exist.
+fn without_group(group_id: &str, client: &Client, call: GroupCall) -> Handled {
+    match call {
+        GroupCall::FetchOffsets(request) => {
+            Ok(done(offset_requests::fetch(&Offsets::default(), request)))
+        }
+        GroupCall::Leave(request) => Ok(done(classic::leave_response(&request, |_| {
+            Err(UnknownMemberId)
+        }))),
+        GroupCall::Join(_) | GroupCall::Sync(_) | GroupCall::Heartbeat(_) => {
+            Err(UnknownMemberId.into())
+        }
+        GroupCall::CommitOffsets(_) if client.api_version < 9 => {
+            Err(ResponseError::IllegalGeneration.into())
+        }
+        GroupCall::ConsumerHeartbeat(request) if request.member_epoch > 0 => {
+            let message = format!("Consumer group {group_id} not found.");
+            Err(Failure::new(GroupIdNotFound, message))
+        }
+        _ => Err(Failure::new(
+            GroupIdNotFound,
+            format!("Group {group_id} not found."),
+        )),
+    }
+}
+
+fn call_group(
+    group: &mut Group,
+    context: &mut Context<'_>,
+    token: Token,
+    client: &Client,
+    call: GroupCall,
+) -> Handled {
+    use Membership::{Classic, Consumer};
+    let membership = &mut group.membership;
+    match (call, &mut *membership) {
+        (GroupCall::Join(request), _) => membership
+            .join(context, token, client, &request)
+            .map(|()| None),
+        (GroupCall::Sync(request), Classic(it)) => it.sync(context, token, &request).map(|()| None),
+        (GroupCall::Sync(request), Consumer(it)) => it.classic_sync(context, &request).map(done),
+        (GroupCall::Heartbeat(request), Classic(it)) => Ok(done(it.heartbeat(context, &request)?)),
+        (GroupCall::Heartbeat(request), Consumer(it)) => {
+            it.classic_heartbeat(context, &request).map(done)
+        }
+        (GroupCall::Leave(request), _) => Ok(done(membership.leave(context, &request))),
+        (GroupCall::ConsumerHeartbeat(request), _) => membership
+            .consumer_heartbeat(context, client, &request)
+            .map(done),
+        (GroupCall::CommitOffsets(request), _) => {
+            group.commit_offsets(context, client, &request).map(done)
+        }
+        (GroupCall::FetchOffsets(request), membership) => {
+            if let Consumer(it) = membership {
+                it.check_fetch(&request)?;
+            }
+            Ok(done(offset_requests::fetch(&group.offsets, request)))
+        }
+        (GroupCall::DeleteOffsets(request), _) => group.delete_offsets(context, &request).map(done),
+        (GroupCall::DescribeClassic, Classic(it)) => Ok(done(it.describe())),
+        (GroupCall::DescribeConsumer, Consumer(it)) => Ok(done(it.describe(context))),
+        (GroupCall::DescribeClassic, Consumer(_)) => {
+            let message = format!("Group {} is not a classic group.", context.group_id);
+            Err(Failure::new(GroupIdNotFound, message))
+        }
+        (GroupCall::DescribeConsumer, Classic(_)) => Err(consumer::not_a_consumer_group(context)),
+        (GroupCall::Delete, _) => group.delete(context).map(done),
+        (GroupCall::List, _) => unreachable!("List concerns no group"),
+    }
+}
+
+impl StateMachine for GroupCoordinator {
+    type Request = GroupRequest;
+    type Response = GroupResponse;
+
+    fn handle(&mut self, now: Now, token: Token, request: GroupRequest, output: &mut Out) {
+        if let Some(outcome) = self.dispatch(now, token, request, output).transpose() {
+            output.respond(token, outcome);
+        }
+    }
+
+    fn on_metadata(
+        &mut self,
+        now: Now,
+        image: Arc<MetadataImage>,
+        delta: &MetadataDelta,
+        output: &mut Out,
+    ) {
+        self.shared.image = image;
+        if !delta.partitions_changed.is_empty() || !delta.topics_deleted.is_empty() {
+            self.shared.topics_version += 1;
+        }
+        let deleted: BTreeSet<&str> = delta.topics_deleted.values().map(|it| &*it.name).collect();
+        if deleted.is_empty() {
+            return;
+        }
+        for group_id in self.group_ids() {
+            self.step(now, &group_id, output, |group, context| {
+                let rule = |topic: &str| deleted.contains(topic).then_some(|_: &Committed| true);
+                group.offsets.delete_where(context, rule);
+            });
+        }
+    }
+
+    fn on_timer(&mut self, now: Now, output: &mut Out) {
+        let mut due = Vec::new();
+        self.timers.advance(now.monotonic, &mut due);
+        for group_id in due {
+            let entry = self.groups.get_mut(&group_id);
+            entry.expect("a deleted group's timer is cancelled").timer = None;
+            self.step(now, &group_id, output, |group, context| {
+                group.membership.on_timer(context);
+            });
+        }
+        if now.monotonic >= self.next_expiry_check {
+            let interval = self.shared.settings.offsets_retention_check_interval;
+            self.next_expiry_check = now.monotonic + interval;
+            self.expire_offsets(now, output);
+        }
+    }
+
+    fn next_deadline(&self) -> Monotonic {
+        let timer = self.timers.next_deadline().unwrap_or(Monotonic::MAX);
+        timer.min(self.next_expiry_check)
+    }
+}

@@ -1,0 +1,180 @@
+//! A group of either type with its offsets, and what the two types have in common.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::ResponseError;
+
+use super::classic::{ClassicGroup, State};
+use super::consumer::ConsumerGroup;
+use super::context::Context;
+use super::offsets::{Committed, Offsets};
+use super::request::Client;
+use crate::coordinator::machine::Failure;
+use crate::protocol::StrBytes;
+use crate::protocol::consumer_protocol::PROTOCOL_TYPE;
+use crate::protocol::messages::list_groups_response::ListedGroup;
+use crate::protocol::messages::{GroupId, OffsetCommitRequest};
+use crate::types::TopicId;
+
+/// A group that only stores offsets is an empty classic group without a protocol type.
+#[derive(Debug)]
+pub(super) enum Membership {
+    Classic(ClassicGroup),
+    Consumer(ConsumerGroup),
+}
+
+impl Default for Membership {
+    fn default() -> Membership {
+        Membership::Classic(ClassicGroup::default())
+    }
+}
+
+#[derive(Default, Debug)]
+pub(super) struct Group {
+    pub(super) membership: Membership,
+    pub(super) offsets: Offsets,
+}
+
+impl Membership {
+    pub(super) fn is_empty(&self) -> bool {
+        match self {
+            Membership::Classic(group) => group.state == State::Empty,
+            Membership::Consumer(group) => group.members.is_empty(),
+        }
+    }
+
+    pub(super) fn member_count(&self) -> usize {
+        match self {
+            Membership::Classic(group) => group.members.len(),
+            Membership::Consumer(group) => group.members.len(),
+        }
+    }
+
+    /// The estimated memory of the members in bytes.
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Membership::Classic(group) => group.size(),
+            Membership::Consumer(group) => group.size(),
+        }
+    }
+
+    /// Whether the members are consumers, and not Connect workers for example.
+    pub(super) fn has_consumers(&self) -> bool {
+        match self {
+            Membership::Classic(group) => &*group.protocol_type == PROTOCOL_TYPE,
+            Membership::Consumer(_) => true,
+        }
+    }
+
+    /// Returns `None` if the members' subscriptions are unknown.
+    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<StrBytes>> {
+        match self {
+            _ if self.is_empty() => Some(BTreeSet::new()),
+            _ if !self.has_consumers() => None,
+            Membership::Classic(group) => group.subscribed_topics(),
+            Membership::Consumer(group) => Some(group.subscribed_topics()),
+        }
+    }
+
+    pub(super) fn check_commit(
+        &mut self,
+        context: &mut Context<'_>,
+        client: &Client,
+        request: &OffsetCommitRequest,
+    ) -> Result<(), Failure> {
+        if request.generation_id_or_member_epoch < 0 && self.is_empty() {
+            return Ok(());
+        }
+        match self {
+            Membership::Classic(group) => Ok(group.check_commit(context, request)?),
+            Membership::Consumer(group) => group.check_commit(client, request),
+        }
+    }
+
+    pub(super) fn listed(&self, group_id: &StrBytes) -> ListedGroup {
+        let (group_type, protocol_type, state) = match self {
+            Membership::Classic(it) => ("classic", it.protocol_type.clone(), it.state.name()),
+            Membership::Consumer(it) => ("consumer", PROTOCOL_TYPE.into(), it.state_name()),
+        };
+        ListedGroup::default()
+            .with_group_id(GroupId(group_id.clone()))
+            .with_group_type(group_type.into())
+            .with_protocol_type(protocol_type)
+            .with_group_state(state.into())
+    }
+
+    /// Starts the timeouts of members that were loaded or converted.
+    pub(super) fn resume(&mut self, context: &mut Context<'_>) {
+        context.is_resized = true;
+        match self {
+            Membership::Classic(group) => group.resume(context),
+            Membership::Consumer(group) => group.resume(context),
+        }
+    }
+
+    pub(super) fn on_timer(&mut self, context: &mut Context<'_>) {
+        match self {
+            Membership::Classic(group) => group.on_timer(context),
+            Membership::Consumer(group) => {
+                let expired = group.expired_members(context);
+                self.remove_consumer_members(context, &expired);
+            }
+        }
+    }
+
+    pub(super) fn write_tombstones(&self, context: &mut Context<'_>) {
+        match self {
+            Membership::Classic(group) => group.write_tombstone(context),
+            Membership::Consumer(group) => group.write_tombstones(context),
+        }
+    }
+}
+
+impl Group {
+    /// Writes the tombstones of an empty group, which the caller then drops.
+    pub(super) fn delete(&mut self, context: &mut Context<'_>) -> Result<(), Failure> {
+        if !self.membership.is_empty() {
+            return Err(ResponseError::NonEmptyGroup.into());
+        }
+        self.offsets
+            .delete_where(context, |_| Some(|_: &Committed| true));
+        self.membership.write_tombstones(context);
+        Ok(())
+    }
+
+    /// Deletes the offsets that have outlived `offsets.retention.minutes` (KIP-211, KIP-496).
+    pub(super) fn expire_offsets(&mut self, context: &mut Context<'_>) {
+        let empty_since = match &self.membership {
+            Membership::Classic(group) if group.protocol_type.is_empty() => -1,
+            Membership::Classic(group) => match group.state {
+                State::Empty => group.state_timestamp,
+                State::Stable => -1,
+                State::PreparingRebalance | State::CompletingRebalance => return,
+            },
+            Membership::Consumer(_) => -1,
+        };
+        let Some(subscribed) = self.membership.subscribed_topics() else {
+            return;
+        };
+        let (now, retention_ms) = (context.now.wall, context.settings().offsets_retention_ms);
+        let has_expired = |committed: &Committed| match committed.expire_timestamp {
+            // A commit to a group that has long been empty gets the full retention time too.
+            -1 => now.saturating_sub(committed.commit_timestamp.max(empty_since)) >= retention_ms,
+            expire_timestamp => now >= expire_timestamp,
+        };
+        let rule = |topic: &str| (!subscribed.contains(topic.as_bytes())).then_some(&has_expired);
+        self.offsets.delete_where(context, rule);
+    }
+
+    /// Deletes the offsets of topics that no longer exist. The broker may have stopped between a
+    /// topic's deletion and the tombstones, and the topic may have been created again since.
+    pub(super) fn delete_stale_offsets(&mut self, context: &mut Context<'_>) {
+        let image = context.shared.image.clone();
+        self.offsets.delete_where(context, |topic| {
+            let current = image.topic_by_name(topic).map(|topic| topic.topic_id);
+            Some(move |committed: &Committed| {
+                current.is_none_or(|id| ![id, TopicId::ZERO].contains(&committed.topic_id))
+            })
+        });
+    }
+}

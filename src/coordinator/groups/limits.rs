@@ -1,0 +1,34 @@
+//! Fixed limits of groups, and the estimates by which their memory is counted.
+
+/// The bytes that the members of one group may take. A group is stored as one batch.
+pub(super) const MEMBERS_SIZE_MAX: usize = 32 << 20;
+
+/// The protocols that one classic member may offer.
+pub(super) const PROTOCOLS_MAX: usize = 64;
+
+/// The bytes of records that one OffsetCommit request may write.
+pub(super) const COMMIT_SIZE_MAX: usize = 8 << 20;
+
+/// The bytes of a compiled regular expression, which bound the time to match one topic name.
+pub(super) const REGEX_SIZE_MAX: usize = 64 << 10;
+
+/// The bytes of a string in a record, which has a 16-bit length.
+pub(super) const STRING_SIZE_MAX: usize = i16::MAX as usize;
+
+/// The estimated memory of a group, without its members and offsets.
+pub(super) const GROUP_SIZE: usize = 2048;
+
+/// The estimated memory of a member, without its strings, metadata and partitions.
+pub(super) const MEMBER_SIZE: usize = 1536;
+
+/// The estimated overhead of a string or byte array in a collection.
+pub(super) const STRING_SIZE: usize = 96;
+
+/// The estimated memory of a partition in an assignment.
+pub(super) const PARTITION_SIZE: usize = 64;
+
+/// The estimated memory of a group's offsets of one topic, without the name and the offsets.
+pub(super) const TOPIC_OFFSETS_SIZE: usize = 1024;
+
+/// The estimated memory of a committed offset, without its metadata.
+pub(super) const OFFSET_SIZE: usize = 160;

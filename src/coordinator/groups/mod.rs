@@ -1,0 +1,30 @@
+//! The group coordinator: the groups and offsets of one partition of `__consumer_offsets`.
+//!
+//! It implements the classic protocol and the consumer protocol of KIP-848, and writes Kafka's
+//! record formats. `docs/groups.md` describes its behaviour and limits.
+//!
+//! # Non-obvious
+//! - The strings and bytes of a request are slices of its frame. State keeps copies (`own`), or it
+//!   would keep whole frames in memory.
+//! - Each group has one timer, set to its earliest deadline. A heartbeat only moves a member's
+//!   deadline; when the timer fires early, the group looks at its members and sets it again.
+
+mod classic;
+mod consumer;
+mod context;
+mod coordinator;
+mod group;
+mod limits;
+mod loader;
+mod migration;
+mod offset_requests;
+mod offsets;
+mod records;
+mod request;
+
+pub(crate) use coordinator::GroupCoordinator;
+pub(crate) use loader::GroupLoader;
+pub(crate) use request::{Client, GroupCall, GroupRequest, GroupResponse};
+
+#[cfg(test)]
+mod tests;

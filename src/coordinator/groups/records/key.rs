@@ -1,0 +1,78 @@
+//! The keys of group records.
+
+use super::wire::{Reader, Writer};
+use crate::coordinator::machine::{Record, Unreadable};
+
+/// What a record of a group describes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::coordinator::groups) enum Subject<'a> {
+    /// A topic and a partition.
+    Offset(&'a str, i32),
+    ClassicGroup,
+    GroupEpoch,
+    /// Written by Kafka 4.0 and earlier. Ringlog only deletes it.
+    PartitionMetadata,
+    MemberMetadata(&'a str),
+    TargetEpoch,
+    TargetAssignment(&'a str),
+    CurrentAssignment(&'a str),
+    Regex(&'a str),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::coordinator::groups) struct Key<'a> {
+    pub(in crate::coordinator::groups) group_id: &'a str,
+    pub(in crate::coordinator::groups) subject: Subject<'a>,
+}
+
+impl<'a> Subject<'a> {
+    pub(super) fn record(self, group_id: &str, value: Option<Writer>) -> Record {
+        let (record_type, name) = match self {
+            Subject::Offset(topic, _) => (1, Some(topic)),
+            Subject::ClassicGroup => (2, None),
+            Subject::GroupEpoch => (3, None),
+            Subject::PartitionMetadata => (4, None),
+            Subject::MemberMetadata(member_id) => (5, Some(member_id)),
+            Subject::TargetEpoch => (6, None),
+            Subject::TargetAssignment(member_id) => (7, Some(member_id)),
+            Subject::CurrentAssignment(member_id) => (8, Some(member_id)),
+            Subject::Regex(regex) => (16, Some(regex)),
+        };
+        let mut key = Writer::new(record_type, false);
+        key.string(group_id);
+        if let Some(name) = name {
+            key.string(name);
+        }
+        if let Subject::Offset(_, partition) = self {
+            key.i32(partition);
+        }
+        Record {
+            key: key.finish(),
+            value: value.map(Writer::finish),
+        }
+    }
+
+    pub(in crate::coordinator::groups) fn tombstone(self, group_id: &str) -> Record {
+        self.record(group_id, None)
+    }
+}
+
+impl<'a> Key<'a> {
+    pub(in crate::coordinator::groups) fn decode(bytes: &'a [u8]) -> Result<Key<'a>, Unreadable> {
+        let (mut reader, record_type) = Reader::key(bytes)?;
+        let group_id = reader.str()?;
+        let subject = match record_type {
+            0 | 1 => Subject::Offset(reader.str()?, reader.i32()?),
+            2 => Subject::ClassicGroup,
+            3 => Subject::GroupEpoch,
+            4 => Subject::PartitionMetadata,
+            5 => Subject::MemberMetadata(reader.str()?),
+            6 => Subject::TargetEpoch,
+            7 => Subject::TargetAssignment(reader.str()?),
+            8 => Subject::CurrentAssignment(reader.str()?),
+            16 => Subject::Regex(reader.str()?),
+            _ => return Err(Unreadable("the record type is not supported")),
+        };
+        Ok(Key { group_id, subject })
+    }
+}

@@ -1,0 +1,221 @@
+//! The field encodings of coordinator records, which are those of the Kafka protocol.
+
+use bytes::Bytes;
+
+use crate::coordinator::groups::context::own;
+use crate::coordinator::groups::limits::STRING_SIZE_MAX;
+use crate::coordinator::machine::Unreadable;
+use crate::protocol::StrBytes;
+
+const TRUNCATED: Unreadable = Unreadable("the record is truncated");
+
+pub(super) struct Writer {
+    bytes: Vec<u8>,
+    is_flexible: bool,
+}
+
+impl Writer {
+    /// Starts a key or value with its type or version.
+    pub(super) fn new(prefix: i16, is_flexible: bool) -> Writer {
+        let bytes = Vec::with_capacity(64);
+        let mut writer = Writer { bytes, is_flexible };
+        writer.raw(&prefix.to_be_bytes());
+        writer
+    }
+
+    pub(super) fn finish(self) -> Vec<u8> {
+        self.bytes
+    }
+
+    pub(super) fn raw(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    pub(super) fn i32(&mut self, value: i32) {
+        self.raw(&value.to_be_bytes());
+    }
+
+    pub(super) fn i64(&mut self, value: i64) {
+        self.raw(&value.to_be_bytes());
+    }
+
+    fn varint(&mut self, mut value: usize) {
+        while value >= 0x80 {
+            self.bytes.push(value as u8 | 0x80);
+            value >>= 7;
+        }
+        self.bytes.push(value as u8);
+    }
+
+    /// Writes the length of an array or byte string.
+    pub(super) fn length(&mut self, length: usize) {
+        match self.is_flexible {
+            true => self.varint(length + 1),
+            false => self.i32(i32::try_from(length).expect("groups are smaller than 2 GiB")),
+        }
+    }
+
+    pub(super) fn string(&mut self, text: &str) {
+        assert!(
+            text.len() <= STRING_SIZE_MAX,
+            "requests have no longer strings"
+        );
+        match self.is_flexible {
+            true => self.varint(text.len() + 1),
+            false => self.raw(&(text.len() as i16).to_be_bytes()),
+        }
+        self.raw(text.as_bytes());
+    }
+
+    pub(super) fn nullable_string(&mut self, text: Option<&str>) {
+        match text {
+            Some(text) => self.string(text),
+            None if self.is_flexible => self.varint(0),
+            None => self.raw(&(-1i16).to_be_bytes()),
+        }
+    }
+
+    pub(super) fn bytes(&mut self, bytes: &[u8]) {
+        self.length(bytes.len());
+        self.raw(bytes);
+    }
+
+    pub(super) fn strings(&mut self, texts: &[StrBytes]) {
+        self.length(texts.len());
+        texts.iter().for_each(|text| self.string(text));
+    }
+
+    /// Ends a structure that has no tagged fields.
+    pub(super) fn end(&mut self) {
+        if self.is_flexible {
+            self.varint(0);
+        }
+    }
+
+    /// Ends a flexible structure with one tagged field, whose tag is 0.
+    pub(super) fn end_with_tag(&mut self, write: impl FnOnce(&mut Writer)) {
+        let mut field = Writer {
+            bytes: Vec::new(),
+            is_flexible: true,
+        };
+        write(&mut field);
+        self.raw(&[1, 0]);
+        self.varint(field.bytes.len());
+        self.raw(&field.bytes);
+    }
+}
+
+/// Reads fields. It allocates nothing for a length before the bytes behind it are there.
+pub(super) struct Reader<'a> {
+    rest: &'a [u8],
+    is_flexible: bool,
+}
+
+impl<'a> Reader<'a> {
+    /// Returns a reader for a key, and the record type.
+    pub(super) fn key(bytes: &'a [u8]) -> Result<(Reader<'a>, i16), Unreadable> {
+        let mut reader = Reader {
+            rest: bytes,
+            is_flexible: false,
+        };
+        let prefix = i16::from_be_bytes(reader.raw()?);
+        Ok((reader, prefix))
+    }
+
+    /// Returns a reader for a value, and its version. Only `latest` is flexible.
+    pub(super) fn value(bytes: &'a [u8], latest: i16) -> Result<(Reader<'a>, i16), Unreadable> {
+        let (mut reader, version) = Reader::key(bytes)?;
+        reader.is_flexible = version == latest;
+        match (0..=latest).contains(&version) {
+            true => Ok((reader, version)),
+            false => Err(Unreadable("the value has an unknown version")),
+        }
+    }
+
+    fn take(&mut self, size: usize) -> Result<&'a [u8], Unreadable> {
+        self.rest.split_off(..size).ok_or(TRUNCATED)
+    }
+
+    pub(super) fn raw<const N: usize>(&mut self) -> Result<[u8; N], Unreadable> {
+        self.take(N)?.try_into().map_err(|_| TRUNCATED)
+    }
+
+    pub(super) fn i32(&mut self) -> Result<i32, Unreadable> {
+        self.raw().map(i32::from_be_bytes)
+    }
+
+    pub(super) fn i64(&mut self) -> Result<i64, Unreadable> {
+        self.raw().map(i64::from_be_bytes)
+    }
+
+    fn varint(&mut self) -> Result<usize, Unreadable> {
+        let mut value = 0;
+        for shift in (0..35).step_by(7) {
+            let [byte] = self.raw()?;
+            value |= usize::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok(value);
+            }
+        }
+        Err(Unreadable("a length is too long"))
+    }
+
+    fn length(&mut self) -> Result<usize, Unreadable> {
+        let length = match self.is_flexible {
+            true => self.varint()?.checked_sub(1),
+            false => usize::try_from(self.i32()?).ok(),
+        };
+        length.ok_or(Unreadable("an array is null"))
+    }
+
+    pub(super) fn nullable_str(&mut self) -> Result<Option<&'a str>, Unreadable> {
+        let length = match self.is_flexible {
+            true => self.varint()?.checked_sub(1),
+            false => usize::try_from(i16::from_be_bytes(self.raw()?)).ok(),
+        };
+        let Some(length) = length else {
+            return Ok(None);
+        };
+        let text = std::str::from_utf8(self.take(length)?).ok();
+        let text = text.filter(|text| text.len() <= STRING_SIZE_MAX);
+        text.map(Some).ok_or(Unreadable("a string is invalid"))
+    }
+
+    pub(super) fn str(&mut self) -> Result<&'a str, Unreadable> {
+        self.nullable_str()?.ok_or(Unreadable("a string is null"))
+    }
+
+    pub(super) fn string(&mut self) -> Result<StrBytes, Unreadable> {
+        self.str().map(own)
+    }
+
+    pub(super) fn nullable_string(&mut self) -> Result<Option<StrBytes>, Unreadable> {
+        Ok(self.nullable_str()?.map(own))
+    }
+
+    pub(super) fn bytes(&mut self) -> Result<Bytes, Unreadable> {
+        let length = self.length()?;
+        self.take(length).map(Bytes::copy_from_slice)
+    }
+
+    pub(super) fn array<T>(
+        &mut self,
+        mut element: impl FnMut(&mut Self) -> Result<T, Unreadable>,
+    ) -> Result<Vec<T>, Unreadable> {
+        (0..self.length()?).map(|_| element(self)).collect()
+    }
+
+    /// Ends a structure, and returns a reader for its field with tag 0 if it has one.
+    pub(super) fn end(&mut self) -> Result<Option<Reader<'a>>, Unreadable> {
+        let mut first = None;
+        let count = if self.is_flexible { self.varint()? } else { 0 };
+        for _ in 0..count {
+            let (tag, size) = (self.varint()?, self.varint()?);
+            let (rest, is_flexible) = (self.take(size)?, true);
+            if tag == 0 {
+                first = Some(Reader { rest, is_flexible });
+            }
+        }
+        Ok(first)
+    }
+}

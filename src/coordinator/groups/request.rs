@@ -1,0 +1,103 @@
+//! The requests and responses of the group coordinator. Each concerns one group, except `List`.
+
+use std::net::IpAddr;
+
+use crate::protocol::StrBytes;
+use crate::protocol::messages::list_groups_response::ListedGroup;
+use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use crate::protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
+use crate::protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    SyncGroupRequest, SyncGroupResponse, consumer_group_describe_response,
+    describe_groups_response,
+};
+
+/// Who sent a request, and in which version of its API.
+#[derive(Clone, Debug)]
+pub(crate) struct Client {
+    pub(crate) id: StrBytes,
+    pub(crate) ip: IpAddr,
+    pub(crate) api_version: i16,
+}
+
+impl Client {
+    /// The address in Java's notation, which Kafka's tools show.
+    pub(super) fn host(&self) -> StrBytes {
+        StrBytes::from_string(format!("/{}", self.ip))
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct GroupRequest {
+    pub(crate) group_id: StrBytes,
+    pub(crate) client: Client,
+    pub(crate) call: GroupCall,
+}
+
+#[derive(Debug)]
+pub(crate) enum GroupCall {
+    Join(JoinGroupRequest),
+    Sync(SyncGroupRequest),
+    Heartbeat(HeartbeatRequest),
+    /// With `members` filled in every version.
+    Leave(LeaveGroupRequest),
+    ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
+    CommitOffsets(OffsetCommitRequest),
+    FetchOffsets(OffsetFetchRequestGroup),
+    DeleteOffsets(OffsetDeleteRequest),
+    DescribeClassic,
+    DescribeConsumer,
+    Delete,
+    /// Lists all groups of the coordinator; the group ID is ignored.
+    List,
+}
+
+impl GroupCall {
+    /// Whether the response can wait for other members, up to the rebalance timeout.
+    pub(crate) fn waits_for_members(&self) -> bool {
+        matches!(self, GroupCall::Join(_) | GroupCall::Sync(_))
+    }
+}
+
+macro_rules! responses {
+    ($($variant:ident($body:ty),)*) => {
+        /// A successful response. It converts from and to the type of its body.
+        #[derive(Debug)]
+        pub(crate) enum GroupResponse {
+            $($variant($body),)*
+        }
+
+        $(impl From<$body> for GroupResponse {
+            fn from(body: $body) -> GroupResponse {
+                GroupResponse::$variant(body)
+            }
+        }
+
+        impl TryFrom<GroupResponse> for $body {
+            type Error = Box<GroupResponse>;
+
+            fn try_from(response: GroupResponse) -> Result<$body, Self::Error> {
+                match response {
+                    GroupResponse::$variant(body) => Ok(body),
+                    other => Err(Box::new(other)),
+                }
+            }
+        })*
+    };
+}
+
+responses! {
+    Done(()),
+    Join(JoinGroupResponse),
+    Sync(SyncGroupResponse),
+    Leave(LeaveGroupResponse),
+    ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
+    CommitOffsets(OffsetCommitResponse),
+    FetchOffsets(Vec<OffsetFetchResponseTopics>),
+    DeleteOffsets(OffsetDeleteResponse),
+    DescribeClassic(describe_groups_response::DescribedGroup),
+    DescribeConsumer(consumer_group_describe_response::DescribedGroup),
+    List(Vec<ListedGroup>),
+}

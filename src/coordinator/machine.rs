@@ -1,0 +1,152 @@
+//! What a coordinator's state machine and its loader implement.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+
+use crate::metadata::{MetadataDelta, MetadataImage};
+use crate::types::{Monotonic, Offset, ProducerId, Timestamp};
+
+/// Identifies a request until its response. Each token gets exactly one response.
+pub(crate) type Token = u64;
+
+/// Both clocks, read by the driver.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Now {
+    pub(crate) monotonic: Monotonic,
+    pub(crate) wall: Timestamp,
+}
+
+/// Why a whole request failed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Failure {
+    pub(crate) error: ResponseError,
+    /// For the APIs whose responses carry a message.
+    pub(crate) message: Option<String>,
+}
+
+impl Failure {
+    pub(crate) fn new(error: ResponseError, message: impl Into<String>) -> Failure {
+        Failure {
+            error,
+            message: Some(message.into()),
+        }
+    }
+}
+
+impl From<ResponseError> for Failure {
+    fn from(error: ResponseError) -> Failure {
+        Failure {
+            error,
+            message: None,
+        }
+    }
+}
+
+/// A record of a coordinator's log. Without a value it is a tombstone.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Record {
+    pub(crate) key: Vec<u8>,
+    pub(crate) value: Option<Vec<u8>>,
+}
+
+impl Record {
+    pub(crate) fn size(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, Vec::len)
+    }
+}
+
+/// The result of one step of a state machine.
+#[derive(Debug)]
+pub(crate) struct Output<R> {
+    /// Appended atomically, in one batch, unless they are large and `split_points` divides them.
+    pub(super) records: Vec<Record>,
+    /// Ascending indexes into `records` at which a new batch may begin.
+    pub(super) split_points: Vec<usize>,
+    pub(super) responses: Vec<(Token, Result<R, Failure>)>,
+}
+
+impl<R> Default for Output<R> {
+    fn default() -> Self {
+        Output {
+            records: Vec::new(),
+            split_points: Vec::new(),
+            responses: Vec::new(),
+        }
+    }
+}
+
+impl<R> Output<R> {
+    pub(crate) fn write(&mut self, record: Record) {
+        self.records.push(record);
+    }
+
+    /// States that the records written so far leave a consistent state without the later ones.
+    pub(crate) fn allow_split(&mut self) {
+        self.split_points.push(self.records.len());
+    }
+
+    pub(crate) fn respond(&mut self, token: Token, response: Result<R, Failure>) {
+        self.responses.push((token, response));
+    }
+}
+
+/// The state of one partition of an internal topic.
+pub(crate) trait StateMachine {
+    type Request;
+    type Response;
+
+    /// Handles a request. The response may come from a later step.
+    fn handle(
+        &mut self,
+        now: Now,
+        token: Token,
+        request: Self::Request,
+        output: &mut Output<Self::Response>,
+    );
+
+    fn on_metadata(
+        &mut self,
+        now: Now,
+        image: Arc<MetadataImage>,
+        delta: &MetadataDelta,
+        output: &mut Output<Self::Response>,
+    );
+
+    /// Runs the timers that are due. Early calls do nothing.
+    fn on_timer(&mut self, now: Now, output: &mut Output<Self::Response>);
+
+    fn next_deadline(&self) -> Monotonic;
+}
+
+/// A record that a loader cannot parse.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Unreadable(pub(crate) &'static str);
+
+/// A record read from a coordinator's log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoredRecord<'a> {
+    pub(crate) offset: Offset,
+    /// The producer, if the record belongs to a transaction.
+    pub(crate) transaction: Option<ProducerId>,
+    pub(crate) key: &'a [u8],
+    pub(crate) value: Option<&'a [u8]>,
+}
+
+/// Rebuilds a state machine from its log. Compaction may have removed any superseded record, so a
+/// loader must not depend on the order of records with different keys.
+pub(crate) trait Loader {
+    type Machine: StateMachine;
+
+    fn replay(&mut self, record: StoredRecord<'_>) -> Result<(), Unreadable>;
+
+    fn end_transaction(&mut self, producer_id: ProducerId, is_commit: bool);
+
+    fn finish(
+        self,
+        now: Now,
+        image: Arc<MetadataImage>,
+        output: &mut Output<<Self::Machine as StateMachine>::Response>,
+    ) -> Self::Machine;
+}

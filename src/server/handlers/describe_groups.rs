@@ -1,0 +1,51 @@
+//! DescribeGroups (15), versions 0-6: returns the state and members of classic groups.
+//!
+//! An unknown group or a KIP-848 group has the state `Dead`, and from v6 GROUP_ID_NOT_FOUND.
+
+use kafka_protocol::ResponseError;
+
+use super::group_access::message_of;
+use crate::coordinator::Failure;
+use crate::coordinator::groups::GroupCall;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::describe_groups_response::DescribedGroup;
+use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+/// The first version that reports a missing group as an error (KIP-1043).
+const NOT_FOUND_VERSION_MIN: i16 = 6;
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: DescribeGroupsRequest = call.decode(body)?;
+    Ok(Box::pin(async move {
+        let mut groups = Vec::with_capacity(request.groups.len());
+        for id in request.groups {
+            let asked = call.ask_group(
+                Operation::Describe,
+                id.0.clone(),
+                GroupCall::DescribeClassic,
+            );
+            let described = asked.await.and_then(|group| call.admit(group));
+            let mut group = described.unwrap_or_else(|failure| failed(&call, failure));
+            if request.include_authorized_operations && group.error_code == 0 {
+                group.authorized_operations = call.authorized_operations(Resource::Group(&id));
+            }
+            groups.push(group.with_group_id(id));
+        }
+        call.finish(&DescribeGroupsResponse::default().with_groups(groups))
+    }))
+}
+
+fn failed(call: &Call, failure: Failure) -> DescribedGroup {
+    if failure.error != ResponseError::GroupIdNotFound {
+        return DescribedGroup::default().with_error_code(call.code_of(&failure));
+    }
+    let dead = DescribedGroup::default().with_group_state("Dead".into());
+    match call.header.api_version >= NOT_FOUND_VERSION_MIN {
+        true => dead
+            .with_error_code(call.code_of(&failure))
+            .with_error_message(message_of(failure)),
+        false => dead,
+    }
+}

@@ -1,0 +1,109 @@
+//! What the group handlers share: authorization, the call to the coordinator and response limits.
+
+use std::future::Future;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::Encodable;
+
+use crate::coordinator::Failure;
+use crate::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse};
+use crate::protocol::StrBytes;
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::Call;
+use crate::types::TopicIdPartition;
+
+/// The largest part of a response that one group may take, in bytes.
+const GROUP_RESPONSE_SIZE_MAX: usize = 100 << 20;
+
+/// Messages quote the request, and must fit a protocol string.
+const MESSAGE_SIZE_MAX: usize = 4096;
+
+pub(super) fn message_of(failure: Failure) -> Option<StrBytes> {
+    let mut message = failure.message?;
+    message.truncate(message.floor_char_boundary(MESSAGE_SIZE_MAX));
+    Some(StrBytes::from_string(message))
+}
+
+impl Call {
+    /// Authorizes `operation` on a group and sends the call to its coordinator. It is on its way,
+    /// in order, when this returns. `T` is the body of the call's response.
+    pub(super) fn ask_group<T: TryFrom<GroupResponse>>(
+        &self,
+        operation: Operation,
+        group_id: StrBytes,
+        call: GroupCall,
+    ) -> impl Future<Output = Result<T, Failure>> + use<T> {
+        let is_of_member = matches!(
+            call,
+            GroupCall::Join(_) | GroupCall::Sync(_) | GroupCall::Heartbeat(_) | GroupCall::Leave(_)
+        );
+        let needs_id = is_of_member || matches!(call, GroupCall::DeleteOffsets(_));
+        let asked = if !self.is_authorized(operation, Resource::Group(&group_id)) {
+            Err(ResponseError::GroupAuthorizationFailed)
+        } else if needs_id && group_id.is_empty() {
+            Err(ResponseError::InvalidGroupId)
+        } else {
+            let partition = self.node.shard.group_partition(&group_id);
+            Ok(self.ask_coordinator(partition, group_id, call))
+        };
+        async move { asked?.await }
+    }
+
+    pub(super) fn ask_coordinator<T: TryFrom<GroupResponse>>(
+        &self,
+        partition: Option<TopicIdPartition>,
+        group_id: StrBytes,
+        call: GroupCall,
+    ) -> impl Future<Output = Result<T, Failure>> + use<T> {
+        let client = Client {
+            id: self.header.client_id.clone().unwrap_or_default(),
+            ip: self.peer_ip(),
+            api_version: self.header.api_version,
+        };
+        let request = GroupRequest {
+            group_id,
+            client,
+            call,
+        };
+        let asked = self.node.shard.ask_group_coordinator(partition, request);
+        async move {
+            let body = T::try_from(asked.await?).ok();
+            Ok(body.expect("the response has the type of its call"))
+        }
+    }
+
+    /// Releases the request's memory before a wait for other members, which can take minutes. The
+    /// handler must hold no other slice of the frame.
+    pub(super) fn release_frame(&mut self) {
+        self.header.client_id = None;
+        self.charge.answered(0);
+    }
+
+    /// Takes the memory to encode one group's part of the response. It fails with an error that
+    /// clients retry if other responses hold that memory.
+    pub(super) fn admit<T: Encodable>(&self, part: T) -> Result<T, Failure> {
+        let size = part.compute_size(self.header.api_version).unwrap_or(0);
+        if size > GROUP_RESPONSE_SIZE_MAX {
+            return Err(ResponseError::MessageTooLarge.into());
+        }
+        // One large group must fit however small the budget is.
+        match self.has_room_for(1, size.min(self.node.decoded_memory.capacity() / 2)) {
+            true => Ok(part),
+            false => Err(ResponseError::CoordinatorLoadInProgress.into()),
+        }
+    }
+
+    /// Counts an error code of the response, and returns it.
+    pub(super) fn counted(&self, code: i16) -> i16 {
+        if code != 0 {
+            let api_key = self.header.api_key.code();
+            self.node.shard.metrics().count_error_code(api_key, code);
+        }
+        code
+    }
+
+    /// Counts a failure, and returns its error code.
+    pub(super) fn code_of(&self, failure: &Failure) -> i16 {
+        self.counted(failure.error.code())
+    }
+}

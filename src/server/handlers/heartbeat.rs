@@ -1,0 +1,23 @@
+//! Heartbeat (12), versions 0-4: extends a classic member's session, and tells it when to rejoin.
+//!
+//! As in Kafka, it succeeds while the coordinator is loading.
+
+use kafka_protocol::ResponseError;
+
+use crate::coordinator::groups::GroupCall;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+use crate::server::authorization::Operation;
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: HeartbeatRequest = call.decode(body)?;
+    let group_id = request.group_id.0.clone();
+    let asked = call.ask_group::<()>(Operation::Read, group_id, GroupCall::Heartbeat(request));
+    Ok(Box::pin(async move {
+        let failure = asked.await.err();
+        let failure = failure.filter(|it| it.error != ResponseError::CoordinatorLoadInProgress);
+        let code = failure.map_or(0, |failure| call.code_of(&failure));
+        call.finish(&HeartbeatResponse::default().with_error_code(code))
+    }))
+}

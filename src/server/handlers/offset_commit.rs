@@ -1,0 +1,118 @@
+//! OffsetCommit (8), versions 2-9: stores a group's offsets, and responds after they are committed
+//! to `__consumer_offsets` in that topic's durability mode.
+//!
+//! The offsets of one request are stored atomically. A request of more than 8 MiB of records, and a
+//! new offset beyond `group.coordinator.memory.bytes`, get INVALID_COMMIT_OFFSET_SIZE.
+
+use kafka_protocol::ResponseError;
+
+use crate::coordinator::groups::GroupCall;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use crate::protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let mut request: OffsetCommitRequest = call.decode(body)?;
+    let group_id = request.group_id.0.clone();
+    let mut rejected = Vec::new();
+    if call.is_authorized(Operation::Read, Resource::Group(&group_id)) {
+        request
+            .topics
+            .retain_mut(|topic| keep_known(&call, topic, &mut rejected));
+        if request.topics.is_empty() {
+            return call.reply_now(&counted(&call, rejected));
+        }
+    }
+    let accepted = request
+        .topics
+        .iter()
+        .map(|topic| with_error(topic, 0, |_| true));
+    let mut accepted: Vec<_> = accepted.collect();
+    let asked = call.ask_group(Operation::Read, group_id, GroupCall::CommitOffsets(request));
+    Ok(Box::pin(async move {
+        match asked.await {
+            Ok(OffsetCommitResponse { topics, .. }) => accepted = topics,
+            Err(failure) => {
+                let partitions = accepted.iter_mut().flat_map(|topic| &mut topic.partitions);
+                partitions.for_each(|partition| partition.error_code = failure.error.code());
+            }
+        }
+        call.finish(&counted(&call, merge(rejected, accepted)))
+    }))
+}
+
+/// Moves the partitions that are denied or unknown to `rejected`. Returns whether any are left.
+fn keep_known(
+    call: &Call,
+    topic: &mut OffsetCommitRequestTopic,
+    rejected: &mut Vec<OffsetCommitResponseTopic>,
+) -> bool {
+    let (error, count) = match call.is_authorized(Operation::Read, Resource::Topic(&topic.name)) {
+        false => (ResponseError::TopicAuthorizationFailed, 0),
+        true => {
+            let view = call.node.shard.topic_by_name(&topic.name);
+            (
+                ResponseError::UnknownTopicOrPartition,
+                view.map_or(0, |it| it.partition_count),
+            )
+        }
+    };
+    let unknown = with_error(topic, error.code(), |index| !(0..count).contains(&index));
+    if !unknown.partitions.is_empty() {
+        topic
+            .partitions
+            .retain(|partition| (0..count).contains(&partition.partition_index));
+        rejected.push(unknown);
+    }
+    !topic.partitions.is_empty()
+}
+
+fn with_error(
+    topic: &OffsetCommitRequestTopic,
+    code: i16,
+    is_included: impl Fn(i32) -> bool,
+) -> OffsetCommitResponseTopic {
+    let indexes = topic
+        .partitions
+        .iter()
+        .map(|partition| partition.partition_index);
+    let partitions = indexes.filter(|&index| is_included(index)).map(|index| {
+        OffsetCommitResponsePartition::default()
+            .with_partition_index(index)
+            .with_error_code(code)
+    });
+    OffsetCommitResponseTopic::default()
+        .with_name(topic.name.clone())
+        .with_partitions(partitions.collect())
+}
+
+/// Lists the rejected partitions first, as Kafka does, and each of their topics once.
+fn merge(
+    mut topics: Vec<OffsetCommitResponseTopic>,
+    accepted: Vec<OffsetCommitResponseTopic>,
+) -> Vec<OffsetCommitResponseTopic> {
+    let names = topics
+        .iter()
+        .enumerate()
+        .map(|(at, topic)| (topic.name.clone(), at));
+    let positions: std::collections::BTreeMap<_, _> = names.collect();
+    for topic in accepted {
+        match positions.get(&topic.name) {
+            Some(&at) => topics[at].partitions.extend(topic.partitions),
+            None => topics.push(topic),
+        }
+    }
+    topics
+}
+
+fn counted(call: &Call, topics: Vec<OffsetCommitResponseTopic>) -> OffsetCommitResponse {
+    for partition in topics.iter().flat_map(|topic| &topic.partitions) {
+        call.counted(partition.error_code);
+    }
+    OffsetCommitResponse::default().with_topics(topics)
+}

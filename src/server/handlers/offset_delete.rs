@@ -1,0 +1,53 @@
+//! OffsetDelete (47), version 0: deletes a group's offsets of topics to which no member subscribes
+//! (KIP-496).
+
+use kafka_protocol::ResponseError;
+
+use crate::coordinator::groups::GroupCall;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
+use crate::protocol::messages::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
+use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let mut request: OffsetDeleteRequest = call.decode(body)?;
+    let is_allowed = |name: &str| call.is_authorized(Operation::Read, Resource::Topic(name));
+    let topics = request
+        .topics
+        .extract_if(.., |topic| !is_allowed(&topic.name));
+    let denied: Vec<_> = topics.map(deny).collect();
+    let group_id = request.group_id.0.clone();
+    let asked = call.ask_group(
+        Operation::Delete,
+        group_id,
+        GroupCall::DeleteOffsets(request),
+    );
+    Ok(Box::pin(async move {
+        let response = match asked.await {
+            Ok(OffsetDeleteResponse { mut topics, .. }) => {
+                topics.extend(denied);
+                for partition in topics.iter().flat_map(|topic| &topic.partitions) {
+                    call.counted(partition.error_code);
+                }
+                OffsetDeleteResponse::default().with_topics(topics)
+            }
+            Err(failure) => OffsetDeleteResponse::default().with_error_code(call.code_of(&failure)),
+        };
+        call.finish(&response)
+    }))
+}
+
+fn deny(topic: OffsetDeleteRequestTopic) -> OffsetDeleteResponseTopic {
+    let partitions = topic.partitions.iter().map(|partition| {
+        OffsetDeleteResponsePartition::default()
+            .with_partition_index(partition.partition_index)
+            .with_error_code(ResponseError::TopicAuthorizationFailed.code())
+    });
+    OffsetDeleteResponseTopic::default()
+        .with_partitions(partitions.collect())
+        .with_name(topic.name)
+}

@@ -1,0 +1,130 @@
+//! OffsetFetch (9), versions 1-9: returns committed offsets, and -1 where there is none.
+//!
+//! From v2, a request without topics returns all offsets of the group; from v8, it can name several
+//! groups (KIP-709). `require_stable` has no effect, because there are no transactions.
+
+use kafka_protocol::ResponseError;
+
+use crate::coordinator::Failure;
+use crate::coordinator::groups::GroupCall;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use crate::protocol::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use crate::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+const GROUP_ERROR_VERSION_MIN: i16 = 2;
+const GROUP_LIST_VERSION_MIN: i16 = 8;
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: OffsetFetchRequest = call.decode(body)?;
+    Ok(Box::pin(async move {
+        if call.header.api_version < GROUP_LIST_VERSION_MIN {
+            return call.finish(&fetch_one(&call, request).await);
+        }
+        let mut groups = Vec::with_capacity(request.groups.len());
+        // One after the other, so that each result is admitted before the next is built.
+        for group in request.groups {
+            let response =
+                OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
+            let topics = fetch(&call, group).await;
+            let fetched =
+                topics.and_then(|topics| call.admit(response.clone().with_topics(topics)));
+            groups.push(fetched.unwrap_or_else(|it| response.with_error_code(call.code_of(&it))));
+        }
+        call.finish(&OffsetFetchResponse::default().with_groups(groups))
+    }))
+}
+
+/// Omits denied topics from a fetch of all offsets, and reports those that were named.
+async fn fetch(
+    call: &Call,
+    mut group: OffsetFetchRequestGroup,
+) -> Result<Vec<OffsetFetchResponseTopics>, Failure> {
+    let is_allowed = |name: &str| call.is_authorized(Operation::Describe, Resource::Topic(name));
+    let mut denied = Vec::new();
+    if let Some(topics) = &mut group.topics {
+        denied.extend(topics.extract_if(.., |topic| !is_allowed(&topic.name)));
+    }
+    let group_id = group.group_id.0.clone();
+    let asked = call.ask_group(
+        Operation::Describe,
+        group_id,
+        GroupCall::FetchOffsets(group),
+    );
+    let mut topics: Vec<OffsetFetchResponseTopics> = asked.await?;
+    topics.retain(|topic| is_allowed(&topic.name));
+    let code = ResponseError::TopicAuthorizationFailed.code();
+    topics.extend(
+        denied
+            .into_iter()
+            .map(|topic| failed(topic, call.counted(code))),
+    );
+    Ok(topics)
+}
+
+fn failed(topic: OffsetFetchRequestTopics, code: i16) -> OffsetFetchResponseTopics {
+    let partitions = topic.partition_indexes.iter().map(|&index| {
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(index)
+            .with_committed_offset(-1)
+            .with_error_code(code)
+    });
+    OffsetFetchResponseTopics::default()
+        .with_partitions(partitions.collect())
+        .with_name(topic.name)
+}
+
+/// Serves the versions that have one group.
+async fn fetch_one(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    let topics: Option<Vec<_>> = request.topics.map(|topics| {
+        let converted = topics.into_iter().map(|topic| {
+            OffsetFetchRequestTopics::default()
+                .with_name(topic.name)
+                .with_partition_indexes(topic.partition_indexes)
+        });
+        converted.collect()
+    });
+    let group = OffsetFetchRequestGroup::default()
+        .with_group_id(request.group_id)
+        .with_topics(topics.clone());
+    let fetched = fetch(call, group).await;
+    let failure = match fetched.and_then(|topics| call.admit(of_one_group(topics))) {
+        Ok(response) => return response,
+        Err(failure) => failure,
+    };
+    let code = call.code_of(&failure);
+    match call.header.api_version >= GROUP_ERROR_VERSION_MIN {
+        true => OffsetFetchResponse::default().with_error_code(code),
+        false => of_one_group(
+            topics
+                .into_iter()
+                .flatten()
+                .map(|it| failed(it, code))
+                .collect(),
+        ),
+    }
+}
+
+fn of_one_group(topics: Vec<OffsetFetchResponseTopics>) -> OffsetFetchResponse {
+    let topics = topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.into_iter().map(|partition| {
+            OffsetFetchResponsePartition::default()
+                .with_partition_index(partition.partition_index)
+                .with_committed_offset(partition.committed_offset)
+                .with_committed_leader_epoch(partition.committed_leader_epoch)
+                .with_metadata(partition.metadata)
+                .with_error_code(partition.error_code)
+        });
+        OffsetFetchResponseTopic::default()
+            .with_name(topic.name)
+            .with_partitions(partitions.collect())
+    });
+    OffsetFetchResponse::default().with_topics(topics.collect())
+}

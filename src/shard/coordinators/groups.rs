@@ -1,0 +1,184 @@
+//! The group coordinators of a shard, and the routing of group requests to their shard.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError::NotCoordinator;
+
+use super::host::{Caller, Host};
+use super::load::{LoadOptions, load};
+use crate::config::{BrokerConfig, GroupSettings};
+use crate::coordinator::groups::{GroupCoordinator, GroupLoader, GroupRequest, GroupResponse};
+use crate::coordinator::{Failure, MemoryBudget};
+use crate::io::Semaphore;
+use crate::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
+use crate::protocol::coordinator_partition;
+use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::message::{Reply, Request};
+use crate::types::TopicIdPartition;
+
+/// The partitions that one shard loads at the same time.
+const LOADS_MAX: usize = 4;
+
+pub(in crate::shard) struct GroupCoordinators {
+    hosts: RefCell<BTreeMap<TopicIdPartition, Rc<Host<GroupCoordinator>>>>,
+    settings: Arc<GroupSettings>,
+    memory: MemoryBudget,
+    load_options: LoadOptions,
+    is_draining: Cell<bool>,
+}
+
+impl GroupCoordinators {
+    pub(in crate::shard) fn new(config: &BrokerConfig, memory: MemoryBudget) -> GroupCoordinators {
+        let settings = Arc::new(config.group_settings());
+        GroupCoordinators {
+            hosts: RefCell::default(),
+            memory,
+            load_options: LoadOptions {
+                turns: Semaphore::new(LOADS_MAX),
+                read_size: settings.load_buffer_size,
+                commit_timeout: settings.commit_timeout,
+            },
+            settings,
+            is_draining: Cell::new(false),
+        }
+    }
+
+    pub(super) fn hosts(&self) -> Vec<Rc<Host<GroupCoordinator>>> {
+        self.hosts.borrow().values().cloned().collect()
+    }
+}
+
+impl Core {
+    /// Loads a coordinator for each partition of `__consumer_offsets` that this shard has begun to
+    /// lead. Only the shard's current image counts: a coordinator deletes the offsets of topics
+    /// that its image lacks.
+    pub(in crate::shard) fn load_coordinators(self: &Rc<Core>) {
+        let image = self.image();
+        let Some(topic) = image.topic_by_name(GROUP_METADATA_TOPIC) else {
+            return;
+        };
+        let (groups, topic_id) = (&self.groups, topic.topic_id);
+        for partition in 0..topic.partitions.len() as i32 {
+            let partition = TopicIdPartition {
+                topic_id,
+                partition,
+            };
+            let is_loaded = groups.hosts.borrow().contains_key(&partition);
+            let Some(replica) = self.replica(&partition).filter(|_| !is_loaded) else {
+                continue;
+            };
+            let host = Rc::new(Host::new(replica, |outcome| {
+                Reply::Group(Box::new(outcome))
+            }));
+            groups
+                .hosts
+                .borrow_mut()
+                .insert(partition, Rc::clone(&host));
+            let seed = [self.reactor.random(), self.reactor.random()];
+            let loader =
+                GroupLoader::new(Arc::clone(&groups.settings), groups.memory.clone(), seed);
+            let loading = load(Rc::clone(self), host, loader, groups.load_options.clone());
+            self.reactor.spawn(loading).detach();
+        }
+    }
+
+    /// Unloads the coordinator of a partition that this shard no longer leads, if it has one.
+    pub(in crate::shard) fn unload_coordinator(&self, partition: &TopicIdPartition) {
+        let host = self.groups.hosts.borrow_mut().remove(partition);
+        if let Some(host) = host {
+            host.unload(self);
+        }
+    }
+
+    /// Gives the coordinators the shard's new image.
+    pub(in crate::shard) fn update_coordinators(self: &Rc<Core>, delta: &MetadataDelta) {
+        for host in self.groups.hosts() {
+            host.on_metadata(self, delta);
+        }
+        self.load_coordinators();
+    }
+
+    /// Ends the requests that wait for a rebalance, so that connections can close at shutdown.
+    pub(in crate::shard) fn drain_coordinators(&self) {
+        self.groups.is_draining.set(true);
+        for host in self.groups.hosts() {
+            host.reject_callers(self, |caller| caller.waits_for_clients);
+        }
+    }
+
+    /// Stops the coordinators' timers and appends before the logs close.
+    pub(in crate::shard) fn stop_coordinators(&self) {
+        for host in self.groups.hosts() {
+            host.unload(self);
+        }
+    }
+}
+
+/// Starts a request on the shard that owns `partition`.
+pub(in crate::shard) fn start(
+    core: &Core,
+    to: ReplyTo,
+    partition: TopicIdPartition,
+    request: GroupRequest,
+) {
+    let waits_for_clients = request.call.waits_for_members();
+    let host = core.groups.hosts.borrow().get(&partition).cloned();
+    match host.filter(|_| !(waits_for_clients && core.groups.is_draining.get())) {
+        Some(host) => host.handle(
+            core,
+            Caller {
+                to,
+                waits_for_clients,
+            },
+            request,
+        ),
+        None => core.answer(to, Reply::Group(Box::new(Err(NotCoordinator.into())))),
+    }
+}
+
+impl Shard {
+    /// Returns the partitions of `__consumer_offsets`; none before the topic exists.
+    pub(crate) fn group_partitions(&self) -> impl Iterator<Item = TopicIdPartition> + use<> {
+        self.topic_by_name(GROUP_METADATA_TOPIC)
+            .into_iter()
+            .flat_map(|topic| {
+                let topic_id = topic.topic_id;
+                (0..topic.partition_count).map(move |partition| TopicIdPartition {
+                    topic_id,
+                    partition,
+                })
+            })
+    }
+
+    /// Returns the partition whose leader coordinates a group.
+    pub(crate) fn group_partition(&self, group_id: &str) -> Option<TopicIdPartition> {
+        let topic = self.topic_by_name(GROUP_METADATA_TOPIC)?;
+        Some(TopicIdPartition {
+            topic_id: topic.topic_id,
+            partition: coordinator_partition(group_id, topic.partition_count),
+        })
+    }
+
+    /// Sends a request to the coordinator of a partition. It is on its way, in order, when this
+    /// returns. Without a partition, and at shutdown, it fails with NOT_COORDINATOR.
+    pub(crate) fn ask_group_coordinator(
+        &self,
+        partition: Option<TopicIdPartition>,
+        request: GroupRequest,
+    ) -> impl Future<Output = Result<GroupResponse, Failure>> + use<> {
+        let asked = partition.map(|partition| {
+            let request = Request::Group(partition, Box::new(request));
+            self.core.ask(self.core.owner(partition), request)
+        });
+        async move {
+            match asked.ok_or(NotCoordinator)?.await {
+                Some(Reply::Group(outcome)) => *outcome,
+                _ => Err(NotCoordinator.into()),
+            }
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Loads a coordinator from its partition's log.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::host::{Host, now};
+use crate::batch::{BatchError, BatchIter, CrcCheck};
+use crate::coordinator::{Loader, Replay, Runtime};
+use crate::io::Semaphore;
+use crate::log::{LogError, ReadRequest};
+use crate::shard::core::Core;
+use crate::types::Offset;
+
+/// How often a failed read is repeated, and the pause before each attempt.
+const READ_RETRIES_MAX: usize = 10;
+const READ_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A load lets other tasks run after this many records.
+const RECORDS_PER_TURN: u64 = 1024;
+
+#[derive(Clone)]
+pub(super) struct LoadOptions {
+    /// Limits the loads, and so the read buffers, of one shard.
+    pub(super) turns: Semaphore,
+    pub(super) read_size: usize,
+    pub(super) commit_timeout: Duration,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LoadError {
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error("the batch at offset {0} is corrupt: {1}")]
+    Batch(Offset, BatchError),
+    #[error("no batch can be read at offset {0}")]
+    Missing(Offset),
+}
+
+/// Activates the host, or unloads it if its log cannot be read: a coordinator with part of its
+/// state would give consumers old offsets.
+pub(super) async fn load<L: Loader<Machine: 'static>>(
+    core: Rc<Core>,
+    host: Rc<Host<L::Machine>>,
+    loader: L,
+    options: LoadOptions,
+) {
+    let mut replay = Replay::new(loader);
+    let began = core.reactor.now();
+    let outcome = read_log(&core, &host, &mut replay, &options).await;
+    let log = host.replica.log();
+    let partition = log.partition();
+    if host.is_unloaded() || log.is_closed() {
+        return host.unload(&core);
+    }
+    if let Err(error) = outcome {
+        tracing::error!(%partition, %error,
+            "failed to load the coordinator; its groups are unavailable until the partition is \
+             repaired and the broker restarted");
+        return host.unload(&core);
+    }
+    if let Some((offset, reason)) = replay.first_skipped {
+        let count = replay.skipped_count;
+        tracing::warn!(%partition, count, offset, %reason, "the coordinator skipped records");
+    }
+    let (records, time) = (replay.record_count, core.reactor.now().since(began));
+    tracing::debug!(%partition, records, ?time, "loaded the coordinator");
+    let runtime = Runtime::new(
+        replay.loader,
+        now(&core),
+        core.image(),
+        options.commit_timeout,
+    );
+    host.activate(&core, runtime);
+}
+
+async fn read_log<L: Loader<Machine: 'static>>(
+    core: &Core,
+    host: &Host<L::Machine>,
+    replay: &mut Replay<L>,
+    options: &LoadOptions,
+) -> Result<(), LoadError> {
+    let log = host.replica.log();
+    let end_bound = log.state().log_end_offset;
+    let (mut next_offset, mut retries) = (0, 0);
+    let mut turn = None;
+    loop {
+        let offset = log.state().log_start_offset.max(next_offset);
+        if offset >= end_bound || host.is_unloaded() {
+            return Ok(());
+        }
+        if turn.is_none() {
+            turn = Some(options.turns.acquire(1).await);
+        }
+        let request = ReadRequest {
+            offset,
+            size_max: options.read_size,
+            end_bound,
+        };
+        match log.read_cold(request).await {
+            Ok(read) if read.next_offset <= offset => return Err(LoadError::Missing(offset)),
+            Ok(read) => {
+                replay_batches(core, replay, offset, read.pieces).await?;
+                next_offset = read.next_offset;
+            }
+            Err(error @ (LogError::Corrupt { .. } | LogError::Closed)) => {
+                core.report_unreadable(&error);
+                return Err(error.into());
+            }
+            Err(error) if retries == READ_RETRIES_MAX => return Err(error.into()),
+            Err(_) => {
+                (retries, turn) = (retries + 1, None);
+                core.reactor.sleep(READ_RETRY_INTERVAL).await;
+            }
+        }
+    }
+}
+
+async fn replay_batches<L: Loader>(
+    core: &Core,
+    replay: &mut Replay<L>,
+    offset: Offset,
+    pieces: Vec<Bytes>,
+) -> Result<(), LoadError> {
+    let bytes = match <[Bytes; 1]>::try_from(pieces) {
+        Ok([one]) => one,
+        Err(pieces) => pieces.concat().into(),
+    };
+    let mut batches = BatchIter::new(&bytes, CrcCheck::Verify);
+    let mut turn_end = replay.record_count + RECORDS_PER_TURN;
+    for batch in &mut batches {
+        let base_offset = batch.header().base_offset;
+        replay
+            .batch(&batch)
+            .map_err(|error| LoadError::Batch(base_offset, error))?;
+        if replay.record_count >= turn_end {
+            turn_end = replay.record_count + RECORDS_PER_TURN;
+            core.reactor.yield_now().await;
+        }
+    }
+    match batches.position() == bytes.len() {
+        true => Ok(()),
+        false => Err(LoadError::Missing(offset)),
+    }
+}

@@ -1,0 +1,6 @@
+//! Runs the [coordinators](crate::coordinator) of the internal partitions that a shard leads.
+
+pub(super) mod group_metrics;
+pub(super) mod groups;
+mod host;
+mod load;
