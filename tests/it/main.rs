@@ -55,6 +55,7 @@ mod fetch_wait;
 mod file_systems;
 mod formats;
 mod full_disk;
+mod group_commands;
 mod heavy_requests;
 mod hostile_requests;
 mod hosts;
