@@ -43,7 +43,7 @@
 //! | 3 | [`http`] | Minimal HTTP server for `/metrics` and `/status` |
 //! | 4 | [`partition`] | Partition leader state machine: sequences and high watermark |
 //! | 4 | [`controller`] | Turns admin and producer ID requests into metadata records |
-//! | 4 | `coordinator` | Coordinator runtime and the group coordinator |
+//! | 4 | [`coordinator`] | Coordinator runtime and the group coordinator (private) |
 //! | 4 | [`inspect`] | Offline reading and verification of log files |
 //! | 5 | [`shard`] | Per-core driver that performs I/O for the state machines |
 //! | 6 | [`server`] | Listeners, connections, dispatch and one handler per API |

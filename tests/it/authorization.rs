@@ -1,5 +1,6 @@
 //! Every API checks Kafka's operation on Kafka's resource, and responds to a denial as Kafka does.
 
+mod group_probes;
 mod probes;
 
 use std::collections::BTreeSet;
@@ -29,6 +30,8 @@ const TOPIC: Resource = Resource::Topic("t");
 /// Does not exist when a probe starts.
 const NEW: Resource = Resource::Topic("new");
 const GROUP: Resource = Resource::Group("g");
+/// Has a member.
+const ACTIVE: Resource = Resource::Group("active");
 const TRANSACTION: Resource = Resource::TransactionalId("x");
 
 const TOPIC_DENIED: i32 = 29;
@@ -40,6 +43,7 @@ const TRANSACTION_DENIED: i32 = 53;
 #[rustfmt::skip]
 const CASES: &[(ApiKey, Rules, Probe, i32)] = {
     use ApiKey as A;
+    use group_probes as g;
     use probes as p;
     &[
     (A::Produce, &[(Write, TOPIC)], p::produce::<12>, TOPIC_DENIED),
@@ -87,11 +91,29 @@ const CASES: &[(ApiKey, Rules, Probe, i32)] = {
     (A::DescribeProducers, &[(Read, TOPIC)], p::describe_producers, TOPIC_DENIED),
     (A::DescribeTopicPartitions, &[(Describe, TOPIC)], p::describe_topic, TOPIC_DENIED),
     (A::DescribeTopicPartitions, &[(Describe, TOPIC)], p::page_lists_topic, 0),
+    (A::OffsetCommit, &[(Read, GROUP)], g::commit_offset, GROUP_DENIED),
+    (A::OffsetCommit, &[(Read, TOPIC)], g::commit_offset, TOPIC_DENIED),
+    (A::OffsetFetch, &[(Describe, GROUP)], g::fetch_offset, GROUP_DENIED),
+    (A::OffsetFetch, &[(Describe, TOPIC)], g::fetch_offset, TOPIC_DENIED),
+    (A::OffsetFetch, &[(Describe, TOPIC)], g::fetch_lists_topic, 0),
+    (A::OffsetDelete, &[(Delete, GROUP)], g::delete_offset, GROUP_DENIED),
+    (A::OffsetDelete, &[(Read, TOPIC)], g::delete_offset, TOPIC_DENIED),
+    (A::JoinGroup, &[(Read, GROUP)], g::join, GROUP_DENIED),
+    (A::SyncGroup, &[(Read, GROUP)], g::sync, GROUP_DENIED),
+    (A::Heartbeat, &[(Read, GROUP)], g::heartbeat, GROUP_DENIED),
+    (A::LeaveGroup, &[(Read, GROUP)], g::leave, GROUP_DENIED),
+    (A::DescribeGroups, &[(Describe, GROUP)], g::describe, GROUP_DENIED),
+    (A::ListGroups, &[(Describe, Cluster), (Describe, GROUP)], g::lists_group, 0),
+    (A::DeleteGroups, &[(Delete, GROUP)], g::delete, GROUP_DENIED),
+    (A::ConsumerGroupHeartbeat, &[(Read, ACTIVE)], g::consumer_heartbeat, GROUP_DENIED),
+    (A::ConsumerGroupHeartbeat, &[(Describe, TOPIC)], g::consumer_heartbeat, TOPIC_DENIED),
+    (A::ConsumerGroupDescribe, &[(Describe, ACTIVE)], g::describe_consumer_group, GROUP_DENIED),
+    (A::ConsumerGroupDescribe, &[(Describe, TOPIC)], g::describe_consumer_group, TOPIC_DENIED),
     ]
 };
 
-/// ApiVersions (18) needs no permission. The others are the group APIs, which have no handlers yet.
-const WITHOUT_CASE: &[i16] = &[8, 9, 11, 12, 13, 14, 15, 16, 18, 42, 47, 68, 69];
+/// ApiVersions needs no permission.
+const WITHOUT_CASE: &[i16] = &[18];
 
 /// Allows everything that is not in its list.
 #[derive(Default)]
@@ -119,7 +141,9 @@ fn fresh_topics(wire: &mut Wire, list: &DenyList) -> Topic {
     list.set(&[]);
     probes::delete_if_present(wire, "t");
     probes::delete_if_present(wire, "new");
-    create(wire, "t", 1, &[])
+    let topic = create(wire, "t", 1, &[]);
+    group_probes::prepare(wire);
+    topic
 }
 
 #[test]

@@ -181,7 +181,8 @@ impl GroupCoordinator {
             let listed = groups.map(|(id, entry)| entry.group.membership.listed(id));
             return Ok(done(listed.collect::<Vec<_>>()));
         }
-        if !self.groups.contains_key(&group_id) {
+        let is_new = !self.groups.contains_key(&group_id);
+        if is_new {
             if !creates_group(&call) {
                 return without_group(&group_id, &client, call);
             }
@@ -194,11 +195,10 @@ impl GroupCoordinator {
             self.groups.insert(own(&group_id), Box::default());
         }
         let is_deletion = matches!(call, GroupCall::Delete);
-        let is_commit = matches!(call, GroupCall::CommitOffsets(_));
         let mut is_unused = false;
         let handled = self.step(now, &group_id, out, |group, context| {
             let handled = call_group(group, context, token, &client, call);
-            is_unused = (is_commit || handled.is_err()) && was_never_stored(group);
+            is_unused = is_new && was_never_stored(group);
             handled
         });
         let handled = handled.expect("the group exists");

@@ -1,1 +1,7 @@
-//! Tests.
+//! Tests of the group coordinator, with a clock and a log in memory.
+
+mod classic;
+mod consumer;
+mod harness;
+mod model;
+mod offsets;

@@ -197,7 +197,7 @@ impl<M: StateMachine + 'static> Completion for Host<M> {
         } else if !self.is_unloaded() {
             let (partition, error) = (self.replica.log().partition(), outcome.error);
             if !self.replica.log().is_closed() {
-                tracing::error!(%partition, %error, "the coordinator cannot append and is unloaded");
+                tracing::error!(%partition, %error, "unloading the coordinator after an error");
             }
             self.unload(core);
         }

@@ -13,6 +13,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
 use kafka_protocol::messages::*;
 
 use crate::configs::{SET, alter, value};
+use crate::group_coordinator::committed;
 use crate::records::batch;
 use crate::topics::{
     ACKS_ALL, FetchOptions, LATEST, Topic, delete_records_in, end_offset, fetch_request,
@@ -26,7 +27,8 @@ pub(super) fn state(wire: &mut Wire) -> String {
     let topics: Vec<_> = topics.map(|t| (t.name, t.partitions.len())).collect();
     let end = end_offset(wire, &named("t"), 0);
     let settings = [(2, "t"), (4, "1")].map(|resource| value(wire, resource, "compression.type"));
-    format!("{topics:?} {end} {settings:?}")
+    let offset = committed(wire, "g");
+    format!("{topics:?} {end} {settings:?} {offset:?}")
 }
 
 fn named(name: &str) -> Topic {

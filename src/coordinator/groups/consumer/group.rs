@@ -114,7 +114,8 @@ impl ConsumerGroup {
                 current.ok_or_else(|| unknown(format!("Instance id {instance_id} is unknown.")))?;
             if current != id {
                 let message = format!(
-                    "Static member {id} with instance id {instance_id} was fenced by member {current}."
+                    "Static member {id} with instance id {instance_id} was fenced by member \
+                     {current}."
                 );
                 return Err(Failure::new(ResponseError::FencedInstanceId, message));
             }

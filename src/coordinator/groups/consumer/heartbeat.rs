@@ -54,7 +54,8 @@ pub(in crate::coordinator::groups) fn validate_heartbeat(
         ),
         (
             epoch == 0 && !has_subscription,
-            "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
+            "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when \
+             (re-)joining.",
         ),
         (
             epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none(),
