@@ -125,6 +125,13 @@ fn unfit(what: impl Into<String>) -> AdoptionError {
     AdoptionError::Unfit(what.into())
 }
 
+/// The group coordinator reads transaction markers itself, so it never serves an aborted commit.
+fn is_of_offsets_topic(path: &Path) -> bool {
+    let name = path.file_name().and_then(|name| name.to_str());
+    let parts = name.and_then(|name| name.rsplit_once('-'));
+    parts.is_some_and(|(topic, _)| topic == "__consumer_offsets")
+}
+
 async fn list(reactor: &Reactor, log: &KafkasLog) -> Result<Listing, AdoptionError> {
     let entries = reactor.disk().list_dir(&log.path).await;
     let entries = entries.map_err(|error| LogError::io(&log.path, error))?;
@@ -135,7 +142,7 @@ async fn list(reactor: &Reactor, log: &KafkasLog) -> Result<Listing, AdoptionErr
             let what = format!("{name} is left over from an unfinished compaction; {STOP_AGAIN}");
             return Err(unfit(what));
         }
-        if name.ends_with(".txnindex") && entry.size > 0 {
+        if name.ends_with(".txnindex") && entry.size > 0 && !is_of_offsets_topic(&log.path) {
             return Err(unfit(format!(
                 "{name} lists aborted transactions, which Ringlog cannot hide from read_committed \
                  consumers because it does not support transactions; wait until retention deletes \
