@@ -62,7 +62,7 @@ fn act(it: &mut Harness, random: &mut Rng) {
         15 => GroupCall::ConsumerHeartbeat(of_member(random.i32(-2..0))),
         16 => GroupCall::CommitOffsets(commit(&id, epoch, "t", random.i64(..))),
         17 => GroupCall::Delete,
-        18 => return it.pass(random.i32(..20_000)),
+        18 => return it.pass(random.i32(0..20_000)),
         _ => GroupCall::Heartbeat(
             HeartbeatRequest::default()
                 .with_member_id(id)
