@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::client_properties::WithProperties;
 use super::output::Output;
 use super::session::{self, ServerArgs, Session};
-use crate::client::{Admin, ClientRole, ConfigEdit, ConfigEntry, ConfigTarget};
+use crate::client::{Admin, AnyTarget, ClientRole, ConfigEdit, ConfigEntry, ConfigTarget};
 use crate::config::ConfigSource;
 
 /// The arguments of `ringlog config`.
@@ -39,6 +39,9 @@ struct TargetArgs {
     /// ID of a broker, or `default` for the cluster-wide broker defaults
     #[arg(long, value_name = "ID", value_parser = parse_broker)]
     broker: Option<ConfigTarget>,
+    /// ID of a consumer group
+    #[arg(short, long)]
+    group: Option<String>,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -102,11 +105,12 @@ fn parse_broker(text: &str) -> Result<ConfigTarget, String> {
 }
 
 impl TargetArgs {
-    fn target(&self) -> ConfigTarget {
-        match (&self.topic, &self.broker) {
-            (Some(topic), _) => ConfigTarget::Topic(topic.clone()),
-            (None, Some(broker)) => broker.clone(),
-            (None, None) => unreachable!("clap wants one of them"),
+    fn target(&self) -> AnyTarget {
+        match (&self.topic, &self.broker, &self.group) {
+            (Some(topic), ..) => AnyTarget::Base(ConfigTarget::Topic(topic.clone())),
+            (_, Some(broker), _) => AnyTarget::Base(broker.clone()),
+            (.., Some(group)) => AnyTarget::Group(group.clone()),
+            (None, None, None) => unreachable!("clap wants one of them"),
         }
     }
 }
@@ -138,7 +142,7 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
     let keys: Vec<&str> = args.keys.iter().map(String::as_str).collect();
     let asked = (!keys.is_empty()).then_some(&keys[..]);
     let target = args.target.target();
-    let mut entries = admin.describe_configs(&target, asked).await?;
+    let mut entries = admin.describe_any_configs(&target, asked).await?;
     for key in &keys {
         if !entries.iter().any(|entry| entry.name == *key) {
             bail!("{target} has no key `{key}`; list the keys with --all");
@@ -149,23 +153,31 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
     }
     for entry in &entries {
         match args.json {
-            true => writeln!(out, "{}", entry_json(entry))?,
-            false => writeln!(out, "{}", line(entry))?,
+            true => writeln!(out, "{}", entry_json(&target, entry))?,
+            false => writeln!(out, "{}", line(&target, entry))?,
         }
     }
     Ok(())
 }
 
 /// `key=value`, the source, and what else is set of it.
-fn line(entry: &ConfigEntry) -> String {
+fn line(target: &AnyTarget, entry: &ConfigEntry) -> String {
     let value = entry.value.as_deref().unwrap_or(match entry.is_sensitive {
         true => "(hidden)",
         false => "(not set)",
     });
-    let mut line = format!("{}={value}\t{}", entry.name, source_name(entry.source));
+    let mut line = format!(
+        "{}={value}\t{}",
+        entry.name,
+        source_name(target, entry.source)
+    );
     let others = entry.synonyms.iter().skip(1).map(|synonym| {
         let value = synonym.value.as_deref().unwrap_or("(hidden)");
-        format!("{}={value} {}", synonym.name, source_name(synonym.source))
+        format!(
+            "{}={value} {}",
+            synonym.name,
+            source_name(target, synonym.source)
+        )
     });
     let others: Vec<_> = others.collect();
     if !others.is_empty() {
@@ -174,22 +186,26 @@ fn line(entry: &ConfigEntry) -> String {
     line
 }
 
-fn source_name(source: Option<ConfigSource>) -> &'static str {
-    source.map_or("UNKNOWN", ConfigSource::name)
+fn source_name(target: &AnyTarget, source: Option<ConfigSource>) -> &'static str {
+    let otherwise = match target {
+        AnyTarget::Group(_) => "DYNAMIC_GROUP_CONFIG",
+        AnyTarget::Base(_) => "UNKNOWN",
+    };
+    source.map_or(otherwise, ConfigSource::name)
 }
 
-fn entry_json(entry: &ConfigEntry) -> Value {
+fn entry_json(target: &AnyTarget, entry: &ConfigEntry) -> Value {
     let synonyms = entry.synonyms.iter().map(|synonym| {
         json!({
             "name": synonym.name,
             "value": synonym.value,
-            "source": source_name(synonym.source),
+            "source": source_name(target, synonym.source),
         })
     });
     json!({
         "name": entry.name,
         "value": entry.value,
-        "source": source_name(entry.source),
+        "source": source_name(target, entry.source),
         "read_only": entry.is_read_only,
         "sensitive": entry.is_sensitive,
         "synonyms": synonyms.collect::<Vec<_>>(),
@@ -202,11 +218,11 @@ impl EditArgs {
     pub(super) async fn apply(
         &self,
         admin: &Admin,
-        target: &ConfigTarget,
+        target: &AnyTarget,
         out: &mut Output,
     ) -> Result<()> {
         let edits = self.edits()?;
-        let done = admin.alter_configs(target, &edits, self.validate_only);
+        let done = admin.alter_any_configs(target, &edits, self.validate_only);
         done.await?;
         if self.json {
             let changes = edits.iter().map(edit_json).collect::<Vec<_>>();

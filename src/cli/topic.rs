@@ -15,7 +15,9 @@ use super::output::Output;
 use super::session::{self, ServerArgs, Session};
 use super::topic_sizes::Sizes;
 use super::topic_text;
-use crate::client::{Admin, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult};
+use crate::client::{
+    Admin, AnyTarget, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult,
+};
 use crate::types::{ErrorCode, TopicId};
 
 /// The arguments of `ringlog topic`.
@@ -147,7 +149,9 @@ async fn act(session: &Session, action: &Action) -> Result<()> {
         }
         Action::Alter(args) => {
             let target = ConfigTarget::Topic(args.topic.clone());
-            args.edits.apply(&admin, &target, &mut out).await?;
+            args.edits
+                .apply(&admin, &AnyTarget::Base(target), &mut out)
+                .await?;
         }
         Action::Delete(args) => delete(&admin, args).await?,
         Action::DeleteRecords(args) => delete_records::run(&admin, args, &mut out).await?,

@@ -1,4 +1,4 @@
-//! Settings of topics and brokers: described and changed.
+//! Settings of topics, brokers and groups: described and changed.
 
 use super::admin::Admin;
 use super::connection::Connection;
@@ -22,13 +22,31 @@ pub enum ConfigTarget {
     AllBrokers,
 }
 
-impl ConfigTarget {
+/// Anything that has settings. [`ConfigTarget`] is public and cannot grow.
+#[derive(Clone, Debug)]
+pub(crate) enum AnyTarget {
+    Base(ConfigTarget),
+    Group(String),
+}
+
+impl AnyTarget {
     /// `ConfigResource.Type` of Kafka, and the name.
     fn on_wire(&self) -> (i8, StrBytes) {
+        let (resource_type, name) = match self {
+            AnyTarget::Base(ConfigTarget::Topic(name)) => (2, name.clone()),
+            AnyTarget::Base(ConfigTarget::Broker(id)) => (4, id.to_string()),
+            AnyTarget::Base(ConfigTarget::AllBrokers) => (4, String::new()),
+            AnyTarget::Group(group_id) => (32, group_id.clone()),
+        };
+        (resource_type, StrBytes::from_string(name))
+    }
+}
+
+impl std::fmt::Display for AnyTarget {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            ConfigTarget::Topic(name) => (2, StrBytes::from_string(name.clone())),
-            ConfigTarget::Broker(id) => (4, StrBytes::from_string(id.to_string())),
-            ConfigTarget::AllBrokers => (4, StrBytes::default()),
+            AnyTarget::Base(target) => write!(f, "{target}"),
+            AnyTarget::Group(group_id) => write!(f, "group `{group_id}`"),
         }
     }
 }
@@ -97,6 +115,26 @@ impl Admin {
         target: &ConfigTarget,
         names: Option<&[&str]>,
     ) -> Result<Vec<ConfigEntry>, ClientError> {
+        let target = AnyTarget::Base(target.clone());
+        self.describe_any_configs(&target, names).await
+    }
+
+    /// Returns the settings of a group, by name; `names` selects some, `None` all. A value that is
+    /// set on the group has no [`ConfigEntry::source`].
+    pub async fn describe_group_configs(
+        &self,
+        group_id: &str,
+        names: Option<&[&str]>,
+    ) -> Result<Vec<ConfigEntry>, ClientError> {
+        let target = AnyTarget::Group(group_id.to_owned());
+        self.describe_any_configs(&target, names).await
+    }
+
+    pub(crate) async fn describe_any_configs(
+        &self,
+        target: &AnyTarget,
+        names: Option<&[&str]>,
+    ) -> Result<Vec<ConfigEntry>, ClientError> {
         let (resource_type, name) = target.on_wire();
         let keys = names.map(|names| {
             let names = names.iter();
@@ -138,6 +176,27 @@ impl Admin {
         edits: &[(String, ConfigEdit)],
         validate_only: bool,
     ) -> Result<(), ClientError> {
+        let target = AnyTarget::Base(target.clone());
+        self.alter_any_configs(&target, edits, validate_only).await
+    }
+
+    /// Changes settings of a group, which need not exist. Either all edits apply or none does.
+    pub async fn alter_group_configs(
+        &self,
+        group_id: &str,
+        edits: &[(String, ConfigEdit)],
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
+        let target = AnyTarget::Group(group_id.to_owned());
+        self.alter_any_configs(&target, edits, validate_only).await
+    }
+
+    pub(crate) async fn alter_any_configs(
+        &self,
+        target: &AnyTarget,
+        edits: &[(String, ConfigEdit)],
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
         let (resource_type, name) = target.on_wire();
         let configs = edits.iter().map(|(name, edit)| {
             let (operation, value) = edit.on_wire();
@@ -169,10 +228,10 @@ impl Admin {
     }
 
     /// A broker answers for itself alone; for the rest any of them does.
-    async fn connection_for(&self, target: &ConfigTarget) -> Result<Connection, ClientError> {
+    async fn connection_for(&self, target: &AnyTarget) -> Result<Connection, ClientError> {
         match target {
-            ConfigTarget::Broker(id) => self.client.connection(*id).await,
-            ConfigTarget::Topic(_) | ConfigTarget::AllBrokers => self.controller().await,
+            AnyTarget::Base(ConfigTarget::Broker(id)) => self.client.connection(*id).await,
+            _ => self.controller().await,
         }
     }
 }

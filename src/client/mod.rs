@@ -44,6 +44,7 @@ pub use admin_producers::ProducerView;
 pub use admin_topics::{LogDirView, ReplicaView};
 pub use backoff::Backoff;
 pub use cluster_view::{BrokerAddress, ClusterView, PartitionView, TopicView};
+pub(crate) use configs::AnyTarget;
 pub use configs::{ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget};
 pub use connection::Connection;
 pub use error::ClientError;

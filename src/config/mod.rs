@@ -30,6 +30,7 @@ mod encoding;
 mod environment;
 mod error;
 mod fetch_path;
+pub(crate) mod group_overrides;
 mod groups;
 mod ineffective;
 mod inputs;

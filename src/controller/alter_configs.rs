@@ -10,27 +10,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::group_configs::CONFIGURED_GROUPS_MAX;
 use super::machine::Controller;
 use super::request::{
     AlterConfigs, AlterResource, AlterResult, ConfigChange, ConfigOperation, ControllerReply,
-    Outcome,
+    Decision,
 };
 use crate::config::{
     BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, alterable_broker_key, table,
 };
 use crate::metadata::{
-    ConfigRecord, ConfigResource, ConfigResourceType, MetadataRecord, validate_topic_name,
+    AnyRecord, ConfigRecord, ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE,
+    MetadataRecord, validate_topic_name,
 };
 use crate::types::ErrorCode;
 
 /// Why one resource is not changed.
-struct Refusal(ErrorCode, String);
+pub(super) struct Refusal(pub(super) ErrorCode, pub(super) String);
 
 /// What a key gets: a value, or its default again.
 type Change = (String, Option<String>);
 
 impl Controller {
-    pub(super) fn alter_configs(&self, request: AlterConfigs) -> Outcome {
+    /// Without `with_groups`, a group is an unknown resource type.
+    pub(super) fn alter_configs(&self, request: AlterConfigs, with_groups: bool) -> Decision {
+        let mut room = CONFIGURED_GROUPS_MAX.saturating_sub(self.image.configured_groups().len());
         let repeated = repeated_resources(&request.resources);
         let mut records = Vec::new();
         let mut results = Vec::new();
@@ -40,7 +44,11 @@ impl Controller {
                 true => Err(invalid(
                     "Each resource must appear at most once.".to_owned(),
                 )),
-                false => self.alter_resource(&resource),
+                false if with_groups && resource.resource_type == GROUP_RESOURCE_TYPE => {
+                    check_names(&resource.change)
+                        .and_then(|()| self.alter_group(&resource, &mut room))
+                }
+                false => self.alter_resource(&resource).map(AnyRecord::from_base),
             };
             let refused = altered.map(|altered| records.extend(altered)).err();
             let (error, message) = match refused {
@@ -65,7 +73,7 @@ impl Controller {
         if request.validate_only {
             records.clear();
         }
-        Outcome {
+        Decision {
             records,
             reply: ControllerReply::AlterConfigs(results),
         }
@@ -183,7 +191,7 @@ enum Target {
     Broker(ConfigResource, BrokerLevel),
 }
 
-fn invalid(message: String) -> Refusal {
+pub(super) fn invalid(message: String) -> Refusal {
     Refusal(ErrorCode::InvalidRequest, message)
 }
 
@@ -293,7 +301,7 @@ fn subtracted<'a>(mut items: Vec<&'a str>, given: &[&str]) -> Vec<&'a str> {
 }
 
 /// All overrides that the resource will have.
-fn wanted(
+pub(super) fn wanted(
     change: &ConfigChange,
     current: &Overrides,
     key_of: fn(&str) -> Option<&'static Key>,
@@ -316,7 +324,7 @@ fn wanted(
 }
 
 /// What must be recorded to get from one to the other.
-fn changes(current: &Overrides, wanted: Overrides) -> Vec<Change> {
+pub(super) fn changes(current: &Overrides, wanted: Overrides) -> Vec<Change> {
     let gone = current.keys().filter(|name| !wanted.contains_key(*name));
     let gone: BTreeMap<String, Option<String>> = gone.map(|name| (name.clone(), None)).collect();
     let set = wanted

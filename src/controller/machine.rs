@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::directories::{DirectoryPlacer, DirectorySpace};
-use super::request::{ControllerReply, ControllerRequest, Outcome};
+use super::request::{ControllerReply, ControllerRequest, Decision, Outcome};
 use crate::config::{BrokerConfig, DynamicBrokerConfig};
 use crate::metadata::{
-    ApplyError, ConfigResourceType, MetadataDelta, MetadataImage, MetadataRecord, collision_key,
+    AnyRecord, ApplyError, ConfigResourceType, MetadataDelta, MetadataImage, MetadataRecord,
+    collision_key,
 };
 use crate::types::{LeaderEpoch, Monotonic};
 
@@ -59,6 +60,8 @@ impl Controller {
     /// Answers a request. Changes nothing: the records do, when they are replayed. `directories`
     /// are those of this node that take new partitions. The time is part of every machine's
     /// signature; nothing that one node is asked depends on it yet.
+    ///
+    /// An [`Outcome`] cannot hold the settings of groups, so changes to them are rejected here.
     pub fn handle(
         &self,
         _now: Monotonic,
@@ -75,11 +78,45 @@ impl Controller {
             ControllerRequest::CreatePartitions(request) => {
                 self.create_partitions(request, placer())
             }
-            ControllerRequest::AlterConfigs(request) => self.alter_configs(request),
+            ControllerRequest::AlterConfigs(request) => {
+                let Decision { records, reply } = self.alter_configs(request, false);
+                let records = records.iter().filter_map(AnyRecord::as_base);
+                let records = records.cloned().collect();
+                Outcome { records, reply }
+            }
             ControllerRequest::AllocateProducerIds(now) => self.allocate_producer_ids(now),
             ControllerRequest::RegisterBroker(request) => self.register_broker(request),
             ControllerRequest::AssignDirectories(found) => self.assign_directories(&found),
             ControllerRequest::CatchUp(ahead) => self.catch_up(&ahead),
+        }
+    }
+
+    /// Like [`Controller::handle`], for every record type. The broker uses this one.
+    pub(crate) fn decide(
+        &self,
+        now: Monotonic,
+        directories: &[DirectorySpace],
+        request: ControllerRequest,
+    ) -> Decision {
+        match request {
+            ControllerRequest::AlterConfigs(request) => self.alter_configs(request, true),
+            request => {
+                let Outcome { records, reply } = self.handle(now, directories, request);
+                let records = AnyRecord::from_base(records);
+                Decision { records, reply }
+            }
+        }
+    }
+
+    /// Like [`Controller::replay`], for every record type.
+    pub(crate) fn replay_any(
+        &mut self,
+        record: &AnyRecord,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ApplyError> {
+        match record {
+            AnyRecord::Base(record) => self.replay(record, delta),
+            AnyRecord::GroupConfig(_) => self.image.apply_any(record, delta),
         }
     }
 

@@ -20,6 +20,7 @@ mod create_partitions;
 mod create_topics;
 mod delete_topics;
 mod directories;
+mod group_configs;
 mod machine;
 mod placement;
 mod producer_ids;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::metadata::{MetadataRecord, RegisterBroker};
+use crate::metadata::{AnyRecord, MetadataRecord, RegisterBroker};
 use crate::types::{
     DirectoryId, ErrorCode, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Timestamp, TopicId,
     TopicIdPartition,
@@ -74,6 +74,12 @@ impl ControllerReply {
 pub struct Outcome {
     pub records: Vec<MetadataRecord>,
     pub reply: ControllerReply,
+}
+
+/// An [`Outcome`] that can hold every record type.
+pub(crate) struct Decision {
+    pub(crate) records: Vec<AnyRecord>,
+    pub(crate) reply: ControllerReply,
 }
 
 /// A CreateTopics request.
@@ -213,7 +219,8 @@ pub struct AlterConfigs {
 /// A resource whose settings change; type and name as they came.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AlterResource {
-    /// Kafka's `ConfigResource.Type`: 2 a topic, 4 a broker (by its id; "" is all brokers).
+    /// Kafka's `ConfigResource.Type`: 2 a topic, 4 a broker (by its id; "" is all brokers), 32 a
+    /// group.
     pub resource_type: i8,
     pub name: String,
     pub change: ConfigChange,

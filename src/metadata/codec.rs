@@ -11,8 +11,9 @@
 use std::sync::Arc;
 
 use super::record::{
-    ConfigRecord, ConfigResource, ConfigResourceType, Endpoint, FeatureRecord, MetadataRecord,
-    PartitionRecord, ProducerIdsRecord, RegisterBroker, RemoveTopicRecord, TopicRecord,
+    AnyRecord, ConfigRecord, ConfigResource, ConfigResourceType, Endpoint, FeatureRecord,
+    GroupConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, RegisterBroker,
+    RemoveTopicRecord, TopicRecord,
 };
 use crate::types::{DirectoryId, TopicId};
 
@@ -31,6 +32,7 @@ const CONFIG: u64 = 4;
 const PRODUCER_IDS: u64 = 5;
 const REGISTER_BROKER: u64 = 6;
 const FEATURE: u64 = 7;
+const GROUP_CONFIG: u64 = 8;
 
 /// Why bytes are not a metadata record of this release.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -90,28 +92,65 @@ impl MetadataRecord {
     /// The record in `bytes`, which must hold it and nothing else. Never reserves more memory than
     /// `bytes` has.
     pub fn decode(bytes: &[u8]) -> Result<MetadataRecord, RecordError> {
-        let mut input = Reader(bytes);
-        let frame = input.byte()?;
-        if frame != FRAME_VERSION {
-            return Err(RecordError::UnknownFrame(frame));
+        decode(bytes, FEATURE, Reader::record)
+    }
+}
+
+impl AnyRecord {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Writer(vec![FRAME_VERSION]);
+        match self {
+            AnyRecord::Base(record) => return record.encode(),
+            AnyRecord::GroupConfig(record) => {
+                out.kind(GROUP_CONFIG);
+                out.string(&record.group_id);
+                out.string(&record.key);
+                out.optional_string(record.value.as_deref());
+            }
         }
-        let kind = input.unsigned()?;
-        if !(TOPIC..=FEATURE).contains(&kind) {
-            return Err(RecordError::UnknownType(kind));
-        }
-        let version = input.unsigned()?;
-        let known = match kind {
-            PARTITION => PARTITION_VERSION_DIRECTORIES,
-            _ => RECORD_VERSION,
-        };
-        if version > known {
-            return Err(RecordError::UnknownVersion { kind, version });
-        }
-        let record = input.record(kind, version)?;
-        match input.0.len() {
-            0 => Ok(record),
-            left => Err(RecordError::TrailingBytes(left)),
-        }
+        out.0
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<AnyRecord, RecordError> {
+        decode(bytes, GROUP_CONFIG, |input, kind, version| match kind {
+            GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
+                group_id: input.string()?,
+                key: input.string()?.to_string(),
+                value: input.optional_string()?.map(|value| value.to_string()),
+            })),
+            _ => input.record(kind, version).map(AnyRecord::Base),
+        })
+    }
+}
+
+/// Checks the frame of a record whose type is at most `last_kind`. `fields` gets its type and
+/// version, and reads the rest.
+fn decode<'a, T>(
+    bytes: &'a [u8],
+    last_kind: u64,
+    fields: impl FnOnce(&mut Reader<'a>, u64, u64) -> Result<T, RecordError>,
+) -> Result<T, RecordError> {
+    let mut input = Reader(bytes);
+    let frame = input.byte()?;
+    if frame != FRAME_VERSION {
+        return Err(RecordError::UnknownFrame(frame));
+    }
+    let kind = input.unsigned()?;
+    if !(TOPIC..=last_kind).contains(&kind) {
+        return Err(RecordError::UnknownType(kind));
+    }
+    let version = input.unsigned()?;
+    let known = match kind {
+        PARTITION => PARTITION_VERSION_DIRECTORIES,
+        _ => RECORD_VERSION,
+    };
+    if version > known {
+        return Err(RecordError::UnknownVersion { kind, version });
+    }
+    let record = fields(&mut input, kind, version)?;
+    match input.0.len() {
+        0 => Ok(record),
+        left => Err(RecordError::TrailingBytes(left)),
     }
 }
 

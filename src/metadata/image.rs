@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::delta::MetadataDelta;
 use super::record::{
-    ConfigRecord, ConfigResource, FeatureRecord, MetadataRecord, PartitionRecord,
-    ProducerIdsRecord, RegisterBroker, TopicRecord,
+    AnyRecord, ConfigRecord, ConfigResource, FeatureRecord, GroupConfigRecord, MetadataRecord,
+    PartitionRecord, ProducerIdsRecord, RegisterBroker, TopicRecord,
 };
 use crate::config::Overrides;
 use crate::types::{
@@ -109,6 +109,11 @@ impl MetadataImage {
         self.group_configs.get(group_id).map(|set| &**set)
     }
 
+    /// Returns the IDs of the groups that have settings, in order.
+    pub(crate) fn configured_groups(&self) -> impl ExactSizeIterator<Item = &Arc<str>> {
+        self.group_configs.keys()
+    }
+
     /// What was set for all brokers, and for this one alone.
     pub fn broker_configs(&self, node_id: NodeId) -> (Arc<Overrides>, Arc<Overrides>) {
         let set = |resource| self.config(&resource).cloned().unwrap_or_default();
@@ -161,7 +166,40 @@ impl MetadataImage {
         }
     }
 
+    /// Like [`MetadataImage::apply`], for every record type. The delta does not list changed group
+    /// settings, because the coordinator reads them from the current image.
+    pub(crate) fn apply_any(
+        &mut self,
+        record: &AnyRecord,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ApplyError> {
+        match record {
+            AnyRecord::Base(record) => self.apply(record, delta),
+            AnyRecord::GroupConfig(record) => {
+                let configs = Arc::make_mut(&mut self.group_configs);
+                set_value(configs, &record.group_id, &record.key, &record.value);
+                Ok(())
+            }
+        }
+    }
+
     /// The fewest records that replay into this image, in an order in which they can be replayed.
+    pub(crate) fn full_snapshot(&self) -> Vec<AnyRecord> {
+        let mut records = AnyRecord::from_base(self.snapshot());
+        for (group_id, values) in self.group_configs.iter() {
+            records.extend(values.iter().map(|(key, value)| {
+                AnyRecord::GroupConfig(GroupConfigRecord {
+                    group_id: Arc::clone(group_id),
+                    key: key.clone(),
+                    value: Some(value.clone()),
+                })
+            }));
+        }
+        records
+    }
+
+    /// The fewest records that replay into this image, in an order in which they can be replayed.
+    /// The settings of groups are omitted, because [`MetadataRecord`] cannot express them.
     pub fn snapshot(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         for (name, &level) in self.features.iter() {
@@ -276,14 +314,7 @@ impl MetadataImage {
 
     fn apply_config(&mut self, record: &ConfigRecord, delta: &mut MetadataDelta) {
         let configs = Arc::make_mut(&mut self.configs);
-        let values = Arc::make_mut(configs.entry(record.resource.clone()).or_default());
-        match &record.value {
-            Some(value) => values.insert(record.key.clone(), value.clone()),
-            None => values.remove(&record.key),
-        };
-        if values.is_empty() {
-            configs.remove(&record.resource);
-        }
+        set_value(configs, &record.resource, &record.key, &record.value);
         delta.configs_changed.insert(record.resource.clone());
     }
 
@@ -449,6 +480,23 @@ impl PartitionImage {
             });
         }
         Ok(())
+    }
+}
+
+/// Sets or removes a key of a resource. A resource without keys has no entry.
+fn set_value<R: Ord + Clone>(
+    configs: &mut BTreeMap<R, Arc<Overrides>>,
+    resource: &R,
+    key: &str,
+    value: &Option<String>,
+) {
+    let values = Arc::make_mut(configs.entry(resource.clone()).or_default());
+    match value {
+        Some(value) => values.insert(key.to_owned(), value.clone()),
+        None => values.remove(key),
+    };
+    if values.is_empty() {
+        configs.remove(resource);
     }
 }
 

@@ -5,7 +5,7 @@
 //! `Arc<MetadataImage>` that is replaced when something changes. Sans-IO.
 //!
 //! One atomic batch of that log is one group of records: all of them are replayed, or none.
-//! **Invariant:** `image == replay(image.snapshot())`, so a snapshot may replace the log before it.
+//! **Invariant:** `image == replay(image.full_snapshot())`, so a snapshot may replace its log.
 //!
 //! # Non-obvious
 //!
@@ -33,7 +33,7 @@ pub use codec::RecordError;
 pub use delta::MetadataDelta;
 pub use image::{ApplyError, BrokerImage, MetadataImage, PartitionImage, TopicImage};
 pub use placement::owner_shard;
-pub(crate) use record::GROUP_RESOURCE_TYPE;
+pub(crate) use record::{AnyRecord, GROUP_RESOURCE_TYPE, GroupConfigRecord};
 pub use record::{
     ConfigRecord, ConfigResource, ConfigResourceType, Endpoint, FeatureRecord, MetadataRecord,
     PartitionRecord, ProducerIdsRecord, RegisterBroker, RemoveTopicRecord, TopicRecord,

@@ -17,6 +17,36 @@ pub enum MetadataRecord {
     Feature(FeatureRecord),
 }
 
+/// Any record of the metadata log. [`MetadataRecord`] is public and cannot grow, so record types
+/// that were added after format version 1 are variants here.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum AnyRecord {
+    Base(MetadataRecord),
+    GroupConfig(GroupConfigRecord),
+}
+
+impl AnyRecord {
+    /// Returns the record if format version 1 has its type.
+    pub(crate) fn as_base(&self) -> Option<&MetadataRecord> {
+        match self {
+            AnyRecord::Base(record) => Some(record),
+            AnyRecord::GroupConfig(_) => None,
+        }
+    }
+
+    pub(crate) fn from_base(records: impl IntoIterator<Item = MetadataRecord>) -> Vec<AnyRecord> {
+        records.into_iter().map(AnyRecord::Base).collect()
+    }
+}
+
+/// Sets a key of a group or, with `None`, restores its default.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct GroupConfigRecord {
+    pub(crate) group_id: Arc<str>,
+    pub(crate) key: String,
+    pub(crate) value: Option<String>,
+}
+
 /// A topic comes into being. Its partitions follow in the same atomic batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicRecord {

@@ -629,3 +629,20 @@ fn topic_names_are_judged_as_kafka_judges_them() {
     assert_eq!(collision_key("a.b"), collision_key("a_b"));
     assert_eq!(collision_key("ab"), None);
 }
+
+#[test]
+fn a_group_config_record_has_stable_bytes() {
+    let record = super::AnyRecord::GroupConfig(super::GroupConfigRecord {
+        group_id: "g".into(),
+        key: "k".to_owned(),
+        value: Some("7".to_owned()),
+    });
+    let bytes = [1, 8, 0, 1, b'g', 1, b'k', 2, b'7'];
+    assert_eq!(record.encode(), bytes);
+    assert_eq!(super::AnyRecord::decode(&bytes), Ok(record));
+    for size in 0..bytes.len() {
+        assert!(super::AnyRecord::decode(&bytes[..size]).is_err());
+    }
+    let unknown = super::AnyRecord::decode(&[1, 9, 0]);
+    assert_eq!(unknown, Err(RecordError::UnknownType(9)));
+}

@@ -8,7 +8,7 @@ use crate::broker::TestBroker;
 use crate::topics::create;
 
 /// Exit code, standard output, standard error.
-fn ringlog(broker: &TestBroker, arguments: &[&str]) -> (i32, String, String) {
+pub(crate) fn ringlog(broker: &TestBroker, arguments: &[&str]) -> (i32, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .args(arguments)
         .args(["--bootstrap-server", &broker.address().to_string()])
@@ -20,7 +20,7 @@ fn ringlog(broker: &TestBroker, arguments: &[&str]) -> (i32, String, String) {
 }
 
 /// What a command that goes well prints.
-fn done(broker: &TestBroker, arguments: &[&str]) -> String {
+pub(crate) fn done(broker: &TestBroker, arguments: &[&str]) -> String {
     let (code, out, err) = ringlog(broker, arguments);
     assert_eq!((code, err.as_str()), (0, ""), "{arguments:?}");
     out

@@ -228,7 +228,7 @@ fn resources_that_there_are_not_are_refused_beside_those_that_there_are() {
     create(&mut wire, "t", 1, &[]);
     let illegal = "Topic name is invalid: 'a b' contains one or more characters other than ASCII \
         alphanumerics, '.', '_' and '-'";
-    let cases: [(i8, &str, ErrorCode, Option<&str>); 9] = [
+    let cases: [(i8, &str, ErrorCode, Option<&str>); 10] = [
         (TOPIC, "nope", UnknownTopicOrPartition, Some("")),
         (
             TOPIC,
@@ -252,7 +252,8 @@ fn resources_that_there_are_not_are_refused_beside_those_that_there_are() {
         (0, "t", InvalidRequest, Some("Unknown resource type 0")),
         (8, "1", InvalidRequest, Some("Unknown resource type 8")),
         (16, "t", InvalidRequest, Some("Unknown resource type 16")),
-        (32, "t", InvalidRequest, Some("Unknown resource type 32")),
+        (16, "t", InvalidRequest, Some("Unknown resource type 16")),
+        (32, "", InvalidRequest, Some("Group name must not be empty")),
     ];
     for version in versions(ApiKey::DescribeConfigs) {
         let mut resources: Vec<_> = cases

@@ -56,6 +56,7 @@ mod file_systems;
 mod formats;
 mod full_disk;
 mod group_commands;
+mod group_configs;
 mod group_coordinator;
 mod heavy_requests;
 mod hostile_requests;

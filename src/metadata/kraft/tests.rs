@@ -1,7 +1,7 @@
 use super::record::{Partition, PartitionChange, Record, Secured};
 use super::*;
 use crate::batch::{BatchBuilder, BatchOptions, ControlRecord, LeaderChange, control_batch};
-use crate::metadata::{ConfigResource, MetadataImage};
+use crate::metadata::{AnyRecord, ConfigResource, MetadataDelta, MetadataImage};
 use crate::types::{DirectoryId, TopicId};
 
 /// Of Kafka 4.1.1: see tests/data/README.md.
@@ -397,9 +397,10 @@ fn only_a_single_node_is_translated() {
 }
 
 #[test]
-fn settings_of_topics_are_carried_over_and_no_others() {
+fn settings_of_topics_and_consumer_groups_are_carried_over_and_no_others() {
     let image = translated(&[
         config(2, "orders", "retention.ms", "-1"),
+        config(32, "g", "consumer.session.timeout.ms", " 50000"),
         config(4, "", "min.insync.replicas", "1"),
         // Kafka 4.1 writes a ClearElrRecord when this is set: replicas that may lead, of one.
         config(2, "orders", "min.insync.replicas", "1"),
@@ -408,15 +409,21 @@ fn settings_of_topics_are_carried_over_and_no_others() {
     .unwrap();
     let values = image.config(&ConfigResource::topic("orders")).unwrap();
     assert_eq!(values["retention.ms"], "-1");
+    let of_group = image.group_config("g").unwrap();
+    assert_eq!(of_group["consumer.session.timeout.ms"], "50000");
+    let mut replayed = MetadataImage::default();
+    for record in image.full_snapshot() {
+        let record = AnyRecord::decode(&record.encode()).unwrap();
+        let mut delta = MetadataDelta::default();
+        replayed.apply_any(&record, &mut delta).unwrap();
+    }
+    assert_eq!(replayed, image);
     for (record, told) in [
         (config(4, "", "log.retention.ms", "5"), "all brokers"),
         (config(4, "", "min.insync.replicas", "2"), "all brokers"),
         (config(4, "1", "log.cleaner.threads", "2"), "broker 1"),
         (config(16, "all", "metrics", "x"), "client metrics all"),
-        (
-            config(32, "g", "consumer.session.timeout.ms", "5"),
-            "group g",
-        ),
+        (config(32, "g", "share.session.timeout.ms", "5"), "group g"),
     ] {
         let said = refused(&[record]);
         assert!(said.contains(told), "{said}");

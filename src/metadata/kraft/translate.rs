@@ -2,16 +2,17 @@
 
 use super::image::{KraftImage, TOPIC_RESOURCE, Topic};
 use super::record::{Partition, Secured};
+use crate::config::group_overrides;
 use crate::metadata::{
-    CLUSTER_METADATA_TOPIC, ConfigRecord, ConfigResource, MetadataDelta, MetadataImage,
-    MetadataRecord, PartitionRecord, ProducerIdsRecord, TopicRecord,
+    AnyRecord, CLUSTER_METADATA_TOPIC, ConfigRecord, ConfigResource, GROUP_RESOURCE_TYPE,
+    GroupConfigRecord, MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord,
+    ProducerIdsRecord, TopicRecord,
 };
 use crate::types::{DirectoryId, NodeId, PartitionIndex, TopicId};
 
 /// `ConfigResource.Type` of brokers, and the numbers of what we do not have.
 const BROKER_RESOURCE: i8 = 4;
 const CLIENT_METRICS_RESOURCE: i8 = 16;
-const GROUP_RESOURCE: i8 = 32;
 
 /// What Kafka sets for all brokers by itself when it enables eligible leader replicas (KIP-966,
 /// which is on in new directories from 4.1): its own default, and ours.
@@ -25,8 +26,8 @@ const MIGRATION_UNDER_WAY: std::ops::RangeInclusive<i8> = 1..=2;
 #[error("{0}")]
 pub struct NotTranslatable(pub String);
 
-/// The topics with their settings and the producer ids that were handed out; partitions are led by
-/// this node and lie in this log directory.
+/// Returns the topics, the settings of topics and groups, and the allocated producer IDs.
+/// Partitions are led by this node and lie in this log directory.
 pub fn translate(
     kraft: &KraftImage,
     node_id: NodeId,
@@ -51,16 +52,17 @@ pub fn translate(
             ));
         }
     }
-    translate_configs(kraft, &mut records)?;
     if kraft.next_producer_id > 0 {
         records.push(MetadataRecord::ProducerIds(ProducerIdsRecord {
             next_producer_id: kraft.next_producer_id,
         }));
     }
+    let mut records = AnyRecord::from_base(records);
+    translate_configs(kraft, &mut records)?;
     let mut image = MetadataImage::default();
     let mut delta = MetadataDelta::default();
     for record in &records {
-        let applied = image.apply(record, &mut delta);
+        let applied = image.apply_any(record, &mut delta);
         applied
             .map_err(|error| NotTranslatable(format!("its metadata is inconsistent: {error}")))?;
     }
@@ -168,19 +170,30 @@ fn partition_record(
 
 fn translate_configs(
     kraft: &KraftImage,
-    records: &mut Vec<MetadataRecord>,
+    records: &mut Vec<AnyRecord>,
 ) -> Result<(), NotTranslatable> {
     for ((resource_type, resource), values) in &kraft.configs {
         for (key, value) in values {
             let what = match *resource_type {
                 TOPIC_RESOURCE => {
-                    records.push(MetadataRecord::Config(ConfigRecord {
+                    records.push(AnyRecord::Base(MetadataRecord::Config(ConfigRecord {
                         resource: ConfigResource::topic(resource.as_str()),
                         key: key.clone(),
                         value: Some(value.clone()),
-                    }));
+                    })));
                     continue;
                 }
+                GROUP_RESOURCE_TYPE => match group_overrides::normalize(key, value) {
+                    Ok(value) => {
+                        records.push(AnyRecord::GroupConfig(GroupConfigRecord {
+                            group_id: resource.as_str().into(),
+                            key: key.clone(),
+                            value: Some(value),
+                        }));
+                        continue;
+                    }
+                    Err(_) => format!("group {resource}"),
+                },
                 BROKER_RESOURCE if resource.is_empty() => {
                     if (key.as_str(), value.as_str()) == SET_BY_KAFKA {
                         continue;
@@ -189,13 +202,13 @@ fn translate_configs(
                 }
                 BROKER_RESOURCE => format!("broker {resource}"),
                 CLIENT_METRICS_RESOURCE => format!("client metrics {resource}"),
-                GROUP_RESOURCE => format!("group {resource}"),
                 other => format!("{resource} (resource type {other})"),
             };
             return refuse(format!(
-                "{key} is set for {what} in its metadata, but only topic configuration can be \
-                 imported; remove it with kafka-configs --delete-config, set it in the properties \
-                 file if Ringlog supports it, shut Kafka down cleanly and retry"
+                "{key} is set for {what} in its metadata, but only the configuration of topics and \
+                 consumer groups can be imported; remove it with kafka-configs --delete-config, \
+                 set it in the properties file if Ringlog supports it, shut Kafka down cleanly and \
+                 retry"
             ));
         }
     }

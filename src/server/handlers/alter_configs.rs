@@ -1,4 +1,5 @@
-//! AlterConfigs (33), versions 0-2: replaces the whole dynamic configuration of topics and brokers.
+//! AlterConfigs (33), versions 0-2: replaces the whole dynamic configuration of topics, brokers and
+//! groups.
 //!
 //! Keys that the request omits revert to their defaults; newer clients use IncrementalAlterConfigs
 //! (KIP-339) instead. The response is sent once the change is durable and every shard has applied

@@ -1,12 +1,12 @@
-//! DescribeConfigs (32), versions 1-4: returns the configuration of topics and brokers (KIP-133,
-//! KIP-226, KIP-569).
+//! DescribeConfigs (32), versions 1-4: returns the configuration of topics, brokers and groups
+//! (KIP-133, KIP-226, KIP-569, KIP-848). A group need not exist.
 //!
-//! A topic or broker resource returns all of its keys; the broker name `""` returns the
+//! A resource returns all of its keys; the broker name `""` returns the
 //! cluster-wide defaults. Each entry has its source and, on request, every synonym that is set.
 //! From v3 it also has its type and, on request, Ringlog's own documentation. As in Kafka, unknown
 //! key names are omitted, and a resource that is listed several times is returned as many times.
 //!
-//! Not supported: other resource types (loggers, client metrics, groups), which get
+//! Not supported: other resource types (loggers, client metrics), which get
 //! INVALID_REQUEST. Kafka rejects the whole request if one type is unknown; Ringlog still describes
 //! the other resources.
 
@@ -18,9 +18,12 @@ use kafka_protocol::ResponseError;
 
 use super::config_access;
 use crate::config::{
-    BrokerLevel, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
+    BrokerLevel, ConfigSource, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
+    group_overrides,
 };
-use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage, validate_topic_name};
+use crate::metadata::{
+    ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE, MetadataImage, validate_topic_name,
+};
 use crate::metrics::Stage;
 use crate::protocol::messages::DescribeConfigsRequest;
 use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -41,6 +44,9 @@ const DESCRIPTION_TIME_MAX: Duration = Duration::from_millis(2);
 
 /// From this version on an answer has types and documentation.
 const TYPE_VERSION_MIN: i16 = 3;
+
+/// Kafka's source of a value that is set on a group.
+const DYNAMIC_GROUP_CONFIG: i8 = 8;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeConfigsRequest = call.decode(body)?;
@@ -166,6 +172,7 @@ impl Describer<'_> {
         let described = match resource.resource_type {
             number if number == ConfigResourceType::Topic as i8 => named(self.topic(name)?),
             number if number == ConfigResourceType::Broker as i8 => self.broker(name)?,
+            GROUP_RESOURCE_TYPE => named(self.group(name)?),
             number => return Err(invalid(format!("Unknown resource type {number}"))),
         };
         let asked: Option<BTreeSet<&str>> = resource
@@ -178,9 +185,25 @@ impl Describer<'_> {
                 .as_ref()
                 .is_none_or(|asked| asked.contains(name.as_str()))
         });
+        let source_code = |source| match (source, resource.resource_type) {
+            (ConfigSource::Topic, GROUP_RESOURCE_TYPE) => DYNAMIC_GROUP_CONFIG,
+            (source, _) => source as i8,
+        };
         Ok(shown
-            .map(|(name, one)| self.form.result(name, one))
+            .map(|(name, one)| self.form.result(name, one, source_code))
             .collect())
+    }
+
+    fn group(&self, group_id: &str) -> Result<Vec<Described>, Failure> {
+        if group_id.is_empty() {
+            return Err(invalid("Group name must not be empty".to_owned()));
+        }
+        let none = Overrides::new();
+        let overrides = self.image.group_config(group_id).unwrap_or(&none);
+        Ok(group_overrides::describe(
+            self.settings.settings(),
+            overrides,
+        ))
     }
 
     fn topic(&self, name: &str) -> Result<Vec<Described>, Failure> {
@@ -231,14 +254,19 @@ fn named(described: Vec<Described>) -> Vec<Named> {
 }
 
 impl Form {
-    fn result(self, name: StrBytes, described: Described) -> DescribeConfigsResourceResult {
+    fn result(
+        self,
+        name: StrBytes,
+        described: Described,
+        source_code: impl Fn(ConfigSource) -> i8,
+    ) -> DescribeConfigsResourceResult {
         let key = described.key;
         let text = |value: Option<String>| value.map(StrBytes::from_string);
         let mut result = DescribeConfigsResourceResult::default()
             .with_name(name.clone())
             .with_value(text(described.value))
             .with_read_only(key.is_read_only())
-            .with_config_source(described.source as i8)
+            .with_config_source(source_code(described.source))
             .with_is_sensitive(key.is_sensitive());
         if self.types {
             result.config_type = type_number(key.kind);
@@ -254,7 +282,7 @@ impl Form {
                 DescribeConfigsSynonym::default()
                     .with_name(name)
                     .with_value(text(synonym.value))
-                    .with_source(synonym.source as i8)
+                    .with_source(source_code(synonym.source))
             });
             result.synonyms = synonyms.collect();
         }

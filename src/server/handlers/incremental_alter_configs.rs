@@ -1,5 +1,5 @@
-//! IncrementalAlterConfigs (44), versions 0-1: changes individual settings of topics and brokers
-//! (KIP-339).
+//! IncrementalAlterConfigs (44), versions 0-1: changes individual settings of topics, brokers and
+//! groups (KIP-339, KIP-848).
 //!
 //! The operations are set, delete, append and subtract. The controller validates them and returns
 //! Kafka's error codes and messages. The response is sent once the change is durable and every
@@ -7,7 +7,12 @@
 //! Security keys and unknown broker keys get INVALID_CONFIG, although Kafka stores the latter for
 //! its plugins.
 //!
-//! Not supported: other resource types (loggers, client metrics, groups).
+//! A group has `consumer.session.timeout.ms` and `consumer.heartbeat.interval.ms`, within the
+//! broker's bounds. Its settings exist independently of the group, and at most 10,000 groups can
+//! have any; more get POLICY_VIOLATION.
+//!
+//! Not supported: the keys of share and streams groups, and other resource types (loggers, client
+//! metrics).
 
 use crate::controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;

@@ -14,8 +14,10 @@ use crate::controller::{
     LogsAhead, RECORDS_PER_REQUEST_MAX,
 };
 use crate::io::{Notify, OneshotReceiver};
+use crate::log::LogError;
 use crate::metadata::{
-    ConfigResource, ConfigResourceType, GROUP_METADATA_TOPIC, MetadataDelta, MetadataRecord,
+    AnyRecord, ConfigResource, ConfigResourceType, GROUP_METADATA_TOPIC, GROUP_RESOURCE_TYPE,
+    MetadataDelta, MetadataRecord,
 };
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
@@ -200,7 +202,7 @@ impl ControllerDriver {
             true => offsets_partitions_left,
             false => partitions_left,
         };
-        let outcome = self.controller.handle(now, &directories, request);
+        let outcome = self.controller.decide(now, &directories, request);
         if is_forgotten {
             return done(Ok(outcome.reply));
         }
@@ -226,6 +228,10 @@ impl ControllerDriver {
         if size > RECORDS_SIZE_MAX {
             return done(Err(ErrorCode::PolicyViolation));
         }
+        let needs_format_2 = outcome.records.iter().any(|r| r.as_base().is_none());
+        if needs_format_2 && self.raise_format_version().await.is_err() {
+            return done(Err(ErrorCode::KafkaStorageError));
+        }
         let altered = match is_tried {
             true => Vec::new(),
             false => altered(&outcome.reply),
@@ -233,7 +239,7 @@ impl ControllerDriver {
         let mut delta = match outcome.records.is_empty() {
             true if altered.is_empty() => return done(Ok(outcome.reply)),
             true => MetadataDelta::default(),
-            false => self.commit(&outcome.records).await?,
+            false => self.commit_any(&outcome.records).await?,
         };
         delta.configs_changed.extend(altered);
         Ok((Ok(outcome.reply), self.publish(delta).await))
@@ -273,11 +279,24 @@ impl ControllerDriver {
         &mut self,
         records: &[MetadataRecord],
     ) -> Result<MetadataDelta, ShardError> {
+        let records = AnyRecord::from_base(records.iter().cloned());
+        self.commit_any(&records).await
+    }
+
+    /// Makes older releases refuse the directory, which they could not replay. Logs a failure.
+    pub(in crate::shard) async fn raise_format_version(&self) -> Result<(), LogError> {
+        let raised = self.core.metadata_directory().raise_format_version().await;
+        raised.inspect_err(|error| {
+            tracing::error!(%error, "cannot raise the format version for the settings of groups");
+        })
+    }
+
+    async fn commit_any(&mut self, records: &[AnyRecord]) -> Result<MetadataDelta, ShardError> {
         self.log.append(&self.core.reactor, records).await?;
         let mut delta = MetadataDelta::default();
         for record in records {
             self.controller
-                .replay(record, &mut delta)
+                .replay_any(record, &mut delta)
                 .map_err(|error| ShardError::Metadata(error.to_string()))?;
         }
         Ok(delta)
@@ -323,6 +342,8 @@ fn altered(reply: &ControllerReply) -> Vec<ConfigResource> {
         return Vec::new();
     };
     let altered = results.iter().filter(|result| !result.error.is_error());
+    // The settings of a group take effect with the image.
+    let altered = altered.filter(|result| result.resource_type != GROUP_RESOURCE_TYPE);
     let is_topic = |result: &AlterResult| result.resource_type == ConfigResourceType::Topic as i8;
     let resources = altered.map(|result| match is_topic(result) {
         true => ConfigResource::topic(result.name.as_str()),
@@ -332,9 +353,10 @@ fn altered(reply: &ControllerReply) -> Vec<ConfigResource> {
 }
 
 /// Of the records that answer a request: whatever is asked here changes no partition.
-fn partitions_made(records: &[MetadataRecord]) -> usize {
+fn partitions_made(records: &[AnyRecord]) -> usize {
     let is_partition = |record: &&MetadataRecord| matches!(record, MetadataRecord::Partition(_));
-    records.iter().filter(is_partition).count()
+    let records = records.iter().filter_map(AnyRecord::as_base);
+    records.filter(is_partition).count()
 }
 
 impl Shard {

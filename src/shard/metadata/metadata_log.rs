@@ -13,7 +13,7 @@ use crate::io::{Notify, Reactor};
 use crate::log::{
     AppendPlan, BatchToAppend, Log, LogConfig, LogDirectory, LogError, OpenLog, ReadRequest,
 };
-use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataRecord};
+use crate::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataRecord};
 use crate::shard::directories::with_remedy;
 use crate::shard::error::ShardError;
 use crate::types::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -102,7 +102,7 @@ impl MetadataLog {
     pub(in crate::shard) async fn append(
         &self,
         reactor: &Reactor,
-        records: &[MetadataRecord],
+        records: &[AnyRecord],
     ) -> Result<(), ShardError> {
         // A request may be left from a connection that the stop has cut off: the state does not run
         // ahead of the log for it.
@@ -182,12 +182,12 @@ fn replay_batches(
             let value = record
                 .value
                 .ok_or_else(|| corrupt(&"a record has no value"))?;
-            let record = MetadataRecord::decode(value).map_err(|e| corrupt(&e))?;
-            if let MetadataRecord::RemoveTopic(removed) = &record {
+            let record = AnyRecord::decode(value).map_err(|e| corrupt(&e))?;
+            if let Some(MetadataRecord::RemoveTopic(removed)) = record.as_base() {
                 deleted.insert(removed.topic_id);
             }
             controller
-                .replay(&record, &mut delta)
+                .replay_any(&record, &mut delta)
                 .map_err(|e| corrupt(&e))?;
         }
     }

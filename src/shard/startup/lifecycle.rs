@@ -115,6 +115,10 @@ impl Shard {
         let deleted = log.replay_into(&mut controller).await?;
         descriptors::check_start(&core.reactor, controller.image())?;
         let mut driver = ControllerDriver::new(Rc::clone(core), controller, log);
+        if driver.controller().image().configured_groups().len() > 0 {
+            // After an import, or a restore of the metadata log. The next start retries a failure.
+            let _ = driver.raise_format_version().await;
+        }
         register(core, &mut driver, endpoints).await?;
         let missing = place(core, &mut driver, &deleted).await?;
         let image = Arc::new(driver.controller().image().clone());

@@ -13,7 +13,7 @@ use crate::io::{DirEntry, Disk, IoClass, OpenOptions, Reactor};
 use crate::log::{KafkasLog, examine, extension, is_foreign_entry, parse_segment_name};
 use crate::log_state::{MetaProperties, RecoveryCheckpoint, decode_offsets};
 use crate::metadata::kraft::{KraftError, KraftImage, translate};
-use crate::metadata::{ConfigResource, GROUP_METADATA_TOPIC, MetadataImage, MetadataRecord};
+use crate::metadata::{AnyRecord, ConfigResource, MetadataImage, MetadataRecord};
 use crate::types::{Offset, TopicPartition};
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";
@@ -42,12 +42,10 @@ const GROUP_SIZE_MAX: usize = 1000;
 /// What will be done.
 pub(super) struct Plan {
     /// The records of our metadata log, a batch each.
-    pub(super) groups: Vec<Vec<MetadataRecord>>,
+    pub(super) groups: Vec<Vec<AnyRecord>>,
     /// The partitions' directories, and the checkpoints that they get.
     pub(super) logs: Vec<(PathBuf, RecoveryCheckpoint)>,
     pub(super) topic_count: usize,
-    /// There are offsets of consumer groups.
-    pub(super) has_groups: bool,
 }
 
 fn refuse<T>(what: impl Into<String>) -> Result<T, TakeOverError> {
@@ -77,13 +75,12 @@ pub(super) async fn make(
     check_configs(config, &image)?;
     check_directories(&entries, &image)?;
     let logs = examine_logs(reactor, path, &entries, &image).await?;
-    let mut records = bootstrap_records();
-    records.extend(image.snapshot());
+    let mut records = AnyRecord::from_base(bootstrap_records());
+    records.extend(image.full_snapshot());
     Ok(Plan {
         groups: grouped(records),
         logs,
         topic_count: image.topic_count(),
-        has_groups: image.topic_by_name(GROUP_METADATA_TOPIC).is_some(),
     })
 }
 
@@ -347,13 +344,13 @@ async fn replay(
 }
 
 /// Batches for our log: a topic and its partitions are in one.
-fn grouped(records: Vec<MetadataRecord>) -> Vec<Vec<MetadataRecord>> {
-    let mut groups: Vec<Vec<MetadataRecord>> = Vec::new();
+fn grouped(records: Vec<AnyRecord>) -> Vec<Vec<AnyRecord>> {
+    let mut groups: Vec<Vec<AnyRecord>> = Vec::new();
     for record in records {
         match groups.last_mut() {
             Some(group)
                 if group.len() < GROUP_SIZE_MAX
-                    || matches!(record, MetadataRecord::Partition(_)) =>
+                    || matches!(record.as_base(), Some(MetadataRecord::Partition(_))) =>
             {
                 group.push(record);
             }

@@ -22,12 +22,6 @@ pub(in crate::shard) async fn take_over(
         partitions = plan.logs.len(),
         "importing a Kafka log directory; returning to Kafka requires a backup"
     );
-    if plan.has_groups {
-        tracing::warn!(
-            "consumer group offsets (__consumer_offsets) stay on disk unchanged but are not \
-             served, because Ringlog does not support consumer groups"
-        );
-    }
     let outcome = carry_out(reactor, path, &plan).await;
     trust::note(reactor, path, &outcome).await;
     outcome

@@ -1,0 +1,54 @@
+//! Changes to the settings of groups. As in Kafka, they exist independently of the group.
+
+use std::sync::Arc;
+
+use super::alter_configs::{Refusal, changes, invalid, wanted};
+use super::machine::Controller;
+use super::request::AlterResource;
+use crate::config::{VALUE_SIZE_MAX, group_overrides};
+use crate::metadata::{AnyRecord, GroupConfigRecord};
+use crate::types::ErrorCode;
+
+/// The number of groups that may have settings. Each change copies the image's map of them.
+pub(super) const CONFIGURED_GROUPS_MAX: usize = 10_000;
+
+impl Controller {
+    /// `room` is the number of further groups that may get settings.
+    pub(super) fn alter_group(
+        &self,
+        resource: &AlterResource,
+        room: &mut usize,
+    ) -> Result<Vec<AnyRecord>, Refusal> {
+        if resource.name.is_empty() {
+            let message = "Default group resources are not allowed.";
+            return Err(invalid(message.to_owned()));
+        }
+        if resource.name.len() > VALUE_SIZE_MAX {
+            let message = format!("A group ID must be no longer than {VALUE_SIZE_MAX} bytes.");
+            return Err(invalid(message));
+        }
+        let current = self.image.group_config(&resource.name);
+        let current = current.cloned().unwrap_or_default();
+        let wanted = wanted(&resource.change, &current, group_overrides::key)?;
+        let wanted = group_overrides::validate(&self.config.settings, &wanted)
+            .map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
+        if current.is_empty() && !wanted.is_empty() {
+            *room = room.checked_sub(1).ok_or_else(|| {
+                let message = format!(
+                    "At most {CONFIGURED_GROUPS_MAX} groups can have settings. Delete those of \
+                     groups that no longer exist."
+                );
+                Refusal(ErrorCode::PolicyViolation, message)
+            })?;
+        }
+        let group_id: Arc<str> = resource.name.as_str().into();
+        let records = changes(&current, wanted).into_iter().map(|(key, value)| {
+            AnyRecord::GroupConfig(GroupConfigRecord {
+                group_id: Arc::clone(&group_id),
+                key,
+                value,
+            })
+        });
+        Ok(records.collect())
+    }
+}
