@@ -16,7 +16,6 @@ use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterConfigsRequest = call.decode(body)?;
@@ -86,7 +85,7 @@ impl Call {
             Err(error) => allowed.for_each(|result| result.error_code = error.code()),
         }
         for result in &results {
-            self.count_error(ErrorCode::from_code(result.error_code));
+            self.counted(result.error_code);
         }
         Ok(results)
     }

@@ -34,7 +34,6 @@ use crate::protocol::{CheckedBody, StrBytes, encode_described_configs};
 use crate::server::answer::Answer;
 use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
 
 /// Resources of one request, at most: a few bytes of a request become kilobytes of its answer.
 const RESOURCES_MAX: usize = 10_000;
@@ -129,7 +128,7 @@ fn result(
     match described {
         Ok(configs) => result.with_configs(configs),
         Err((error, message)) => {
-            call.count_error(ErrorCode::from_code(error.code()));
+            call.counted(error.code());
             let result = result.with_error_code(error.code());
             match message {
                 // With nothing to say Kafka's message is empty, not null.
