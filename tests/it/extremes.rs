@@ -257,6 +257,8 @@ impl Writer<'_> {
                 let usual: &[u8] = match name {
                     "transactional_id" if nullable => return self.put(&length(kind, None)),
                     "value" => b"1",
+                    "server_assignor" => b"range",
+                    "protocol_type" => b"consumer",
                     _ => topic.as_bytes(),
                 };
                 self.sized(kind, usual);
@@ -289,7 +291,8 @@ impl Writer<'_> {
             }
             Some(3) => 3,
             Some(choice) => return self.put(&lies[choice - 4]),
-            None => 1,
+            // A member that joins a consumer group owns no partitions.
+            None => usize::from(name != "topic_partitions"),
         };
         self.put(&length(kind, Some(count)));
         for _ in 0..count {
@@ -303,8 +306,11 @@ fn usual_number(name: &str) -> i64 {
     match name {
         "partition_max_bytes" | "max_bytes" => 1 << 20,
         "timeout_ms" | "transaction_timeout_ms" => 10_000,
+        "session_timeout_ms" | "rebalance_timeout_ms" => 10,
         "num_partitions" | "replication_factor" => 1,
         "acks"
+        | "generation_id_or_member_epoch"
+        | "retention_time_ms"
         | "replica_id"
         | "current_leader_epoch"
         | "last_fetched_epoch"

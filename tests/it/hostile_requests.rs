@@ -12,6 +12,7 @@ use crate::broker::directory;
 use crate::extremes::{Body, Random, Spoilt, Subject, body};
 use crate::process::BrokerProcess;
 use crate::topics::{create, works};
+use crate::waiting_members::wait_for_coordinator;
 use crate::wire::{Outcome, Wire};
 
 /// How many requests are sent where nothing else is said.
@@ -24,7 +25,7 @@ const WARM_UP_COUNT: usize = 1_000;
 const GROWTH_MAX: usize = 32 << 20;
 
 /// How long a request is waited for that need not be answered: a Fetch that waits for records, a
-/// Produce without acks. Nothing is wrong if it was too short.
+/// Produce without acks, a member that waits for others. Nothing is wrong if it was too short.
 const PATIENCE: Duration = Duration::from_millis(20);
 
 /// One request.
@@ -126,7 +127,11 @@ impl Attacker<'_> {
             .raw_request_frame(case.version, 1, &case.body(subject));
         let mut wire = self.wire.take().unwrap_or_else(|| self.broker.connect());
         wire.write(&frame);
-        if matches!(case.row.key, Api::Fetch | Api::Produce) && !wire.answers_within(PATIENCE) {
+        let may_wait = matches!(
+            case.row.key,
+            Api::Fetch | Api::Produce | Api::JoinGroup | Api::SyncGroup
+        );
+        if may_wait && !wire.answers_within(PATIENCE) {
             // The connection goes while the request waits.
             self.tally.unanswered += 1;
             return;
@@ -178,6 +183,8 @@ fn every_field_at_its_extremes_harms_nobody() {
     let settings = [
         "auto.create.topics.enable=false",
         "connections.max.idle.ms=-1",
+        "group.initial.rebalance.delay.ms=0",
+        "group.min.session.timeout.ms=1",
     ];
     let mut broker = BrokerProcess::start(directory.path(), &settings);
     let mut bystander = broker.connect();
@@ -186,6 +193,7 @@ fn every_field_at_its_extremes_harms_nobody() {
         topic: topic.name.clone(),
         topic_id: *topic.id.as_bytes(),
     };
+    wait_for_coordinator(&mut bystander, &subject.topic);
     let all = all_cases(&subject);
     attack(&broker, &chosen(&all, WARM_UP_COUNT, 1), &subject);
     works(&mut bystander, "before");

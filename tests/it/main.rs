@@ -87,6 +87,7 @@ mod startup;
 mod stop;
 mod stored_batches;
 mod topic_commands;
+mod waiting_members;
 mod zero_copy;
 
 use std::time::{Duration, Instant};

@@ -37,7 +37,11 @@ impl Call {
             call,
             GroupCall::Join(_) | GroupCall::Sync(_) | GroupCall::Heartbeat(_) | GroupCall::Leave(_)
         );
-        let needs_id = is_of_member || matches!(call, GroupCall::DeleteOffsets(_));
+        let needs_id = is_of_member
+            || matches!(
+                call,
+                GroupCall::DeleteOffsets(_) | GroupCall::DescribeConsumer
+            );
         let asked = if !self.is_authorized(operation, Resource::Group(&group_id)) {
             Err(ResponseError::GroupAuthorizationFailed)
         } else if needs_id && group_id.is_empty() {

@@ -30,6 +30,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let response = match asked.await {
             Ok(OffsetDeleteResponse { mut topics, .. }) => {
                 topics.extend(denied);
+                topics.retain(|topic| !topic.partitions.is_empty());
                 for partition in topics.iter().flat_map(|topic| &topic.partitions) {
                     call.counted(partition.error_code);
                 }

@@ -125,6 +125,37 @@ PURPOSE = (
         rows("Produce", "transactional, in no transaction"), r"0\.",
         "docs/decisions/0014-where-administration-differs.md: there are no transactions",
     ),
+    Difference(
+        rows("JoinGroup", "no protocols", "an empty protocol type"), r"\d\.Groups\.",
+        "a rejected first request leaves no empty group behind",
+    ),
+    Difference(
+        "JoinGroup: an unknown (static )?member: a (reconciling|stable) consumer group|" +
+        rows("JoinGroup", "a member leaves while it waits",
+             "a static member is fenced while it waits"), r"[02]\.MemberId$",
+        "a failed JoinGroup always returns the request's member ID; Kafka usually does",
+    ),
+    Difference(
+        rows("OffsetFetch", "member epochs"), r"5\.Groups\.<group>\.ErrorCode$",
+        "an epoch without a member ID is UNKNOWN_MEMBER_ID, not UNKNOWN_SERVER_ERROR",
+    ),
+    Difference(
+        rows("ConsumerGroupHeartbeat", "the invalid regex a**", "the invalid regex a{1001}"),
+        r"[01]\.", "repetition is limited by the compiled size, not by RE2's syntax rules",
+    ),
+    Difference(
+        rows("ConsumerGroupHeartbeat", "wrong epochs"), r"6\.",
+        "a known member may rejoin with epoch 0, as a fenced client does; Kafka fences it again",
+    ),
+    Difference(
+        rows("ConsumerGroupHeartbeat", "a regex matches whole names"), r"4\.Topics\.id of <ba>$",
+        "a member that drops its regex loses the matched topics; Kafka keeps them assigned",
+    ),
+    Difference(
+        rows("ConsumerGroupHeartbeat", "a static member changes protocol twice"),
+        r"[024]\..*(Epoch|GenerationId)$|[567]\.",
+        "docs/decisions/0014-where-administration-differs.md: every migration rebalances",
+    ),
 )
 # Nothing is to be mended.
 OPEN = ()

@@ -174,21 +174,20 @@ impl ClassicGroup {
         }
     }
 
-    /// Only a stable group shows its protocol, subscriptions and assignments.
+    /// Only a stable group shows its protocol and subscriptions.
     pub(in crate::coordinator::groups) fn describe(&self) -> DescribedGroup {
         let protocol = self
             .protocol
             .as_ref()
             .filter(|_| self.state == State::Stable);
         let members = self.members.iter().map(|(id, member)| {
-            let assignment = protocol.map(|_| member.assignment.clone());
             DescribedGroupMember::default()
                 .with_member_id(id.clone())
                 .with_group_instance_id(member.instance_id.clone())
                 .with_client_id(member.client_id.clone())
                 .with_client_host(member.client_host.clone())
                 .with_member_metadata(member.metadata(protocol))
-                .with_member_assignment(assignment.unwrap_or_default())
+                .with_member_assignment(member.assignment.clone())
         });
         DescribedGroup::default()
             .with_group_state(self.state.name().into())
