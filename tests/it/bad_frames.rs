@@ -103,8 +103,8 @@ fn unknown_keys_and_versions_close_the_connection() {
     let mut pairs = vec![
         (-1, 0),
         (4, 0),
-        (8, 5),
-        (61, 0),
+        (5, 4),
+        (6, 0),
         (99, 0),
         (i16::MAX, 0),
         (i16::MIN, 0),
