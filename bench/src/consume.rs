@@ -1,4 +1,4 @@
-//! Reading back: every record by assignment, checked.
+//! Reading back: every record by assignment or in a group, checked.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -16,6 +16,7 @@ use ringlog::io::Reactor;
 use crate::checker::{Checker, Faults, Written};
 use crate::clients::{self, failed};
 use crate::fetch_paths::FetchPathBytes;
+use crate::group_consume::{self, GroupProgress};
 use crate::host::{self, CpuMeter};
 use crate::interrupt::Interrupt;
 use crate::load::{LoadPlan, LoadState, watch};
@@ -35,6 +36,8 @@ pub(crate) struct Reading {
     pub(crate) args: ReadingArgs,
     pub(crate) topic: String,
     pub(crate) is_cold: bool,
+    /// The consumer group to read in. Without one, partitions are assigned manually.
+    pub(crate) group_id: Option<String>,
     /// What must be there, if it is known.
     pub(crate) written: Option<Written>,
 }
@@ -63,6 +66,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
         args: args.reading.clone(),
         topic,
         is_cold: target.is_embedded(),
+        group_id: (args.group.clone()).map(|name| name.unwrap_or_else(group_consume::new_name)),
         written,
     };
     let read = read_back(&target, &reading, &interrupt);
@@ -107,6 +111,7 @@ pub(crate) fn read_back(
         reading: reading.clone(),
         properties: target.properties().clone(),
         state: Arc::clone(&state),
+        group: Arc::default(),
     };
     let count = reading.args.consumers;
     let shards = clients::start(count, move |reactor| run_reader(reactor, plan.clone()))?;
@@ -142,14 +147,19 @@ pub(crate) fn read_back(
 }
 
 #[derive(Clone)]
-struct ReaderPlan {
-    reading: Reading,
-    properties: ClientProperties,
-    state: Arc<LoadState>,
+pub(crate) struct ReaderPlan {
+    pub(crate) reading: Reading,
+    pub(crate) properties: ClientProperties,
+    pub(crate) state: Arc<LoadState>,
+    pub(crate) group: Arc<GroupProgress>,
 }
 
 async fn run_reader(reactor: Reactor, plan: ReaderPlan) -> Result<Faults> {
-    let result = read(&reactor, &plan).await;
+    let mut member = None;
+    let result = match &plan.reading.group_id {
+        Some(group_id) => group_consume::read(&reactor, &plan, group_id, &mut member).await,
+        None => read(&reactor, &plan).await,
+    };
     if result.is_err() {
         plan.state.stop();
     }
@@ -157,7 +167,12 @@ async fn run_reader(reactor: Reactor, plan: ReaderPlan) -> Result<Faults> {
     while !plan.state.is_released() {
         reactor.sleep(POLL_INTERVAL).await;
     }
-    result
+    // Leaving the group is not part of the measurement.
+    let closed = match member {
+        Some(consumer) => consumer.close().await,
+        None => Ok(()),
+    };
+    result.and_then(|faults| Ok(closed.map(|()| faults)?))
 }
 
 /// Reads every `consumers`-th partition.
@@ -246,14 +261,18 @@ async fn drop_exhausted(
 }
 
 /// The offsets of a partition that remain to be read.
-struct Part {
-    position: i64,
+pub(crate) struct Part {
+    pub(crate) position: i64,
     /// The high watermark when it was last looked up.
-    end: i64,
+    pub(crate) end: i64,
 }
 
 /// Looks up the log start offset and the high watermark of each partition.
-async fn bounds(client: &Client, topic: &str, partitions: &[i32]) -> Result<BTreeMap<i32, Part>> {
+pub(crate) async fn bounds(
+    client: &Client,
+    topic: &str,
+    partitions: &[i32],
+) -> Result<BTreeMap<i32, Part>> {
     let admin = Admin::new(client);
     let list = async |spec| {
         let specs: Vec<_> = partitions

@@ -25,6 +25,7 @@ mod checker;
 mod clients;
 mod consume;
 mod fetch_paths;
+mod group_consume;
 mod host;
 mod interrupt;
 mod latency;

@@ -236,6 +236,10 @@ pub(crate) struct ConsumeArgs {
     pub(crate) records: Option<u64>,
     #[command(flatten)]
     pub(crate) reading: ReadingArgs,
+    /// Read as members of a consumer group that has no offsets for the topic yet. Set
+    /// group.protocol and other consumer properties with -X [default NAME: a new one]
+    #[arg(long, value_name = "NAME", num_args = 0..=1)]
+    pub(crate) group: Option<Option<String>>,
     /// The consumers' fetch.max.bytes [default: 52428800]
     #[arg(long, value_name = "BYTES")]
     fetch_max_bytes: Option<i32>,

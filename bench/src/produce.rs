@@ -321,6 +321,7 @@ impl<'a> Run<'a> {
             args: ReadingArgs::default(),
             topic: self.topic.clone(),
             is_cold,
+            group_id: None,
             written: Some(loaded.written.clone()),
         };
         consume::read_back(target, &reading, interrupt).map(Some)

@@ -133,3 +133,26 @@ fn the_embedded_broker_has_a_small_tail_cache_unless_a_total_is_given() {
         );
     }
 }
+
+#[test]
+fn a_group_reads_every_record_once() {
+    let directory = directory();
+    let produced = report(&mut bench(directory.path(), &format!("{SHORT_RUN} --keep")));
+    let consume = format!(
+        "consume --dir {} --raw-seconds 0 --consumers 2 -X heartbeat.interval.ms=50 \
+         -o shards=1 -o group.initial.rebalance.delay.ms=0 \
+         -o group.consumer.min.heartbeat.interval.ms=50 \
+         -o group.consumer.heartbeat.interval.ms=50 --group",
+        produced["kept"].as_str().unwrap()
+    );
+    for options in ["g", "-X group.protocol=consumer"] {
+        let consumed = report(&mut bench(
+            directory.path(),
+            &format!("{consume} {options}"),
+        ));
+        assert_eq!(consumed["rate"]["records"], 1000, "{options}");
+    }
+    let repeated = bench(directory.path(), &format!("{consume} g")).output();
+    let error = String::from_utf8(repeated.unwrap().stderr).unwrap();
+    assert!(error.contains("group `g` already has offsets"), "{error}");
+}

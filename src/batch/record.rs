@@ -39,7 +39,17 @@ pub struct Headers<'a> {
     bytes: &'a [u8],
 }
 
-impl Headers<'_> {
+impl<'a> Headers<'a> {
+    /// Rebuilds the headers that [`Headers::parts`] took apart.
+    pub(crate) fn from_parts(count: u32, bytes: &'a [u8]) -> Headers<'a> {
+        Headers { count, bytes }
+    }
+
+    /// Returns the number of headers and their encoding.
+    pub(crate) fn parts(&self) -> (u32, &'a [u8]) {
+        (self.count, self.bytes)
+    }
+
     pub fn len(&self) -> usize {
         self.count as usize
     }
@@ -95,6 +105,11 @@ impl<'a> RecordIter<'a> {
             index: 0,
             count: header.record_count.max(0),
         }
+    }
+
+    /// Returns the size of the records that have not been read, in bytes.
+    pub(crate) fn unread_size(&self) -> usize {
+        self.rest.len()
     }
 
     fn read(&mut self) -> Result<Record<'a>, &'static str> {

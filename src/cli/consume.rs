@@ -1,5 +1,8 @@
 //! `ringlog consume`: records to standard output, in kcat's manner.
 
+mod group;
+mod output;
+
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::io::Write;
@@ -64,6 +67,18 @@ pub(super) struct ConsumeArgs {
     /// Skip aborted transactions and stop at the last stable offset
     #[arg(long)]
     read_committed: bool,
+    /// Share the topic's partitions with this consumer group, resume from its offsets, and commit
+    /// the printed records. --offset then applies only to partitions without a committed offset
+    #[arg(short = 'G', long, conflicts_with = "partitions")]
+    group: Option<String>,
+    /// Group protocol; `consumer` is KIP-848 [default: classic]
+    #[arg(long, requires = "group", value_name = "PROTOCOL")]
+    #[arg(value_parser = ["classic", "consumer"])]
+    group_protocol: Option<String>,
+    /// Partition assignor: range, roundrobin, sticky or cooperative-sticky for the classic protocol
+    /// [default: range]; uniform or range for the consumer protocol [default: the broker's]
+    #[arg(long, requires = "group")]
+    assignor: Option<String>,
 }
 
 impl ConsumeArgs {
@@ -115,6 +130,13 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<()> {
         && let Some(warning) = time.warning()
     {
         tracing::warn!("{warning}");
+    }
+    if let Some(group_id) = &args.group {
+        return group::run(args, group_id, properties, format);
+    }
+    if properties.get("group.id").is_some() {
+        // A shared properties file must not make this command take an application's records.
+        tracing::warn!("the group.id property has no effect; use --group to join a group");
     }
     let (args, for_fetcher) = (args.clone(), properties.clone());
     session::run(&properties, ClientRole::Consumer, move |session| {

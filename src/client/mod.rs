@@ -9,6 +9,8 @@
 //! | [`Client`] | which broker leads what: metadata cache, refresh, connections |
 //! | [`Producer`], [`TopicProducer`] | accumulator, partitioner, sender; idempotent by default |
 //! | [`Fetcher`] | batches of assigned partitions, by long poll |
+//! | [`Consumer`] | records of assigned or subscribed partitions; groups and commits |
+//! | [`Serializer`], [`Deserializer`] | typed keys and values, with [`TypedProducer`] |
 //! | [`Admin`] | topics, settings, offsets, groups, the cluster |
 //! | [`ClientProperties`] | options from Kafka's client properties |
 //!
@@ -27,6 +29,7 @@ mod backoff;
 mod cluster_view;
 mod configs;
 mod connection;
+mod consumer;
 mod coordinator;
 mod error;
 mod fetcher;
@@ -35,6 +38,7 @@ mod options;
 mod producer;
 mod properties;
 mod routing;
+mod serialization;
 #[cfg(test)]
 pub(crate) mod tests;
 mod throttle;
@@ -47,6 +51,10 @@ pub use cluster_view::{BrokerAddress, ClusterView, PartitionView, TopicView};
 pub(crate) use configs::AnyTarget;
 pub use configs::{ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget};
 pub use connection::Connection;
+pub use consumer::{
+    Assignor, AutoOffsetReset, CommittedOffset, Consumer, ConsumerError, ConsumerOptions,
+    ConsumerRecord, GroupProtocol, ListenerResult, Offsets, PendingCommit, RebalanceListener,
+};
 pub use error::ClientError;
 pub use fetcher::{FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset, StartOffset};
 pub use group_admin::{
@@ -64,3 +72,7 @@ pub use producer::{
 };
 pub use properties::{ClientProperties, ClientRole};
 pub use routing::Client;
+pub use serialization::{
+    BytesSerde, Deserializer, IntegerSerde, JsonSerde, LongSerde, SerdeError, Serializer,
+    StringSerde, TypedProducer,
+};

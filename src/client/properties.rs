@@ -1,11 +1,13 @@
 //! Client options from Kafka's client properties, as in `kafka-topics.sh --command-config`.
 
+mod consumer;
 mod producer;
 mod values;
 
 use std::collections::BTreeMap;
 
 use self::values::Options;
+use super::consumer::ConsumerOptions;
 use super::error::ClientError;
 use super::fetcher::{FetchOptions, StartOffset};
 use super::options::ClientOptions;
@@ -114,7 +116,7 @@ impl ClientProperties {
         let (mut warnings, mut unused) = (Vec::new(), Vec::new());
         for (key, entry) in &self.entries {
             let is_built_in_class = key == "partitioner.class" && self.selects_round_robin();
-            if names::SUPPORTED.contains(&key.as_str()) || is_built_in_class {
+            if names::is_supported(key) || is_built_in_class {
                 continue;
             }
             if names::has_no_effect(key) {
@@ -206,6 +208,19 @@ impl ClientProperties {
             ..Options::default()
         };
         Ok(self.resolve(ClientRole::Consumer, options)?.fetch)
+    }
+
+    /// Applies the consumer properties, including those of its group, to `defaults`.
+    pub fn consumer_options(
+        &self,
+        mut defaults: ConsumerOptions,
+    ) -> Result<ConsumerOptions, ClientError> {
+        defaults.fetch = self.fetch_options(defaults.fetch)?;
+        for (key, Entry { value, origin, .. }) in &self.entries {
+            let applied = consumer::apply(&mut defaults, key, value);
+            applied.map_err(|reason| invalid(format!("{origin}: {key}={value}: {reason}")))?;
+        }
+        Ok(defaults)
     }
 
     /// Returns where `auto.offset.reset` starts a consumer that has no position, if it says.

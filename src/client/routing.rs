@@ -62,8 +62,14 @@ impl Client {
                 "bootstrap.servers is empty; specify at least one HOST:PORT".into(),
             ));
         }
+        let client = Client::new(reactor, options, bootstrap);
+        client.refresh().await?;
+        Ok(client)
+    }
+
+    fn new(reactor: &Reactor, options: ClientOptions, bootstrap: Vec<BrokerAddress>) -> Client {
         let renew_backoff = Backoff::new(options.retry_backoff, options.retry_backoff_max);
-        let client = Client {
+        Client {
             inner: Rc::new(Inner {
                 reactor: reactor.clone(),
                 options,
@@ -81,9 +87,24 @@ impl Client {
                 by_node: RefCell::default(),
                 opening: Semaphore::new(1),
             }),
+        }
+    }
+
+    /// Returns a client of the same cluster whose metadata requests create no topics.
+    pub(super) fn without_topic_creation(&self) -> Client {
+        if !self.inner.options.allow_auto_create_topics {
+            return self.clone();
+        }
+        let options = ClientOptions {
+            allow_auto_create_topics: false,
+            ..self.inner.options.clone()
         };
-        client.refresh().await?;
-        Ok(client)
+        let client = Client::new(self.reactor(), options, self.inner.bootstrap.clone());
+        client.inner.view.replace(Rc::new(ClusterView {
+            topics: BTreeMap::new(),
+            ..ClusterView::clone(&self.view())
+        }));
+        client
     }
 
     pub fn reactor(&self) -> &Reactor {
@@ -277,8 +298,8 @@ impl Client {
         }
     }
 
-    /// Whether nobody has wanted this topic before.
-    fn want(&self, name: &str) -> bool {
+    /// Includes a topic in all later refreshes. Returns whether it was not included before.
+    pub(super) fn want(&self, name: &str) -> bool {
         let mut wanted = self.inner.wanted.borrow_mut();
         let count = wanted.entry(name.into()).or_default();
         *count += 1;

@@ -44,24 +44,31 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "transactional.id",
 ];
 
-/// Kafka's remaining properties. `partitioner.class` has an effect only for Kafka's own class.
-const NO_EFFECT: &[&str] = &[
+/// Properties that only the group consumer applies and validates. A file that other clients share
+/// may have values that it lacks, such as a custom assignor.
+const GROUP: &[&str] = &[
     "auto.commit.interval.ms",
-    "client.rack",
-    "connections.max.idle.ms",
     "enable.auto.commit",
-    "enable.metrics.push",
     "exclude.internal.topics",
     "group.id",
     "group.instance.id",
     "group.protocol",
     "group.remote.assignor",
     "heartbeat.interval.ms",
+    "max.poll.interval.ms",
+    "max.poll.records",
+    "partition.assignment.strategy",
+    "session.timeout.ms",
+];
+
+/// Kafka's remaining properties. `partitioner.class` has an effect only for Kafka's own class.
+const NO_EFFECT: &[&str] = &[
+    "client.rack",
+    "connections.max.idle.ms",
+    "enable.metrics.push",
     "interceptor.classes",
     "key.deserializer",
     "key.serializer",
-    "max.poll.interval.ms",
-    "max.poll.records",
     "metadata.max.idle.ms",
     "metadata.recovery.rebootstrap.trigger.ms",
     "metadata.recovery.strategy",
@@ -69,14 +76,12 @@ const NO_EFFECT: &[&str] = &[
     "metrics.num.samples",
     "metrics.recording.level",
     "metrics.sample.window.ms",
-    "partition.assignment.strategy",
     "partitioner.class",
     "receive.buffer.bytes",
     "sasl.mechanism",
     "sasl.oauthbearer.header.urlencode",
     "security.providers",
     "send.buffer.bytes",
-    "session.timeout.ms",
     "share.acknowledgement.mode",
     "socket.connection.setup.timeout.max.ms",
     "transaction.timeout.ms",
@@ -109,7 +114,11 @@ pub(crate) fn canonical(key: &str) -> &str {
 
 /// Returns whether `key` is one of the listed properties.
 pub(super) fn is_listed(key: &str) -> bool {
-    SUPPORTED.contains(&key) || NO_EFFECT.contains(&key)
+    is_supported(key) || NO_EFFECT.contains(&key)
+}
+
+pub(crate) fn is_supported(key: &str) -> bool {
+    SUPPORTED.contains(&key) || GROUP.contains(&key)
 }
 
 pub(crate) fn has_no_effect(key: &str) -> bool {
@@ -122,7 +131,7 @@ pub(crate) fn suggestion(key: &str) -> Option<&'static str> {
         return Some("security.protocol");
     }
     let key = normalized(key);
-    let known = SUPPORTED.iter().chain(NO_EFFECT);
+    let known = SUPPORTED.iter().chain(GROUP).chain(NO_EFFECT);
     let distances = known.map(|name| (strsim::damerau_levenshtein(&key, name), *name));
     let (distance, name) = distances.min()?;
     (distance <= TYPO_DISTANCE_MAX).then_some(name)

@@ -118,6 +118,31 @@ impl Assignment {
     }
 }
 
+/// The user data of the `sticky` assignor's subscription: the member's previous assignment.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct StickyUserData {
+    pub partitions: TopicPartitions,
+    /// -1 in the original format, which ends after the partitions.
+    pub generation: i32,
+}
+
+impl StickyUserData {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+        let mut reader = Reader(bytes);
+        Ok(StickyUserData {
+            partitions: reader.topic_partitions("previous_assignment")?,
+            generation: reader.i32("generation").unwrap_or(-1),
+        })
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut out = Vec::new();
+        put_topic_partitions(&mut out, &self.partitions);
+        out.put_i32(self.generation);
+        out.into()
+    }
+}
+
 /// The bytes that remain to be decoded.
 struct Reader<'a>(&'a [u8]);
 

@@ -19,13 +19,13 @@ use crate::recreate::delete;
 use crate::topics::{create, produce};
 
 /// A command on topic `t` whose output goes to files; killed when dropped.
-struct Running {
-    child: Child,
+pub(crate) struct Running {
+    pub(crate) child: Child,
     directory: TempDir,
 }
 
 impl Running {
-    fn start(server: SocketAddr, arguments: &[&str]) -> Running {
+    pub(crate) fn start(server: SocketAddr, arguments: &[&str]) -> Running {
         let directory = directory();
         let file = |name| File::create(directory.path().join(name)).unwrap();
         let child = Command::new(env!("CARGO_BIN_EXE_ringlog"))
@@ -39,21 +39,21 @@ impl Running {
         Running { child, directory }
     }
 
-    fn printed(&self) -> String {
+    pub(crate) fn printed(&self) -> String {
         std::fs::read_to_string(self.directory.path().join("printed")).unwrap()
     }
 
     /// On standard error.
-    fn told(&self) -> String {
+    pub(crate) fn told(&self) -> String {
         std::fs::read_to_string(self.directory.path().join("told")).unwrap()
     }
 
-    fn prints(&self, expected: &str) {
+    pub(crate) fn prints(&self, expected: &str) {
         let is_printed = || (self.printed() == expected).then_some(());
         eventually("it is printed", is_printed);
     }
 
-    fn end(&mut self) -> ExitStatus {
+    pub(crate) fn end(&mut self) -> ExitStatus {
         eventually("it ends", || self.child.try_wait().unwrap())
     }
 }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `wire` | a synchronous connection: raw frames, requests in, responses out |
 //! | `broker`, `process` | a broker in this process, and as a process |
+//! | `consumers` | Ringlog's own consumer, with a listener that records its calls |
 //! | `small_disk` | file systems that can be filled and broken |
 //! | `extremes` | request bodies with every field at its extremes |
 //! | `exposition` | a strict reader of what Prometheus scrapes |
@@ -20,6 +21,7 @@
 )]
 
 mod broker;
+mod consumers;
 mod exposition;
 mod extremes;
 mod process;
@@ -40,6 +42,9 @@ mod config_load;
 mod configs;
 mod connections;
 mod consume_command;
+mod consume_group_command;
+mod consumer_groups;
+mod consumer_positions;
 mod corruption;
 mod create_partitions;
 mod create_topics;

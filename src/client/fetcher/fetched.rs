@@ -77,6 +77,15 @@ impl FetchedPartition {
         Ok(())
     }
 
+    /// Returns the batches whose records [`FetchedPartition::for_each_record`] visits.
+    pub(in crate::client) fn visible_batches(&self) -> Vec<Bytes> {
+        let mut transactions = Transactions::new(&self.aborted);
+        self.batches()
+            .filter(|batch| !transactions.is_aborted(batch) && !batch.is_control())
+            .map(|batch| self.records.slice_ref(batch.bytes()))
+            .collect()
+    }
+
     /// Cuts `records` behind the last sound batch and takes `next_offset` from it. Returns what is
     /// wrong there, if anything but that the rest of a batch is missing.
     pub(super) fn cut(&mut self, crc_check: CrcCheck) -> Option<ClientError> {

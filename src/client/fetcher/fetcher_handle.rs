@@ -8,7 +8,7 @@ use super::poll::Shared;
 use crate::client::admin::{Admin, OffsetSpec};
 use crate::client::error::ClientError;
 use crate::client::routing::Client;
-use crate::types::{Offset, PartitionIndex, TopicPartition};
+use crate::types::{Offset, PartitionIndex, TopicId, TopicPartition};
 
 /// Reads assigned partitions. Dropping it ends its polls and its sessions at the brokers, behind
 /// the drop; [`Fetcher::close`] waits for that.
@@ -50,14 +50,19 @@ impl Fetcher {
         let isolation = self.shared.options.isolation;
         let position = start_position(client, topic, partition, start, isolation).await?;
         let key = TopicPartition::new(view.name, partition);
-        self.unassign(topic, partition);
-        let backoff = client.retry_backoff();
+        self.assign_at(key, view.topic_id, position);
+        Ok(position)
+    }
+
+    /// As [`Fetcher::assign`], without lookups. The client must already want the topic.
+    pub(in crate::client) fn assign_at(&self, key: TopicPartition, id: TopicId, position: Offset) {
+        self.unassign(&key.topic, key.partition);
+        let backoff = self.shared.client.retry_backoff();
         self.shared
             .assignment
             .borrow_mut()
-            .insert(key, (view.topic_id, position), backoff);
+            .insert(key, (id, position), backoff);
         self.shared.work.notify_all();
-        Ok(position)
     }
 
     /// Stops reading a partition; what is buffered of it is dropped.
@@ -75,16 +80,32 @@ impl Fetcher {
     pub async fn next(&self) -> Result<FetchedPartition, ClientError> {
         loop {
             let arrived = self.shared.arrived.notified();
-            if let Some(fetched) = self.shared.take() {
+            if let Some((_, fetched)) = self.shared.take() {
                 return fetched;
             }
             arrived.await;
         }
     }
 
+    /// As [`Fetcher::next`], but names the partition and does not wait.
+    pub(in crate::client) fn try_next(
+        &self,
+    ) -> Option<(TopicPartition, Result<FetchedPartition, ClientError>)> {
+        self.shared.take()
+    }
+
+    /// Completes when the next result arrives.
+    pub(in crate::client) fn arrived(&self) -> impl Future<Output = ()> {
+        self.shared.arrived.notified()
+    }
+
     /// Ends the polls, and the sessions at the brokers. Takes no longer than a poll under way does,
     /// and a second more.
     pub async fn close(self) {
+        self.close_in_place().await;
+    }
+
+    pub(in crate::client) async fn close_in_place(&self) {
         self.shared.close_and_wait().await;
     }
 

@@ -91,10 +91,10 @@ impl Shared {
     }
 
     /// The oldest arrival.
-    pub(super) fn take(&self) -> Option<Result<FetchedPartition, ClientError>> {
+    pub(super) fn take(&self) -> Option<(TopicPartition, Result<FetchedPartition, ClientError>)> {
         let arrival = self.arrivals.borrow_mut().pop_front()?;
         self.shrink_to(self.buffered_size.get() - arrival.size());
-        Some(arrival.fetched)
+        Some((arrival.partition, arrival.fetched))
     }
 
     /// Drops what has arrived for a partition.

@@ -149,6 +149,54 @@ fn consumer_properties_apply() {
 }
 
 #[test]
+fn group_properties_reach_the_consumer_options() {
+    use crate::client::{Assignor, AutoOffsetReset, GroupProtocol};
+
+    let properties = from_file(
+        "group.id=g\ngroup.instance.id=i\ngroup.protocol=CONSUMER\ngroup.remote.assignor=range\n\
+         session.timeout.ms=1\nheartbeat.interval.ms=2\nmax.poll.interval.ms=3\n\
+         auto.commit.interval.ms=4\nmax.poll.records=5\nfetch.min.bytes=6\n\
+         enable.auto.commit=false\nexclude.internal.topics=false\n\
+         auto.offset.reset=by_duration:PT1M\npartition.assignment.strategy=sticky, \
+         org.apache.kafka.clients.consumer.RoundRobinAssignor",
+    );
+    assert!(properties.check().unwrap().is_empty());
+    let options = properties.consumer_options(ConsumerOptions::default());
+    let options = options.unwrap();
+    let names = [
+        options.group_id,
+        options.group_instance_id,
+        options.remote_assignor,
+    ];
+    assert_eq!(names.map(Option::unwrap), ["g", "i", "range"]);
+    let times = [
+        options.session_timeout,
+        options.heartbeat_interval,
+        options.max_poll_interval,
+        options.auto_commit_interval,
+    ];
+    assert_eq!(times.map(|time| time.as_millis()), [1, 2, 3, 4]);
+    assert_eq!((options.max_poll_records, options.fetch.min_bytes), (5, 6));
+    assert!(!options.enable_auto_commit && !options.exclude_internal_topics);
+    assert_eq!(options.group_protocol, GroupProtocol::Consumer);
+    assert_eq!(options.assignors, [Assignor::Sticky, Assignor::RoundRobin]);
+    let minute = std::time::Duration::from_secs(60);
+    assert_eq!(
+        options.auto_offset_reset,
+        AutoOffsetReset::ByDuration(minute)
+    );
+}
+
+#[test]
+fn a_custom_assignor_is_an_error_only_for_a_consumer() {
+    let properties = from_file("partition.assignment.strategy=com.example.Custom");
+    assert!(properties.check().is_ok());
+    let options = properties.consumer_options(ConsumerOptions::default());
+    let message = options.unwrap_err().to_string();
+    assert!(message.contains("Custom: expected range,"), "{message}");
+}
+
+#[test]
 fn unsupported_security_is_an_error() {
     for protocol in ["SSL", "sasl_ssl", "SASL_PLAINTEXT"] {
         let mut properties = from_file(&format!("security.protocol={protocol}"));
@@ -186,10 +234,10 @@ fn only_producers_reject_a_transactional_id() {
 
 #[test]
 fn unknown_keys_warn_in_files_and_fail_on_the_command_line() {
-    let mut properties = from_file("lingr.ms=5\ngroup.id=g\nssl.key.password=secret");
+    let mut properties = from_file("lingr.ms=5\nclient.rack=r\nssl.key.password=secret");
     let warnings = [
         "c.properties:1: unknown client property `lingr.ms` is ignored; did you mean `linger.ms`?",
-        "these client properties have no effect in this client: group.id, ssl.key.password",
+        "these client properties have no effect in this client: client.rack, ssl.key.password",
     ];
     assert_eq!(properties.check().unwrap(), warnings);
     assert!(!format!("{properties:?}").contains("secret"));

@@ -200,7 +200,7 @@ fn servers(value: &str) -> Parsed<Vec<String>> {
     }
 }
 
-fn number<T: TryFrom<i64>>(value: &str, range: RangeInclusive<i64>) -> Parsed<T> {
+pub(super) fn number<T: TryFrom<i64>>(value: &str, range: RangeInclusive<i64>) -> Parsed<T> {
     let number = value.parse().ok().filter(|number| range.contains(number));
     let number = number.and_then(|number| T::try_from(number).ok());
     number.ok_or_else(|| {
@@ -212,14 +212,14 @@ fn number<T: TryFrom<i64>>(value: &str, range: RangeInclusive<i64>) -> Parsed<T>
     })
 }
 
-fn time(value: &str) -> Parsed<Duration> {
+pub(super) fn time(value: &str) -> Parsed<Duration> {
     let time = value.parse().ok().map(Duration::from_millis);
     let time = time.or_else(|| parse_duration(value));
     let time = time.ok_or("expected milliseconds, or a duration such as 30s")?;
     Ok(time.min(TIME_MAX))
 }
 
-fn boolean(value: &str) -> Parsed<bool> {
+pub(super) fn boolean(value: &str) -> Parsed<bool> {
     let parsed = value.to_ascii_lowercase().parse();
     parsed.map_err(|_| "expected true or false".to_owned())
 }

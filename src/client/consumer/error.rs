@@ -1,0 +1,120 @@
+//! The errors of a consumer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+
+use crate::client::error::{ClientError, code_text};
+use crate::types::{Offset, TopicPartition};
+
+/// An error of a [`Consumer`](super::Consumer).
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConsumerError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The coordinator rejected a request. `code` is Kafka's error code.
+    #[error("{subject}: {}", describe(*.code, .message.as_deref()))]
+    Coordinator {
+        subject: Arc<str>,
+        code: i16,
+        message: Option<Arc<str>>,
+    },
+    /// A commit failed because the group has rebalanced without this consumer, or because the
+    /// consumer assigned its partitions manually and the group has members.
+    #[error(
+        "cannot commit offsets: this consumer is not an active member of group `{}`, so its \
+         partitions may belong to another consumer",
+        .group_id.escape_debug()
+    )]
+    NotAMember { group_id: Arc<str> },
+    #[error("{0} has no committed offset, and auto.offset.reset is none; seek to a position")]
+    NoOffset(TopicPartition),
+    #[error("{0} is not assigned to this consumer")]
+    NotAssigned(TopicPartition),
+    /// A partition cannot be read. Later polls try again unless it is paused.
+    #[error("{error}")]
+    Fetch {
+        partition: TopicPartition,
+        error: ClientError,
+    },
+    /// The position stays at `offset`. Seek to the next offset to skip the record.
+    #[error("cannot deserialize the record at offset {offset} of {partition}: {reason}")]
+    Deserialization {
+        partition: TopicPartition,
+        offset: Offset,
+        reason: Arc<str>,
+    },
+    /// The rebalance completed regardless.
+    #[error("the rebalance listener failed: {0}")]
+    Listener(Arc<str>),
+    #[error("cannot {action} within default.api.timeout.ms ({} ms)", .timeout.as_millis())]
+    Timeout { action: Arc<str>, timeout: Duration },
+}
+
+impl ConsumerError {
+    pub(super) fn invalid(message: impl Into<Arc<str>>) -> ConsumerError {
+        ConsumerError::Client(ClientError::Invalid(message.into()))
+    }
+
+    /// Returns [`ConsumerError::Coordinator`] unless `code` is 0.
+    pub(super) fn check(
+        code: i16,
+        subject: impl FnOnce() -> String,
+        message: Option<&str>,
+    ) -> Result<(), ConsumerError> {
+        if code == 0 {
+            return Ok(());
+        }
+        Err(ConsumerError::Coordinator {
+            subject: subject().into(),
+            code,
+            message: message.filter(|it| !it.is_empty()).map(Arc::from),
+        })
+    }
+
+    pub(super) fn response_error(&self) -> Option<ResponseError> {
+        match self {
+            ConsumerError::Coordinator { code, .. } => ResponseError::try_from_code(*code),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the same request may succeed later.
+    pub(super) fn is_retriable(&self) -> bool {
+        match self {
+            ConsumerError::Client(error) => error.is_retriable(),
+            _ => self.response_error().is_some_and(|it| it.is_retriable()),
+        }
+    }
+}
+
+/// Returns Kafka's name of an error code, followed by the broker's message or a remedy.
+fn describe(code: i16, message: Option<&str>) -> String {
+    let text = code_text(code);
+    match message.or(ResponseError::try_from_code(code).and_then(remedy)) {
+        Some(detail) => format!("{text}: {detail}"),
+        None => text,
+    }
+}
+
+fn remedy(error: ResponseError) -> Option<&'static str> {
+    Some(match error {
+        ResponseError::InconsistentGroupProtocol => {
+            "the group's members share no assignor with this consumer; check \
+             partition.assignment.strategy"
+        }
+        ResponseError::InvalidSessionTimeout => {
+            "session.timeout.ms must be between the broker's group.min.session.timeout.ms and \
+             group.max.session.timeout.ms"
+        }
+        ResponseError::FencedInstanceId | ResponseError::UnreleasedInstanceId => {
+            "another consumer has the same group.instance.id"
+        }
+        ResponseError::OffsetMetadataTooLarge => {
+            "the metadata exceeds the broker's offset.metadata.max.bytes"
+        }
+        _ => return None,
+    })
+}
