@@ -172,8 +172,8 @@ class Aiokafka(JsonLines):
 
 
 class KafkaJs(JsonLines):
-    """It reads in groups only: it writes and administrates. Its codecs for lz4 and zstd are native
-    modules."""
+    """It consumes only in groups, which tests/compat/groups covers. Its codecs for lz4 and zstd
+    are native modules."""
 
     name = "kafkajs"
     reads = False

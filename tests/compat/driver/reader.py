@@ -22,7 +22,7 @@ class Stored:
 
 
 def by_assignment(address):
-    """A consumer without a group."""
+    """A consumer that neither joins its group nor commits."""
     return Consumer({
         "bootstrap.servers": address, "group.id": "unused-by-assignment",
         "enable.auto.commit": False, "auto.offset.reset": "error", "check.crcs": True,

@@ -28,6 +28,7 @@ class Batch:
     codec: str
     producer_id: int
     record_count: int
+    next_offset: int
 
 
 class Refused(Exception):
@@ -98,7 +99,7 @@ def batches(address, topic, partition):
         if not stored:
             return found
         found += stored
-        offset = stored[-1].base_offset + stored[-1].record_count
+        offset = stored[-1].next_offset
 
 
 def wait_until_led(address, topic, partition):
@@ -141,9 +142,11 @@ def parse(records):
         magic = records[place + 16]
         assert magic == 2, f"batch at {base_offset} has magic {magic}"
         (attributes,) = struct.unpack_from(">h", records, place + 21)
+        (last_offset_delta,) = struct.unpack_from(">i", records, place + 23)
         (producer_id,) = struct.unpack_from(">q", records, place + 43)
         (count,) = struct.unpack_from(">i", records, place + 57)
         codec = CODECS[attributes & CODEC_MASK]
-        found.append(Batch(base_offset, codec, producer_id, count))
+        next_offset = base_offset + last_offset_delta + 1
+        found.append(Batch(base_offset, codec, producer_id, count, next_offset))
         place += 12 + length
     return found

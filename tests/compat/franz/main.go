@@ -106,16 +106,18 @@ func run(command string) error {
 		return produce(ctx, newInput(), output)
 	case "consume":
 		return consume(ctx, newInput(), output)
+	case "member":
+		return member(ctx, newInput())
 	case "admin":
 		return administrate(ctx, newInput(), output)
 	default:
-		return fmt.Errorf("no command called %q: version, produce, consume, admin", command)
+		return fmt.Errorf("no command called %q: version, produce, consume, member, admin", command)
 	}
 }
 
 func main() {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: franz version|produce|consume|admin")
+		fmt.Fprintln(os.Stderr, "usage: franz version|produce|consume|member|admin")
 		os.Exit(2)
 	}
 	if err := run(os.Args[1]); err != nil {

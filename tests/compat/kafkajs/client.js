@@ -1,7 +1,6 @@
-// kafkajs as a process for the tests of foreign clients. It cannot read by assignment: it produces
-// and administrates.
+// kafkajs as a process for the tests of foreign clients. It consumes only as a member of a group.
 //
-// usage: client.js version|produce|admin; docs/clients.md has the protocol.
+// usage: client.js version|produce|member|admin; docs/clients.md has the protocol.
 'use strict'
 
 const fs = require('fs')
@@ -185,6 +184,49 @@ async function administrate(options) {
   await admin.disconnect()
 }
 
+// Consumes in a group and commits until SIGTERM.
+async function member({ name, subscribe, properties }) {
+  const report = (event, topic, p, fields) => emit({ member: name, event, topic, p, ...fields })
+  const text = content => (content === null ? null : content.toString())
+  const consumer = new Kafka({
+    clientId: properties['client.id'],
+    brokers: [properties['bootstrap.servers']],
+    logLevel: logLevel.WARN,
+    logCreator: () => entry => console.error(JSON.stringify(entry.log)),
+    retry: { maxRetryTime: 1000 },
+  }).consumer({
+    groupId: properties['group.id'],
+    sessionTimeout: Number(properties['session.timeout.ms']),
+    heartbeatInterval: Number(properties['heartbeat.interval.ms']),
+    maxWaitTimeInMs: 500,
+  })
+  let owned = []
+  consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
+    for (const [topic, partition] of owned) report('revoked', topic, partition)
+    owned = Object.entries(payload.memberAssignment).flatMap(([topic, partitions]) =>
+      partitions.map(partition => [topic, partition])
+    )
+    for (const [topic, partition] of owned) report('assigned', topic, partition)
+  })
+  process.on('SIGTERM', () => consumer.disconnect().then(() => process.exit(0)))
+  await consumer.connect()
+  await consumer.subscribe({ topics: subscribe, fromBeginning: true })
+  await consumer.run({
+    autoCommit: false,
+    eachBatch: async ({ batch: { topic, partition, messages }, isRunning }) => {
+      let next
+      for (const { offset, timestamp, key, value } of messages) {
+        const o = Number(offset)
+        report('record', topic, partition, { o, t: Number(timestamp), k: text(key), v: text(value) })
+        next = o + 1
+      }
+      await consumer.commitOffsets([{ topic, partition, offset: String(next) }])
+      // A consumer that is stopping skips the commit without an error.
+      if (isRunning()) report('committed', topic, partition, { o: next })
+    },
+  })
+}
+
 async function main() {
   const command = process.argv[2]
   if (command === 'version') {
@@ -194,8 +236,9 @@ async function main() {
   const lines = fs.readFileSync(0, 'utf8').split('\n').filter(Boolean)
   const [options, ...records] = lines.map(line => JSON.parse(line))
   if (command === 'produce') await produce(options, records)
+  else if (command === 'member') await member(options)
   else if (command === 'admin') await administrate(options)
-  else throw new Error('usage: client.js version|produce|admin')
+  else throw new Error('usage: client.js version|produce|member|admin')
 }
 
 main().catch(failed => {

@@ -64,6 +64,9 @@ pub struct Options {
     pub configs: BTreeMap<String, String>,
     pub count: usize,
     pub offset: i64,
+    pub name: String,
+    pub subscribe: Vec<String>,
+    pub properties: BTreeMap<String, String>,
 }
 
 /// What to read of a partition.

@@ -6,6 +6,7 @@
 mod administrate;
 mod consume;
 mod lines;
+mod member;
 mod produce;
 
 use std::process::ExitCode;
@@ -22,8 +23,9 @@ fn run(command: &str) -> Result<(), Failure> {
         }
         "produce" => produce::run(),
         "consume" => consume::run(),
+        "member" => member::run(),
         "admin" => administrate::run(),
-        _ => Err("usage: rdkafka version|produce|consume|admin".into()),
+        _ => Err("usage: rdkafka version|produce|consume|member|admin".into()),
     }
 }
 
