@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::checker::{
-    Damage, Guarantee, Invariant, KnownBounds, NameState, Record, RecordRegistry, Seen, Topics,
-    Violation,
+    Damage, GroupHistory, Guarantee, Invariant, KnownBounds, NameState, Record, RecordRegistry,
+    Seen, Topics, Violation,
 };
 use super::scenario::Scenario;
 use super::tally::{State, Tally};
@@ -24,6 +24,7 @@ use crate::types::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
 pub(super) struct Ledger {
     pub(super) scenario: Scenario,
     pub(super) topics: RefCell<Topics>,
+    pub(super) groups: RefCell<GroupHistory>,
     registry: RefCell<RecordRegistry>,
     random: RefCell<Random>,
     /// How often each state was reached.
@@ -65,6 +66,7 @@ impl Ledger {
         Rc::new(Ledger {
             scenario,
             topics: RefCell::default(),
+            groups: RefCell::default(),
             registry: RefCell::default(),
             random: RefCell::new(random),
             states: RefCell::new([0; State::COUNT]),
@@ -340,6 +342,9 @@ impl Ledger {
         self.power_cut_count.set(self.power_cut_count.get() + 1);
         self.loss_count.set(self.loss_count.get() + 1);
         self.is_disk_suspect.set(false);
+        if self.scenario.groups.is_kill_safe {
+            self.groups.borrow_mut().may_roll_back();
+        }
         let mut topics = self.topics.borrow_mut();
         topics
             .partitions_mut()

@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::checker::Invariant;
 use super::clients::{Cast, inspect, run_clients};
 use super::damage;
+use super::group_plan::GroupsPlan;
 use super::ledger::Ledger;
 use super::run::{Outcome, SeedOptions};
 use super::scenario::Scenario;
@@ -129,7 +130,9 @@ impl Driver {
         let mut directories = sim.random("directories");
         let has_second = directories.below(SECOND_DIRECTORY_EVERY) == 0;
         let fetch_path = FETCH_PATHS[sim.random("fetch path").below(4) as usize];
-        let mut scenario = Scenario::draw(&mut sim.random("scenario"), has_second, fetch_path);
+        let groups = GroupsPlan::draw(options.seed, &mut sim.random("groups"));
+        let mut scenario =
+            Scenario::draw(&mut sim.random("scenario"), has_second, fetch_path, groups);
         scenario.draw_recycling(&mut sim.random("recycling"));
         if let Some(path) = scenario.second_directory() {
             sim.mount(BROKER, path);
@@ -214,7 +217,8 @@ impl Driver {
             false => (1, 1),
         };
         let is_calm = self.chaos.below(5) < calm_lives;
-        self.ledger.pace.set(if is_calm { CALM_PACE } else { 1 });
+        let pace = if is_calm { CALM_PACE } else { 1 };
+        self.ledger.pace.set(self.ledger.scenario.groups.pace(pace));
         let life = self.start();
         let ending = match self.chaos.below(6) {
             1..=3 if self.swarm.has(Fault::Kill) => Ending::Kill,
@@ -318,6 +322,7 @@ impl Driver {
         }
         self.shard_count = shard_count;
         self.ledger.life.set(self.ledger.life.get() + 1);
+        self.ledger.groups.borrow_mut().broker_starts();
         if self.ledger.has_damage() {
             // What recovery may cut now is not heard of any more behind that.
             self.settle_clients();

@@ -11,6 +11,7 @@
 //! | `run` | one seed from its beginning to its verdict |
 //! | `lives` | the brokers, one after the other, and what befalls them |
 //! | `scenario` | what a seed draws before it begins |
+//! | `group_plan` | the consumer groups of a seed |
 //! | `swarm` | which faults a seed has |
 //! | `damage`, `small_files` | a disk that rots and lies |
 //! | `clients/` | who sends and reads what |
@@ -31,6 +32,7 @@
 mod checker;
 mod clients;
 mod damage;
+mod group_plan;
 mod ledger;
 mod lives;
 mod run;

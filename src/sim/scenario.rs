@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::group_plan::GroupsPlan;
 use crate::client::NewTopic;
 use crate::config::BrokerConfig;
 use crate::io::sim::{MachineId, Random};
@@ -99,6 +100,7 @@ pub(super) struct Scenario {
     pub(super) producer_count: u64,
     pub(super) lane_count: u64,
     pub(super) reader_count: u64,
+    pub(super) groups: GroupsPlan,
 }
 
 impl Scenario {
@@ -106,6 +108,7 @@ impl Scenario {
         random: &mut Random,
         has_second_directory: bool,
         fetch_path: &str,
+        groups: GroupsPlan,
     ) -> Scenario {
         let ip: IpAddr = MachineId::FIRST.address();
         let tail_cache_bytes = 1_u64 << random.between(10, 20);
@@ -124,13 +127,14 @@ impl Scenario {
             format!("log.index.size.max.bytes={}", random.between(60, 600)),
             format!("log.index.interval.bytes={}", 64 << random.below(6)),
         ];
+        let overrides = [&overrides[..], &groups.broker_settings].concat();
         let mut config = BrokerConfig::load(None, &overrides).expect("settings that go together");
         // Below what the key allows, so that the limit is reached all the time.
         config.log_unflushed_bytes_max = (64 << 10) << random.below(4);
         Scenario {
             config,
             address: SocketAddr::new(ip, PORT),
-            topics: (0..random.between(1, 3))
+            topics: (0..random.between(1 + u64::from(groups.has_groups()), 3))
                 .map(|index| TopicPlan::draw(index, random))
                 .collect(),
             auto_topics: (0..random.below(2))
@@ -140,6 +144,7 @@ impl Scenario {
             producer_count: random.between(1, 3),
             lane_count: random.between(1, 3),
             reader_count: random.between(1, 2),
+            groups,
         }
     }
 

@@ -81,6 +81,29 @@ states! {
     DamageRefused, "damage found by the broker";
     DamageOffline, "partition offline by damage";
     DamageCut, "cut of a damaged log told";
+    ClassicAssignment, "group: classic assignment";
+    ConsumerAssignment, "group: KIP-848 assignment";
+    RegexAssignment, "group: assignment by regex";
+    CooperativeRevocation, "group: cooperative revocation";
+    ConsumerRevocation, "group: KIP-848 revocation";
+    /// A classic member stayed in its group through a migration to KIP-848.
+    GroupUpgraded, "group: upgraded online";
+    GroupDowngraded, "group: downgraded online";
+    StaticMemberReturned, "group: static member returned";
+    MemberLeft, "group: member left";
+    MemberStalled, "group: member stalled";
+    MemberCrashed, "group: member crashed";
+    MemberFenced, "group: member fenced";
+    OwnerChecked, "group: partition owner checked";
+    CommitAcknowledged, "group: commit acknowledged";
+    CommitUnknown, "group: commit of unknown fate";
+    CommitChecked, "group: acknowledged commit checked";
+    FencedCommitRejected, "group: fenced commit rejected";
+    OffsetDeleted, "group: offset deleted";
+    GroupDeleted, "group: deleted";
+    CoordinatorLoading, "group: coordinator loading";
+    GroupStable, "group: stable after faults";
+    OffsetsCompacted, "group: offsets partition compacted";
 }
 
 /// Comes once in thousands of seeds here, so that every short run would miss it. The log's model

@@ -13,7 +13,7 @@ use crate::protocol::{
 };
 
 /// Longest that an answer takes before its connection is given up.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
 

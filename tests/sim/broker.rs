@@ -18,7 +18,7 @@ use crate::{from_env, seeds};
 const SEEDS_DEFAULT: u64 = 10;
 
 /// What comes in every range of so many seeds; `tests/long/sim` asks for all.
-const COMMON_STATES: [&str; 7] = [
+const COMMON_STATES: [&str; 10] = [
     "kill",
     "power cut",
     "late write after a kill",
@@ -26,6 +26,9 @@ const COMMON_STATES: [&str; 7] = [
     "cold read",
     "duplicate answered after restart",
     "topic recreated under load",
+    "group: partition owner checked",
+    "group: acknowledged commit checked",
+    "group: fenced commit rejected",
 ];
 
 /// Seeds within which the canary must have been noticed.
@@ -92,6 +95,9 @@ fn the_same_seed_of_a_broker_gives_the_same_trace() {
     assert_eq!(first.trace, second.trace);
     let other = run(&SeedOptions { seed: 6, ..options });
     assert_ne!(first.trace_hash, other.trace_hash);
+    // Seed 6 has consumer groups.
+    let again = run(&SeedOptions { seed: 6, ..options });
+    assert_eq!(other.trace_hash, again.trace_hash);
 }
 
 /// The canary: a broker that acknowledges too early is found out from outside.

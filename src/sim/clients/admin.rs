@@ -42,6 +42,7 @@ pub(super) async fn list(cast: &Cast, admin: &Admin) -> Result<(), ClientError> 
     let listings: Vec<_> = views
         .iter()
         .filter(|view| !view.error.is_error())
+        .filter(|view| !ledger.scenario.groups.owns(&view.name))
         .map(|view| TopicListing {
             name: view.name.to_string(),
             topic_id: view.topic_id,
@@ -98,6 +99,7 @@ impl Administrator {
         let recycles = ledger.scenario.recycles();
         match ledger.below(13) {
             0 | 8 | 9 if is_alive && recycles => self.delete_records(&plan).await,
+            0 if is_alive && ledger.scenario.groups.keeps(&plan.name) => {}
             0 if is_alive && self.may_touch(&plan.name) => {
                 self.delete(&plan.name).await;
                 if !ledger.one_in(4) && self.may_touch(&plan.name) {

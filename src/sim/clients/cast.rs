@@ -4,7 +4,7 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{admin, interrupter, lane, producer, reader};
+use super::{admin, groups, interrupter, lane, producer, reader};
 use crate::client::{Client, ClientOptions};
 use crate::io::Reactor;
 use crate::sim::ledger::Ledger;
@@ -97,6 +97,9 @@ pub(in crate::sim) async fn run_clients(cast: Cast) {
     }
     for _ in 0..scenario.reader_count {
         tasks.push(started(&cast, "reader", reader::run(cast.clone())));
+    }
+    if scenario.groups.has_groups() {
+        tasks.push(started(&cast, "groups", groups::run(cast.clone())));
     }
     for task in tasks {
         task.await;

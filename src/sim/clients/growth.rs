@@ -7,7 +7,7 @@ use crate::sim::tally::State;
 use crate::types::ErrorCode;
 
 /// Partitions of a topic, at most: a world stays small.
-const PARTITION_COUNT_MAX: usize = 6;
+pub(super) const PARTITION_COUNT_MAX: usize = 6;
 
 /// Adds one partition to the topic of a name. What becomes of a call that fails is not known: the
 /// topic has the partition, or will have it, or never.

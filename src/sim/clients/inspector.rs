@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::cast::Cast;
-use super::{admin, damaged, lookups};
+use super::{admin, damaged, groups, lookups};
 use crate::client::{
     Admin, Client, ClientError, FetchOptions, FetchedPartition, Fetcher, OffsetReset, OffsetSpec,
     StartOffset,
@@ -32,6 +32,9 @@ pub(in crate::sim) async fn inspect(cast: Cast) {
 async fn inspect_all(cast: &Cast, client: &Client) -> Result<(), ClientError> {
     let admin = Admin::new(client);
     admin::list(cast, &admin).await?;
+    if cast.ledger.scenario.groups.has_groups() {
+        groups::inspect(cast, client).await?;
+    }
     let alive: Vec<(TopicId, String, usize)> = {
         let topics = cast.ledger.topics.borrow();
         let alive = topics

@@ -8,6 +8,7 @@
 //! | `producer` | our own client's producer: all acks, idempotent or not, five in flight |
 //! | `lane` | frames by hand: the same idempotent batch again and again, also after restarts |
 //! | `reader` | long polls by assignment, from anywhere |
+//! | `groups/` | consumer group members and their administrator |
 //! | `interrupter` | half requests, connections cut |
 //! | `inspector` | at the end: everything that must be there |
 //! | `lookups` | finds again by time and by epoch what was read |
@@ -16,6 +17,7 @@
 mod admin;
 mod cast;
 mod damaged;
+mod groups;
 mod growth;
 mod inspector;
 mod interrupter;
