@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use fastrand::Rng;
 
-use super::{Assignment, Member, range, round_robin, sticky};
+use super::member::Assignment;
+use super::{Member, range, round_robin, sticky};
 
 const SEEDS: u64 = 1000;
 
