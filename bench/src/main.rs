@@ -8,6 +8,7 @@
 //! | `consume`, `checker`, `payload` | reading back, and checking every record |
 //! | `fetch_paths` | which paths of the embedded broker served a read |
 //! | `latency` | one record at a time |
+//! | `groups` | offset commits, group memory, offset loading, compaction |
 //! | `target`, `workspace`, `clients` | the broker, its directory, the client threads |
 //! | `appends`, `raw` | the disk limit for appends; other disk and network baselines |
 //! | `host`, `latency_log` | CPU times, histograms |
@@ -26,6 +27,7 @@ mod clients;
 mod consume;
 mod fetch_paths;
 mod group_consume;
+mod groups;
 mod host;
 mod interrupt;
 mod latency;
@@ -67,6 +69,7 @@ fn main() -> ExitCode {
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
         Command::Latency(args) => latency::run(&args),
+        Command::Groups(args) => groups::run(&args),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

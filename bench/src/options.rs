@@ -9,6 +9,7 @@ use ringlog::batch::Codec;
 use ringlog::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_seconds};
 use ringlog::client::ClientProperties;
 
+use crate::groups::GroupsArgs;
 use crate::payload::PAYLOAD_SIZE_MIN;
 
 /// Benchmark an embedded Ringlog broker or any Kafka cluster, and compare the result with the
@@ -28,6 +29,8 @@ pub(crate) enum Command {
     Consume(ConsumeArgs),
     /// Send one record at a time, and report acknowledgement and end-to-end latency
     Latency(LatencyArgs),
+    /// Measure the group coordinator and the log cleaner of an external broker
+    Groups(GroupsArgs),
 }
 
 /// The options that can name an external cluster.
@@ -338,7 +341,7 @@ fn record_size(text: &str) -> Result<usize, String> {
     }
 }
 
-fn seconds(text: &str) -> Result<f64, String> {
+pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     let seconds = parse_seconds(text)?;
     match (0.0..=86_400.0).contains(&seconds) {
         true => Ok(seconds),
