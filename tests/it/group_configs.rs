@@ -1,12 +1,16 @@
 //! The settings of groups (resource type 32). Codes and messages are those of Kafka 4.1.1.
 
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{AlterConfigsRequest, ListConfigResourcesRequest};
+use kafka_protocol::messages::{
+    AlterConfigsRequest, ConsumerGroupHeartbeatRequest, FindCoordinatorRequest,
+    ListConfigResourcesRequest,
+};
 use ringlog::log_state::format_version;
 
 use crate::broker::{TestBroker, directory};
 use crate::config_commands::{done, ringlog};
 use crate::configs::{DELETE, SET, alter, set, value};
+use crate::eventually;
 use crate::process::BrokerProcess;
 use crate::topics::text;
 use crate::wire::Wire;
@@ -126,4 +130,24 @@ fn the_config_command_describes_and_alters_groups() {
     assert_eq!(done(&broker, &describe), expected);
     let (code, _, error) = ringlog(&broker, &alter("consumer.session.timeout.ms=1"));
     assert!(code == 1 && error.contains("group `g`"), "{error}");
+}
+
+#[test]
+fn members_get_their_groups_heartbeat_interval() {
+    let broker = TestBroker::start(&["offsets.topic.num.partitions=1"]);
+    let wire = &mut broker.connect();
+    set(wire, G, HEARTBEAT, "7000");
+    wire.call(3, &FindCoordinatorRequest::default().with_key(text("g")));
+    for (group, expected) in [("g", 7000), ("other", 5000)] {
+        let join = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(text(group).into())
+            .with_member_id(text("member"))
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(vec![text("t").into()]))
+            .with_topic_partitions(Some(Vec::new()));
+        let joined = eventually("the coordinator has loaded", || {
+            Some(wire.call(1, &join)).filter(|joined| joined.error_code == 0)
+        });
+        assert_eq!(joined.heartbeat_interval_ms, expected, "{group}");
+    }
 }

@@ -1,15 +1,21 @@
 //! `__consumer_offsets`: how it is created, and what clients may do with it.
 
+use std::path::Path;
+
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, FindCoordinatorRequest, MetadataRequest,
+    OffsetFetchRequest,
 };
 use ringlog::types::ErrorCode;
 
 use crate::broker::{TestBroker, directory};
 use crate::configs::{TOPIC, value};
+use crate::eventually;
+use crate::formats::{SETTINGS, copy_of};
+use crate::kafkas_directories::SAMPLE;
 use crate::process::BrokerProcess;
 use crate::records::batch;
 use crate::topics::{
@@ -116,4 +122,22 @@ fn groups_work_when_topics_have_used_up_their_share_of_descriptors() {
     broker.kill();
     let broker = BrokerProcess::start_by(&limited, directory.path());
     assert_eq!(find(&mut broker.connect()), 0);
+}
+
+#[test]
+fn an_imported_kafka_directory_keeps_its_offsets_and_partition_count() {
+    let directory = copy_of(Path::new(SAMPLE));
+    let broker = BrokerProcess::start(directory.path(), &SETTINGS);
+    let wire = &mut broker.connect();
+    assert_eq!(find(wire), 0);
+    assert_eq!(describe(wire, false).partitions.len(), 1);
+    let request = OffsetFetchRequest::default()
+        .with_group_id(text("readers").into())
+        .with_topics(None);
+    let fetched = eventually("the coordinator has loaded", || {
+        Some(wire.call(7, &request)).filter(|fetched| fetched.error_code == 0)
+    });
+    let partitions = fetched.topics[0].partitions.iter();
+    let offsets = partitions.map(|one| (one.partition_index, one.committed_offset));
+    assert_eq!(offsets.collect::<Vec<_>>(), [(0, 0), (1, 5)]);
 }
