@@ -12,7 +12,7 @@ mod sticky;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use member::Member;
+pub(crate) use member::{Assignment, Member};
 pub(crate) use range::range;
 pub(crate) use round_robin::round_robin;
 pub(crate) use sticky::sticky;

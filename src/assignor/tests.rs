@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use fastrand::Rng;
 
-use super::member::Assignment;
-use super::{Member, range, round_robin, sticky};
+use super::{Assignment, Member, range, round_robin, sticky};
 
 const SEEDS: u64 = 1000;
 
