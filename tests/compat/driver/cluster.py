@@ -23,8 +23,10 @@ RETRY_PAUSE_S = 0.2
 SETTINGS = (
     "auto.create.topics.enable=false",
     "group.initial.rebalance.delay.ms=0",
-    "group.consumer.min.heartbeat.interval.ms=500",
-    "group.consumer.heartbeat.interval.ms=500",
+    # librdkafka uses the interval as its heartbeat timeout, and does not ask again for an
+    # assignment whose response timed out. A shorter interval fails on a busy disk.
+    "group.consumer.min.heartbeat.interval.ms=2000",
+    "group.consumer.heartbeat.interval.ms=2000",
     "group.consumer.min.session.timeout.ms=6000",
     "group.consumer.session.timeout.ms=6000",
     "log.cleaner.backoff.ms=200",
