@@ -196,6 +196,11 @@ impl BatchHeader {
         attributes
     }
 
+    /// Declares the base timestamp to be the delete horizon; the CRC is then stale.
+    pub(super) fn mark_delete_horizon(&mut self) {
+        self.attributes |= DELETE_HORIZON_FLAG;
+    }
+
     /// Changes timestamp type and largest timestamp; the CRC is then stale.
     pub(super) fn set_timestamps(&mut self, timestamp_type: TimestampType, max: Timestamp) {
         self.attributes &= !LOG_APPEND_TIME_FLAG;

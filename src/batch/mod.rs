@@ -43,6 +43,7 @@ mod golden;
 mod header;
 mod recompress;
 mod record;
+mod rewrite;
 mod scan;
 mod validate;
 mod varint;
@@ -57,5 +58,6 @@ pub use header::{
     NO_SEQUENCE, NO_TIMESTAMP, Producer, TimestampType,
 };
 pub use record::{Header, Headers, Record, RecordIter};
+pub(crate) use rewrite::{empty_batch, write_retained};
 pub use scan::{BatchIter, CrcCheck, ScanEnd};
 pub use validate::{ProduceLimits, ValidatedBatch, faulty_records, validate_produce};

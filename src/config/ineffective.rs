@@ -50,16 +50,8 @@ pub(super) static KEYS: &[Key] = &[
         0,
     ),
     at_least("leader.replication.throttled.rate", Kind::Long, LONG_MAX, 0),
-    at_least("log.cleaner.backoff.ms", Kind::Long, "15000", 0),
-    any("log.cleaner.dedupe.buffer.size", Kind::Long, "134217728"),
     any("log.cleaner.io.buffer.load.factor", Kind::Double, "0.9"),
     at_least("log.cleaner.io.buffer.size", Kind::Int, "524288", 0),
-    any(
-        "log.cleaner.io.max.bytes.per.second",
-        Kind::Double,
-        "1.7976931348623157E308",
-    ),
-    at_least("log.cleaner.threads", Kind::Int, "1", 0),
     at_least("max.connection.creation.rate", Kind::Int, INT_MAX, 0),
     any(
         "metric.reporters",

@@ -466,17 +466,12 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Compaction",
-        rest: Rest::NotBuilt,
-        reason: "log compaction is not implemented",
+        title: "Cleaner buffers",
+        rest: Rest::NotNeeded,
+        reason: "the cleaner sizes its own I/O buffers and hash tables",
         names: &[
-            "log.cleaner.backoff.ms",
-            "log.cleaner.dedupe.buffer.size",
-            "log.cleaner.enable",
             "log.cleaner.io.buffer.load.factor",
             "log.cleaner.io.buffer.size",
-            "log.cleaner.io.max.bytes.per.second",
-            "log.cleaner.threads",
         ],
     },
     Group {

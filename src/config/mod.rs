@@ -23,6 +23,7 @@
 mod assignors;
 mod broker;
 pub(crate) mod client_names;
+mod compaction;
 mod describe;
 mod document;
 mod dynamic;
@@ -52,6 +53,7 @@ mod unknown;
 mod value;
 
 pub use broker::{BrokerConfig, MetricsListener};
+pub(crate) use compaction::{CleanerConfig, CompactionConfig};
 pub use describe::{ConfigSource, Described, DescribedSynonym, TopicDescription};
 pub use document::document;
 pub use dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};

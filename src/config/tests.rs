@@ -110,6 +110,23 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "memory.total.bytes",
 ];
 
+/// The tests in `compaction.rs` check these.
+const COMPACTION_KEYS: &[&str] = &[
+    "log.cleaner.enable",
+    "log.cleaner.threads",
+    "log.cleaner.backoff.ms",
+    "log.cleaner.dedupe.buffer.size",
+    "log.cleaner.io.max.bytes.per.second",
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.min.cleanable.ratio",
+    "log.cleaner.min.compaction.lag.ms",
+    "log.cleaner.max.compaction.lag.ms",
+    "delete.retention.ms",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
+];
+
 #[test]
 fn every_key_that_is_honoured_reaches_a_field() {
     let shown = |config: &BrokerConfig| {
@@ -122,7 +139,7 @@ fn every_key_that_is_honoured_reaches_a_field() {
         let honoured = key.support == Support::Full && !CHECKED_ELSEWHERE.contains(&key.name);
         // The coordinator and the controller read the group keys from the settings.
         let is_of_groups = key.name.starts_with("group.") || key.name.starts_with("offset");
-        if !honoured || is_of_groups {
+        if !honoured || is_of_groups || COMPACTION_KEYS.contains(&key.name) {
             continue;
         }
         let value = another_value(key);
@@ -396,7 +413,6 @@ fn a_file_for_kafka_starts_with_one_warning_a_key() {
         "zookeeper.connect",
         "listener.name.plaintext.x",
         "num.network.threads",
-        "log.cleanup.policy",
     ];
     for name in once {
         assert_eq!(warned(name), 1, "{name}");

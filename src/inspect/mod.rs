@@ -12,11 +12,12 @@
 //! # Non-obvious
 //! - A walk goes on behind a batch with a wrong CRC, as its length says; recovery and verification
 //!   stop there.
-//! - Kafka's compaction leaves gaps between offsets, ours does not exist: whose partition it is
-//!   shows [`crate::log::CHECKPOINT_FILE`], which Kafka does not write. In one that was taken over
-//!   it says below which offset there may be gaps.
+//! - Compaction leaves gaps between offsets. In a partition of Kafka's they may be anywhere. In one
+//!   of Ringlog's, which has a [`crate::log::CHECKPOINT_FILE`], that file and the manifests of the
+//!   cleaned segments say below which offset.
 
 mod batch_walk;
+mod cleaned;
 mod directory;
 mod files;
 mod index_check;
@@ -29,6 +30,7 @@ mod state_check;
 mod tests;
 
 pub use batch_walk::{BatchWalk, StoredBatch};
+pub(crate) use cleaned::manifest_base_offset;
 pub use directory::verify_log_directory;
 pub use files::{Files, ReadAt, read_small_file};
 pub use kind::FileKind;

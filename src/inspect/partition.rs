@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
 use super::batch_walk::StoredBatch;
+use super::cleaned::AfterSwaps;
 use super::files::{Files, read_small_file};
 use super::report::{Report, Severity};
 use super::segment::{
@@ -16,7 +17,7 @@ use crate::log::{
     extension, parse_segment_name, segment_path,
 };
 use crate::log_state::{
-    FormatError, LeaderEpochCache, LogState, ProducerState, RecoveryCheckpoint,
+    FormatError, LeaderEpochCache, LogState, ProducerState, RecoveryCheckpoint, SegmentManifest,
     decode_partition_metadata,
 };
 use crate::types::Offset;
@@ -50,11 +51,13 @@ pub(super) fn verify(
     options: &PartitionOptions,
     report: &mut Report<'_>,
 ) -> Result<Offset> {
+    let files = &AfterSwaps::new(files, directory, report)?;
     let mut partition = Partition {
         files,
         directory,
         options,
         segments: BTreeMap::new(),
+        manifests: BTreeMap::new(),
         checkpoint: None,
         is_ours: false,
         watch: Watch {
@@ -76,6 +79,7 @@ struct Partition<'a> {
     options: &'a PartitionOptions,
     /// Sizes of the `.log` files by base offset.
     segments: BTreeMap<Offset, u64>,
+    manifests: BTreeMap<Offset, SegmentManifest>,
     checkpoint: Option<RecoveryCheckpoint>,
     /// It has our checkpoint file, good or not.
     is_ours: bool,
@@ -89,6 +93,14 @@ impl Partition<'_> {
             match parse_segment_name(&entry.name) {
                 Some((base_offset, extension::LOG)) => {
                     self.segments.insert(base_offset, entry.size);
+                }
+                Some((offset, extension::MANIFEST)) => {
+                    match SegmentManifest::decode(&read_small_file(self.files, &path)?, offset) {
+                        Ok(manifest) => {
+                            self.manifests.insert(offset, manifest);
+                        }
+                        Err(error) => report.problem(&path, error.to_string()),
+                    }
                 }
                 Some((offset, extension::SNAPSHOT)) => {
                     match ProducerState::decode_snapshot(&read_small_file(self.files, &path)?) {
@@ -195,12 +207,42 @@ impl Partition<'_> {
         })
     }
 
-    /// Below it offsets may be missing: anywhere in a log of Kafka, in one that was taken over as
-    /// far as Kafka had written it.
+    /// Below it offsets may be missing: anywhere in a log of Kafka, otherwise as far as the log
+    /// was imported or cleaned.
     fn gaps_end(&self) -> Offset {
         match (self.is_ours, &self.checkpoint) {
             (false, _) => Offset::MAX,
-            (true, checkpoint) => checkpoint.as_ref().map_or(0, |known| known.gaps_end),
+            (true, Some(checkpoint)) => checkpoint.gaps_end.max(self.cleaned_end()),
+            (true, None) => self.cleaned_end(),
+        }
+    }
+
+    fn cleaned_end(&self) -> Offset {
+        let last = self.manifests.values().next_back();
+        last.map_or(0, |manifest| manifest.end_offset)
+    }
+
+    /// Compares a cleaned segment with its manifest, and with the base offset of the next segment.
+    fn check_manifest(
+        &self,
+        base_offset: Offset,
+        scanned: &ScannedSegment,
+        next: Option<&Offset>,
+        report: &mut Report<'_>,
+    ) {
+        let Some(manifest) = self.manifests.get(&base_offset) else {
+            return;
+        };
+        let (path, end) = (
+            segment_path(self.directory, base_offset, extension::LOG),
+            manifest.end_offset,
+        );
+        if let Err(fault) = manifest.check(&scanned.digest) {
+            report.problem(&path, fault);
+        }
+        if let Some(&next) = next.filter(|&&next| next > end.max(self.log_start_offset())) {
+            let text = format!("records from offset {end} to {next} are missing");
+            report.problem(self.directory, text);
         }
     }
 
@@ -219,7 +261,11 @@ impl Partition<'_> {
             let text = format!("records from offset {start} to {first} are missing");
             report.problem(self.directory, text);
         }
-        self.watch.scanned_from = first;
+        // Compaction keeps only the batch that was a producer's last at the time.
+        self.watch.scanned_from = match self.manifests.is_empty() {
+            true => first,
+            false => first.max(self.gaps_end()),
+        };
         let mut state = LogState {
             log_end_offset: first,
             ..LogState::default()
@@ -235,6 +281,7 @@ impl Partition<'_> {
             }
             let scanned = self.scan_segment(base_offset, later.is_empty(), &mut state, report)?;
             gap_count += scanned.gap_count;
+            self.check_manifest(base_offset, &scanned, later.first(), report);
             if self.judge(&scanned, base_offset, later, state.log_end_offset, report)? {
                 break;
             }
@@ -427,7 +474,7 @@ impl Partition<'_> {
 struct Watch {
     /// The segment that is being scanned.
     segment: Offset,
-    /// First offset of the first segment.
+    /// From this offset on, the segments have every batch that was appended.
     scanned_from: Offset,
     /// Producers by the offset they were noted at.
     snapshots: BTreeMap<Offset, (PathBuf, ProducerState)>,

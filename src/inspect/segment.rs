@@ -15,7 +15,7 @@ use crate::log::{
     self, MAGIC_END, Remainder, RestBounds, RestWalk, ScanStop, discontinuity, extension,
     mark_place, replay_batch, segment_path,
 };
-use crate::log_state::LogState;
+use crate::log_state::{BatchDigest, LogState};
 use crate::types::Offset;
 
 /// One read of what lies behind the valid batches.
@@ -25,7 +25,7 @@ const READ_SIZE: usize = 1 << 20;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentOptions {
     pub(super) base_offset: Offset,
-    /// Below it offsets may be missing between batches: Kafka's compaction takes them.
+    /// Below it offsets may be missing between batches: compaction removes them.
     pub(super) gaps_end: Offset,
     /// Decompress and read every record.
     pub(super) is_deep: bool,
@@ -43,6 +43,7 @@ pub(super) struct ScannedSegment {
     pub(super) offset_entry_count: usize,
     pub(super) time_entry_count: usize,
     pub(super) gap_count: u64,
+    pub(super) digest: BatchDigest,
 }
 
 /// Who looks on while a segment is scanned.
@@ -64,7 +65,7 @@ pub(super) fn scan(
     let mut indexes = load_indexes(files, directory, options, report)?;
     let counts = |index: &Option<IndexCheck>| index.as_ref().map_or(0, IndexCheck::entry_count);
     let (offset_entry_count, time_entry_count) = (counts(&indexes[0]), counts(&indexes[1]));
-    let mut gap_count = 0;
+    let (mut gap_count, mut digest) = (0, BatchDigest::default());
     let mut decompressor = Decompressor::new();
     let mut walk = BatchWalk::new(&*file, 0);
     let stop = loop {
@@ -84,6 +85,7 @@ pub(super) fn scan(
             break ScanStop::new(position, fault);
         }
         gap_count += u64::from(is_gap);
+        digest.add(&header);
         observer.before(&batch, state, report);
         for index in indexes.iter_mut().flatten() {
             index.batch(position, &header, report);
@@ -110,6 +112,7 @@ pub(super) fn scan(
         offset_entry_count,
         time_entry_count,
         gap_count,
+        digest,
     })
 }
 

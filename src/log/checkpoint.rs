@@ -123,12 +123,16 @@ pub(super) struct CheckpointFile {
     /// the log's start, and the segment at which recovery would begin.
     log_start_offset: Cell<Offset>,
     segment_base_offset: Cell<Offset>,
+    /// The same segment for the checkpoint in the other slot.
+    older_segment_base_offset: Cell<Offset>,
     /// Where the log starts, or will from the next checkpoint on.
     wanted_start: Cell<Offset>,
     /// What the newest durable checkpoint promises; the writer keeps it.
     unflushed_bytes_max: Cell<u64>,
     /// See [`RecoveryCheckpoint::gaps_end`].
     gaps_end: Cell<Offset>,
+    /// The end of the last cleaned segment. The next checkpoint raises `gaps_end` to it.
+    cleaned_end: Cell<Offset>,
     /// Bytes of the log (since it was opened) behind the recovery point.
     covered_bytes: Cell<u64>,
     is_wanted: Cell<bool>,
@@ -160,6 +164,8 @@ impl CheckpointFile {
             recovery_point: Cell::new(checkpoint.state.log_end_offset),
             log_start_offset: Cell::new(0),
             segment_base_offset: Cell::new(0),
+            older_segment_base_offset: Cell::new(0),
+            cleaned_end: Cell::new(0),
             wanted_start: Cell::new(checkpoint.state.log_start_offset),
             unflushed_bytes_max: Cell::new(checkpoint.unflushed_bytes_max),
             gaps_end: Cell::new(checkpoint.gaps_end),
@@ -201,6 +207,7 @@ impl CheckpointFile {
     /// The log's end goes back to `end`: no start was wanted behind it.
     pub(super) fn truncated_to(&self, end: Offset) {
         self.wanted_start.set(self.wanted_start.get().min(end));
+        self.cleaned_end.update(|known| known.min(end));
     }
 
     /// Whether nobody needs a segment any more: no reader, and no recovery, which may begin in one
@@ -216,7 +223,18 @@ impl CheckpointFile {
 
     /// Below it a scan accepts that offsets are missing.
     pub(super) fn gaps_end(&self) -> Offset {
-        self.gaps_end.get()
+        self.gaps_end.get().max(self.cleaned_end.get())
+    }
+
+    /// Allows gaps below `end`, where the log's cleaned segments end.
+    pub(super) fn cleaned_to(&self, end: Offset) {
+        self.cleaned_end.update(|known| known.max(end));
+    }
+
+    /// Returns the lowest segment at which recovery may begin, whichever slot it uses.
+    pub(super) fn recovery_floor(&self) -> Offset {
+        let older = self.older_segment_base_offset.get();
+        older.min(self.segment_base_offset.get())
     }
 
     /// The writer keeps a new, lower limit from now on: the slot that promises it may be on the
@@ -515,7 +533,10 @@ pub(super) async fn write_slot(
     own.number.set(checkpoint.number);
     own.recovery_point.set(checkpoint.state.log_end_offset);
     own.log_start_offset.set(checkpoint.state.log_start_offset);
-    own.segment_base_offset.set(checkpoint.segment_base_offset);
+    let older = own
+        .segment_base_offset
+        .replace(checkpoint.segment_base_offset);
+    own.older_segment_base_offset.set(older);
     own.unflushed_bytes_max.set(checkpoint.unflushed_bytes_max);
     own.gaps_end.set(checkpoint.gaps_end);
     let mut state = log.state.borrow_mut();

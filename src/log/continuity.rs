@@ -3,12 +3,16 @@
 //! The CRC of a batch covers neither its offset nor its length, and says nothing of batches that
 //! are missing: a write that was lost or went elsewhere leaves old batches that are whole. So each
 //! must begin where the one before it ends, and all must lie within the segment's offsets.
+//!
+//! A cleaned segment has gaps. There the batch after a gap counts only once the next header shows
+//! that it ends in time, so that a corrupt base offset cannot make a consumer skip records.
 
 use super::BrokenRule;
 use super::log::LogInner;
 use super::segment::Segment;
 use super::segment_index::IndexStart;
-use crate::batch::{BatchHeader, BatchView};
+use crate::batch::{BatchHeader, BatchView, HEADER_SIZE};
+use crate::log_state::SegmentManifest;
 use crate::types::Offset;
 
 /// What is known of the next batch in a segment, going forward.
@@ -22,6 +26,10 @@ pub(super) struct Continuity {
     gaps_end: Offset,
     base_offset: Offset,
     end_offset: Offset,
+    /// The end offset in the manifest, if the cleaner wrote the segment.
+    cleaned_end: Option<Offset>,
+    /// Offsets are missing before the last batch that was followed.
+    is_after_gap: bool,
     /// [`BrokenRule::ServesUnchecked`]
     believes_all: bool,
 }
@@ -44,6 +52,8 @@ impl Continuity {
             gaps_end: log.checkpoint.gaps_end(),
             base_offset: segment.base_offset,
             end_offset: segment.end_offset.get(),
+            cleaned_end: segment.manifest.get().map(|manifest| manifest.end_offset),
+            is_after_gap: false,
             believes_all: log.directory.breaks(BrokenRule::ServesUnchecked),
         }
     }
@@ -89,8 +99,23 @@ impl Continuity {
                 "the batch ends at offset {last_offset}, but the index has {indexed}"
             ));
         }
+        self.is_after_gap = self.expected.is_some_and(|expected| base_offset > expected);
         self.expected = Some(last_offset + 1);
         Ok(())
+    }
+
+    fn cleaned_batches_end(&self) -> Option<Offset> {
+        let batches_end = |end| SegmentManifest::batches_end(self.base_offset, end);
+        self.cleaned_end.map(batches_end)
+    }
+
+    /// Returns how many bytes after the followed batch [`Continuity::check_bytes`] needs.
+    pub(super) fn lookahead_size(&self) -> usize {
+        let has_successor = self.expected < self.cleaned_batches_end();
+        match self.is_after_gap && has_successor {
+            true => HEADER_SIZE,
+            false => 0,
+        }
     }
 
     /// No batch follows in a segment that takes no more; what is wrong with that.
@@ -103,7 +128,10 @@ impl Continuity {
                 "the indexed batch ending at offset {indexed} is missing"
             ));
         }
-        let may_be_missing = self.end_offset <= self.gaps_end;
+        let may_be_missing = match self.cleaned_end {
+            Some(end) => end == self.end_offset && self.expected >= self.cleaned_batches_end(),
+            None => self.end_offset <= self.gaps_end,
+        };
         match self.expected {
             Some(missing) if missing < self.end_offset && !may_be_missing => {
                 let last = self.end_offset - 1;
@@ -113,13 +141,20 @@ impl Continuity {
         }
     }
 
-    /// What is wrong with the bytes of a batch whose header is sound.
+    /// What is wrong with the bytes of a batch whose header is sound, and with its lookahead.
     pub(super) fn check_bytes(&self, bytes: &[u8]) -> Result<(), String> {
         if self.believes_all {
             return Ok(());
         }
-        BatchView::parse(bytes)
-            .and_then(|batch| batch.check_crc())
-            .map_err(|error| error.to_string())
+        let batch = BatchView::parse(bytes).map_err(|error| error.to_string())?;
+        batch.check_crc().map_err(|error| error.to_string())?;
+        match BatchHeader::parse(&bytes[batch.size_in_bytes()..]) {
+            Ok(next) if next.base_offset <= batch.last_offset() => Err(format!(
+                "the batch ends at offset {}, but the next one begins at {}",
+                batch.last_offset(),
+                next.base_offset
+            )),
+            _ => Ok(()),
+        }
     }
 }

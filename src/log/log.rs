@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::checkpoint::CheckpointFile;
+use super::cleaner::CleanerState;
 use super::committer::FlushPhase;
 use super::open_error::OpenError;
 use super::reader::{ReadAhead, Turn};
@@ -93,6 +94,7 @@ pub(super) struct LogInner {
     pub(super) read_ahead: RefCell<Vec<ReadAhead>>,
     /// The file for the next segment, at most one.
     pub(super) spare: RefCell<Option<Spare>>,
+    pub(super) cleaner: CleanerState,
 }
 
 /// What changes with every append and every write.
@@ -214,6 +216,7 @@ impl LogInner {
             small_writes: Cell::new(0),
             read_ahead: RefCell::default(),
             spare: RefCell::default(),
+            cleaner: CleanerState::default(),
         })
     }
 

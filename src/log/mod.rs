@@ -17,6 +17,7 @@
 //! | where is an offset, a time? | `reader`, `segment_index`, `sealed_index`, `time_lookup` |
 //! | what can be sent straight from a file? | `zero_copy` |
 //! | what need not be kept, and how does it go? | `retention`, `removal` |
+//! | how is it compacted? | `cleaner` (11), `format` |
 //! | which file does a segment take over, and what is old in it? | `spare`, `written_mark` (7) |
 //! | what if Kafka wrote it? | `adoption` |
 //! | how is its end taken back? | `truncation` (7) |
@@ -31,6 +32,7 @@ mod adoption;
 mod append_types;
 mod broken_rule;
 mod checkpoint;
+mod cleaner;
 mod cold_reads;
 mod committer;
 mod config;
@@ -46,6 +48,7 @@ mod foreign;
 mod format;
 mod hardening;
 mod index_files;
+mod inventory;
 mod judgement;
 mod landmark;
 #[allow(
@@ -92,6 +95,10 @@ pub use adoption::{AdoptionError, KafkasLog, adopt, examine};
 pub use append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
 pub use broken_rule::BrokenRule;
 pub use checkpoint::CHECKPOINT_FILE;
+pub(crate) use cleaner::{
+    BrokenCleaning, CLEANED, CleanReport, CleanRequest, CleanerResources, SWAP_MANIFEST,
+    SWAPPED_FILES,
+};
 pub use config::LogConfig;
 pub(crate) use directory::is_rewritten_file;
 pub use directory::{CheckpointEntry, DirectoryOptions, LogDirectory};

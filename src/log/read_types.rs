@@ -33,7 +33,8 @@ pub struct ReadBatches {
     /// `next_offset`.
     pub rest: Option<Rest>,
     pub source: ReadSource,
-    /// Offset after the last batch returned; the requested one when there is none.
+    /// Offset after the last batch returned. Without batches it is the requested offset, or the
+    /// request's bound if compaction has removed everything up to there.
     pub next_offset: Offset,
 }
 

@@ -160,13 +160,12 @@ pub(super) async fn read_cold(
         drop(lease);
         match found {
             Ok(Some(batches)) => return Ok(batches),
-            Ok(None) => {}
-            // The log has lost it since it was found: what is there now? What was open has stayed
-            // as it was.
-            Err(LogError::Io { .. }) if segment.is_dropped.get() => {
+            // The segment was deleted or replaced since it was found: look again.
+            Ok(None) | Err(LogError::Io { .. }) if segment.is_dropped.get() => {
                 search_from = request.offset;
                 continue;
             }
+            Ok(None) => {}
             Err(error) => {
                 log.directory.note_corruption(&error);
                 return Err(error);
@@ -182,6 +181,7 @@ pub(super) async fn read_cold(
             .map(|(&b, _)| b);
         match next {
             Some(base_offset) if base_offset < request.end_bound => search_from = base_offset,
+            Some(_) if segment.is_sealed.get() => return Ok(ReadBatches::empty(request.end_bound)),
             _ => return Ok(ReadBatches::empty(request.offset)),
         }
     }
@@ -311,7 +311,9 @@ async fn read_from(
                 remember(log, segment, file, next_offset, &place);
                 return Ok(Some(from_disk(chunk.slice(start..end), next_offset)));
             }
-            Selection::BeyondBound => return Ok(Some(ReadBatches::empty(request.offset))),
+            Selection::BeyondBound { next_offset } => {
+                return Ok(Some(ReadBatches::empty(next_offset)));
+            }
             Selection::More { at, needed } => {
                 place.position += at as u64;
                 let rest = end - position;
@@ -322,7 +324,9 @@ async fn read_from(
                 if is_cut_off && !is_whole {
                     return Ok(None);
                 }
-                let size = needed as u64;
+                // In a cleaned segment, `needed` may include the next batch's header.
+                let lookahead_size = segment.manifest.get().map_or(0, |_| HEADER_SIZE);
+                let size = (needed - lookahead_size) as u64;
                 if is_cut_off
                     || (is_whole && is_too_long(log, (segment, file), place.position, size).await?)
                 {
@@ -392,7 +396,7 @@ enum Selection {
         next_offset: Offset,
     },
     /// The first batch for the request ends behind its bound.
-    BeyondBound,
+    BeyondBound { next_offset: Offset },
     /// Go on at byte `at`, with at least `needed` bytes.
     More { at: usize, needed: usize },
 }
@@ -423,14 +427,21 @@ fn select(
         let start = found.map_or(at, |(start, _)| start);
         if header.last_offset() >= request.end_bound {
             if found.is_none() {
-                return Ok(Selection::BeyondBound);
+                let is_gap = header.base_offset >= request.end_bound;
+                let next_offset = if is_gap {
+                    request.end_bound
+                } else {
+                    request.offset
+                };
+                return Ok(Selection::BeyondBound { next_offset });
             }
             break;
         }
         let is_first = found.is_none();
-        let Some(bytes) = rest.get(..size) else {
+        let needed = size + behind.lookahead_size();
+        let Some(bytes) = rest.get(..needed) else {
             if is_first {
-                return Ok(Selection::More { at, needed: size });
+                return Ok(Selection::More { at, needed });
             }
             break;
         };
@@ -467,6 +478,10 @@ fn follow(bytes: &[u8], continuity: &mut Continuity) -> Result<BatchHeader, Stri
 }
 
 fn take_read_ahead(log: &LogInner, segment: &Segment, offset: Offset) -> Option<ReadAhead> {
+    // The positions would be those of its replacement, which has the same base offset.
+    if segment.is_dropped.get() {
+        return None;
+    }
     let mut places = log.read_ahead.borrow_mut();
     let at = places.iter().position(|place| {
         place.next_offset == offset && place.segment_base_offset == segment.base_offset
@@ -477,6 +492,9 @@ fn take_read_ahead(log: &LogInner, segment: &Segment, offset: Offset) -> Option<
 /// Remembers where a reader will go on; one that has come back to its place before also gets its
 /// next bytes read ahead, if so many are written: the disk works while the client takes the last.
 fn remember(log: &LogInner, segment: &Segment, file: &File, next_offset: Offset, place: &Place) {
+    if segment.is_dropped.get() {
+        return;
+    }
     let position = place.position;
     // Not the unit that the next write begins with.
     let is_written = position + place.read_size <= align_down(segment.written_position.get());

@@ -22,11 +22,12 @@ use super::segment::{Segment, align_down, align_up, extension, parse_segment_nam
 use super::segment_index::SegmentIndex;
 use super::{
     BrokenRule, DamageReport, Landmark, Log, LogDirectory, LogError, OpenLog, RecoveryReport,
-    retention, roll, written_mark, zero_ahead,
+    cleaner, retention, roll, written_mark, zero_ahead,
 };
 use crate::io::{File, IoClass};
 use crate::log_state::{
-    LogState, RecoveryCheckpoint, decode_partition_metadata, encode_partition_metadata,
+    LogState, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
+    encode_partition_metadata,
 };
 use crate::types::Offset;
 
@@ -45,6 +46,8 @@ pub(super) struct Opening<'a> {
     pub(super) files: BTreeMap<Offset, u64>,
     /// Offsets of the `.snapshot` files.
     pub(super) snapshots: Vec<Offset>,
+    /// The `.manifest` files by base offset; `None` for a corrupt one.
+    pub(super) manifests: BTreeMap<Offset, Option<SegmentManifest>>,
     /// Files that were put out of use, with their sizes.
     pub(super) leftovers: Vec<(PathBuf, u64)>,
     /// Something on disk was changed or has to be: the checkpoint is written anew.
@@ -56,16 +59,7 @@ pub(super) async fn open(
     directory: &LogDirectory,
     options: OpenLog,
 ) -> Result<(Log, RecoveryReport), OpenError> {
-    let mut opening = Opening {
-        directory,
-        path: directory.path().join(options.partition.to_string()),
-        options: &options,
-        report: RecoveryReport::default(),
-        files: BTreeMap::new(),
-        snapshots: Vec::new(),
-        leftovers: Vec::new(),
-        is_changed: false,
-    };
+    let mut opening = Opening::new(directory, &options);
     directory.check_takes(&opening.path).await?;
     // The lock comes before anything is read that the log writes, names too: rule 4.
     let checkpoint = opening.open_checkpoint().await?;
@@ -86,6 +80,7 @@ pub(super) async fn open(
         before.time_index_entry_count = 0;
     }
     let (state, mut core) = opening.recover(start).await?;
+    let unused_manifests = cleaner::attach_manifests(&opening.manifests, &core.segments);
     let is_new = opening.report.created && state.log_end_offset == before.state.log_end_offset;
     let checkpoint_file = match (file, slot) {
         (Some(file), Some(slot)) => {
@@ -102,6 +97,9 @@ pub(super) async fn open(
             checkpoint::first(directory, path, &before).await?
         }
     };
+    // Only now: without a checkpoint, nothing else records that the log may have gaps.
+    opening.remove_manifests(&unused_manifests).await?;
+    checkpoint_file.cleaned_to(opening.cleaned_end().min(state.log_end_offset));
     opening.drop_snapshots(&core.segments);
     let (is_changed, report, path) = (opening.is_changed, opening.report, opening.path);
     if report.dropped_bytes > 0 {
@@ -159,7 +157,21 @@ async fn settle(
     Ok(())
 }
 
-impl Opening<'_> {
+impl<'a> Opening<'a> {
+    fn new(directory: &'a LogDirectory, options: &'a OpenLog) -> Opening<'a> {
+        Opening {
+            directory,
+            path: directory.path().join(options.partition.to_string()),
+            options,
+            report: RecoveryReport::default(),
+            files: BTreeMap::new(),
+            snapshots: Vec::new(),
+            manifests: BTreeMap::new(),
+            leftovers: Vec::new(),
+            is_changed: false,
+        }
+    }
+
     /// Makes the directory if need be and finds out what is in it.
     async fn prepare_directory(&mut self) -> Result<(), LogError> {
         let disk = self.directory.disk();
@@ -175,19 +187,6 @@ impl Opening<'_> {
             }
             Err(error) => return Err(failed(error)),
         };
-        for entry in &entries {
-            match parse_segment_name(&entry.name) {
-                Some((base_offset, extension::LOG)) => {
-                    self.files.insert(base_offset, entry.size);
-                }
-                Some((offset, extension::SNAPSHOT)) => self.snapshots.push(offset),
-                Some((_, other)) if other.ends_with(extension::DELETED) => {
-                    self.leftovers
-                        .push((self.path.join(&entry.name), entry.size));
-                }
-                _ => {}
-            }
-        }
         if entries.iter().any(|entry| entry.name == PARTITION_METADATA) {
             let wanted = self.options.topic_id;
             let text = self.read_text(&metadata_path).await?;
@@ -205,7 +204,8 @@ impl Opening<'_> {
                 return Err(LogError::corrupt(&metadata_path, 0, remedy));
             }
         } else {
-            if !self.files.is_empty() {
+            let is_segment = |name| matches!(parse_segment_name(name), Some((_, extension::LOG)));
+            if entries.iter().any(|entry| is_segment(&entry.name)) {
                 // It is written before any segment is made, and goes with them.
                 let fault = format!(
                     "the file is missing, but the directory has segments; if the records belong to \
@@ -224,7 +224,7 @@ impl Opening<'_> {
             let written = disk.write_file(&metadata_path, text.into_bytes()).await;
             written.map_err(|error| LogError::replacing(&metadata_path, error))?;
         }
-        Ok(())
+        self.take_inventory(entries).await
     }
 
     pub(super) async fn read_text(&self, path: &Path) -> Result<String, LogError> {

@@ -68,11 +68,15 @@ impl Opening<'_> {
     }
 
     /// Whether the log has moved on since a checkpoint, which is the newest that can be read: its
-    /// segment was dropped, and the other slot is damaged.
+    /// segment was dropped, and the other slot is damaged. A checkpoint from a backup may also name
+    /// a position that compaction has moved.
     pub(super) fn is_outdated(&self, checkpoint: &RecoveryCheckpoint) -> bool {
-        let first = self.files.keys().next();
-        self.report.has_spoilt_slot
-            && first.is_some_and(|&first| first > checkpoint.segment_base_offset)
+        let (first, base_offset) = (self.files.keys().next(), checkpoint.segment_base_offset);
+        let is_dropped = first.is_some_and(|&first| first > base_offset);
+        // A truncation leaves a checkpoint at the start of a segment, which is still valid.
+        let is_at_start = checkpoint.segment_position == 0 && self.files.contains_key(&base_offset);
+        (self.report.has_spoilt_slot && is_dropped)
+            || (base_offset < self.cleaned_end() && !is_at_start)
     }
 
     /// Decides where the scan starts: at our checkpoint, or without one at the first segment, with
@@ -82,7 +86,8 @@ impl Opening<'_> {
         &mut self,
         newest: Option<RecoveryCheckpoint>,
     ) -> Result<Start, LogError> {
-        if let Some(checkpoint) = newest {
+        if let Some(mut checkpoint) = newest {
+            checkpoint.gaps_end = checkpoint.gaps_end.max(self.cleaned_end());
             let index = self.checkpointed_index(&checkpoint).await;
             // What the index files lack is in the next checkpoint again, or written before it.
             self.is_changed |=
@@ -125,6 +130,7 @@ impl Opening<'_> {
             has_checkpoint: false,
             checkpoint: RecoveryCheckpoint {
                 state,
+                gaps_end: self.cleaned_end(),
                 ..SegmentIndex::new(base_offset).checkpoint()
             },
         })

@@ -25,13 +25,21 @@ use crate::types::{Offset, Timestamp};
 /// Segments whose files are renamed in one go.
 const RENAMED_TOGETHER_MAX: usize = 16;
 
-/// The files of a segment, by their extensions.
-const SEGMENT_FILES: [&str; 4] = [
+/// The files of a segment, by their extensions. Only a cleaned segment has the last.
+const SEGMENT_FILES: [&str; 5] = [
     extension::LOG,
     extension::INDEX,
     extension::TIME_INDEX,
     extension::SNAPSHOT,
+    extension::MANIFEST,
 ];
+
+fn files_of(segment: &Segment) -> &'static [&'static str] {
+    match segment.manifest.get() {
+        Some(_) => &SEGMENT_FILES,
+        None => &SEGMENT_FILES[..SEGMENT_FILES.len() - 1],
+    }
+}
 
 /// A segment, and the offset behind it.
 type Bounded = (Rc<Segment>, Offset);
@@ -135,11 +143,14 @@ async fn add_too_old(
     {
         let (segment, _) = bounded;
         let said = segment_max_timestamp(log, segment).await;
-        if !is_too_old(latest_time(segment, said.map(|(latest, _)| latest))?) {
+        // The cleaner may have replaced the segment; the next round looks at the new one.
+        if segment.is_dropped.get()
+            || !is_too_old(latest_time(segment, said.map(|(latest, _)| latest))?)
+        {
             break;
         }
         let sure = sure_max_timestamp(log, segment).await;
-        if !is_too_old(latest_time(segment, sure)?) {
+        if segment.is_dropped.get() || !is_too_old(latest_time(segment, sure)?) {
             break;
         }
         count += 1;
@@ -244,7 +255,7 @@ fn drops_ahead(log: &LogInner, segment: &Segment) -> bool {
 }
 
 /// Renames files in order, and waits briefly for free space if a new name needs it.
-async fn rename_each(
+pub(super) async fn rename_each(
     directory: &LogDirectory,
     names: &[(PathBuf, PathBuf)],
 ) -> Vec<std::io::Result<()>> {
@@ -269,7 +280,7 @@ pub(super) async fn rename_files(
     let mut renamed = Vec::with_capacity(segments.len());
     for some in segments.chunks(RENAMED_TOGETHER_MAX) {
         let names = some.iter().flat_map(|segment| {
-            SEGMENT_FILES.map(|extension| {
+            files_of(segment).iter().map(|extension| {
                 let from = segment_path(log_path, segment.base_offset, extension);
                 let to = from.with_added_extension(extension::DELETED);
                 (from, to)
@@ -280,7 +291,7 @@ pub(super) async fn rename_files(
         let mut named = names.into_iter().zip(outcomes);
         for segment in some {
             let mut files = Vec::new();
-            for (extension, ((from, to), outcome)) in SEGMENT_FILES.iter().zip(&mut named) {
+            for (extension, ((from, to), outcome)) in files_of(segment).iter().zip(&mut named) {
                 let is_log = *extension == extension::LOG;
                 let size = if is_log { segment.size.get() } else { 0 };
                 match outcome {

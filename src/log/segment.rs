@@ -11,6 +11,7 @@ use super::segment_index::SegmentIndex;
 use super::written_mark::WrittenMark;
 use super::zero_copy::CachedSegment;
 use crate::io::{File, Notify, WRITE_UNIT};
+use crate::log_state::SegmentManifest;
 use crate::types::{Offset, Timestamp};
 
 /// How long the writes of a killed process are waited for (measured: up to 108 ms).
@@ -24,6 +25,8 @@ pub mod extension {
     pub const INDEX: &str = "index";
     pub const TIME_INDEX: &str = "timeindex";
     pub const SNAPSHOT: &str = "snapshot";
+    /// Only cleaned segments have one.
+    pub(crate) const MANIFEST: &str = "manifest";
     /// Added to the name of a file that is out of use and about to be removed.
     pub const DELETED: &str = "deleted";
 }
@@ -72,6 +75,8 @@ pub(super) struct Segment {
     /// No batch has a later one: not only its time index says so.
     pub(super) is_max_timestamp_sure: Cell<bool>,
     pub(super) is_sealed: Cell<bool>,
+    /// Present if the cleaner wrote the segment.
+    pub(super) manifest: Cell<Option<SegmentManifest>>,
     /// Its files are being taken away: not to be opened any more. Whoever has one open keeps it.
     pub(super) is_dropped: Cell<bool>,
     /// Somebody has removed its file, as it was last looked for.
@@ -163,6 +168,7 @@ impl Segment {
             max_timestamp: Cell::new(None),
             is_max_timestamp_sure: Cell::new(false),
             is_sealed: Cell::new(true),
+            manifest: Cell::new(None),
             is_dropped: Cell::new(false),
             is_gone: Cell::new(false),
             reader_count: Cell::new(0),

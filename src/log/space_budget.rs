@@ -261,6 +261,13 @@ impl ShardSpace {
         budget.level() == SpaceLevel::Plenty && budget.claim(size, budget.low_headroom())
     }
 
+    /// Claims space for a cleaned segment. Compaction frees space, so it may run while space is
+    /// low, but it never makes the directory full.
+    pub(super) fn claim_for_cleaning(&self, size: u64) -> bool {
+        let budget = &self.budget;
+        budget.level() != SpaceLevel::Full && budget.claim(size, budget.resume_headroom())
+    }
+
     /// Records that claimed bytes are on the disk, or never will be.
     pub(super) fn settle(&self, size: u64) {
         let unreported = self.unreported.get() + size;

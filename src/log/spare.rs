@@ -58,7 +58,8 @@ fn gains(log: &LogInner) -> bool {
 /// `None` if it is to be removed with the segment's others.
 pub(super) async fn offer(log: &Rc<LogInner>, segment: &Segment) -> Option<PathBuf> {
     let size = align_down(segment.size.get());
-    if segment.was_cut.get() || !is_wanted(log, size) || !has_room(log).await {
+    let was_rewritten = segment.was_cut.get() || segment.manifest.get().is_some();
+    if was_rewritten || !is_wanted(log, size) || !has_room(log).await {
         return None;
     }
     match log.directory.disk().sync_dir(&log.path).await {

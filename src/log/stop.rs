@@ -75,6 +75,7 @@ async fn write_state_files(log: &LogInner) -> Result<(), LogError> {
 
 /// Closes the files when nothing of the log is under way any more.
 async fn close(log: &Rc<LogInner>) {
+    let _cleaning = log.cleaner.pause().await;
     let _running = log.checkpoint.pause().await;
     // On a full disk nobody has waited for it.
     let _sealing = log.sealing.acquire(1).await;

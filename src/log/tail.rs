@@ -125,6 +125,16 @@ impl Tail {
         self.batches.clear();
     }
 
+    /// Drops the batches below `end`, which are written.
+    pub(super) fn forget_before(&mut self, end: Offset) {
+        let count = self
+            .batches
+            .partition_point(|batch| batch.base_offset < end);
+        self.forgotten_count += count;
+        self.first_number += count as u64;
+        self.batches.drain(..count);
+    }
+
     /// Whether the batch that contains `offset`, an offset of the log, is here.
     pub(super) fn contains(&self, offset: Offset) -> bool {
         self.batches

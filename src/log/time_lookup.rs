@@ -29,15 +29,19 @@ pub(super) async fn offset_for_timestamp(
     timestamp: Timestamp,
     end_bound: Offset,
 ) -> Result<Option<TimestampOffset>, LogError> {
-    log.check_readable()?;
-    for segment in segments(log) {
-        match first_in_segment(log, &segment, timestamp, end_bound).await {
-            Ok(None) => {}
-            Err(_) if is_lost(&segment) => {}
-            found => return found,
+    'search: loop {
+        log.check_readable()?;
+        let generation = log.generation.get();
+        for segment in segments(log) {
+            match first_in_segment(log, &segment, timestamp, end_bound).await {
+                Ok(None) => {}
+                Err(_) if may_be_replaced(log, &segment, generation) => continue 'search,
+                Err(_) if is_lost(&segment) => {}
+                found => return found,
+            }
         }
+        return Ok(None);
     }
-    Ok(None)
 }
 
 /// The first record of one segment that is not earlier than `timestamp`.
@@ -85,18 +89,22 @@ pub(super) async fn max_timestamp(
     log: &Rc<LogInner>,
     end_bound: Offset,
 ) -> Result<Option<TimestampOffset>, LogError> {
-    log.check_readable()?;
-    let mut latest: Option<TimestampOffset> = None;
-    // From the end on: times mostly grow, and then only one segment is read.
-    for segment in segments(log).iter().rev() {
-        let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
-        match latest_in_segment(log, segment, end_bound, known).await {
-            Ok(found) => latest = found.or(latest),
-            Err(_) if is_lost(segment) => {}
-            Err(error) => return Err(error),
+    'search: loop {
+        log.check_readable()?;
+        let generation = log.generation.get();
+        let mut latest: Option<TimestampOffset> = None;
+        // From the end on: times mostly grow, and then only one segment is read.
+        for segment in segments(log).iter().rev() {
+            let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
+            match latest_in_segment(log, segment, end_bound, known).await {
+                Ok(found) => latest = found.or(latest),
+                Err(_) if may_be_replaced(log, segment, generation) => continue 'search,
+                Err(_) if is_lost(segment) => {}
+                Err(error) => return Err(error),
+            }
         }
+        return Ok(latest);
     }
-    Ok(latest)
 }
 
 /// The record of a segment with the largest timestamp below `end_bound`, the first of several;
@@ -117,7 +125,8 @@ async fn latest_in_segment(
     if timestamp == NO_TIMESTAMP || timestamp < known {
         return Ok(None);
     }
-    if (start..end).contains(&last_offset_of_batch) {
+    let is_in_range = (start..end).contains(&last_offset_of_batch);
+    if is_in_range {
         let end = last_offset_of_batch + 1;
         let is_latest = |record_time: Timestamp| record_time == timestamp;
         let found = first_record(log, last_offset_of_batch, end, is_latest).await?;
@@ -125,7 +134,11 @@ async fn latest_in_segment(
             return Ok(found);
         }
     }
-    let indexed = search_start(log, segment, |index| index.time_below(end)).await?;
+    let indexed = match is_in_range {
+        // Compaction has emptied the latest batch, so the index does not lead to a record.
+        true => start,
+        false => search_start(log, segment, |index| index.time_below(end)).await?,
+    };
     let mut latest: Option<TimestampOffset> = None;
     let start = start.max(indexed);
     scan(log, start, end, |decompressor, batch, log_start_offset| {
@@ -144,6 +157,11 @@ async fn latest_in_segment(
 /// its file. What is behind it is there all the same.
 fn is_lost(segment: &Segment) -> bool {
     segment.is_dropped.get() || segment.is_gone.get()
+}
+
+/// Returns whether another segment may have taken over this one's records since `generation`.
+fn may_be_replaced(log: &LogInner, segment: &Segment, generation: u64) -> bool {
+    segment.is_dropped.get() && log.generation.get() != generation
 }
 
 fn segments(log: &LogInner) -> Vec<Rc<Segment>> {

@@ -66,6 +66,7 @@ pub(super) async fn truncate_to(log: &Rc<LogInner>, offset: Offset) -> Result<Of
 }
 
 async fn truncate(log: &Rc<LogInner>, offset: Offset) -> Result<Offset, LogError> {
+    let _cleaning = log.cleaner.pause().await;
     log.flush_all().await?;
     stop::end_rolls(log).await?;
     let running = log.checkpoint.pause().await;
@@ -83,7 +84,7 @@ async fn truncate(log: &Rc<LogInner>, offset: Offset) -> Result<Offset, LogError
         segment.unread().await;
         zero_copy::revoke(segment).await;
     }
-    remove_behind(log, &dropped[1..], end).await?;
+    remove_behind(log, &dropped, end).await?;
     let file = cut_segment(log, &dropped[0], file, position).await?;
     let now = log.reactor.wall_clock();
     active.activate(file, index, now);
@@ -234,12 +235,24 @@ fn take_back(log: &LogInner, cut: Cut) -> (Vec<Rc<Segment>>, Option<File>, Segme
     (dropped, file, index)
 }
 
-/// Removes the segments behind the cut, the newest first, and the snapshots behind it.
-async fn remove_behind(log: &LogInner, later: &[Rc<Segment>], end: Offset) -> Result<(), LogError> {
+/// Removes the segments after the cut, the newest first, and the snapshots after it. The first of
+/// `dropped` contains the cut and loses only its manifest.
+async fn remove_behind(
+    log: &LogInner,
+    dropped: &[Rc<Segment>],
+    end: Offset,
+) -> Result<(), LogError> {
     let _names = log.names.acquire(1).await;
     let disk = log.directory.disk();
     let mut paths = Vec::new();
-    for segment in later.iter().rev() {
+    for segment in dropped.iter().filter(|it| it.manifest.get().is_some()) {
+        paths.push(segment_path(
+            &log.path,
+            segment.base_offset,
+            extension::MANIFEST,
+        ));
+    }
+    for segment in dropped[1..].iter().rev() {
         for extension in [extension::LOG, extension::INDEX, extension::TIME_INDEX] {
             paths.push(segment_path(&log.path, segment.base_offset, extension));
         }

@@ -19,6 +19,7 @@ use super::segment_index::{IndexStart, NO_TIMESTAMP};
 use super::time_lookup;
 use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::io::{File, IoClass, Reactor};
+use crate::log_state::BatchDigest;
 use crate::metrics::Counter;
 use crate::types::{Offset, Timestamp};
 
@@ -78,6 +79,7 @@ struct Walk {
     is_behind_damage: bool,
     /// Of the sound batches.
     max_timestamp: Timestamp,
+    digest: BatchDigest,
     has_damage: bool,
 }
 
@@ -108,6 +110,7 @@ async fn verify_segment(
         sound_count: 0,
         is_behind_damage: false,
         max_timestamp: NO_TIMESTAMP,
+        digest: BatchDigest::default(),
         has_damage: false,
     };
     while walk.position < end {
@@ -146,7 +149,7 @@ async fn verify_segment(
         }
         pace.wait(&log.reactor, size).await;
     }
-    if let Err(fault) = walk.continuity.end()
+    if let Err(fault) = walk.end(segment)
         && walk.position == end
     {
         log.directory
@@ -183,6 +186,13 @@ fn count(log: &LogInner, walk: &mut Walk, from: u64) {
 }
 
 impl Walk {
+    /// Checks that no batch of the segment is missing.
+    fn end(&self, segment: &Segment) -> Result<(), String> {
+        self.continuity.end()?;
+        let manifest = segment.manifest.get().filter(|_| !self.has_damage);
+        manifest.map_or(Ok(()), |manifest| manifest.check(&self.digest))
+    }
+
     /// Goes over the sound batches at the start of `chunk`, which begins where the walk is.
     fn through(&mut self, chunk: &[u8]) -> Step {
         let mut rest = chunk;
@@ -213,6 +223,7 @@ impl Walk {
             }
             self.position += size as u64;
             self.sound_count += 1;
+            self.digest.add(&header);
             self.is_behind_damage = false;
             self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
             rest = others;

@@ -96,6 +96,11 @@ metrics! {
     ExtraCounter {
         FetchedBytesSendfile, "fetched_sendfile_bytes", Bytes, "Bytes served by sendfile.";
         FetchedBytesSplice, "fetched_splice_bytes", Bytes, "Bytes served by splice.";
+        CleanerPasses, "cleaner_passes", Count, "Completed passes of the log cleaner.";
+        CleanerFailures, "cleaner_failures", Count, "Passes of the log cleaner that failed.";
+        CleanerReadBytes, "cleaner_read_bytes", Bytes, "Bytes read by the log cleaner.";
+        CleanerWrittenBytes, "cleaner_written_bytes", Bytes, "Bytes written by the log cleaner.";
+        CleanerRemovedRecords, "cleaner_removed_records", Count, "Records removed by compaction.";
     }
 }
 
@@ -146,6 +151,8 @@ metrics! {
             "Estimated memory of groups, members and committed offsets.";
         UnavailableCoordinators, "unavailable_coordinators", Count,
             "Partitions of __consumer_offsets that are loading or have failed.";
+        CleanerDirtyBytes, "cleaner_dirty_bytes", Bytes,
+            "Size of the sealed segments of compacted partitions that are not cleaned yet.";
     }
 }
 

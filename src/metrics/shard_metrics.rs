@@ -90,7 +90,6 @@ impl ShardMetrics {
         self.0.gauges[gauge as usize].set(value);
     }
 
-    #[allow(dead_code, reason = "the first extra gauges follow")]
     pub(crate) fn set_extra(&self, gauge: ExtraGauge, value: i64) {
         self.0.extra_gauges[gauge as usize].set(value);
     }

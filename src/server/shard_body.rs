@@ -21,7 +21,7 @@ use super::request_memory::RequestMemory;
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
 use crate::io::{Listener, Reactor, Semaphore, StopSignal};
-use crate::log::Landmarks;
+use crate::log::{BrokenCleaning, Landmarks};
 use crate::metrics::Gauge;
 use crate::shard::{Broken, ServerEvent, ServerStart, Shard, ShardError, ShardPlan};
 use crate::types::ShardId;
@@ -70,6 +70,14 @@ impl BrokerPlan {
     pub fn instrumented(self, broken: Broken, landmarks: Landmarks) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.instrumented(broken, landmarks),
+            ..self
+        }
+    }
+
+    /// For simulations only: breaks a rule of compaction.
+    pub(crate) fn with_broken_cleaning(self, broken: Option<BrokenCleaning>) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_broken_cleaning(broken),
             ..self
         }
     }

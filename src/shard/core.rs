@@ -15,6 +15,7 @@ use super::metadata::controller_log;
 use super::metadata::state::MetadataState;
 use super::peers::{Peers, ReturnAddress};
 use super::plan::ShardPlan;
+use super::replicas::cleaner::Cleaner;
 use super::replicas::state::Replicas;
 use super::replicas::{
     delete_records, describe, leader_epochs, list_offsets, produce, producer_expiry,
@@ -49,6 +50,7 @@ pub(super) struct Core {
     // The fields of each of these are private to its submodule.
     pub(super) metadata: MetadataState,
     pub(super) replicas: Replicas,
+    pub(super) cleaner: Cleaner,
     pub(super) fetches: Fetches,
     pub(super) groups: GroupCoordinators,
     pub(super) lifecycle: Lifecycle,
@@ -82,6 +84,7 @@ impl Shard {
                 probe: RefCell::new(None),
                 metadata: MetadataState::new(&plan.config, plan.published),
                 replicas: Replicas::default(),
+                cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
                 fetches: Fetches::new(&plan.config, reactor),
                 groups: GroupCoordinators::new(&plan.config, plan.group_memory),
                 lifecycle: Lifecycle::default(),

@@ -48,6 +48,7 @@ impl Core {
         metrics.set(Gauge::ParkedProduces, gauge(parked_produces));
         self.fetches.set_gauges(metrics);
         self.set_group_gauges();
+        super::replicas::cleaner::set_gauges(self);
         if let Some(load) = self.reactor.load() {
             metrics.set(Gauge::ReactorTasks, gauge(load.tasks));
             metrics.set(Gauge::ReactorOperations, gauge(load.operations));

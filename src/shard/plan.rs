@@ -9,7 +9,7 @@ use super::startup::prepare::DirectoryLocks;
 use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
 use crate::io::MeshBuilder;
-use crate::log::{Landmarks, ProducedBytes};
+use crate::log::{BrokenCleaning, CleanerResources, Landmarks, ProducedBytes};
 
 /// Made once, cloned to each shard.
 #[derive(Clone)]
@@ -17,6 +17,7 @@ pub struct ShardPlan {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) produced_bytes: ProducedBytes,
     pub(super) group_memory: MemoryBudget,
+    pub(super) cleaner: CleanerResources,
     pub(super) mesh: MeshBuilder<Message>,
     pub(super) broken: Broken,
     pub(super) landmarks: Landmarks,
@@ -29,6 +30,7 @@ impl ShardPlan {
         ShardPlan {
             published: Published::new(&config),
             group_memory: MemoryBudget::new(config.group_settings().memory_size_max),
+            cleaner: CleanerResources::new(shard_count * config.log_dirs.len()),
             config,
             produced_bytes: ProducedBytes::default(),
             mesh: MeshBuilder::new(shard_count),
@@ -36,6 +38,12 @@ impl ShardPlan {
             landmarks: Landmarks::default(),
             locks: DirectoryLocks::default(),
         }
+    }
+
+    /// For simulations only: breaks a rule of compaction.
+    pub(crate) fn with_broken_cleaning(mut self, broken: Option<BrokenCleaning>) -> ShardPlan {
+        self.cleaner.broken = broken;
+        self
     }
 
     /// For simulations alone: what is done wrong, and what is counted.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::checker::Invariant;
 use super::clients::{Cast, inspect, run_clients};
+use super::compaction;
 use super::damage;
 use super::group_plan::GroupsPlan;
 use super::ledger::Ledger;
@@ -24,7 +25,7 @@ use crate::io::sim::{
     FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
     Simulation,
 };
-use crate::log::Landmark;
+use crate::log::{BrokenCleaning, Landmark};
 use crate::server::{BrokerPlan, run_shard};
 use crate::shard::{Broken, ShardError};
 
@@ -107,6 +108,7 @@ pub(super) struct Driver {
     names: Random,
     swarm: Swarm,
     broken: Broken,
+    pub(super) broken_cleaning: Option<BrokenCleaning>,
     client_machine: MachineId,
     clients: ProcessId,
     shard_count: u64,
@@ -131,8 +133,18 @@ impl Driver {
         let has_second = directories.below(SECOND_DIRECTORY_EVERY) == 0;
         let fetch_path = FETCH_PATHS[sim.random("fetch path").below(4) as usize];
         let groups = GroupsPlan::draw(options.seed, &mut sim.random("groups"));
-        let mut scenario =
-            Scenario::draw(&mut sim.random("scenario"), has_second, fetch_path, groups);
+        let mut cleaner = compaction::draw_settings(&mut sim.random("compaction"));
+        if options.broken != Broken::default() {
+            // Each of those flags must be caught by the checks of ordinary topics.
+            cleaner.clear();
+        }
+        let mut scenario = Scenario::draw(
+            &mut sim.random("scenario"),
+            has_second,
+            fetch_path,
+            groups,
+            &cleaner,
+        );
         scenario.draw_recycling(&mut sim.random("recycling"));
         if let Some(path) = scenario.second_directory() {
             sim.mount(BROKER, path);
@@ -153,6 +165,7 @@ impl Driver {
             sim,
             ledger,
             broken: options.broken,
+            broken_cleaning: None,
             client_machine,
             clients,
             shard_count: 0,
@@ -242,6 +255,12 @@ impl Driver {
                 }
                 self.disturb(&life);
             }
+        }
+        if ending != Ending::Stop && life.is_serving() {
+            compaction::crash_point((&self.sim, BROKER), &self.ledger, |count| {
+                self.go_on(&life, count, Duration::from_secs(1), |_| false);
+                self.sim.is_running(life.process)
+            });
         }
         self.end(&life, ending);
         self.damage();
@@ -336,6 +355,7 @@ impl Driver {
         let config = self.ledger.scenario.config.clone();
         let plan = BrokerPlan::new(config, shard_count as usize, stop.clone(), Arc::new(report));
         let plan = plan.instrumented(self.broken, self.ledger.landmarks.clone());
+        let plan = plan.with_broken_cleaning(self.broken_cleaning);
         let ends: Rc<RefCell<Vec<_>>> = Rc::default();
         let ended = Rc::clone(&ends);
         let faults = self.sim.fault_counts();

@@ -15,6 +15,7 @@
 //! | `swarm` | which faults a seed has |
 //! | `damage`, `small_files` | a disk that rots and lies |
 //! | `clients/` | who sends and reads what |
+//! | `compaction/` | a compacted topic with its own client and checks |
 //! | `wire` | frames made by hand |
 //! | `checker/` | the invariants |
 //! | `ledger` | what clients and driver share |
@@ -31,6 +32,7 @@
 
 mod checker;
 mod clients;
+mod compaction;
 mod damage;
 mod group_plan;
 mod ledger;

@@ -101,6 +101,7 @@ pub(super) struct Scenario {
     pub(super) lane_count: u64,
     pub(super) reader_count: u64,
     pub(super) groups: GroupsPlan,
+    pub(super) has_compaction: bool,
 }
 
 impl Scenario {
@@ -109,6 +110,7 @@ impl Scenario {
         has_second_directory: bool,
         fetch_path: &str,
         groups: GroupsPlan,
+        cleaner_settings: &[String],
     ) -> Scenario {
         let ip: IpAddr = MachineId::FIRST.address();
         let tail_cache_bytes = 1_u64 << random.between(10, 20);
@@ -127,7 +129,7 @@ impl Scenario {
             format!("log.index.size.max.bytes={}", random.between(60, 600)),
             format!("log.index.interval.bytes={}", 64 << random.below(6)),
         ];
-        let overrides = [&overrides[..], &groups.broker_settings].concat();
+        let overrides = [&overrides[..], &groups.broker_settings, cleaner_settings].concat();
         let mut config = BrokerConfig::load(None, &overrides).expect("settings that go together");
         // Below what the key allows, so that the limit is reached all the time.
         config.log_unflushed_bytes_max = (64 << 10) << random.below(4);
@@ -145,6 +147,7 @@ impl Scenario {
             lane_count: random.between(1, 3),
             reader_count: random.between(1, 2),
             groups,
+            has_compaction: !cleaner_settings.is_empty(),
         }
     }
 

@@ -104,6 +104,10 @@ states! {
     CoordinatorLoading, "group: coordinator loading";
     GroupStable, "group: stable after faults";
     OffsetsCompacted, "group: offsets partition compacted";
+    ValueRemoved, "value removed by compaction";
+    TombstoneRemoved, "tombstone removed by compaction";
+    CrashDuringCleaning, "crash while compaction writes";
+    CrashDuringSwap, "crash while compaction swaps";
 }
 
 /// Comes once in thousands of seeds here, so that every short run would miss it. The log's model

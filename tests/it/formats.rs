@@ -150,7 +150,7 @@ pub(crate) fn topic(wire: &mut Wire, name: &'static str, partition_count: i32) -
 }
 
 /// Topics, records, offsets and producers are those that [`fill`] left.
-fn check(directory: &Path) {
+pub(crate) fn check(directory: &Path) {
     let broker = BrokerProcess::start(directory, &SETTINGS);
     let mut wire = broker.connect();
     for (name, count, _) in TOPICS {

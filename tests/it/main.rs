@@ -36,6 +36,7 @@ mod bad_bodies;
 mod bad_frames;
 mod client_properties;
 mod cluster;
+mod compaction;
 mod config_changes;
 mod config_commands;
 mod config_load;

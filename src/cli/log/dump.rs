@@ -16,8 +16,10 @@ use crate::batch::{
     RecordIter, ScanEnd, TimestampType,
 };
 use crate::cli::output::Output;
-use crate::inspect::{BatchWalk, FileKind, Files, StoredBatch, read_small_file, written_at_most};
-use crate::log_state::RecoveryCheckpoint;
+use crate::inspect::{
+    BatchWalk, FileKind, Files, StoredBatch, manifest_base_offset, read_small_file, written_at_most,
+};
+use crate::log_state::{RecoveryCheckpoint, SegmentManifest};
 use crate::types::Offset;
 
 /// Prints every file that is named, and what is known in every directory. What cannot be read as
@@ -65,7 +67,7 @@ impl Dump<'_> {
             let inside = path.join(&entry.name);
             if entry.is_dir && descends {
                 self.directory(&inside, false)?;
-            } else if !entry.is_dir && FileKind::of(&entry.name).is_some() {
+            } else if !entry.is_dir && is_known(&entry.name) {
                 self.file(&inside)?;
             }
         }
@@ -74,10 +76,14 @@ impl Dump<'_> {
 
     fn file(&mut self, path: &Path) -> Result<()> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if let Some(base_offset) = manifest_base_offset(&name) {
+            return self.manifest(path, base_offset);
+        }
         let Some(kind) = FileKind::of(&name) else {
             bail!(
                 "{}: unrecognized file name; expected a .log, .index, .timeindex, .txnindex, \
-                 .snapshot or .checkpoint file, or one of a log directory's checkpoint files",
+                 .snapshot, .manifest or .checkpoint file, or one of a log directory's checkpoint \
+                 files",
                 path.display()
             );
         };
@@ -174,13 +180,13 @@ impl Dump<'_> {
             Ok(records) => records,
             Err(error) => return self.fault(path, None, &error.to_string()),
         };
-        for (index, record) in RecordIter::new(batch.header(), &records).enumerate() {
+        for record in RecordIter::new(batch.header(), &records) {
             match record {
                 Ok(record) => {
                     if self.style == Style::Text {
                         write!(self.out, "| ")?;
                     }
-                    self.print(path, record_line(batch.header(), &record, index))?;
+                    self.print(path, record_line(batch.header(), &record))?;
                 }
                 Err(error) => return self.fault(path, None, &error.to_string()),
             }
@@ -198,6 +204,18 @@ impl Dump<'_> {
             Ok(lines) => lines
                 .into_iter()
                 .try_for_each(|line| self.print(path, line)),
+            Err(error) => self.fault(path, None, &error.to_string()),
+        }
+    }
+
+    fn manifest(&mut self, path: &Path, base_offset: Offset) -> Result<()> {
+        if self.style == Style::Text {
+            writeln!(self.out, "Dumping {}", path.display())?;
+        }
+        let bytes =
+            read_small_file(&DiskFiles, path).with_context(|| path.display().to_string())?;
+        match SegmentManifest::decode(&bytes, base_offset) {
+            Ok(manifest) => self.print(path, small_files::manifest_line(&manifest)),
             Err(error) => self.fault(path, None, &error.to_string()),
         }
     }
@@ -230,6 +248,10 @@ impl Dump<'_> {
         }
         Ok(())
     }
+}
+
+fn is_known(name: &str) -> bool {
+    FileKind::of(name).is_some() || manifest_base_offset(name).is_some()
 }
 
 fn batch_line(batch: &StoredBatch<'_>) -> Line {
@@ -265,15 +287,17 @@ fn timestamp_name(header: &BatchHeader) -> &'static str {
     }
 }
 
-fn record_line(header: &BatchHeader, record: &Record<'_>, index: usize) -> Line {
+fn record_line(header: &BatchHeader, record: &Record<'_>) -> Line {
     let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
     let line = Line::new("record")
         .with("offset", record.offset)
         .with(timestamp_name(header), record.timestamp)
         .with("keySize", size(record.key))
         .with("valueSize", size(record.value));
+    // Sequences follow offsets, which compaction does not renumber.
+    let delta = record.offset.wrapping_sub(header.base_offset) as i32;
     let line = match header.base_sequence {
-        first @ 0.. => line.with("sequence", first.wrapping_add(index as i32) & i32::MAX),
+        first @ 0.. => line.with("sequence", first.wrapping_add(delta) & i32::MAX),
         _ => line,
     };
     let headers = record.headers.map(|header| {

@@ -5,8 +5,8 @@ use crate::inspect::FileKind;
 use crate::log::end_of_nonzero;
 use crate::log_state::{
     AbortedTransaction, EpochEntry, FormatError, LeaderEpochCache, MetaProperties,
-    OffsetIndexEntry, ProducerEntry, ProducerState, RecoveryCheckpoint, TimeIndexEntry,
-    decode_offsets, decode_partition_metadata,
+    OffsetIndexEntry, ProducerEntry, ProducerState, RecoveryCheckpoint, SegmentManifest,
+    TimeIndexEntry, decode_offsets, decode_partition_metadata,
 };
 use crate::types::{Offset, TopicPartition};
 
@@ -127,4 +127,15 @@ pub(super) fn checkpoint_line(slot: usize, checkpoint: &RecoveryCheckpoint) -> L
         .with("maxTimestampOffset", checkpoint.max_timestamp_offset)
         .with("unflushedBytesMax", checkpoint.unflushed_bytes_max)
         .with("producers", checkpoint.state.producers.len())
+}
+
+pub(super) fn manifest_line(manifest: &SegmentManifest) -> Line {
+    Line::new("manifest")
+        .with("baseOffset", manifest.base_offset)
+        .with("endOffset", manifest.end_offset)
+        .with("cleanEnd", manifest.clean_end)
+        .with_option("deleteHorizonMs", manifest.delete_horizon)
+        .with("size", manifest.digest.size)
+        .with("batches", manifest.digest.batch_count)
+        .with("checksum", manifest.digest.checksum)
 }

@@ -1,9 +1,8 @@
-//! Keys of compaction and tiered storage: Kafka's clients set them when they create topics, so they
-//! are checked and kept.
+//! Keys of compaction and tiered storage. The latter have no effect, but Kafka's clients set them
+//! when they create topics, so they are checked and kept.
 
 use super::super::key::{Key, Kind, Support, Valid, same};
 
-const COMPACTION: Support = Support::Stored("log compaction is not implemented");
 const TIERED: Support = Support::Stored("tiered storage is not implemented");
 
 const DELETE_RETENTION_DOC: &str = "How long a compacted topic retains tombstones.";
@@ -17,11 +16,43 @@ const LOCAL_SIZE_DOC: &str =
     "The maximum local size of a tiered partition. -2 uses `retention.bytes`.";
 
 pub(super) const KEYS: &[Key] = &[
+    Key::broker("log.cleaner.enable", Kind::Boolean)
+        .default("true")
+        .doc(
+            "Whether compacted topics are cleaned. Without it they grow, including \
+              `__consumer_offsets`. Kafka 4.1 deprecates this key.",
+        ),
+    Key::broker("log.cleaner.threads", Kind::Int)
+        .dynamic()
+        .default("1")
+        .valid(Valid::AtLeast(0))
+        .doc(
+            "0 pauses compaction. All other values are equivalent, because each shard cleans its \
+              own partitions.",
+        ),
+    Key::broker("log.cleaner.backoff.ms", Kind::Long)
+        .dynamic()
+        .default("15000")
+        .valid(Valid::AtLeast(0))
+        .doc("The time between checks for logs that are due for compaction; at least 10 ms."),
+    Key::broker("log.cleaner.dedupe.buffer.size", Kind::Long)
+        .dynamic()
+        .default("134217728")
+        .doc(
+            "The maximum memory for the cleaner's key maps on all shards together, allocated as \
+              needed. A key takes about 27 bytes; more keys than fit take several passes.",
+        ),
+    Key::broker("log.cleaner.io.max.bytes.per.second", Kind::Double)
+        .dynamic()
+        .default("1.7976931348623157E308")
+        .doc(
+            "The limit on the cleaner's reads and writes, on all shards together. 0 or less \
+              means unlimited.",
+        ),
     Key::broker("log.cleaner.delete.retention.ms", Kind::Long)
         .dynamic()
         .default("86400000")
         .valid(Valid::AtLeast(0))
-        .support(COMPACTION)
         .doc(DELETE_RETENTION_DOC),
     Key::topic(
         "delete.retention.ms",
@@ -30,13 +61,11 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("86400000")
     .valid(Valid::AtLeast(0))
-    .support(COMPACTION)
     .doc(DELETE_RETENTION_DOC),
     Key::broker("log.cleaner.min.cleanable.ratio", Kind::Double)
         .dynamic()
         .default("0.5")
         .valid(Valid::Between(0, 1))
-        .support(COMPACTION)
         .doc(DIRTY_RATIO_DOC),
     Key::topic(
         "min.cleanable.dirty.ratio",
@@ -45,13 +74,11 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("0.5")
     .valid(Valid::Between(0, 1))
-    .support(COMPACTION)
     .doc(DIRTY_RATIO_DOC),
     Key::broker("log.cleaner.min.compaction.lag.ms", Kind::Long)
         .dynamic()
         .default("0")
         .valid(Valid::AtLeast(0))
-        .support(COMPACTION)
         .doc(MIN_LAG_DOC),
     Key::topic(
         "min.compaction.lag.ms",
@@ -60,13 +87,11 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("0")
     .valid(Valid::AtLeast(0))
-    .support(COMPACTION)
     .doc(MIN_LAG_DOC),
     Key::broker("log.cleaner.max.compaction.lag.ms", Kind::Long)
         .dynamic()
         .default("9223372036854775807")
         .valid(Valid::AtLeast(1))
-        .support(COMPACTION)
         .doc(MAX_LAG_DOC),
     Key::topic(
         "max.compaction.lag.ms",
@@ -75,7 +100,6 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("9223372036854775807")
     .valid(Valid::AtLeast(1))
-    .support(COMPACTION)
     .doc(MAX_LAG_DOC),
     Key::topic("remote.storage.enable", Kind::Boolean, &[])
         .default("false")

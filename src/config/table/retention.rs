@@ -1,13 +1,11 @@
 //! What is deleted, and when.
 
-use super::super::key::{Key, Kind, Support, Valid, same, times};
+use super::super::key::{Key, Kind, Valid, same, times};
 
-const COMPACTION: Support =
-    Support::Stored("`compact` does not compact, because log compaction is not implemented");
 const POLICIES: Valid = Valid::ListOf(&["compact", "delete"]);
 
-const POLICY_DOC: &str = "`delete` removes segments according to the retention settings. In \
-    Kafka, `compact` keeps only the latest record of each key.";
+const POLICY_DOC: &str = "`delete` removes segments according to the retention settings. \
+    `compact` keeps only the latest record of each key.";
 const BYTES_DOC: &str =
     "The partition size above which the oldest segments are deleted. -1 means unlimited.";
 const DELETE_DELAY_DOC: &str =
@@ -18,12 +16,10 @@ pub(super) const KEYS: &[Key] = &[
         .dynamic()
         .default("delete")
         .valid(POLICIES)
-        .support(COMPACTION)
         .doc(POLICY_DOC),
     Key::topic("cleanup.policy", Kind::List, &[same("log.cleanup.policy")])
         .default("delete")
         .valid(POLICIES)
-        .support(COMPACTION)
         .doc(POLICY_DOC),
     Key::broker("log.retention.ms", Kind::Long).dynamic().doc(
         "The age at which a segment is deleted. A negative value means unlimited. If not set, \

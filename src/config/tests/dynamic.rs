@@ -100,6 +100,10 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
         "max.connections",
         "max.connections.per.ip",
         "producer.id.expiration.ms",
+        "log.cleaner.threads",
+        "log.cleaner.backoff.ms",
+        "log.cleaner.dedupe.buffer.size",
+        "log.cleaner.io.max.bytes.per.second",
     ];
     let config = started(&[]);
     for key in table::keys().filter(|key| key.scope == Scope::Broker && key.dynamic) {
@@ -119,7 +123,9 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
             "{}",
             key.name
         );
-        let shows_alone = of_topics && !CHECKED_ELSEWHERE.contains(&key.name);
+        let shows_alone = of_topics
+            && !CHECKED_ELSEWHERE.contains(&key.name)
+            && !COMPACTION_KEYS.contains(&key.name);
         let is_honoured = key.support == Support::Full && shows_alone;
         let differs = changed.topic_defaults() != config.topic_defaults();
         assert!(differs || !is_honoured, "{}={text}", key.name);

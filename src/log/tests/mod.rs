@@ -2,6 +2,7 @@
 
 mod adoption;
 mod checkpoints;
+mod compaction;
 mod failure;
 mod format;
 mod indexes;

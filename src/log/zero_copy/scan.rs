@@ -39,8 +39,9 @@ pub(super) fn scan(bytes: &[u8], mut start: ScanStart, offset: Offset) -> Scan {
         };
         let size = header.size_in_bytes();
         if header.last_offset() >= offset {
-            let Some(batch) = rest.get(..size) else {
-                start.size_min = size;
+            let needed = size + continuity.lookahead_size();
+            let Some(batch) = rest.get(..needed) else {
+                start.size_min = needed;
                 break Some(start);
             };
             if continuity.check_bytes(batch).is_err() {

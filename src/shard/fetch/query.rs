@@ -60,7 +60,7 @@ pub(crate) enum DeferredRecords {
     File(FileRecords),
 }
 
-/// Batches by offset. They can be read only while the log is in the same generation.
+/// Batches by offset. They can be read until truncation or compaction changes them.
 #[derive(Clone, Copy)]
 pub(crate) struct GenerationRange {
     pub(crate) range: RecordsRange,
@@ -70,7 +70,7 @@ pub(crate) struct GenerationRange {
 /// A read of the beginning of a range.
 pub(crate) struct RangeQuery {
     pub(crate) item: RangeItem,
-    /// The generation that the log must be in; `None` accepts any.
+    /// The generation since which the range must be unchanged; `None` accepts any.
     pub(crate) generation: Option<u64>,
 }
 

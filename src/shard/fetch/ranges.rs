@@ -37,7 +37,7 @@ impl Shard {
         self.query_ranges(items.into_iter().map(query).collect())
     }
 
-    /// As [`Shard::read_ranges`]. A range whose log has changed its generation is an error too.
+    /// As [`Shard::read_ranges`]. A range that changed since its generation is an error too.
     pub(crate) fn query_ranges(
         &self,
         queries: Vec<RangeQuery>,
@@ -108,8 +108,11 @@ async fn read(
         end_bound: range.end_offset,
     };
     let failed = |error: crate::log::LogError| error.error_code();
+    let offsets = || range.offset..range.end_offset;
     let take = |batches| match query.generation {
-        Some(generation) if generation != log.generation() => Err(ErrorCode::OffsetOutOfRange),
+        Some(generation) if !log.is_unchanged_since(generation, offsets()) => {
+            Err(ErrorCode::OffsetOutOfRange)
+        }
         _ => taken(&core, batches, &range, size_max),
     };
     match log.read(request).map_err(failed)? {

@@ -13,7 +13,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::{AckClass, BrokerConfig, Overrides, TopicConfig, unclean_election_warning};
+use crate::config::{
+    AckClass, BrokerConfig, CompactionConfig, Overrides, TopicConfig, unclean_election_warning,
+};
 use crate::controller::LogsAhead;
 use crate::io::{Notify, Semaphore, Task};
 use crate::log::{
@@ -239,6 +241,7 @@ impl Core {
                 tracing::warn!("ignoring a stored dynamic broker setting: {reason}");
             }
         }
+        self.cleaner.configure(dynamic.settings());
         let delay = dynamic.topic_defaults().file_delete_delay;
         for (_, directory) in self.opened_directories() {
             directory.set_delete_delay(delay);
@@ -267,6 +270,13 @@ impl Core {
                 }
             }
             unclean.extend(unclean_election_warning(overrides).map(|text| (&topic.name, text)));
+            let compaction = config.cleanup_policy.compact.then(|| {
+                let mut valid = overrides.clone();
+                valid.retain(|name, _| !left_out.contains_key(name));
+                CompactionConfig::resolve(dynamic.settings(), &valid)
+            });
+            self.cleaner
+                .configure_topic(topic.topic_id, compaction.flatten());
             let is_compacted = config.cleanup_policy.compact && !is_internal_topic(&topic.name);
             let mut configs = self.metadata.topic_configs.borrow_mut();
             let before = configs.insert(topic.topic_id, Arc::new(config));
@@ -275,7 +285,7 @@ impl Core {
             }
         }
         if self.tells() {
-            warn_of_compaction(&newly_compacted);
+            log_compacted_topics(&newly_compacted, self.cleaner.is_enabled());
             if let Some((topic, warning)) = unclean.first() {
                 tracing::warn!(%topic, other_topics = unclean.len() - 1, "{warning}");
             }
@@ -491,6 +501,7 @@ impl Core {
     fn delete_topics(self: &Rc<Core>, delta: &MetadataDelta) -> Vec<Task<()>> {
         let mut by_directory: BTreeMap<DirectoryId, Vec<_>> = BTreeMap::new();
         for topic in delta.topics_deleted.values() {
+            self.cleaner.configure_topic(topic.topic_id, None);
             self.metadata
                 .topic_configs
                 .borrow_mut()
@@ -600,7 +611,7 @@ async fn open_with_retries(
 /// Topics that are named when many are compacted.
 const COMPACTED_NAMED_MAX: usize = 5;
 
-fn warn_of_compaction(topics: &[&str]) {
+fn log_compacted_topics(topics: &[&str], is_cleaner_enabled: bool) {
     if topics.is_empty() {
         return;
     }
@@ -608,11 +619,20 @@ fn warn_of_compaction(topics: &[&str]) {
     if topics.len() > COMPACTED_NAMED_MAX {
         named.push_str(", ...");
     }
-    tracing::warn!(
-        count = topics.len(),
-        "cleanup.policy includes compact, but compaction is not supported; these topics keep \
-         records that a newer record with the same key would replace: {named}"
-    );
+    let count = topics.len();
+    if is_cleaner_enabled {
+        tracing::info!(
+            count,
+            "these topics are now compacted, because their cleanup.policy includes compact; only \
+             the latest record of each key is retained: {named}"
+        );
+    } else {
+        tracing::warn!(
+            count,
+            "these topics are not compacted, because log.cleaner.enable is false or \
+             log.cleaner.threads is 0: {named}"
+        );
+    }
 }
 
 fn all_topics(image: &MetadataImage) -> Vec<TopicId> {

@@ -1,6 +1,7 @@
 //! The partitions that a shard owns: appends, offset lookups and background maintenance.
 
 pub(super) mod append;
+pub(super) mod cleaner;
 pub(super) mod delete_records;
 pub(super) mod describe;
 pub(super) mod leader_epochs;

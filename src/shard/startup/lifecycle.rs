@@ -411,6 +411,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                     let opened = serving.open_logs(image).await;
                     let verifying = verification::run(Rc::clone(&serving));
                     serving.reactor.spawn(verifying).detach();
+                    crate::shard::replicas::cleaner::start(&serving);
                     opened
                 }
                 Err(error) => Err(error),

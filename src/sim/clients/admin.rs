@@ -43,6 +43,7 @@ pub(super) async fn list(cast: &Cast, admin: &Admin) -> Result<(), ClientError> 
         .iter()
         .filter(|view| !view.error.is_error())
         .filter(|view| !ledger.scenario.groups.owns(&view.name))
+        .filter(|view| *view.name != *crate::sim::compaction::TOPIC)
         .map(|view| TopicListing {
             name: view.name.to_string(),
             topic_id: view.topic_id,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{admin, groups, interrupter, lane, producer, reader};
 use crate::client::{Client, ClientOptions};
 use crate::io::Reactor;
+use crate::sim::compaction;
 use crate::sim::ledger::Ledger;
 
 /// Short, so that a seed sees many timeouts.
@@ -22,8 +23,8 @@ const RECONNECT_PAUSE_MS_MAX: u64 = 50;
 /// What a client of the simulation works with.
 #[derive(Clone)]
 pub(in crate::sim) struct Cast {
-    pub(super) reactor: Reactor,
-    pub(super) ledger: Rc<Ledger>,
+    pub(in crate::sim) reactor: Reactor,
+    pub(in crate::sim) ledger: Rc<Ledger>,
 }
 
 impl Cast {
@@ -31,12 +32,12 @@ impl Cast {
         Cast { reactor, ledger }
     }
 
-    pub(super) fn is_over(&self) -> bool {
+    pub(in crate::sim) fn is_over(&self) -> bool {
         self.ledger.is_over.get()
     }
 
     /// For whoever looks into a seed: `RINGLOG_LOG=ringlog::sim=debug`.
-    pub(super) fn note(&self, what: impl FnOnce() -> String) {
+    pub(in crate::sim) fn note(&self, what: impl FnOnce() -> String) {
         if tracing::enabled!(tracing::Level::DEBUG) {
             tracing::debug!("{} ns: {}", self.reactor.now().0, what());
         }
@@ -45,7 +46,7 @@ impl Cast {
     /// Lets up to so many milliseconds pass. While no broker serves it lasts until one does, or
     /// half as long again as there has been none: most of what clients do would be to knock
     /// otherwise.
-    pub(super) async fn pause(&self, ms_max: u64) {
+    pub(in crate::sim) async fn pause(&self, ms_max: u64) {
         let pause = self.ledger.pause(ms_max);
         self.reactor.sleep(pause).await;
         if let Some(since) = self.ledger.away_since.get() {
@@ -56,7 +57,7 @@ impl Cast {
     }
 
     /// A client that has reached a broker, however long that takes.
-    pub(super) async fn connect(&self, options: ClientOptions) -> Client {
+    pub(in crate::sim) async fn connect(&self, options: ClientOptions) -> Client {
         loop {
             match Client::connect(&self.reactor, options.clone()).await {
                 Ok(client) => return client,
@@ -66,7 +67,7 @@ impl Cast {
     }
 
     /// Options with this many requests in flight.
-    pub(super) fn options(&self, in_flight_max: usize) -> ClientOptions {
+    pub(in crate::sim) fn options(&self, in_flight_max: usize) -> ClientOptions {
         ClientOptions {
             request_timeout: REQUEST_TIME_MAX,
             connect_timeout: CONNECT_TIME_MAX,
@@ -100,6 +101,13 @@ pub(in crate::sim) async fn run_clients(cast: Cast) {
     }
     if scenario.groups.has_groups() {
         tasks.push(started(&cast, "groups", groups::run(cast.clone())));
+    }
+    if scenario.has_compaction {
+        tasks.push(started(
+            &cast,
+            "compaction",
+            compaction::run_client(cast.clone()),
+        ));
     }
     for task in tasks {
         task.await;

@@ -1,0 +1,210 @@
+//! Writes a cleaned segment and its auxiliary files under temporary names.
+
+use std::io::{Error, ErrorKind};
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use super::super::LogError;
+use super::super::segment::{Segment, extension, segment_path};
+use super::super::segment_index::{NO_TIMESTAMP, SegmentIndex};
+use super::filter::{Retained, earliest};
+use super::job::Job;
+use super::resources::BrokenCleaning;
+use super::swap::{CLEANED, SWAPPED_FILES};
+use crate::batch::{BatchHeader, BatchIter, CrcCheck, empty_batch};
+use crate::io::{File, IoClass, WRITE_UNIT};
+use crate::log_state::{BatchDigest, SegmentManifest};
+use crate::metrics::ExtraCounter;
+use crate::types::{Offset, Timestamp};
+
+/// One write. A flush never waits long behind it.
+const WRITE_SIZE: usize = 256 << 10;
+
+/// Segments that one swap replaces. A roll of the log waits while their files are renamed.
+const INPUT_COUNT_MAX: usize = 64;
+
+/// A cleaned segment whose files are durable under their temporary names.
+pub(super) struct Cleaned {
+    pub(super) inputs: Vec<Rc<Segment>>,
+    pub(super) manifest: SegmentManifest,
+    pub(super) index: SegmentIndex,
+    pub(super) removed_count: u64,
+}
+
+pub(super) struct Output<'a> {
+    job: &'a Job<'a>,
+    file: File,
+    inputs: Vec<Rc<Segment>>,
+    index: SegmentIndex,
+    digest: BatchDigest,
+    /// The offset after the last batch.
+    next_offset: Offset,
+    /// Bytes after `written_size` that do not fill a write yet.
+    pending: Vec<u8>,
+    written_size: u64,
+    delete_horizon: Option<Timestamp>,
+    removed_count: u64,
+    /// The last batch that was read, retained or not.
+    last_read: Option<BatchHeader>,
+}
+
+fn temporary_path(job: &Job<'_>, base_offset: Offset, extension: &str) -> PathBuf {
+    segment_path(&job.log.path, base_offset, extension).with_added_extension(CLEANED)
+}
+
+/// Removes the temporary files of a segment that will not be swapped in. Startup removes any rest.
+pub(super) async fn discard(job: &Job<'_>, base_offset: Offset) {
+    let extensions = SWAPPED_FILES.into_iter().chain([extension::MANIFEST]);
+    let paths = extensions.map(|extension| temporary_path(job, base_offset, extension));
+    job.log.directory.disk().remove_each(paths.collect()).await;
+}
+
+impl<'a> Output<'a> {
+    pub(super) async fn create(job: &'a Job<'a>, base_offset: Offset) -> Result<Self, LogError> {
+        let (directory, path) = (
+            &job.log.directory,
+            temporary_path(job, base_offset, extension::LOG),
+        );
+        let opened = directory
+            .disk()
+            .open(&path, directory.locked_for_writing(true));
+        Ok(Output {
+            job,
+            file: opened.await.map_err(|error| LogError::io(&path, error))?,
+            inputs: Vec::new(),
+            index: SegmentIndex::new(base_offset),
+            digest: BatchDigest::default(),
+            next_offset: base_offset,
+            pending: Vec::new(),
+            written_size: 0,
+            delete_horizon: None,
+            removed_count: 0,
+            last_read: None,
+        })
+    }
+
+    /// Returns whether `next` can be merged into this segment even if it loses no record.
+    pub(super) fn has_room_for(&self, next: &Segment) -> bool {
+        let Some(last) = self.inputs.last() else {
+            return true;
+        };
+        let (log, size) = (self.job.log, self.digest.size);
+        let config = log.config.borrow();
+        // With little free space, each input is released as early as possible.
+        let fits = size + next.size.get() <= config.segment_size_max
+            && !self.index.is_full(config.index_size_max)
+            && !log.directory.is_low_on_space();
+        (fits || size == 0)
+            && last.end_offset.get() == next.base_offset
+            && next.end_offset.get() - 1 - self.index.base_offset <= i64::from(i32::MAX)
+            && self.inputs.len() < INPUT_COUNT_MAX
+    }
+
+    /// Records that all retained batches of `segment` have been appended.
+    pub(super) fn add_input(&mut self, segment: &Rc<Segment>, last_batch: Option<BatchHeader>) {
+        self.inputs.push(Rc::clone(segment));
+        self.last_read = last_batch.or(self.last_read);
+    }
+
+    pub(super) async fn append(&mut self, retained: Retained) -> Result<(), LogError> {
+        self.delete_horizon = earliest(self.delete_horizon, retained.delete_horizon);
+        self.removed_count += retained.removed_count;
+        self.append_batches(&retained.bytes).await
+    }
+
+    async fn append_batches(&mut self, mut bytes: &[u8]) -> Result<(), LogError> {
+        let interval = self.job.log.config.borrow().index_interval_bytes;
+        for batch in BatchIter::new(bytes, CrcCheck::Skip) {
+            let (position, size) = (self.digest.size, batch.size_in_bytes() as u64);
+            if let Some(fault) = self.index.misfit(&batch, position) {
+                return Err(LogError::io(self.file.path(), Error::other(fault)));
+            }
+            let (last_offset, timestamp) = (batch.last_offset(), batch.max_timestamp);
+            self.index
+                .add_batch(last_offset, timestamp, position, size, interval);
+            self.digest.add(&batch);
+            self.next_offset = last_offset + 1;
+        }
+        while let Some((piece, rest)) = bytes.split_at_checked(WRITE_SIZE - self.pending.len()) {
+            self.pending.extend_from_slice(piece);
+            self.write_pending().await?;
+            bytes = rest;
+        }
+        self.pending.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    async fn write_pending(&mut self) -> Result<(), LogError> {
+        let (directory, path) = (&self.job.log.directory, self.file.path());
+        let size = self.pending.len().next_multiple_of(WRITE_UNIT);
+        if !directory.space().claim_for_cleaning(size as u64) {
+            let text = "not enough free space above log.disk.reserve.bytes for the cleaned segment";
+            return Err(LogError::io(path, Error::new(ErrorKind::StorageFull, text)));
+        }
+        let mut buffer = directory.disk().unfilled_buffer(size);
+        buffer.extend(&self.pending);
+        let write = self
+            .file
+            .write_at(buffer.finish(), self.written_size, IoClass::Background);
+        let written = write.await;
+        directory.space().settle(size as u64);
+        written.map_err(|error| LogError::io(path, error))?;
+        self.written_size += size as u64;
+        self.pending.clear();
+        self.job
+            .throttle(ExtraCounter::CleanerWrittenBytes, size)
+            .await
+    }
+
+    /// Completes the files and makes them durable. The key map ended at `map_end`.
+    pub(super) async fn finish(mut self, map_end: Offset) -> Result<Cleaned, LogError> {
+        let last_input = self.inputs.last().expect("a cleaned segment has an input");
+        let (log, end_offset) = (self.job.log, last_input.end_offset.get());
+        let last_offset = SegmentManifest::batches_end(self.index.base_offset, end_offset) - 1;
+        if self.next_offset <= last_offset {
+            let epoch = log.state.borrow().epochs.epoch_for_offset(last_offset);
+            let epoch = epoch.or(self.last_read.map(|last| last.partition_leader_epoch));
+            let timestamp = self
+                .last_read
+                .map_or(NO_TIMESTAMP, |last| last.max_timestamp);
+            let batch = empty_batch(last_offset, epoch.unwrap_or(-1), timestamp);
+            self.append_batches(&batch).await?;
+        }
+        if !self.pending.is_empty() {
+            self.write_pending().await?;
+        }
+        let path = self.file.path();
+        let cut = self.file.set_size(self.digest.size).await;
+        cut.map_err(|error| LogError::io(path, error))?;
+        if !self.job.breaks(BrokenCleaning::SwapsUnsynced) {
+            let synced = self.file.sync_all().await;
+            synced.map_err(|error| LogError::flush(path, error))?;
+        }
+        self.index.seal();
+        let manifest = SegmentManifest {
+            base_offset: self.index.base_offset,
+            end_offset,
+            clean_end: end_offset.min(map_end),
+            // A producer can set any horizon, and the file stores none below 0.
+            delete_horizon: self.delete_horizon.map(|horizon| horizon.max(0)),
+            digest: self.digest,
+        };
+        // Each of these writes syncs the directory, which also persists the segment's name.
+        for (extension, contents) in [
+            (extension::INDEX, self.index.encode_offsets()),
+            (extension::TIME_INDEX, self.index.encode_times()),
+            (extension::MANIFEST, manifest.encode()),
+        ] {
+            self.job.check()?;
+            let path = temporary_path(self.job, manifest.base_offset, extension);
+            let written = log.directory.disk().write_file(&path, contents).await;
+            written.map_err(|error| LogError::replacing(&path, error))?;
+        }
+        Ok(Cleaned {
+            inputs: self.inputs,
+            manifest,
+            index: self.index,
+            removed_count: self.removed_count,
+        })
+    }
+}

@@ -1,0 +1,7 @@
+//! The log cleaner on the simulated disk.
+
+mod crashes;
+mod faults;
+mod fixture;
+mod policy;
+mod readers;
