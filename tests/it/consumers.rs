@@ -107,9 +107,12 @@ pub(crate) struct Member {
     pub(crate) calls: Calls,
 }
 
+/// The name of a listener's method, and its partitions.
+type Call = (&'static str, Vec<i32>);
+
 /// The name and partitions of each listener call that had any.
 #[derive(Clone, Default)]
-pub(crate) struct Calls(Rc<RefCell<Vec<(&'static str, Vec<i32>)>>>);
+pub(crate) struct Calls(Rc<RefCell<Vec<Call>>>);
 
 impl Calls {
     fn add(&self, name: &'static str, partitions: &[TopicPartition]) -> ListenerResult {

@@ -23,6 +23,9 @@ use crate::types::{ErrorCode, Monotonic, Offset, TopicIdPartition};
 
 pub use crate::partition::ProduceOutcome;
 
+/// A completion, and the slot of its batch.
+type Waiter = (Rc<dyn Completion>, usize);
+
 /// One partition on its owner shard.
 ///
 /// **Invariant:** the machine steps and its effects are carried out without an await in between.
@@ -31,7 +34,7 @@ pub(in crate::shard) struct Replica {
     log: Log,
     leader: RefCell<Leader>,
     /// Who is told of which ticket's outcome.
-    waiting: RefCell<BTreeMap<Ticket, (Rc<dyn Completion>, usize)>>,
+    waiting: RefCell<BTreeMap<Ticket, Waiter>>,
     /// Appended and not yet written: where the batch ends, and whose it is.
     unwritten: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
     pub(in crate::shard) refused_producers: RefusedProducers,
