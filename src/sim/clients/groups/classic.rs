@@ -1,5 +1,7 @@
 //! A member that uses the classic protocol: eager or cooperative, dynamic or static.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
@@ -16,7 +18,7 @@ use crate::protocol::messages::{
 use crate::sim::checker::{Invariant, OffsetKey, Window};
 use crate::sim::group_plan::{Protocols, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
 use crate::sim::tally::State;
-use crate::types::TopicId;
+use crate::types::{Monotonic, TopicId};
 
 /// The subscribed topics with their IDs and partition counts.
 type Metadata = Vec<(String, Option<(TopicId, i32)>)>;
@@ -33,6 +35,8 @@ struct Classic<'a> {
     balanced_for: Option<Metadata>,
     /// Whether the broker computed this membership's last assignment, as in a KIP-848 group.
     was_assigned_by_broker: Option<bool>,
+    /// When the last successful Heartbeat or SyncGroup was sent, at the earliest.
+    accepted_at: Monotonic,
 }
 
 /// Runs the member until it leaves or crashes.
@@ -51,6 +55,7 @@ pub(super) async fn run(member: &mut Member) {
         must_join: true,
         balanced_for: None,
         was_assigned_by_broker: None,
+        accepted_at: Monotonic::default(),
         member,
     };
     while classic.member.is_running() {
@@ -89,6 +94,7 @@ impl Classic<'_> {
             .with_member_id(text(&membership.member_id))
             .with_group_instance_id(membership.instance_id.as_deref().map(text))
             .with_generation_id(membership.epoch);
+        let sent_at = self.member.link.cast.reactor.now();
         let loaded_in = self.member.link.checker().loaded_in_life;
         let Some((response, window)) = self.member.call(self.version(3, 4), &request).await else {
             return;
@@ -96,7 +102,10 @@ impl Classic<'_> {
         match ResponseError::try_from_code(response.error_code) {
             // As in Kafka, a coordinator that is loading accepts every classic heartbeat.
             None if loaded_in != self.member.link.cast.ledger.life.get() => {}
-            None => self.member.accepted(window),
+            None => {
+                self.accepted_at = sent_at;
+                self.member.accepted(window);
+            }
             Some(ResponseError::RebalanceInProgress) => {
                 self.member.accepted(window);
                 self.must_join = true;
@@ -141,10 +150,15 @@ impl Classic<'_> {
             return;
         };
         self.member.crash_or_stall().await;
+        let sent_at = self.member.link.cast.reactor.now();
         let Some((assignment, window)) = self.sync(&joined).await else {
             return;
         };
         self.count_rebalance(&joined, may_replace);
+        if joined.generation_id < self.member.membership.epoch && self.may_be_in_new_group() {
+            self.member.forget_epoch();
+        }
+        self.accepted_at = sent_at;
         let is_current = self.member.has_group_epoch;
         self.member
             .advance(joined.generation_id, is_current, window);
@@ -162,6 +176,16 @@ impl Classic<'_> {
             self.member.link.reached(State::CooperativeRevocation);
         }
         self.balanced_for = (!may_replace).then_some(metadata);
+    }
+
+    /// Returns whether the member may have timed out and joined a group that has replaced its own.
+    /// As in Kafka, a KIP-848 group admits a dynamic classic member with an unknown ID as new.
+    fn may_be_in_new_group(&self) -> bool {
+        let link = &self.member.link;
+        let silence = link.cast.reactor.now().since(self.accepted_at);
+        link.plan().protocols == Protocols::Mixed
+            && !self.member.is_static()
+            && silence >= Duration::from_millis(REBALANCE_TIMEOUT_MS.min(SESSION_TIMEOUT_MS))
     }
 
     fn count_rebalance(&mut self, joined: &JoinGroupResponse, may_replace: bool) {
