@@ -57,3 +57,12 @@ fn group_workloads_run_and_stored_offsets_are_verified() {
     assert!(errors.contains("does not have the offsets"), "{errors}");
     broker.stop().unwrap();
 }
+
+#[test]
+fn the_compaction_workload_ends_when_the_log_has_shrunk() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let broker = start(directory.path());
+    let compaction = "compaction --megabytes 8 --rate 1000 --seconds 1 --warmup-seconds 1";
+    assert!(figure(&broker, compaction, "produce_p99_compacting_ms") > 0.0);
+    broker.stop().unwrap();
+}
