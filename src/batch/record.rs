@@ -49,7 +49,9 @@ impl<'a> Headers<'a> {
     pub(crate) fn parts(&self) -> (u32, &'a [u8]) {
         (self.count, self.bytes)
     }
+}
 
+impl Headers<'_> {
     pub fn len(&self) -> usize {
         self.count as usize
     }
