@@ -72,7 +72,7 @@ fn what_was_promised_holds_under_every_seed() {
 
 /// Seeds that failed on earlier builds and have no smaller regression test. A seed reproduces only
 /// on the same build, so these may no longer reach the original failures.
-const FAILED_ONCE: [u64; 4] = [162, 40_855, 45_952, 180_803];
+const FAILED_ONCE: [u64; 5] = [162, 40_855, 45_952, 180_803, 1_002_886];
 
 #[test]
 fn seeds_that_have_failed_pass() {

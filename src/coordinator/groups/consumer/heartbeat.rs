@@ -95,8 +95,16 @@ fn check_names(settings: &GroupSettings, request: &Request) -> Result<(), Failur
     Ok(())
 }
 
-/// Applies the fields that a request carries. It omits those that have not changed.
+/// Applies the fields that a request carries. It omits those that have not changed, unless it
+/// joins: a restarted static member must not inherit a subscription that it no longer has.
 fn updated_metadata(before: MemberMetadata, client: &Client, request: &Request) -> MemberMetadata {
+    let before = match request.member_epoch {
+        0 => MemberMetadata {
+            instance_id: before.instance_id,
+            ..MemberMetadata::default()
+        },
+        _ => before,
+    };
     let copy = |text: &Option<StrBytes>| text.as_deref().map(own);
     let topics = request.subscribed_topic_names.as_ref().map(|names| {
         let mut topics: Vec<_> = names.iter().map(|name| own(name)).collect();

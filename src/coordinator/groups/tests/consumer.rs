@@ -72,6 +72,17 @@ fn a_static_member_returns_without_a_rebalance() {
 }
 
 #[test]
+fn a_static_member_does_not_inherit_its_predecessors_subscription() {
+    let mut it = Harness::new(&[]);
+    it.create_topic("other", TopicId([2; 16]), 1);
+    let of_i = |id, epoch| beat(id, epoch, &[]).with_instance_id(Some(text("i")));
+    let with_regex = of_i("a", 0).with_subscribed_topic_regex(Some(text("oth.*")));
+    assert_eq!(it.beat(with_regex), Ok((1, Some(vec![0, 1, 2, 3, 0]))));
+    it.beat(of_i("a", -2)).unwrap();
+    assert_eq!(it.beat(of_i("b", 0)), Ok((2, Some(ALL.to_vec()))));
+}
+
+#[test]
 fn a_regex_matches_whole_names_and_follows_the_topics() {
     let mut it = Harness::new(&[]);
     let with = |regex| {
