@@ -55,6 +55,10 @@ impl ConfigArgs {
         for warning in config.settings.warnings() {
             tracing::warn!("{warning}");
         }
+        let keys = config.group_keys_in_effect().join(", ");
+        if !keys.is_empty() {
+            tracing::info!("consumer group settings take effect, unlike in release 0.1.0: {keys}");
+        }
         Ok(config)
     }
 }

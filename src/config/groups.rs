@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{BrokerConfig, Overrides};
+use super::{BrokerConfig, Overrides, table};
 
 /// An assignor that the coordinator runs for KIP-848 groups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +63,12 @@ impl GroupSettings {
 }
 
 impl BrokerConfig {
+    /// Returns the group keys that are set. Release 0.1.0 accepted them without effect.
+    pub(crate) fn group_keys_in_effect(&self) -> Vec<&'static str> {
+        let names = table::GROUP_KEYS.iter().map(|key| key.name);
+        names.filter(|name| self.settings.is_set(name)).collect()
+    }
+
     pub(crate) fn group_settings(&self) -> GroupSettings {
         let settings = &self.settings;
         let int = |name| i32::try_from(settings.number(name)).expect("the key is an int");

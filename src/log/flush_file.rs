@@ -42,7 +42,7 @@ pub(super) async fn first_device_flush(
     made
 }
 
-/// Makes the flush file anew, and flushes.
+/// Makes the flush file again, and flushes.
 pub(super) async fn make_device_flush(disk: &Disk, path: &Path) -> Result<DeviceFlush, LogError> {
     let written = disk.write_file(path, vec![0; WRITE_UNIT]).await;
     written.map_err(|error| LogError::replacing(path, error))?;

@@ -12,7 +12,7 @@ const fn positive(name: &'static str, default: &'static str) -> Key {
     int(name, default).valid(Valid::AtLeast(1))
 }
 
-pub(super) const KEYS: &[Key] = &[
+pub(in crate::config) const KEYS: &[Key] = &[
     int("group.min.session.timeout.ms", "6000")
         .doc("The shortest session timeout that a member of a classic group may request."),
     int("group.max.session.timeout.ms", "1800000")

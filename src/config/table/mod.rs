@@ -11,5 +11,6 @@ mod retention;
 mod shard;
 mod topics;
 
+pub(super) use groups::KEYS as GROUP_KEYS;
 pub use lookup::{Theme, broker_key, keys, themes, topic_key};
 pub(super) use topics::UNCLEAN_ELECTION_REASON;

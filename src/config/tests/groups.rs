@@ -73,3 +73,10 @@ fn group_keys_without_effect_are_warnings() {
         assert!(warnings[0].contains("has no effect"), "{warnings:?}");
     }
 }
+
+#[test]
+fn group_keys_that_are_set_are_listed_for_the_log() {
+    let options = ["offsets.retention.minutes=5", "num.partitions=2"].map(str::to_owned);
+    let config = crate::config::BrokerConfig::load(None, &options).unwrap();
+    assert_eq!(config.group_keys_in_effect(), ["offsets.retention.minutes"]);
+}
