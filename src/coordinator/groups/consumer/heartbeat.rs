@@ -1,5 +1,7 @@
 //! ConsumerGroupHeartbeat, and the epoch checks of offset requests.
 
+use std::time::Duration;
+
 use kafka_protocol::ResponseError;
 
 use super::group::ConsumerGroup;
@@ -185,14 +187,28 @@ impl ConsumerGroup {
         self.admit(context, &id, before_id.as_ref(), metadata)?;
         self.reconcile(context, &id, owned.as_ref());
         self.touch(context, &id);
-        let current = &self.members[&id].current;
         // A client sends all fields again after an error, and then needs the assignment too.
         let is_full_request = request.rebalance_timeout_ms != -1
             && owned.is_some()
             && (request.subscribed_topic_names.is_some()
                 || request.subscribed_topic_regex.is_some());
-        let is_news = is_full_request || assigned_before.as_ref() != Some(&current.assigned);
         let timing = context.settings().consumer_timing(context.group_config());
+        let member = self.member_mut(&id);
+        let has_changed = assigned_before.as_ref() != Some(&member.current.assigned);
+        // librdkafka retries a heartbeat that timed out without the optional fields, and would
+        // never learn an assignment whose response was lost.
+        if has_changed {
+            let interval =
+                Duration::from_millis(timing.heartbeat_interval_ms.unsigned_abs().into());
+            member.repeat_assignment_at = Some(context.now.monotonic + 2 * interval);
+        } else if owned.as_ref() == Some(&member.current.assigned) {
+            member.repeat_assignment_at = None;
+        }
+        let is_overdue = member
+            .repeat_assignment_at
+            .is_some_and(|at| context.is_due(at));
+        let is_news = is_full_request || has_changed || is_overdue;
+        let current = &member.current;
         Ok(Response::default()
             .with_member_epoch(current.epoch)
             .with_heartbeat_interval_ms(timing.heartbeat_interval_ms)

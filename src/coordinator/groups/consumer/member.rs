@@ -85,6 +85,8 @@ pub(in crate::coordinator::groups) struct ConsumerMember {
     pub(in crate::coordinator::groups) session_deadline: Monotonic,
     /// When it must have revoked its partitions or, if it is classic, sent JoinGroup or SyncGroup.
     pub(in crate::coordinator::groups) rebalance_deadline: Option<Monotonic>,
+    /// From when responses repeat the assignment, until the member reports that it has it.
+    pub(in crate::coordinator::groups) repeat_assignment_at: Option<Monotonic>,
 }
 
 impl ConsumerMember {

@@ -49,14 +49,26 @@ fn partitions_move_only_after_they_are_revoked() {
 
 #[test]
 fn a_member_that_does_not_revoke_is_removed() {
-    let (mut it, _) = revoking();
+    let (mut it, kept) = revoking();
     it.pass(REBALANCE_MS - 1);
-    assert_eq!(it.beat(beat("a", 1, &ALL)), Ok((1, None)));
+    assert_eq!(it.beat(beat("a", 1, &ALL)), Ok((1, Some(kept))));
     it.pass(1);
     assert_eq!(it.beat(beat("a", 1, &ALL)), Err(UnknownMemberId));
     assert_eq!(it.beat(beat("b", 2, &[])), Ok((3, Some(ALL.to_vec()))));
     it.pass(SESSION_MS);
     assert_eq!(it.state(), "consumer Empty");
+}
+
+#[test]
+fn an_assignment_is_repeated_until_the_member_reports_it() {
+    let (mut it, kept) = revoking();
+    let retry = |epoch| beat("a", epoch, &[]).with_topic_partitions(None);
+    it.pass(9_999);
+    assert_eq!(it.beat(retry(1)), Ok((1, None)));
+    it.pass(1);
+    assert_eq!(it.beat(retry(1)), Ok((1, Some(kept.clone()))));
+    assert_eq!(it.beat(beat("a", 1, &kept)), Ok((2, None)));
+    assert_eq!(it.beat(retry(2)), Ok((2, None)));
 }
 
 #[test]
