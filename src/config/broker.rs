@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use crate::types::NodeId;
 
+use super::cluster::ClusterConfig;
 use super::error::ConfigErrors;
+use super::host_share::HostShare;
 use super::inputs::Inputs;
 use super::listener::{self, HostPort, Listener};
 use super::settings::{Settings, Source};
 use super::topic::TopicConfig;
-use super::{assignors, loader, together};
+use super::{assignors, cluster_check, loader, together};
 
 /// `metrics.listener`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,7 +30,7 @@ pub struct BrokerConfig {
     pub node_id: NodeId,
     /// What `meta.properties` must agree with, if set.
     pub cluster_id: Option<String>,
-    /// At least one; names and ports differ.
+    /// The listeners for clients; names and ports differ. Empty only on a controller-only node.
     pub listeners: Vec<Listener>,
     /// The same names as `listeners`, not necessarily all. A host that is empty stands for the
     /// machine's host name, port 0 for the port that the listener of that name was bound to.
@@ -115,13 +117,16 @@ impl BrokerConfig {
         assignors::normalize(&mut settings);
         check_together(&settings)?;
         settings.shard_cpus()?;
-        let listeners = listeners(&settings)?;
+        let node_id = int(&settings, "node.id");
+        let cluster = ClusterConfig::read(&settings, node_id);
+        cluster_check::check_on_load(&mut settings, node_id, &cluster)?;
+        let (listeners, advertised_listeners) = client_listeners(&settings, &cluster)?;
         Ok(BrokerConfig {
-            node_id: int(&settings, "node.id"),
+            node_id,
             cluster_id: settings.text_if_set("cluster.id").map(str::to_owned),
-            advertised_listeners: advertised(&settings, &listeners)?,
+            advertised_listeners,
             listeners,
-            metrics_listener: metrics_listener(&settings)?,
+            metrics_listener: metrics_listener(&settings, HostShare::of(&cluster))?,
             log_dirs: log_dirs(&settings)?,
             num_partitions: int(&settings, "num.partitions"),
             default_replication_factor: int(&settings, "default.replication.factor"),
@@ -211,6 +216,19 @@ fn check_together(settings: &Settings) -> Result<(), ConfigErrors> {
     }
 }
 
+/// Returns the bound and the advertised listeners.
+fn client_listeners(
+    settings: &Settings,
+    cluster: &ClusterConfig,
+) -> Result<(Vec<Listener>, Vec<Listener>), ConfigErrors> {
+    if cluster.names_other_nodes && !cluster.is_broker {
+        return Ok((Vec::new(), Vec::new()));
+    }
+    let listeners = listeners(settings)?;
+    let advertised = advertised(settings, &listeners)?;
+    Ok((listeners, advertised))
+}
+
 fn listeners(settings: &Settings) -> Result<Vec<Listener>, ConfigErrors> {
     let listeners = for_clients(settings, "listeners", settings.list("listeners"), false)?;
     let map = "listener.security.protocol.map";
@@ -234,7 +252,7 @@ fn listeners(settings: &Settings) -> Result<Vec<Listener>, ConfigErrors> {
     Ok(listeners)
 }
 
-/// The listeners of a key without those of a Kafka controller, which we have not.
+/// The listeners of a key without those of the controller.
 fn for_clients(
     settings: &Settings,
     name: &str,
@@ -285,16 +303,24 @@ fn advertised(settings: &Settings, listeners: &[Listener]) -> Result<Vec<Listene
     Ok(advertised)
 }
 
-fn metrics_listener(settings: &Settings) -> Result<Option<MetricsListener>, ConfigErrors> {
+fn metrics_listener(
+    settings: &Settings,
+    share: HostShare,
+) -> Result<Option<MetricsListener>, ConfigErrors> {
     let name = "metrics.listener";
     let address = listener::parse_host_port(settings.text(name))
         .map_err(|(reason, advice)| settings.mistake(name, reason, advice))?;
     let is_required = settings
         .get(name)
         .is_some_and(|setting| setting.source != Source::Default);
-    Ok(address.map(|address| MetricsListener {
-        address,
-        is_required,
+    Ok(address.map(|mut address| {
+        if !is_required {
+            address.port = share.metrics_port(address.port);
+        }
+        MetricsListener {
+            address,
+            is_required,
+        }
     }))
 }
 

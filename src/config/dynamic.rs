@@ -14,18 +14,6 @@ use super::topic::TopicConfig;
 use super::value::Value;
 use super::{ineffective, kafka_names, table, together, unknown};
 
-/// The name of the key, for brokers and topics alike.
-const UNCLEAN_ELECTION_KEY: &str = "unclean.leader.election.enable";
-
-/// Returns the warning for overrides that enable unclean leader election.
-pub(crate) fn unclean_election_warning(overrides: &Overrides) -> Option<String> {
-    let text = overrides.get(UNCLEAN_ELECTION_KEY)?;
-    text.trim().eq_ignore_ascii_case("true").then(|| {
-        let reason = table::UNCLEAN_ELECTION_REASON;
-        format!("`{UNCLEAN_ELECTION_KEY}` is stored but has no effect: {reason}")
-    })
-}
-
 /// Finds the row of a broker key, including Kafka's dynamic keys that have no effect.
 pub(crate) fn alterable_broker_key(name: &str) -> Option<&'static Key> {
     table::broker_key(name).or_else(|| ineffective::key(name))

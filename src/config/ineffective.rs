@@ -1,6 +1,6 @@
 //! Kafka's dynamic broker keys that have no effect in Ringlog.
 //!
-//! Administration tools set them as a matter of routine, such as throttles around a reassignment.
+//! Administration tools set them as a matter of routine, such as the sizes of thread pools.
 //! They are validated as in Kafka 4.1, stored and described. Security keys are not among them: a
 //! successful response would claim a protection that does not exist.
 
@@ -43,13 +43,6 @@ const fn at_least(name: &'static str, kind: Kind, default: &'static str, low: i6
 
 pub(super) static KEYS: &[Key] = &[
     at_least("background.threads", Kind::Int, "10", 1),
-    at_least(
-        "follower.replication.throttled.rate",
-        Kind::Long,
-        LONG_MAX,
-        0,
-    ),
-    at_least("leader.replication.throttled.rate", Kind::Long, LONG_MAX, 0),
     any("log.cleaner.io.buffer.load.factor", Kind::Double, "0.9"),
     at_least("log.cleaner.io.buffer.size", Kind::Int, "524288", 0),
     at_least("max.connection.creation.rate", Kind::Int, INT_MAX, 0),
@@ -100,12 +93,6 @@ pub(super) static KEYS: &[Key] = &[
         1,
     ),
     at_least("remote.log.reader.threads", Kind::Int, "10", 1),
-    at_least(
-        "replica.alter.log.dirs.io.max.bytes.per.second",
-        Kind::Long,
-        LONG_MAX,
-        0,
-    ),
     any(
         "transaction.partition.verification.enable",
         Kind::Boolean,

@@ -14,7 +14,7 @@ use super::key::{Key, Kind, Support};
 use super::providers::{self, Providers, Unresolved};
 use super::settings::{Setting, Settings, Source, default_of};
 use super::value::Value;
-use super::{environment, properties, table, unknown};
+use super::{environment, properties, table, unknown, zookeeper};
 
 /// Shown in place of a value that may be a secret.
 const HIDDEN: &str = "[hidden]";
@@ -46,10 +46,21 @@ pub(super) fn load(inputs: Inputs<'_>) -> Result<Settings, ConfigErrors> {
         settings: of_providers.map(|e| (&*e.name, &*e.text)).collect(),
         host: inputs.host,
     };
+    let (of_zookeeper, others): (Vec<&Entry>, Vec<&Entry>) = others
+        .into_iter()
+        .partition(|entry| entry.name == zookeeper::KEY && !entry.text.trim().is_empty());
     for entry in others {
-        if let Err(error) = loader.apply(entry, &providers) {
-            loader.errors.push(*error);
+        match loader.apply(entry, &providers) {
+            Ok(()) => {}
+            Err(error) if table::is_cluster_key(&entry.name) => {
+                loader.settings.add_invalid_cluster_value(*error);
+            }
+            Err(error) => loader.errors.push(*error),
         }
+    }
+    for entry in of_zookeeper {
+        let text = zookeeper::warning(&entry.place, &loader.settings);
+        loader.settings.warn(text);
     }
     match loader.errors.is_empty() {
         true => Ok(loader.settings),

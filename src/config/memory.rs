@@ -30,7 +30,7 @@ const TAIL_CACHE_KEY: &str = "shard.tail.cache.bytes";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct MemoryBudget {
-    /// The smaller of RAM and the cgroup's limit.
+    /// The smaller of RAM and the cgroup's limit, divided among the cluster nodes on this host.
     pub limit: u64,
     /// All budgets of all shards. Differs from `memory.total.bytes` where per-shard keys are set or
     /// the minimum budgets exceed it.

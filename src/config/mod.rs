@@ -14,6 +14,7 @@
 //! # Non-obvious
 //! - An unknown key in a file is a warning, as in Kafka, unless it resembles a key whose absence
 //!   could lose data or weaken security. An unknown key in `-o` is always an error.
+//! - An invalid value of a cluster key is an error only in cluster mode.
 //! - A topic key takes its default from the first of its broker synonyms that is set
 //!   (`segment.ms`: `log.roll.ms`, then `log.roll.hours`), as in Kafka's
 //!   `ServerTopicConfigSynonyms`.
@@ -23,6 +24,8 @@
 mod assignors;
 mod broker;
 pub(crate) mod client_names;
+mod cluster;
+mod cluster_check;
 mod compaction;
 mod describe;
 mod document;
@@ -33,6 +36,7 @@ mod error;
 mod fetch_path;
 pub(crate) mod group_overrides;
 mod groups;
+mod host_share;
 mod ineffective;
 mod inputs;
 pub mod kafka_names;
@@ -42,6 +46,7 @@ mod loader;
 mod memory;
 pub mod properties;
 mod providers;
+mod replication;
 mod settings;
 mod shard_cpus;
 pub mod table;
@@ -51,13 +56,15 @@ mod together;
 mod topic;
 mod unknown;
 mod value;
+mod zookeeper;
 
 pub use broker::{BrokerConfig, MetricsListener};
+pub(crate) use cluster::{ClusterConfig, QuorumVoter};
 pub(crate) use compaction::{CleanerConfig, CompactionConfig};
 pub use describe::{ConfigSource, Described, DescribedSynonym, TopicDescription};
 pub use document::document;
+pub(crate) use dynamic::alterable_broker_key;
 pub use dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
-pub(crate) use dynamic::{alterable_broker_key, unclean_election_warning};
 pub use encoding::decode_properties;
 pub use error::{ConfigError, ConfigErrors, InvalidBrokerConfig, InvalidTopicConfig, Place};
 pub use fetch_path::FetchPath;
@@ -66,6 +73,7 @@ pub(crate) use inputs::{Host, Inputs, Variables};
 pub use key::{Key, Kind, Scope, Support, Synonym, Valid};
 pub use listener::{HostPort, Listener};
 pub use memory::MemoryBudget;
+pub(crate) use replication::{ReplicationRates, Throttled, allows_unclean_election, throttled};
 pub use settings::{Setting, Settings, Source};
 pub(crate) use shard_cpus::ShardCpus;
 pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType, TopicConfig};

@@ -40,6 +40,8 @@ pub struct Settings {
     warnings: Vec<String>,
     /// The text as written, for the keys whose values came from a config provider.
     provided: BTreeMap<&'static str, String>,
+    /// The cluster keys whose values were not applied. They are errors only in cluster mode.
+    invalid_cluster_values: Vec<ConfigError>,
 }
 
 impl Settings {
@@ -59,6 +61,7 @@ impl Settings {
             values: Arc::new(named.collect()),
             warnings: Vec::new(),
             provided: BTreeMap::new(),
+            invalid_cluster_values: Vec::new(),
         }
     }
 
@@ -143,6 +146,14 @@ impl Settings {
 
     pub(super) fn warn(&mut self, text: String) {
         self.warnings.push(text);
+    }
+
+    pub(super) fn add_invalid_cluster_value(&mut self, error: ConfigError) {
+        self.invalid_cluster_values.push(error);
+    }
+
+    pub(super) fn invalid_cluster_values(&self) -> &[ConfigError] {
+        &self.invalid_cluster_values
     }
 
     /// Records that `key` was written as `text`, which contains a config provider reference.

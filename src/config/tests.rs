@@ -1,3 +1,4 @@
+mod cluster;
 mod dynamic;
 mod groups;
 mod kafka_files;
@@ -139,7 +140,11 @@ fn every_key_that_is_honoured_reaches_a_field() {
         let honoured = key.support == Support::Full && !CHECKED_ELSEWHERE.contains(&key.name);
         // The coordinator and the controller read the group keys from the settings.
         let is_of_groups = key.name.starts_with("group.") || key.name.starts_with("offset");
-        if !honoured || is_of_groups || COMPACTION_KEYS.contains(&key.name) {
+        // `tests/cluster.rs` checks these.
+        let is_of_clusters = table::is_cluster_key(key.name)
+            || key.name.starts_with("unclean.")
+            || key.name.ends_with(".throttled.replicas");
+        if !honoured || is_of_groups || is_of_clusters || COMPACTION_KEYS.contains(&key.name) {
             continue;
         }
         let value = another_value(key);
@@ -408,8 +413,6 @@ fn a_file_for_kafka_starts_with_one_warning_a_key() {
             .count()
     };
     let once = [
-        "process.roles",
-        "controller.quorum.voters",
         "zookeeper.connect",
         "listener.name.plaintext.x",
         "num.network.threads",

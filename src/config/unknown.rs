@@ -122,9 +122,12 @@ fn risk(key: &str, value: &str) -> Option<&'static str> {
 }
 
 /// Keys that have no effect even when spelled correctly are excluded. So are the keys of
-/// committed offsets: files with a misspelling of one have always started.
+/// committed offsets and of clusters: files with a misspelling of one have always started.
 fn decides_about_data(key: &str) -> bool {
-    has_data_word(key) && !key.starts_with("offsets.") && table::broker_key(key).is_some()
+    has_data_word(key)
+        && !key.starts_with("offsets.")
+        && !table::is_cluster_key(key)
+        && table::broker_key(key).is_some()
 }
 
 fn has_data_word(name: &str) -> bool {

@@ -66,8 +66,11 @@ fn cpu_layout(config: &BrokerConfig) -> Result<CpuLayout, String> {
         allowed: io::allowed_cpus(),
         available_count: io::available_cpus().len(),
         pinnable: io::pinnable_cpus(),
+        node_count: config.host_share().node_count,
     };
-    CpuLayout::choose(config.shards, cpus, &host)
+    // A controller-only node does all of its work on shard 0.
+    let shards = config.shards.or(config.listeners.is_empty().then_some(1));
+    CpuLayout::choose(shards, cpus, &host)
 }
 
 impl Broker {
@@ -102,7 +105,9 @@ impl Broker {
         let report = move |result| {
             let _ = ready.lock().expect("no panic under this lock").send(result);
         };
-        let memory = MemoryBudget::apply(&mut config, io::memory_limit(), shard_count);
+        let node_count = config.host_share().node_count as u64;
+        let memory_limit = io::memory_limit().map(|limit| limit / node_count);
+        let memory = MemoryBudget::apply(&mut config, memory_limit, shard_count);
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report));
         let plan = plan.with_page_cache(memory.page_cache_bytes());
         let plan = plan.with_authorizer(authorizer);

@@ -21,6 +21,8 @@ pub(super) struct HostCpus {
     pub(super) available_count: usize,
     /// The CPUs that a thread can be pinned to, which includes isolated CPUs outside the mask.
     pub(super) pinnable: Vec<usize>,
+    /// The number of cluster nodes that run on these CPUs, including this one.
+    pub(super) node_count: usize,
 }
 
 /// The shards of a broker and their CPUs.
@@ -44,7 +46,13 @@ impl CpuLayout {
             ShardCpus::List(list) => list.len(),
             ShardCpus::Auto | ShardCpus::Unpinned => host.available_count.max(1),
         };
-        let shard_count = shards.unwrap_or(cpu_count).max(1);
+        // A list of CPUs is this node's own share.
+        let node_count = match &cpus {
+            ShardCpus::List(_) => 1,
+            ShardCpus::Auto | ShardCpus::Unpinned => host.node_count,
+        };
+        let is_shared = node_count > 1;
+        let shard_count = shards.unwrap_or(cpu_count / node_count).max(1);
         let shard_count_max = SHARDS_PER_CPU_MAX * cpu_count;
         if shard_count > shard_count_max {
             return Err(format!(
@@ -55,7 +63,9 @@ impl CpuLayout {
         }
         let pinned_to = match cpus {
             // With spare CPUs in the mask, every container on the host would pick the same ones.
-            ShardCpus::Auto if shard_count == host.allowed.len() => host.allowed.clone(),
+            ShardCpus::Auto if !is_shared && shard_count == host.allowed.len() => {
+                host.allowed.clone()
+            }
             ShardCpus::Auto | ShardCpus::Unpinned => Vec::new(),
             ShardCpus::List(list) => {
                 check_pinnable(&list, &host.pinnable)?;
@@ -63,7 +73,7 @@ impl CpuLayout {
             }
         };
         let host_cpu_count = cpu_count.max(host.available_count);
-        let spins = host_cpu_count >= SPINNING_CPUS_MIN && shard_count <= cpu_count;
+        let spins = !is_shared && host_cpu_count >= SPINNING_CPUS_MIN && shard_count <= cpu_count;
         Ok(CpuLayout {
             shard_count,
             pinned_to,
@@ -99,6 +109,7 @@ mod tests {
             allowed: vec![4, 5, 6, 7],
             available_count: quota,
             pinnable: vec![4, 5, 6, 7, 9],
+            node_count: 1,
         };
         CpuLayout::choose(shards, cpus, &host)
     }
@@ -119,6 +130,21 @@ mod tests {
             assert_eq!(layout.shard_count, shard_count, "{case}");
             assert_eq!(layout.pinned_to, pinned_to, "{case}");
             assert_eq!(!layout.default_spin.is_zero(), spins, "{case}");
+        }
+    }
+
+    #[test]
+    fn nodes_on_one_host_divide_its_cpus_and_neither_pin_nor_spin() {
+        let host = HostCpus {
+            allowed: (0..8).collect(),
+            available_count: 8,
+            pinnable: (0..8).collect(),
+            node_count: 3,
+        };
+        for (shards, shard_count) in [(None, 2), (Some(8), 8)] {
+            let layout = CpuLayout::choose(shards, Auto, &host).unwrap();
+            assert_eq!(layout.shard_count, shard_count);
+            assert!(layout.pinned_to.is_empty() && layout.default_spin.is_zero());
         }
     }
 

@@ -1,13 +1,14 @@
 //! Finding rows.
 
 use super::super::key::{Key, Scope};
-use super::{compaction, fetch, groups, log, network, node, retention, shard, topics};
+use super::{cluster, compaction, fetch, groups, log, network, node, retention, shard, topics};
 
 /// In the order in which documents show them.
 static THEMES: &[Theme] = &[
     theme("Node and directories", node::KEYS),
     theme("Connections and requests", network::KEYS),
     theme("Topics and replication", topics::KEYS),
+    theme("Cluster", cluster::KEYS),
     theme("Segments, batches and flushing", log::KEYS),
     theme("Retention", retention::KEYS),
     theme("Compaction and tiered storage", compaction::KEYS),

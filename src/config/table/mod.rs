@@ -1,5 +1,6 @@
 //! The table of the keys that Ringlog honours, one file a theme.
 
+mod cluster;
 mod compaction;
 mod fetch;
 mod groups;
@@ -11,6 +12,6 @@ mod retention;
 mod shard;
 mod topics;
 
+pub(super) use cluster::{KEYS as CLUSTER_KEYS, is_cluster_key};
 pub(super) use groups::KEYS as GROUP_KEYS;
 pub use lookup::{Theme, broker_key, keys, themes, topic_key};
-pub(super) use topics::UNCLEAN_ELECTION_REASON;

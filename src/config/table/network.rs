@@ -21,8 +21,8 @@ pub(super) const KEYS: &[Key] = &[
              use PLAINTEXT.",
         ),
     Key::broker("controller.listener.names", Kind::StringList).doc(
-        "The names of the controller's listeners. Ringlog does not open them, because its \
-             controller runs inside the broker.",
+        "The names of the controller's listeners. A cluster node with the controller role opens \
+         the first of them that is in `listeners`. A single node opens none.",
     ),
     Key::broker("socket.request.max.bytes", Kind::Int)
         .default("104857600")
@@ -86,6 +86,7 @@ pub(super) const KEYS: &[Key] = &[
         .default("127.0.0.1:9640")
         .doc(
             "The `host:port` of the HTTP server for `/metrics` (Prometheus) and `/status` (JSON). \
-             An empty value disables the server. It has no authentication.",
+             An empty value disables the server. It has no authentication. By default, voters on \
+             one host use consecutive ports, and other nodes of a loopback cluster a free port.",
         ),
 ];

@@ -10,16 +10,18 @@ pub(super) const KEYS: &[Key] = &[
         .doc(
             "The number of shards, each of which is one thread. 0 uses one for each CPU that \
              `shard.cpus` lists or, without a list, that the affinity mask and the cgroup CPU \
-             quota allow. The maximum is 16 for each such CPU. DescribeConfigs reports the \
-             number that is running.",
+             quota allow. Cluster nodes on one host divide those CPUs, and a controller-only node \
+             uses one. The maximum is 16 for each CPU. DescribeConfigs reports the number that is \
+             running.",
         ),
     Key::broker("shard.cpus", Kind::String)
         .own()
         .default("auto")
         .doc(
             "The CPUs to pin the shards to. `auto` pins them only if there is exactly one shard \
-             for each CPU in the affinity mask. `none` never pins them. A list such as `2-5,8` \
-             pins them in that order, starting over if there are more shards than CPUs.",
+             for each CPU in the affinity mask, and no other node shares the host. `none` never \
+             pins them. A list such as `2-5,8` pins them in that order, starting over if there \
+             are more shards than CPUs.",
         ),
     Key::broker("memory.total.bytes", Kind::Long)
         .own()
@@ -27,7 +29,8 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(0))
         .doc(
             "Memory that is divided among the shards' request, response and tail cache budgets. \
-              0: a quarter of the smaller of RAM and the cgroup's limit.",
+              0: a quarter of the smaller of RAM and the cgroup's limit, divided among the \
+              cluster nodes on this host.",
         ),
     Key::broker("shard.request.memory.bytes", Kind::Long)
         .own()
@@ -63,7 +66,7 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::Between(-1, 1_000_000))
         .doc(
             "How long an idle shard polls before it sleeps. Polling lowers cross-shard latency \
-             and costs CPU time. -1 selects 50 with four or more cores, and 0 with fewer cores or \
-             with more shards than cores.",
+             and costs CPU time. -1 selects 50 with four or more cores, and 0 with fewer cores, \
+             with more shards than cores, or if cluster nodes share the host.",
         ),
 ];

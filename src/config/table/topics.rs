@@ -1,16 +1,12 @@
 //! Creating and deleting topics, and replication.
 
-use super::super::key::{Key, Kind, Support, Valid, same};
+use super::super::key::{Key, Kind, Valid, same};
 
 const MIN_INSYNC_DOC: &str = "The minimum number of in-sync replicas for a write with acks=all. \
     With fewer, the write fails with NOT_ENOUGH_REPLICAS.";
 
-const UNCLEAN_DOC: &str = "Whether a replica outside the ISR may become leader.";
-const UNCLEAN: Support = Support::Stored(UNCLEAN_ELECTION_REASON);
-
-pub(in crate::config) const UNCLEAN_ELECTION_REASON: &str = "a single broker holds no leader \
-    elections; in a cluster, `true` lets an out-of-sync replica become leader, which loses \
-    acknowledged records";
+const UNCLEAN_DOC: &str = "Whether an out-of-sync replica may become leader when no in-sync or \
+    eligible replica is available. Such an election can lose acknowledged records.";
 
 pub(super) const KEYS: &[Key] = &[
     Key::broker("num.partitions", Kind::Int)
@@ -47,7 +43,6 @@ pub(super) const KEYS: &[Key] = &[
     Key::broker("unclean.leader.election.enable", Kind::Boolean)
         .dynamic()
         .default("false")
-        .support(UNCLEAN)
         .doc(UNCLEAN_DOC),
     Key::topic(
         "unclean.leader.election.enable",
@@ -55,16 +50,13 @@ pub(super) const KEYS: &[Key] = &[
         &[same("unclean.leader.election.enable")],
     )
     .default("false")
-    .support(UNCLEAN)
     .doc(UNCLEAN_DOC),
     Key::topic("leader.replication.throttled.replicas", Kind::List, &[])
         .default("")
         .valid(Valid::ReplicaList)
-        .support(Support::Stored("replication is not implemented"))
-        .doc("The replicas whose replication is throttled on the leader."),
+        .doc("The replicas that `leader.replication.throttled.rate` limits while they lead."),
     Key::topic("follower.replication.throttled.replicas", Kind::List, &[])
         .default("")
         .valid(Valid::ReplicaList)
-        .support(Support::Stored("replication is not implemented"))
-        .doc("The replicas whose replication is throttled on the follower."),
+        .doc("The replicas that `follower.replication.throttled.rate` limits while they follow."),
 ];

@@ -49,10 +49,6 @@ fn client_vendor_legacy_and_unknown_keys_are_warnings() {
         ("my.plugin.option=1", "unknown key `my.plugin.option`"),
         ("audit.log.dir=/var/log", "unknown key `audit.log.dir`"),
         (";log.retention.hours=1", "an unknown key"),
-        (
-            "unclean.leader.election.enable=true",
-            "loses acknowledged records",
-        ),
         ("log.dirs=\"/data\"", "literally"),
         ("log.dirs=/data # fast disk", "literally"),
         ("log.dirs=${HOME}/data", "literally"),

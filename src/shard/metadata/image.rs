@@ -13,9 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::{
-    AckClass, BrokerConfig, CompactionConfig, Overrides, TopicConfig, unclean_election_warning,
-};
+use crate::config::{AckClass, BrokerConfig, CompactionConfig, Overrides, TopicConfig};
 use crate::controller::LogsAhead;
 use crate::io::{Notify, Semaphore, Task};
 use crate::log::{
@@ -258,7 +256,6 @@ impl Core {
         let none = Overrides::new();
         let dynamic = Arc::clone(&self.metadata.dynamic.borrow());
         let mut newly_compacted = Vec::new();
-        let mut unclean = Vec::new();
         for topic in topics.iter().filter_map(|topic_id| image.topic(*topic_id)) {
             let resource = ConfigResource::topic(Arc::clone(&topic.name));
             let overrides = image.config(&resource).map_or(&none, |values| &**values);
@@ -269,7 +266,6 @@ impl Core {
                     tracing::warn!(%topic, %error, "ignoring a stored topic setting");
                 }
             }
-            unclean.extend(unclean_election_warning(overrides).map(|text| (&topic.name, text)));
             let compaction = config.cleanup_policy.compact.then(|| {
                 let mut valid = overrides.clone();
                 valid.retain(|name, _| !left_out.contains_key(name));
@@ -286,9 +282,6 @@ impl Core {
         }
         if self.tells() {
             log_compacted_topics(&newly_compacted, self.cleaner.is_enabled());
-            if let Some((topic, warning)) = unclean.first() {
-                tracing::warn!(%topic, other_topics = unclean.len() - 1, "{warning}");
-            }
         }
     }
 

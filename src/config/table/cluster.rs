@@ -1,0 +1,130 @@
+//! The metadata quorum and replication. A single node ignores an invalid value of these keys.
+
+use super::super::key::{Key, Kind, Valid};
+
+const UNLIMITED: &str = "9223372036854775807";
+
+const fn at_least(name: &'static str, kind: Kind, default: &'static str, low: i64) -> Key {
+    Key::broker(name, kind)
+        .default(default)
+        .valid(Valid::AtLeast(low))
+}
+
+const fn rate(name: &'static str) -> Key {
+    at_least(name, Kind::Long, UNLIMITED, 0).dynamic()
+}
+
+const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
+pub(in crate::config) const KEYS: &[Key] = &[
+    Key::broker("process.roles", Kind::List)
+        .valid(Valid::ListOf(&["broker", "controller"]))
+        .doc(
+            "The roles of this node. If not set, the node is a broker, and also a controller if \
+             it is a voter or has a controller listener.",
+        ),
+    Key::broker("controller.quorum.voters", Kind::List)
+        .default("")
+        .doc(
+            "The controllers that form the metadata quorum, as `id@host:port`. Use the same list \
+             on every node. A list that names another node selects cluster mode.",
+        ),
+    Key::broker("controller.quorum.bootstrap.servers", Kind::List)
+        .default("")
+        .doc(
+            "The `host:port` of controllers through which a node finds a dynamic quorum. An \
+             address other than the node's own selects cluster mode.",
+        ),
+    at_least(
+        "controller.quorum.election.timeout.ms",
+        Kind::Int,
+        "1000",
+        1,
+    )
+    .doc("The minimum time without a leader after which a voter starts an election."),
+    at_least("broker.heartbeat.interval.ms", Kind::Int, "2000", 1)
+        .doc("How often a broker sends a heartbeat to the active controller."),
+    at_least("broker.session.timeout.ms", Kind::Int, "9000", 1).doc(
+        "The time without a heartbeat after which a broker is fenced. A broker that refuses \
+         connections is fenced immediately.",
+    ),
+    Key::broker("broker.rack", Kind::String)
+        .doc("The rack of this broker. The replicas of a partition are spread across racks."),
+    Key::broker("inter.broker.listener.name", Kind::String).doc(
+        "The listener on which followers fetch. If not set, it is `PLAINTEXT`, or the first \
+         advertised listener if none has that name.",
+    ),
+    at_least(
+        "metadata.log.max.record.bytes.between.snapshots",
+        Kind::Long,
+        "20971520",
+        1,
+    )
+    .doc("The number of metadata bytes after which a node writes a snapshot and trims its log."),
+    at_least(
+        "metadata.log.max.snapshot.interval.ms",
+        Kind::Long,
+        "3600000",
+        0,
+    )
+    .doc("The maximum time that new metadata waits for a snapshot. 0 disables this limit."),
+    at_least("replica.lag.time.max.ms", Kind::Long, "30000", 1)
+        .doc("The time after which a follower that has not caught up is removed from the ISR."),
+    at_least("replica.fetch.wait.max.ms", Kind::Int, "500", 0).doc(
+        "The maximum time that a follower's fetch waits for records. It must not exceed \
+         `replica.lag.time.max.ms` or `replica.socket.timeout.ms`.",
+    ),
+    at_least("replica.fetch.backoff.ms", Kind::Int, "100", 0)
+        .doc("The time that a follower waits after a failed fetch. Kafka's default is 1000."),
+    at_least("replica.socket.timeout.ms", Kind::Int, "30000", 1)
+        .doc("The time that a follower waits for a fetch response before it reconnects."),
+    at_least("replica.fetch.max.bytes", Kind::Int, "1048576", 0).doc(
+        "The maximum number of bytes that a follower fetches from one partition in one request. \
+         The first batch is returned even if it is larger.",
+    ),
+    at_least("replica.fetch.response.max.bytes", Kind::Int, "10485760", 0).doc(
+        "The maximum size of the records in one response to a follower. The first batch is \
+         returned even if it is larger.",
+    ),
+    at_least(
+        "replica.high.watermark.checkpoint.interval.ms",
+        Kind::Long,
+        "5000",
+        1,
+    )
+    .doc("How often high watermarks are written to `replication-offset-checkpoint`."),
+    Key::broker("replica.selector.class", Kind::String)
+        .valid(Valid::OneOf(&[RACK_AWARE_SELECTOR]))
+        .doc(
+            "If set, a consumer whose `client.rack` matches the rack of an in-sync follower \
+             fetches from that follower.",
+        ),
+    Key::broker("controlled.shutdown.enable", Kind::Boolean)
+        .default("true")
+        .doc("Whether a broker hands over its partition leaderships before it stops."),
+    Key::broker("auto.leader.rebalance.enable", Kind::Boolean)
+        .default("true")
+        .doc("Whether the controller periodically returns leadership to preferred replicas."),
+    at_least(
+        "leader.imbalance.check.interval.seconds",
+        Kind::Long,
+        "300",
+        1,
+    )
+    .doc("How often the controller looks for partitions without their preferred leader."),
+    rate("leader.replication.throttled.rate").doc(
+        "The bytes per second that a broker sends to out-of-sync followers of the replicas in \
+         `leader.replication.throttled.replicas`.",
+    ),
+    rate("follower.replication.throttled.rate").doc(
+        "The bytes per second that a broker fetches for its out-of-sync replicas in \
+         `follower.replication.throttled.replicas`.",
+    ),
+    rate("replica.alter.log.dirs.io.max.bytes.per.second")
+        .doc("The bytes per second that a broker copies between its log directories."),
+];
+
+/// Returns whether `name` is one of the keys in this file.
+pub(in crate::config) fn is_cluster_key(name: &str) -> bool {
+    KEYS.iter().any(|key| key.name == name)
+}
