@@ -7,19 +7,20 @@ use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
 
+use super::cluster::{self, ClusterArgs};
 use super::completions::{self, CompletionsArgs};
 use super::config::{self, ConfigCommand};
 use super::consume::{self, ConsumeArgs};
 use super::escapes::escape_control;
+use super::format::{self, FormatArgs};
 use super::group::{self, GroupArgs};
 use super::log::{self, LogArgs};
 use super::log_output::LogOutput;
 use super::produce::{self, ProduceArgs};
 use super::signals::Stopped;
 use super::sim::{self, SimArgs};
-use super::start::ConfigArgs;
+use super::start::{self, ConfigArgs};
 use super::topic::{self, TopicArgs};
-use super::{format, start};
 
 #[derive(Parser)]
 #[command(name = "ringlog", version, about = "A Kafka-compatible event log")]
@@ -31,10 +32,12 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Format empty log directories for a broker
-    Format(ConfigArgs),
+    /// Format empty log directories for a single node or a cluster member
+    Format(FormatArgs),
     /// Run the broker until SIGTERM or Ctrl-C
     Start(ConfigArgs),
+    /// Run a local cluster, or inspect and change a running cluster
+    Cluster(ClusterArgs),
     /// Create, list, describe, alter and delete topics
     Topic(TopicArgs),
     /// List, describe and delete consumer groups, and reset their offsets
@@ -114,6 +117,7 @@ fn run(command: Command) -> Result<()> {
     match command {
         Command::Format(args) => format::run(&args),
         Command::Start(args) => start::run(&args),
+        Command::Cluster(args) => cluster::run(&args),
         Command::Topic(args) => topic::run(&args),
         Command::Group(args) => group::run(&args),
         Command::Config(args) => config::run(&args),

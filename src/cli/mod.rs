@@ -14,6 +14,7 @@
 )]
 
 mod client_properties;
+mod cluster;
 mod command;
 mod completions;
 mod config;
@@ -43,6 +44,7 @@ pub use command::main;
 #[doc(hidden)]
 pub use {
     client_properties::{PropertyArgs, PropertyOption},
+    cluster::{LocalCluster, LocalOptions},
     command::parse_arguments,
     escapes::escape_control,
     time_options::{parse_milliseconds, parse_seconds},

@@ -37,13 +37,12 @@ pub(super) struct ConfigArgs {
 }
 
 impl ConfigArgs {
-    /// Loads the configuration and logs its warnings.
-    pub(super) fn load(&self) -> Result<BrokerConfig> {
+    fn load_silently(&self) -> Result<BrokerConfig> {
         let file = self.config.as_deref().map(read_properties).transpose()?;
         let variables: Variables = std::env::vars_os()
             .map(|(name, value)| (name.to_string_lossy().into_owned(), value))
             .collect();
-        let config = BrokerConfig::from_inputs(Inputs {
+        Ok(BrokerConfig::from_inputs(Inputs {
             file: file.as_ref().map(|(name, text)| (&**name, &**text)),
             host: Some(Host {
                 variables: &variables,
@@ -51,7 +50,12 @@ impl ConfigArgs {
                 read_file: &read_file,
             }),
             overrides: &self.overrides,
-        })?;
+        })?)
+    }
+
+    /// Loads the configuration and logs its warnings.
+    pub(super) fn load(&self) -> Result<BrokerConfig> {
+        let config = self.load_silently()?;
         for warning in config.settings.warnings() {
             tracing::warn!("{warning}");
         }
@@ -65,6 +69,16 @@ impl ConfigArgs {
         }
         Ok(config)
     }
+}
+
+/// Loads a configuration as `ringlog start -c` does, without logging.
+pub(super) fn load_file(path: &Path, overrides: &[String]) -> Result<BrokerConfig> {
+    let args = ConfigArgs {
+        config: Some(path.to_owned()),
+        env: false,
+        overrides: overrides.to_vec(),
+    };
+    args.load_silently()
 }
 
 /// Returns the name and text of a properties file.
@@ -107,7 +121,7 @@ pub(super) fn run(args: &ConfigArgs) -> Result<()> {
 
 /// A terminal that is closed stops the broker as Ctrl-C does, unless it was started to outlive that
 /// (`nohup`), as with a JVM.
-fn stop_signals() -> Vec<c_int> {
+pub(super) fn stop_signals() -> Vec<c_int> {
     let mut signals = vec![SIGTERM, SIGINT];
     if !is_ignored(SIGHUP) {
         signals.push(SIGHUP);

@@ -14,6 +14,7 @@ use crate::log_state::{
 use crate::types::{Offset, TopicPartition};
 
 const META_PROPERTIES: &str = "meta.properties";
+const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
@@ -61,6 +62,9 @@ pub fn verify_log_directory(
         if is_foreign_entry(&entry.name) && !recovery_points.contains_key(&partition) {
             continue;
         }
+        if is_quorum_only(files, &path) {
+            continue;
+        }
         let options = PartitionOptions {
             was_stopped_cleanly: has(CLEAN_SHUTDOWN_MARKER),
             recovery_point: recovery_points.get(&partition).copied().unwrap_or(0),
@@ -88,6 +92,17 @@ pub fn verify_log_directory(
         }
     }
     Ok(())
+}
+
+/// Returns whether `path` is a cluster member's metadata directory, which has the quorum's state
+/// instead of segments.
+fn is_quorum_only(files: &dyn Files, path: &Path) -> bool {
+    let entries = match path.ends_with(METADATA_DIRECTORY) {
+        true => files.list(path).unwrap_or_default(),
+        false => return false,
+    };
+    let has_quorum = entries.iter().any(|it| it.is_dir && it.name == "quorum");
+    has_quorum && !entries.iter().any(|it| it.name.ends_with(".log"))
 }
 
 /// After a clean stop every partition that the checkpoint names has its directory.

@@ -9,7 +9,7 @@ use std::cell::Cell;
 
 use super::{LogDirectory, LogError};
 use crate::io::Semaphore;
-use crate::log_state::{FORMAT_VERSION, MetaProperties, format_version};
+use crate::log_state::{MetaProperties, SINGLE_NODE_FORMAT_VERSION, format_version};
 
 const META_PROPERTIES: &str = "meta.properties";
 const TEXT_SIZE_MAX: usize = 64 << 10;
@@ -32,7 +32,7 @@ impl Default for FormatState {
 impl LogDirectory {
     /// Durably raises the directory to format version 2. Call it before writing anything that
     /// version 1 lacks, and write nothing if it fails. It is idempotent, any shard may call it, and
-    /// later calls on the same shard do no I/O.
+    /// later calls on the same shard do no I/O. A higher version is kept.
     pub(crate) async fn raise_format_version(&self) -> Result<(), LogError> {
         let state = self.format_state();
         let _turn = state.raising.acquire(1).await;
@@ -55,14 +55,15 @@ impl LogDirectory {
         let text = String::from_utf8_lossy(&bytes);
         let corrupt = |error| LogError::corrupt(&path, 0, format!("{error}"));
         let properties = MetaProperties::decode(&text).map_err(corrupt)?;
-        if format_version(&text).map_err(corrupt)? < Some(FORMAT_VERSION) {
+        if format_version(&text).map_err(corrupt)? < Some(SINGLE_NODE_FORMAT_VERSION) {
             let own = path.with_added_extension(format!("{}.tmp", self.reactor().shard().0));
-            let raised = properties.encode_with_format(FORMAT_VERSION);
+            let raised = properties.encode_with_format(SINGLE_NODE_FORMAT_VERSION);
             let written = self.space_wait().write_file(&own, raised.as_bytes());
             written.await?;
             let renamed = self.space_wait().retry(|| disk.rename(&own, &path)).await;
             renamed.map_err(|error| LogError::io(&path, error))?;
-            tracing::info!(directory = %self.path().display(), version = FORMAT_VERSION,
+            tracing::info!(directory = %self.path().display(),
+                version = SINGLE_NODE_FORMAT_VERSION,
                 "raised the log directory's format version; older releases can no longer open it");
         }
         // Another shard, or a killed process, may have renamed the file without syncing its name.

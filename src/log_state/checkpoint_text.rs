@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::FormatError;
-use super::format_version::{FORMAT_KEY, INITIAL_FORMAT_VERSION};
+use super::format_version::{
+    CLUSTER_FORMAT_VERSION, FORMAT_KEY, FOUNDER_LINE, INITIAL_FORMAT_VERSION,
+};
 use crate::types::{DirectoryId, NodeId, Offset, TopicId, TopicPartition};
 
 /// The text of a per-directory checkpoint (`recovery-point-offset-checkpoint`,
@@ -139,9 +141,21 @@ impl MetaProperties {
 
     /// Works like [`MetaProperties::encode`] for any format version.
     pub(crate) fn encode_with_format(&self, format: u32) -> String {
+        self.encode_with(format, "")
+    }
+
+    /// Returns the text for a cluster member's directory.
+    pub(crate) fn encode_for_cluster(&self, founds_quorum: bool) -> String {
+        match founds_quorum {
+            true => self.encode_with(CLUSTER_FORMAT_VERSION, &format!("{FOUNDER_LINE}\n")),
+            false => self.encode_with_format(CLUSTER_FORMAT_VERSION),
+        }
+    }
+
+    fn encode_with(&self, format: u32, more_lines: &str) -> String {
         let text = format!(
             "version=1\ncluster.id={}\nnode.id={}\ndirectory.id={}\n\
-             {FORMAT_KEY}={format}\n",
+             {FORMAT_KEY}={format}\n{more_lines}",
             self.cluster_id, self.node_id, self.directory_id
         );
         format!(

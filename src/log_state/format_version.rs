@@ -4,7 +4,16 @@ use super::FormatError;
 
 /// The highest version that this release reads and writes. It increases with any change on disk
 /// that the previous release would misread. Lower versions always open (`tests/data/` has samples).
-pub const FORMAT_VERSION: u32 = 2;
+pub const FORMAT_VERSION: u32 = CLUSTER_FORMAT_VERSION;
+
+/// The version of a cluster member's directory. A single node never writes it.
+pub(crate) const CLUSTER_FORMAT_VERSION: u32 = 3;
+
+/// The highest version of a single node's directory.
+pub(crate) const SINGLE_NODE_FORMAT_VERSION: u32 = 2;
+
+/// The line that `ringlog format --standalone` adds to `meta.properties`.
+pub(super) const FOUNDER_LINE: &str = "ringlog.quorum=standalone";
 
 /// The version of a new directory. It is raised when a feature first needs a higher one.
 pub(super) const INITIAL_FORMAT_VERSION: u32 = 1;
@@ -29,6 +38,13 @@ pub fn format_version(meta_properties: &str) -> Result<Option<u32>, FormatError>
             "invalid version in {FORMAT_KEY}={value}"
         ))),
     }
+}
+
+/// Returns whether a `meta.properties` marks its node as the first voter of a dynamic quorum.
+pub(crate) fn founds_quorum(meta_properties: &str) -> bool {
+    meta_properties
+        .lines()
+        .any(|line| line.trim() == FOUNDER_LINE)
 }
 
 #[cfg(test)]

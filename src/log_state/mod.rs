@@ -31,6 +31,9 @@ pub use checkpoint_text::{
     encode_partition_metadata,
 };
 pub use error::FormatError;
+pub(crate) use format_version::{
+    CLUSTER_FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION, founds_quorum,
+};
 pub use format_version::{FORMAT_VERSION, format_version};
 pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};
 pub use leader_epoch_cache::{EpochEntry, LeaderEpochCache};

@@ -47,4 +47,5 @@ pub use plan::ShardPlan;
 pub use replicas::describe::{DescribedLogDir, LogSize};
 pub use replicas::leader_epochs::EpochEnd;
 pub use replicas::replica::ProduceOutcome;
+pub(crate) use startup::format::FormatMode;
 pub use startup::lifecycle::{Formatted, Opened, ServerStart};

@@ -8,7 +8,7 @@ use crate::io::Disk;
 use crate::log_state::{FORMAT_VERSION, format_version};
 use crate::shard::error::ShardError;
 
-const META_PROPERTIES: &str = "meta.properties";
+pub(super) const META_PROPERTIES: &str = "meta.properties";
 
 /// A small text file is never larger.
 const TEXT_SIZE_MAX: usize = 64 << 10;
@@ -37,8 +37,7 @@ pub(in crate::shard) enum Origin {
 /// directory's lock.
 pub(in crate::shard) async fn origin(disk: &Disk, path: &Path) -> std::io::Result<Origin> {
     let refuse = |what: String| Ok(Origin::Refused(ShardError::directory(path, what)));
-    let properties = path.join(META_PROPERTIES);
-    let text = match disk.read_file(&properties, TEXT_SIZE_MAX).await {
+    let text = match read_meta_properties(disk, path).await {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let is_under_way = has(disk, path, &[KAFKAS_META_PROPERTIES]).await?.is_some();
@@ -49,7 +48,7 @@ pub(in crate::shard) async fn origin(disk: &Disk, path: &Path) -> std::io::Resul
         }
         Err(error) => return Err(error),
     };
-    match format_version(&String::from_utf8_lossy(&text)) {
+    match format_version(&text) {
         Err(error) => refuse(format!("{META_PROPERTIES}: {error}")),
         Ok(Some(version)) if version > FORMAT_VERSION => refuse(format!(
             "has format version {version} from a newer release, and this release reads versions up \
@@ -61,6 +60,12 @@ pub(in crate::shard) async fn origin(disk: &Disk, path: &Path) -> std::io::Resul
             Ok(kafkas.map_or(Origin::Ours, Origin::Kafkas))
         }
     }
+}
+
+/// Reads the `meta.properties` of a log directory.
+pub(super) async fn read_meta_properties(disk: &Disk, path: &Path) -> std::io::Result<String> {
+    let bytes = (disk.read_file(&path.join(META_PROPERTIES), TEXT_SIZE_MAX)).await?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The first of these files that is there.

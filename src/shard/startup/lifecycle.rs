@@ -6,12 +6,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::identity::KnownTopics;
-use super::prepare::{self, DirectoryLocks, Purpose};
-use crate::config::BrokerConfig;
+use super::prepare::{self, DirectoryLocks};
 use crate::controller::{
     Controller, ControllerReply, ControllerRequest, RECORDS_PER_REQUEST_MAX, bootstrap_records,
 };
-use crate::io::{Reactor, oneshot};
+use crate::io::oneshot;
 use crate::metadata::{Endpoint, MetadataImage, RegisterBroker};
 use crate::metrics::Snapshot;
 use crate::shard::core::{Core, ReplyTo, Shard};
@@ -57,23 +56,6 @@ pub struct ServerStart {
 }
 
 impl Shard {
-    /// Formats the configured log directories that are empty, without starting anything.
-    pub async fn format(reactor: &Reactor, config: &BrokerConfig) -> Result<Formatted, ShardError> {
-        let locks = DirectoryLocks::default();
-        let claimed = prepare::claim(reactor, config, Purpose::Format, &locks).await?;
-        let mut directories = Vec::new();
-        for (directory, was_there) in claimed.directories.iter().zip(claimed.were_formatted) {
-            if let Some(reason) = &directory.refused {
-                return Err(ShardError::Directory(reason.clone()));
-            }
-            directories.push((directory.path.clone(), was_there));
-        }
-        Ok(Formatted {
-            cluster_id: claimed.cluster_id,
-            directories,
-        })
-    }
-
     /// On shard 0: prepares the log directories, replays the metadata, lets every shard open and
     /// recover its partitions, and starts the controller. `endpoints` are those that clients are
     /// told, `plan` the one that this shard has joined with.

@@ -1,8 +1,10 @@
 //! Startup and shutdown: checking and scanning the log directories, and ordering the shards.
 
 mod directory_format;
+pub(super) mod format;
 pub(super) mod identity;
 pub(super) mod lifecycle;
+mod membership;
 pub(super) mod prepare;
 mod room;
 pub(super) mod state;

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::directory_format::{self, Origin};
+use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
+pub(in crate::shard) use super::membership::raise_to_cluster_format;
+use super::membership::{self, Membership};
 use super::room;
 use super::takeover::{self, TakeOverError};
 use crate::config::BrokerConfig;
@@ -17,14 +19,10 @@ use crate::shard::directories::METADATA_DIRECTORY;
 use crate::shard::error::ShardError;
 use crate::types::{DirectoryId, TopicId};
 
-const META_PROPERTIES: &str = "meta.properties";
 const LOCK_FILE: &str = ".lock";
 
 /// Written as the last thing of a clean stop, removed as the first of a start (Kafka's name).
 const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
-
-/// A small text file is never larger.
-const TEXT_SIZE_MAX: usize = 64 << 10;
 
 /// How long a start waits for a lock that somebody holds, and how often it looks.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -65,6 +63,13 @@ pub(in crate::shard) struct Prepared {
     pub(in crate::shard) directories: Vec<PreparedDirectory>,
     /// Which of them had been formatted before.
     pub(in crate::shard) were_formatted: Vec<bool>,
+    /// Whether the node runs in cluster mode.
+    pub(in crate::shard) is_cluster: bool,
+    /// Whether the first directory is already a cluster member's. If not, a node in cluster mode
+    /// has a single node's directory to convert.
+    pub(in crate::shard) has_cluster_format: bool,
+    /// Whether the node was formatted with `--standalone`. It stays true after the quorum exists.
+    pub(in crate::shard) founds_quorum: bool,
 }
 
 /// Why a directory cannot be used.
@@ -91,6 +96,10 @@ pub(in crate::shard) enum Purpose {
     /// One of Kafka's is taken over.
     Start,
     Format,
+    /// Formats a new node as a cluster member, even if its configuration names no other node.
+    FormatMember {
+        founds_quorum: bool,
+    },
 }
 
 /// Checks, locks and if need be formats the broker's log directories.
@@ -124,22 +133,14 @@ pub(in crate::shard) async fn claim(
     locks: &DirectoryLocks,
 ) -> Result<Prepared, ShardError> {
     let disk = reactor.disk();
+    membership::check_before_claim(&disk, config, purpose).await?;
     let mut directories = examine_all(&disk, config).await?;
     check_names(&directories)?;
-    let mut identities = Vec::new();
-    for (index, directory) in directories.iter_mut().enumerate() {
-        let mut identity = None;
-        if directory.refused.is_none() {
-            match take(reactor, config, purpose, &directory.path, locks).await {
-                Ok(found) => identity = found,
-                Err(trouble) => directory.refused = Some(trouble.survived(index)?),
-            }
-        }
-        identities.push(identity);
-    }
+    let identities = take_all(reactor, config, purpose, &mut directories, locks).await?;
     let cluster_id = check_identities(config, &directories, &identities)?;
     let has_run = has_metadata(&disk, &directories[METADATA_DIRECTORY].path).await?;
-    if has_run && purpose == Purpose::Start {
+    let membership = membership::decide(&disk, config, purpose, &identities).await?;
+    if (has_run || membership.is_cluster) && purpose == Purpose::Start {
         check_formatted(&directories, &identities)?;
     }
     let cluster_id = cluster_id.or_else(|| config.cluster_id.clone());
@@ -161,7 +162,7 @@ pub(in crate::shard) async fn claim(
                     node_id: config.node_id,
                     directory_id: DirectoryId(random_id(reactor)),
                 };
-                match format_directory(&disk, &directory.path, &properties).await {
+                match format_directory(&disk, &directory.path, &properties, membership).await {
                     Ok(()) => Some(properties.directory_id),
                     Err(trouble) => {
                         directory.refused = Some(trouble.survived(index)?);
@@ -181,6 +182,9 @@ pub(in crate::shard) async fn claim(
         cluster_id,
         directories,
         were_formatted: identities.iter().map(Option::is_some).collect(),
+        is_cluster: membership.is_cluster,
+        has_cluster_format: membership.has_cluster_format,
+        founds_quorum: membership.founds_quorum,
     })
 }
 
@@ -242,6 +246,28 @@ fn check_names(directories: &[PreparedDirectory]) -> Result<(), ShardError> {
     Ok(())
 }
 
+/// Locks the usable directories and returns their identities.
+async fn take_all(
+    reactor: &Reactor,
+    config: &BrokerConfig,
+    purpose: Purpose,
+    directories: &mut [PreparedDirectory],
+    locks: &DirectoryLocks,
+) -> Result<Vec<Option<MetaProperties>>, ShardError> {
+    let mut identities = Vec::new();
+    for (index, directory) in directories.iter_mut().enumerate() {
+        let mut identity = None;
+        if directory.refused.is_none() {
+            match take(reactor, config, purpose, &directory.path, locks).await {
+                Ok(found) => identity = found,
+                Err(trouble) => directory.refused = Some(trouble.survived(index)?),
+            }
+        }
+        identities.push(identity);
+    }
+    Ok(identities)
+}
+
 /// Locks a directory and reads whose it is.
 async fn take(
     reactor: &Reactor,
@@ -266,7 +292,7 @@ async fn take(
     let taken_over = match (origin, purpose) {
         (Origin::Ours, _) => Ok(()),
         (Origin::Refused(refusal), _) => return Err(Trouble::Mistake(refusal)),
-        (Origin::Kafkas(file), Purpose::Format) => {
+        (Origin::Kafkas(file), Purpose::Format | Purpose::FormatMember { .. }) => {
             let what = format!(
                 "was written by Apache Kafka (it contains {file}); run `ringlog start` to import \
                  it, or change log.dirs"
@@ -306,10 +332,9 @@ async fn lock(reactor: &Reactor, disk: &Disk, path: &Path) -> std::io::Result<Fi
 
 async fn read_identity(disk: &Disk, path: &Path) -> Result<Option<MetaProperties>, Trouble> {
     let fail = |what: String| ShardError::directory(path, what);
-    let file = path.join(META_PROPERTIES);
-    match disk.read_file(&file, TEXT_SIZE_MAX).await {
-        Ok(bytes) => {
-            let properties = MetaProperties::decode(&String::from_utf8_lossy(&bytes));
+    match read_meta_properties(disk, path).await {
+        Ok(text) => {
+            let properties = MetaProperties::decode(&text);
             let properties =
                 properties.map_err(|error| fail(format!("{META_PROPERTIES}: {error}")));
             properties.map(Some).map_err(Trouble::Mistake)
@@ -447,6 +472,7 @@ async fn format_directory(
     disk: &Disk,
     path: &Path,
     properties: &MetaProperties,
+    membership: Membership,
 ) -> Result<(), Trouble> {
     let fail = |what: String| Trouble::Disk(ShardError::directory(path, what));
     let entries = disk.list_dir(path).await;
@@ -466,8 +492,11 @@ async fn format_directory(
         return Err(Trouble::Mistake(ShardError::directory(path, what)));
     }
     sync_ancestors(disk, path).await.map_err(fail)?;
-    let text = properties.encode().into_bytes();
-    let written = disk.write_file(&path.join(META_PROPERTIES), text).await;
+    let text = match membership.has_cluster_format {
+        true => properties.encode_for_cluster(membership.founds_quorum),
+        false => properties.encode(),
+    };
+    let written = (disk.write_file(&path.join(META_PROPERTIES), text.into_bytes())).await;
     written.map_err(|error| fail(format!("cannot write {META_PROPERTIES}: {error}")))?;
     let (directory, cluster_id) = (path.display(), &properties.cluster_id);
     tracing::info!(%directory, cluster_id, "formatted an empty log directory");

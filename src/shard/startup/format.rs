@@ -1,0 +1,55 @@
+//! Formats log directories without starting a node.
+
+use super::lifecycle::Formatted;
+use super::prepare::{self, DirectoryLocks, Purpose};
+use crate::config::BrokerConfig;
+use crate::io::Reactor;
+use crate::shard::core::Shard;
+use crate::shard::error::ShardError;
+
+/// What a new node is formatted as. A node that is already formatted keeps its mode.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FormatMode {
+    /// A cluster member if the configuration names other nodes, and otherwise a single node.
+    AsConfigured,
+    Member,
+    /// The first voter of a dynamic quorum.
+    Founder,
+}
+
+impl Shard {
+    /// Formats the configured log directories that are empty, without starting anything. A new
+    /// node whose configuration names other nodes needs `cluster_id`.
+    pub async fn format(reactor: &Reactor, config: &BrokerConfig) -> Result<Formatted, ShardError> {
+        let formatted = Shard::format_as(reactor, config, FormatMode::AsConfigured).await?;
+        Ok(formatted.0)
+    }
+
+    /// Like [`Shard::format`]. Also returns whether the directories are a cluster member's.
+    pub(crate) async fn format_as(
+        reactor: &Reactor,
+        config: &BrokerConfig,
+        mode: FormatMode,
+    ) -> Result<(Formatted, bool), ShardError> {
+        let purpose = match mode {
+            FormatMode::AsConfigured => Purpose::Format,
+            FormatMode::Member | FormatMode::Founder => Purpose::FormatMember {
+                founds_quorum: mode == FormatMode::Founder,
+            },
+        };
+        let locks = DirectoryLocks::default();
+        let claimed = prepare::claim(reactor, config, purpose, &locks).await?;
+        let mut directories = Vec::new();
+        for (directory, was_there) in claimed.directories.iter().zip(claimed.were_formatted) {
+            if let Some(reason) = &directory.refused {
+                return Err(ShardError::Directory(reason.clone()));
+            }
+            directories.push((directory.path.clone(), was_there));
+        }
+        let formatted = Formatted {
+            cluster_id: claimed.cluster_id,
+            directories,
+        };
+        Ok((formatted, claimed.has_cluster_format))
+    }
+}
