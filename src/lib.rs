@@ -44,6 +44,7 @@
 //! | 4 | [`partition`] | Partition leader state machine: sequences and high watermark |
 //! | 4 | [`controller`] | Turns admin and producer ID requests into metadata records |
 //! | 4 | [`coordinator`] | Coordinator runtime and the group coordinator (private) |
+//! | 4 | [`quorum`] | Raft quorum that replicates the metadata of a cluster (private) |
 //! | 4 | [`inspect`] | Offline reading and verification of log files |
 //! | 5 | [`shard`] | Per-core driver that performs I/O for the state machines |
 //! | 6 | [`server`] | Listeners, connections, dispatch and one handler per API |
@@ -68,6 +69,7 @@ pub mod metrics;
 pub mod partition;
 pub mod protocol;
 pub mod purgatory;
+pub(crate) mod quorum;
 pub mod server;
 pub mod shard;
 pub mod sim;

@@ -1,0 +1,393 @@
+//! One connection between two nodes: the handshake, framing and the send queues.
+//!
+//! Each side sends [`PREAMBLE`] and then frames. A frame is a 32-bit size, a kind byte, the CRC-32C
+//! of the kind and body, and the body. A large message is split into frames, and small messages
+//! overtake it between two frames, so a snapshot does not delay heartbeats.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures_lite::future::or;
+
+use super::codec;
+use super::membership::Address;
+use super::wire::{Hello, MESSAGE_SIZE_MAX, Response};
+use crate::io::{Closer, Notify, OneshotSender, Reactor, Reader, Stream, Writer, oneshot};
+
+pub(super) const PREAMBLE: &[u8; 8] = b"RINGLOGQ";
+
+const HEADER_SIZE: usize = 9;
+const FRAME_SIZE_MAX: usize = 64 << 10;
+
+/// A connection closes if more small messages than this wait to be sent.
+const URGENT_COUNT_MAX: usize = 4096;
+
+/// A connection closes if a large message is queued behind more bytes than this.
+const BACKLOG_SIZE_MAX: usize = MESSAGE_SIZE_MAX + (256 << 20);
+
+/// Frame kinds: a whole message, part of a message, its last part, and a sign of life.
+pub(super) const WHOLE: u8 = 0;
+const PART: u8 = 1;
+const LAST_PART: u8 = 2;
+const PING: u8 = 3;
+
+pub(super) fn frame(kind: u8, body: Bytes) -> [Bytes; 2] {
+    let mut header = Vec::with_capacity(HEADER_SIZE);
+    header.put_u32(body.len() as u32);
+    header.put_u8(kind);
+    header.put_u32(crc32c::crc32c_append(u32::from(kind), &body));
+    [header.into(), body]
+}
+
+struct Incoming {
+    reactor: Reactor,
+    reader: Reader,
+    buffer: BytesMut,
+    /// How long the peer may send nothing.
+    silence_max: Duration,
+}
+
+impl Incoming {
+    async fn fill(&mut self, size: usize) -> Result<(), String> {
+        while self.buffer.len() < size {
+            let read = self.reader.read(&mut self.buffer, FRAME_SIZE_MAX);
+            match self.reactor.timeout(self.silence_max, read).await {
+                None => return Err(format!("no response for {:?}", self.silence_max)),
+                Some(Err(error)) => return Err(error.to_string()),
+                Some(Ok(0)) => return Err("the peer closed the connection".to_owned()),
+                Some(Ok(_)) => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn frame(&mut self) -> Result<(u8, Bytes), String> {
+        self.fill(HEADER_SIZE).await?;
+        let size = self.buffer.get_u32() as usize;
+        let (kind, checksum) = (self.buffer.get_u8(), self.buffer.get_u32());
+        if size > FRAME_SIZE_MAX {
+            return Err(format!("a frame of {size} bytes exceeds {FRAME_SIZE_MAX}"));
+        }
+        self.fill(size).await?;
+        // The copy keeps an entry in the log from holding on to the whole read buffer.
+        let body = Bytes::copy_from_slice(&self.buffer[..size]);
+        self.buffer.advance(size);
+        match crc32c::crc32c_append(u32::from(kind), &body) == checksum {
+            true => Ok((kind, body)),
+            false => Err("a frame has an invalid checksum".to_owned()),
+        }
+    }
+
+    async fn hello(&mut self) -> Result<Hello, String> {
+        let foreign = || "the peer does not speak Ringlog's quorum protocol".to_owned();
+        self.fill(PREAMBLE.len()).await?;
+        if self.buffer.split_to(PREAMBLE.len())[..] != PREAMBLE[..] {
+            return Err(foreign());
+        }
+        let (_, body) = self.frame().await?;
+        serde_json::from_slice(&body).map_err(|_| foreign())
+    }
+
+    async fn receive(
+        &mut self,
+        handle: impl Fn(Bytes) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let mut parts = Vec::new();
+        loop {
+            match self.frame().await? {
+                (PING, _) => {}
+                (WHOLE, body) => handle(body)?,
+                (kind @ (PART | LAST_PART), body) => {
+                    if parts.len() + body.len() > MESSAGE_SIZE_MAX {
+                        return Err(format!("a message exceeds {MESSAGE_SIZE_MAX} bytes"));
+                    }
+                    parts.extend_from_slice(&body);
+                    if kind == LAST_PART {
+                        handle(std::mem::take(&mut parts).into())?;
+                    }
+                    self.reactor.yield_now().await;
+                }
+                (kind, _) => return Err(format!("a frame has the unknown kind {kind}")),
+            }
+        }
+    }
+}
+
+/// Why there is no connection to a peer.
+pub(super) struct DialError {
+    /// Whether the host is up, but no process listens at the address.
+    pub(super) is_refused: bool,
+    pub(super) reason: String,
+}
+
+impl From<String> for DialError {
+    fn from(reason: String) -> DialError {
+        DialError {
+            is_refused: false,
+            reason,
+        }
+    }
+}
+
+/// A connection after the handshake. The caller decides whether the peer is acceptable.
+pub(super) struct Socket {
+    pub(super) peer: Hello,
+    incoming: Incoming,
+    writer: Writer,
+    closer: Closer,
+}
+
+impl Socket {
+    /// Connects to the first address of the host that accepts. `timeout` limits each step.
+    pub(super) async fn dial(
+        reactor: &Reactor,
+        (host, port): &Address,
+        hello: &Hello,
+        timeout: Duration,
+    ) -> Result<Socket, DialError> {
+        let resolved = reactor.timeout(timeout * 5, reactor.resolve(host, *port));
+        let resolved = resolved.await.unwrap_or(Err(ErrorKind::TimedOut.into()));
+        let addresses = resolved.map_err(|error| format!("cannot resolve the host: {error}"))?;
+        let mut failure = DialError::from("the host has no address".to_owned());
+        for address in addresses {
+            match reactor.connect(address, timeout).await {
+                Ok(stream) => {
+                    return Ok(Socket::greet(reactor, stream, hello, true, timeout).await?);
+                }
+                Err(error) if !failure.is_refused => {
+                    failure.is_refused = error.kind() == ErrorKind::ConnectionRefused;
+                    failure.reason = error.to_string();
+                }
+                Err(_) => {}
+            }
+        }
+        Err(failure)
+    }
+
+    /// Exchanges handshakes. The accepting side sends nothing until it has read a valid one.
+    pub(super) async fn greet(
+        reactor: &Reactor,
+        stream: Stream,
+        hello: &Hello,
+        speaks_first: bool,
+        timeout: Duration,
+    ) -> Result<Socket, String> {
+        let (reader, mut writer, closer) = stream.split().map_err(|error| error.to_string())?;
+        let mut incoming = Incoming {
+            reactor: reactor.clone(),
+            reader,
+            buffer: BytesMut::new(),
+            silence_max: timeout,
+        };
+        let [header, body] = frame(WHOLE, codec::json(hello).into());
+        let own = [Bytes::from_static(PREAMBLE), header, body];
+        let exchange = async {
+            if speaks_first {
+                writer.send(&own).await.map_err(|error| error.to_string())?;
+            }
+            let peer = incoming.hello().await?;
+            if !speaks_first {
+                writer.send(&own).await.map_err(|error| error.to_string())?;
+            }
+            Ok(peer)
+        };
+        let peer = reactor.timeout(timeout, exchange).await;
+        let peer = peer.unwrap_or_else(|| Err(format!("no handshake within {timeout:?}")))?;
+        Ok(Socket {
+            peer,
+            incoming,
+            writer,
+            closer,
+        })
+    }
+
+    /// Sends what `channel` queues and passes received messages to `handle`, until the connection
+    /// fails, stays silent for `silence_max` or is closed. Returns the reason for a failure.
+    pub(super) async fn run(
+        mut self,
+        channel: &Channel,
+        silence_max: Duration,
+        handle: impl Fn(Bytes) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let reactor = self.incoming.reactor.clone();
+        self.incoming.silence_max = silence_max;
+        channel.open();
+        let sending = channel.send_all(&reactor, &mut self.writer, silence_max / 4);
+        let closed = async {
+            channel.closed().await;
+            Ok(())
+        };
+        let result = or(closed, or(sending, self.incoming.receive(handle))).await;
+        channel.close();
+        self.closer.abort();
+        result
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum State {
+    #[default]
+    Connecting,
+    Open,
+    Closed,
+}
+
+/// The queues of a connection and its requests that await a response.
+#[derive(Default)]
+pub(super) struct Channel {
+    state: Cell<State>,
+    state_changed: Notify,
+    queued: Notify,
+    urgent: RefCell<VecDeque<Bytes>>,
+    bulk: RefCell<VecDeque<Bytes>>,
+    /// Bytes in `bulk`.
+    backlog: Cell<usize>,
+    last_number: Cell<u64>,
+    waiting: RefCell<BTreeMap<u64, OneshotSender<(Response, Bytes)>>>,
+}
+
+impl Channel {
+    pub(super) fn is_open(&self) -> bool {
+        self.state.get() == State::Open
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.state.get() == State::Closed
+    }
+
+    pub(super) fn backlog(&self) -> usize {
+        self.backlog.get()
+    }
+
+    pub(super) fn has_requests(&self) -> bool {
+        !self.waiting.borrow().is_empty()
+    }
+
+    fn open(&self) {
+        if !self.is_closed() {
+            self.state.set(State::Open);
+            self.state_changed.notify_all();
+        }
+    }
+
+    /// Drops the queued messages and fails the waiting requests.
+    pub(super) fn close(&self) {
+        self.state.set(State::Closed);
+        self.urgent.take();
+        self.bulk.take();
+        self.backlog.set(0);
+        self.waiting.take();
+        self.state_changed.notify_all();
+    }
+
+    /// Waits for the handshake, and returns whether the connection is open.
+    pub(super) async fn connected(&self) -> bool {
+        while self.state.get() == State::Connecting {
+            self.state_changed.notified().await;
+        }
+        self.is_open()
+    }
+
+    async fn closed(&self) {
+        while !self.is_closed() {
+            self.state_changed.notified().await;
+        }
+    }
+
+    /// Queues a message. Messages with `keeps_order` are sent in order; others may overtake them.
+    pub(super) fn send(&self, message: Bytes, keeps_order: bool) {
+        if self.backlog() > BACKLOG_SIZE_MAX || self.urgent.borrow().len() > URGENT_COUNT_MAX {
+            self.close();
+        }
+        if self.is_closed() {
+            return;
+        }
+        if keeps_order || message.len() > FRAME_SIZE_MAX {
+            self.backlog.set(self.backlog() + message.len());
+            self.bulk.borrow_mut().push_back(message);
+        } else {
+            self.urgent.borrow_mut().push_back(message);
+        }
+        self.queued.notify_all();
+    }
+
+    /// Sends the request that `encode` builds from a number. `None` if the connection closes first.
+    pub(super) async fn request(
+        &self,
+        encode: impl FnOnce(u64) -> Bytes,
+    ) -> Option<(Response, Bytes)> {
+        struct Forget<'a>(&'a Channel, u64);
+        impl Drop for Forget<'_> {
+            fn drop(&mut self) {
+                self.0.waiting.borrow_mut().remove(&self.1);
+            }
+        }
+        if self.is_closed() {
+            return None;
+        }
+        let number = self.last_number.get() + 1;
+        self.last_number.set(number);
+        let (sender, receiver) = oneshot();
+        self.waiting.borrow_mut().insert(number, sender);
+        let _forget = Forget(self, number);
+        self.send(encode(number), false);
+        receiver.await
+    }
+
+    pub(super) fn complete(&self, number: u64, response: Response, payload: Bytes) {
+        let sender = self.waiting.borrow_mut().remove(&number);
+        if let Some(sender) = sender {
+            sender.send((response, payload));
+        }
+    }
+
+    /// Takes all urgent messages and about one frame's worth of the others.
+    fn take_frames(&self) -> Vec<Bytes> {
+        let urgent = self.urgent.take().into_iter();
+        let mut pieces: Vec<Bytes> = urgent.flat_map(|body| frame(WHOLE, body)).collect();
+        let mut bulk = self.bulk.borrow_mut();
+        let mut size = 0;
+        while size < FRAME_SIZE_MAX
+            && let Some(message) = bulk.front_mut()
+        {
+            let part = message.split_to(message.len().min(FRAME_SIZE_MAX));
+            let kind = if message.is_empty() { LAST_PART } else { PART };
+            if kind == LAST_PART {
+                bulk.pop_front();
+            }
+            size += part.len();
+            pieces.extend(frame(kind, part));
+        }
+        self.backlog.set(self.backlog() - size);
+        pieces
+    }
+
+    async fn send_all(
+        &self,
+        reactor: &Reactor,
+        writer: &mut Writer,
+        ping_interval: Duration,
+    ) -> Result<(), String> {
+        loop {
+            let mut pieces = self.take_frames();
+            if pieces.is_empty() {
+                let queued = reactor.timeout(ping_interval, self.queued.notified());
+                if queued.await.is_some() {
+                    continue;
+                }
+                let [header, _] = frame(PING, Bytes::new());
+                pieces.push(header);
+            }
+            writer
+                .send(&pieces)
+                .await
+                .map_err(|error| error.to_string())?;
+            if self.backlog() > 0 {
+                reactor.yield_now().await;
+            }
+        }
+    }
+}

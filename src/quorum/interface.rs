@@ -1,0 +1,116 @@
+//! The types that the quorum exchanges with the rest of the broker.
+
+use std::future::Future;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::codec::directory_text;
+use crate::config::ClusterConfig;
+use crate::types::{DirectoryId, NodeId, Timestamp};
+
+/// The identity and configuration of one node.
+#[derive(Clone, Debug)]
+pub(crate) struct QuorumOptions {
+    pub(crate) node_id: NodeId,
+    /// The ID of the log directory that contains `path`.
+    pub(crate) directory_id: DirectoryId,
+    pub(crate) cluster_id: String,
+    pub(crate) config: ClusterConfig,
+    /// The quorum file. It is created, with its directory, when the node first has to store state.
+    pub(crate) path: PathBuf,
+    /// Whether a node without state starts a quorum of one voter if it finds no existing quorum.
+    pub(crate) founds_quorum: bool,
+}
+
+/// The replicated state machine. Only the quorum's own tasks call it.
+pub(crate) trait Application {
+    /// Applies a committed entry. Entries arrive in order. An error stops the node.
+    fn apply(&self, index: u64, entry: &Bytes) -> Result<(), String>;
+
+    /// Replaces the state. An empty snapshot means that there is no metadata yet.
+    fn restore(&self, index: u64, snapshot: &Bytes) -> Result<(), String>;
+
+    /// Encodes the state as of the last applied entry.
+    fn snapshot(&self) -> Bytes;
+
+    /// Handles a request of [`Quorum::call`](super::Quorum::call) on the active leader. Many
+    /// requests can be in progress at once.
+    fn serve(
+        self: Rc<Self>,
+        request: Bytes,
+    ) -> Pin<Box<dyn Future<Output = Result<Bytes, QuorumError>>>>;
+
+    /// Reports that the quorum has stopped on this node, and that the node must stop too.
+    fn failed(&self, reason: String);
+}
+
+/// Why a proposal or request has no result.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
+pub(crate) enum QuorumError {
+    /// The request was certainly not applied.
+    #[error("no active controller accepted the request")]
+    NotLeader,
+    /// The request may or may not be applied.
+    #[error("the active controller did not respond")]
+    TimedOut,
+    #[error("the node is stopping")]
+    Stopped,
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// An administrative request about the quorum itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum QuorumRequest {
+    Describe,
+    AddVoter {
+        node_id: NodeId,
+        #[serde(with = "directory_text")]
+        directory_id: DirectoryId,
+        host: String,
+        port: u16,
+    },
+    RemoveVoter {
+        node_id: NodeId,
+        #[serde(with = "directory_text")]
+        directory_id: DirectoryId,
+    },
+}
+
+/// The response to a [`QuorumRequest`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum QuorumReply {
+    Described(QuorumDescription),
+    Changed,
+    /// `code` is a Kafka error code.
+    Rejected {
+        code: i16,
+        message: String,
+    },
+}
+
+/// The leader's view of the quorum, in the terms of DescribeQuorum.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct QuorumDescription {
+    pub(crate) leader_id: NodeId,
+    pub(crate) leader_epoch: i32,
+    pub(crate) high_watermark: i64,
+    pub(crate) voters: Vec<ReplicaState>,
+    pub(crate) observers: Vec<ReplicaState>,
+}
+
+/// The progress of a voter or observer. Offsets and times are -1 if the leader does not know them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct ReplicaState {
+    pub(crate) node_id: NodeId,
+    #[serde(with = "directory_text")]
+    pub(crate) directory_id: DirectoryId,
+    pub(crate) address: Option<(String, u16)>,
+    pub(crate) log_end_offset: i64,
+    pub(crate) last_fetch: Timestamp,
+    pub(crate) last_caught_up: Timestamp,
+}

@@ -1,0 +1,342 @@
+//! Connections to and from peers.
+//!
+//! A node sends Raft messages and requests on one outgoing connection per peer. On the connections
+//! that it accepts, it sends only responses.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft::ProgressState;
+use raft::eraftpb::{Message, MessageType};
+
+use super::connection::{Channel, DialError, Socket};
+use super::membership::{Address, address_text, node_id_of};
+use super::node::Node;
+use super::replica::Replica;
+use super::wire::{ANOTHER_QUORUM, Hello, Packet, Request, Response};
+use crate::io::{Listener, Semaphore, Stream};
+use crate::types::{Monotonic, NodeId};
+
+/// Accepted connections, including those in the handshake.
+const CONNECTION_COUNT_MAX: usize = 2048;
+
+/// Requests in progress on one accepted connection. Further ones are retried by their sender.
+const REQUEST_COUNT_MAX: usize = 1024;
+
+/// Peers whose announced address is remembered.
+const ANNOUNCED_COUNT_MAX: usize = 256;
+
+/// Appends are dropped, and later repeated by Raft, while more bytes than this wait to be sent.
+const APPEND_BACKLOG_MAX: usize = 64 << 20;
+
+/// The shortest time between two attempts to connect to an address.
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(20);
+
+/// An outgoing connection is closed after it has been unused for this long.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Gives the other followers time to notice that the leader's process has ended.
+const FAILOVER_DELAY: Duration = Duration::from_millis(20);
+
+const MALFORMED: &str = "the peer sent a malformed message";
+
+struct Link {
+    channel: Rc<Channel>,
+    dialed_at: Monotonic,
+    used_at: Monotonic,
+}
+
+#[derive(Default)]
+pub(super) struct Links {
+    outgoing: BTreeMap<Address, Link>,
+    /// The addresses that voters announced. They can be newer than this node's membership.
+    pub(super) announced: BTreeMap<NodeId, Address>,
+    /// Why the last connection to an address failed.
+    pub(super) problems: BTreeMap<Address, String>,
+    /// The last handshake from each address that this node dialed.
+    pub(super) handshakes: BTreeMap<Address, Hello>,
+}
+
+impl Links {
+    pub(super) fn close_all(self) {
+        self.outgoing.values().for_each(|link| link.channel.close());
+    }
+
+    pub(super) fn announce(&mut self, node_id: NodeId, address: &Address) {
+        if self.announced.get(&node_id) != Some(address) {
+            if self.announced.len() >= ANNOUNCED_COUNT_MAX {
+                self.announced.clear();
+            }
+            self.announced.insert(node_id, address.clone());
+        }
+    }
+}
+
+impl Node {
+    /// The time limit for connecting and for the handshake.
+    fn connect_timeout(&self) -> Duration {
+        self.election_timeout().max(Duration::from_secs(1))
+    }
+
+    /// How long a connection may stay silent. Idle connections carry pings.
+    fn silence_max(&self) -> Duration {
+        self.connect_timeout() * 2
+    }
+
+    /// Connects to a peer of this quorum, and records the outcome for diagnostics.
+    pub(super) async fn dial(&self, address: &Address) -> Result<Socket, DialError> {
+        let hello = self.hello();
+        let dialed = Socket::dial(&self.reactor, address, &hello, self.connect_timeout()).await;
+        let mut links = self.links.borrow_mut();
+        links.handshakes.remove(address);
+        links.problems.remove(address);
+        let admitted = dialed.and_then(|socket| {
+            links
+                .handshakes
+                .insert(address.clone(), socket.peer.clone());
+            hello.admit(&socket.peer)?;
+            Ok(socket)
+        });
+        if let Err(error) = &admitted {
+            links.problems.insert(address.clone(), error.reason.clone());
+        }
+        admitted
+    }
+
+    /// The connection to an address. It may still be connecting, or closed after a recent failure.
+    pub(super) fn channel(self: &Rc<Self>, address: &Address) -> Rc<Channel> {
+        let now = self.reactor.now();
+        let mut links = self.links.borrow_mut();
+        if let Some(link) = links.outgoing.get_mut(address)
+            && (!link.channel.is_closed() || now.since(link.dialed_at) < RECONNECT_INTERVAL)
+        {
+            link.used_at = now;
+            return Rc::clone(&link.channel);
+        }
+        let channel = Rc::new(Channel::default());
+        if self.is_halted() {
+            channel.close();
+            return channel;
+        }
+        let link = Link {
+            channel: Rc::clone(&channel),
+            dialed_at: now,
+            used_at: now,
+        };
+        links.outgoing.insert(address.clone(), link);
+        self.spawn(|node| node.run_link(address.clone(), Rc::clone(&channel)));
+        channel
+    }
+
+    pub(super) fn existing_channel(&self, node_id: NodeId) -> Option<Rc<Channel>> {
+        let address = self.address_of(node_id)?;
+        let links = self.links.borrow();
+        Some(Rc::clone(&links.outgoing.get(&address)?.channel))
+    }
+
+    async fn run_link(self: Rc<Self>, address: Address, channel: Rc<Channel>) {
+        let socket = match self.dial(&address).await {
+            Ok(socket) => socket,
+            Err(error) => {
+                channel.close();
+                if error.is_refused && self.leader_address() == Some(address) {
+                    self.replace_leader();
+                }
+                return;
+            }
+        };
+        let receive = |bytes: Bytes| match Packet::decode(bytes) {
+            Some((identity, _)) if identity.conflicts_with(self.identity()) => {
+                Err(ANOTHER_QUORUM.to_owned())
+            }
+            Some((_, Packet::Response(number, response, payload))) => {
+                channel.complete(number, response, payload);
+                Ok(())
+            }
+            _ => Err(MALFORMED.to_owned()),
+        };
+        if let Err(reason) = socket.run(&channel, self.silence_max(), receive).await {
+            let mut links = self.links.borrow_mut();
+            links.problems.insert(address.clone(), reason);
+        }
+        if self.leader_address().as_ref() == Some(&address) {
+            // Reconnecting tells whether the leader's process has ended.
+            self.reactor.sleep(RECONNECT_INTERVAL).await;
+            self.channel(&address);
+        }
+    }
+
+    /// Starts an election at once, because no process listens at the leader's address.
+    fn replace_leader(self: &Rc<Self>) {
+        let leader = self.replica.borrow().leader();
+        let is_current = leader.map(node_id_of) == self.status.get().leader_id;
+        if is_current && !self.replica.borrow().is_leader() {
+            self.drive(Replica::forget_leader);
+            self.campaign_early(FAILOVER_DELAY, leader);
+        }
+    }
+
+    /// Keeps a connection to the leader, and closes connections that are no longer used.
+    pub(super) fn tend_links(self: &Rc<Self>) {
+        if let Some(address) = self.leader_address() {
+            self.channel(&address);
+        }
+        let now = self.reactor.now();
+        let links = &mut *self.links.borrow_mut();
+        links.outgoing.retain(|address, link| {
+            let is_used = now.since(link.used_at) < IDLE_TIME_MAX || link.channel.has_requests();
+            if !is_used {
+                link.channel.close();
+                links.problems.remove(address);
+                links.handshakes.remove(address);
+            }
+            is_used
+        });
+    }
+
+    /// Sends Raft messages, or drops them if their recipient is unreachable.
+    pub(super) fn send_raft(self: &Rc<Self>, mut messages: Vec<Message>) {
+        // `raft` broadcasts in the order of a hash map.
+        messages.sort_by_key(|message| message.to);
+        for message in messages {
+            let Some(address) = self.address_of(node_id_of(message.to)) else {
+                continue;
+            };
+            let channel = self.channel(&address);
+            let kind = message.get_msg_type();
+            let is_bulk = matches!(kind, MessageType::MsgAppend | MessageType::MsgSnapshot);
+            if is_bulk && self.is_congested(&channel, &message) {
+                self.drive(|replica| replica.raw.report_unreachable(message.to));
+                continue;
+            }
+            let packet = Packet::Raft(Box::new(message));
+            channel.send(packet.encode(self.identity()), is_bulk);
+        }
+    }
+
+    fn is_congested(&self, channel: &Channel, message: &Message) -> bool {
+        let replica = self.replica.borrow();
+        let progress = replica.raw.raft.prs().get(message.to);
+        // Raft repeats a probe after every heartbeat, however large it is.
+        let is_probe = progress.is_some_and(|progress| progress.state == ProgressState::Probe);
+        let backlog_max = if is_probe { 0 } else { APPEND_BACKLOG_MAX };
+        channel.is_closed() || channel.backlog() > backlog_max
+    }
+
+    /// Sends a request on an open channel. `None` if the connection closes before the response.
+    pub(super) async fn request(
+        &self,
+        channel: &Channel,
+        request: Request,
+        payload: Bytes,
+    ) -> Option<(Response, Bytes)> {
+        let encode = |number| Packet::Request(number, request, payload).encode(self.identity());
+        channel.request(encode).await
+    }
+
+    /// Connects if necessary and sends a request without a payload.
+    pub(super) async fn ask(
+        self: &Rc<Self>,
+        address: &Address,
+        request: Request,
+    ) -> Option<(Response, Bytes)> {
+        let channel = self.channel(address);
+        channel.connected().await;
+        self.request(&channel, request, Bytes::new()).await
+    }
+
+    pub(super) async fn run_listener(self: Rc<Self>, listener: Listener) {
+        let slots = Semaphore::new(CONNECTION_COUNT_MAX);
+        loop {
+            let accepted = listener.accept().await;
+            match (accepted, slots.try_acquire(1)) {
+                (Ok(accepted), Some(slot)) => {
+                    // Adopting fails only if the peer has already gone.
+                    if let Ok(stream) = self.reactor.adopt(accepted) {
+                        self.spawn(|node| async move {
+                            node.serve_connection(stream).await;
+                            drop(slot);
+                        });
+                    }
+                }
+                (Ok(_), None) => self.warn(format_args!(
+                    "the controller listener closed a connection above its limit of \
+                     {CONNECTION_COUNT_MAX}"
+                )),
+                (Err(error), _) => {
+                    self.warn(format_args!(
+                        "the controller listener cannot accept: {error}"
+                    ));
+                    self.reactor.sleep(Duration::from_millis(100)).await;
+                }
+            }
+        }
+    }
+
+    async fn serve_connection(self: &Rc<Self>, stream: Stream) {
+        let from = stream.peer_address();
+        let reject = |reason: &str| {
+            self.warn(format_args!(
+                "the controller listener closed a connection from {from}: {reason}"
+            ));
+            reason.to_owned()
+        };
+        let hello = self.hello();
+        let greeted = Socket::greet(&self.reactor, stream, &hello, false, self.silence_max()).await;
+        let admitted = greeted.and_then(|socket| hello.admit(&socket.peer).map(|()| socket));
+        let Ok(socket) = admitted.map_err(|reason| reject(&reason)) else {
+            return;
+        };
+        let peer = Rc::new(socket.peer.clone());
+        let channel = Rc::new(Channel::default());
+        let slots = Semaphore::new(REQUEST_COUNT_MAX);
+        let receive = |bytes: Bytes| match Packet::decode(bytes) {
+            Some((identity, _)) if identity.conflicts_with(self.identity()) => {
+                Err(reject(ANOTHER_QUORUM))
+            }
+            Some((_, Packet::Raft(message))) if node_id_of(message.from) == peer.node_id => {
+                self.receive_raft(&peer, *message);
+                Ok(())
+            }
+            Some((_, Packet::Request(number, request, payload))) => {
+                let (peer, channel) = (Rc::clone(&peer), Rc::clone(&channel));
+                let slot = slots.try_acquire(1);
+                self.spawn(|node| async move {
+                    let (response, payload) = match &slot {
+                        Some(_) => node.handle(&peer, request, payload).await,
+                        None => (node.not_leader(), Bytes::new()),
+                    };
+                    let packet = Packet::Response(number, response, payload);
+                    channel.send(packet.encode(node.identity()), false);
+                });
+                Ok(())
+            }
+            _ => Err(reject(MALFORMED)),
+        };
+        // Peers close connections routinely, and `reject` has logged protocol errors.
+        let _ = socket.run(&channel, self.silence_max(), receive).await;
+    }
+
+    /// Describes the state of each peer, for a node that has no leader.
+    pub(super) fn describe_peers(&self) -> Vec<String> {
+        let addresses = self.peer_addresses();
+        let links = self.links.borrow();
+        let describe = |address: &Address| {
+            let state = match (links.problems.get(address), links.handshakes.get(address)) {
+                (Some(problem), _) => problem,
+                (None, Some(peer)) if peer.has_log => "reachable",
+                (None, Some(_)) => "reachable, but has no metadata log",
+                (None, None) => "not contacted yet",
+            };
+            let mut voters = self.options.config.voters.iter();
+            let text = address_text(address);
+            match voters.find(|voter| (&voter.host, voter.port) == (&address.0, address.1)) {
+                Some(voter) => format!("node {} at {text}: {state}", voter.node_id),
+                None => format!("{text}: {state}"),
+            }
+        };
+        addresses.iter().map(describe).collect()
+    }
+}

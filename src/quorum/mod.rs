@@ -1,0 +1,45 @@
+//! The metadata quorum: a replicated log of opaque entries, built on the `raft` crate.
+//!
+//! Every node of a cluster runs one [`Quorum`] on shard 0. Voters store the log and receive it from
+//! the leader by Raft. Observers keep it in memory and fetch committed entries by long poll. Both
+//! hand committed entries to their [`Application`] through the same code.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `interface`, `handle` | The types and methods that the rest of the broker uses |
+//! | `node` | State shared by the tasks of one node |
+//! | `replica`, `store` | The Raft state machine and its log in memory |
+//! | `driver` | Tasks that tick, write and apply |
+//! | `file`, `codec` | The quorum file; the encoding of entries, snapshots and Raft messages |
+//! | `membership` | The replicated voter set and the quorum identity |
+//! | `wire`, `connection`, `links` | Messages, framing, and connections to and from peers |
+//! | `formation` | The first start: bootstrap, or discovery of an existing quorum |
+//! | `observer` | Fetching from the leader and asking to join |
+//! | `requests`, `voters` | Request handlers; voter changes |
+//!
+//! `docs/decisions/0022-metadata-quorum.md` gives the reasons for the design.
+
+mod codec;
+mod connection;
+mod driver;
+mod file;
+mod formation;
+mod handle;
+mod interface;
+mod links;
+mod membership;
+mod node;
+mod observer;
+mod replica;
+mod requests;
+mod store;
+#[cfg(test)]
+mod tests;
+mod voters;
+mod wire;
+
+pub(crate) use handle::Quorum;
+pub(crate) use interface::{
+    Application, QuorumDescription, QuorumError, QuorumOptions, QuorumReply, QuorumRequest,
+    ReplicaState,
+};

@@ -1,0 +1,354 @@
+//! The Raft state machine of one node, with the bookkeeping for asynchronous writes. No I/O.
+
+use std::collections::VecDeque;
+
+use raft::eraftpb::{ConfChange, ConfChangeType, Entry, Message, MessageType, Snapshot};
+use raft::{Config, INVALID_ID, RawNode, StateRole};
+
+use super::codec;
+use super::file::Frame;
+use super::interface::{QuorumError, QuorumOptions};
+use super::membership::Membership;
+use super::store::Store;
+use crate::io::Reactor;
+
+/// Ticks per election timeout.
+pub(super) const ELECTION_TICKS: usize = 10;
+const HEARTBEAT_TICKS: usize = 2;
+
+/// Bytes of entries in one message or one step of applying, unless a single entry is larger.
+pub(super) const BATCH_SIZE_MAX: u64 = 1 << 20;
+
+/// Append messages in flight to one follower.
+const IN_FLIGHT_COUNT_MAX: usize = 32;
+
+/// Bytes of uncommitted entries above which the leader rejects proposals.
+const UNCOMMITTED_SIZE_MAX: u64 = 256 << 20;
+
+/// The messages of a `Ready`, which may be sent after write number `write` is durable.
+struct Held {
+    write: u64,
+    ready: u64,
+    messages: Vec<Message>,
+}
+
+/// What the driver must do for a `Ready`, in this order.
+pub(super) struct Work {
+    pub(super) messages: Vec<Message>,
+    pub(super) snapshot: Option<Snapshot>,
+    pub(super) committed: Vec<Entry>,
+}
+
+/// The difference between the log in memory and the file.
+#[derive(Default)]
+pub(super) struct Writes {
+    /// Counts the changes that must be durable before dependent messages are sent.
+    pub(super) wanted: u64,
+    pub(super) done: u64,
+    /// Whether the file holds the current snapshot, so that frames can be appended.
+    is_appendable: bool,
+    /// Whether a write is due that no message waits for.
+    is_due: bool,
+    first_changed_index: Option<u64>,
+    commit_index: u64,
+}
+
+pub(super) struct Replica {
+    pub(super) raw: RawNode<Store>,
+    /// The membership as of the last applied entry.
+    pub(super) membership: Membership,
+    /// Whether the node stores its log. Otherwise it must neither vote nor acknowledge entries.
+    pub(super) keeps_log: bool,
+    pub(super) writes: Writes,
+    /// The snapshot that the node started from, until the application has restored it.
+    initial: Option<Snapshot>,
+    held: VecDeque<Held>,
+    reactor: Reactor,
+    timeout_ticks: usize,
+}
+
+impl Replica {
+    /// A replica with an empty store is an observer; any other keeps its log.
+    pub(super) fn new(reactor: &Reactor, raft_id: u64, store: Store) -> Replica {
+        let config = Config {
+            id: raft_id,
+            election_tick: ELECTION_TICKS,
+            min_election_tick: ELECTION_TICKS + 1,
+            heartbeat_tick: HEARTBEAT_TICKS,
+            applied: store.snapshot_index(),
+            max_size_per_msg: BATCH_SIZE_MAX,
+            max_committed_size_per_ready: BATCH_SIZE_MAX,
+            max_inflight_msgs: IN_FLIGHT_COUNT_MAX,
+            max_uncommitted_size: UNCOMMITTED_SIZE_MAX,
+            check_quorum: true,
+            pre_vote: true,
+            ..Config::default()
+        };
+        let membership = codec::split_snapshot(&store.snapshot.data).map(|parts| parts.0);
+        let initial = membership.is_some().then(|| store.snapshot.clone());
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let mut replica = Replica {
+            raw: RawNode::new(&config, store, &logger).expect("the configuration is valid"),
+            keeps_log: membership.is_some(),
+            membership: membership.unwrap_or_default(),
+            writes: Writes::default(),
+            initial,
+            held: VecDeque::new(),
+            reactor: reactor.clone(),
+            timeout_ticks: 0,
+        };
+        replica.seed_timeout();
+        replica
+    }
+
+    pub(super) fn id(&self) -> u64 {
+        self.raw.raft.id
+    }
+
+    pub(super) fn term(&self) -> u64 {
+        self.raw.raft.term
+    }
+
+    pub(super) fn is_leader(&self) -> bool {
+        self.raw.raft.state == StateRole::Leader
+    }
+
+    pub(super) fn is_voter(&self) -> bool {
+        self.membership.contains(self.id())
+    }
+
+    pub(super) fn leader(&self) -> Option<u64> {
+        Some(self.raw.raft.leader_id).filter(|id| *id != INVALID_ID)
+    }
+
+    pub(super) fn committed(&self) -> u64 {
+        self.raw.raft.raft_log.committed
+    }
+
+    pub(super) fn last_index(&self) -> u64 {
+        self.raw.raft.raft_log.last_index()
+    }
+
+    /// Whether the log is more than the bootstrap snapshot.
+    pub(super) fn has_log(&self) -> bool {
+        self.last_index() > 1 || self.membership.identity.id != 0
+    }
+
+    /// The term, if this node leads and has applied the earlier terms and the quorum identity.
+    pub(super) fn active_term(&self) -> Option<u64> {
+        let is_active = self.is_leader()
+            && self.raw.raft.apply_to_current_term()
+            && self.membership.identity.id != 0;
+        is_active.then(|| self.term())
+    }
+
+    /// Replaces the election timeout that `raft` draws from the thread's generator, so that a
+    /// simulation depends only on its seed. Must follow every call that can change the role.
+    fn seed_timeout(&mut self) {
+        if self.raw.raft.election_elapsed == 0 {
+            let spread = self.reactor.random() as usize % (ELECTION_TICKS - 1);
+            self.timeout_ticks = ELECTION_TICKS + 1 + spread;
+        }
+        let ticks = self.timeout_ticks;
+        self.raw.raft.set_randomized_election_timeout(ticks);
+    }
+
+    /// `raft` asserts that a candidate has persisted its log and applied its snapshot.
+    pub(super) fn can_campaign(&self) -> bool {
+        let log = &self.raw.raft.raft_log;
+        self.writes.wanted == self.writes.done
+            && self.held.is_empty()
+            && log.persisted == log.last_index()
+            && log.applied + 1 >= log.first_index()
+    }
+
+    pub(super) fn tick(&mut self, is_stopping: bool) {
+        let is_timing_out = self.raw.raft.election_elapsed + 1 >= self.timeout_ticks;
+        if self.is_leader() || !is_timing_out || (self.can_campaign() && !is_stopping) {
+            self.raw.tick();
+            self.seed_timeout();
+        }
+    }
+
+    pub(super) fn campaign(&mut self) {
+        if self.is_voter() && self.can_campaign() {
+            // A campaign that cannot start is repeated after the election timeout.
+            let _ = self.raw.campaign();
+            self.seed_timeout();
+        }
+    }
+
+    /// Steps down, or ends the leader's lease so that this node grants votes at once.
+    pub(super) fn forget_leader(&mut self) {
+        let term = self.term();
+        self.raw.raft.become_follower(term, INVALID_ID);
+        self.seed_timeout();
+    }
+
+    pub(super) fn step(&mut self, message: Message) {
+        // The only error is a response from a node that is no longer a voter.
+        let _ = self.raw.step(message);
+        self.seed_timeout();
+    }
+
+    /// Takes committed entries or a snapshot that the node fetched as an observer. Committed data
+    /// is valid in every term, so it is accepted even if this node's term is higher.
+    pub(super) fn step_fetched(&mut self, mut message: Message) {
+        if !self.is_leader() {
+            message.term = message.term.max(self.term());
+            let count = self.raw.raft.msgs.len();
+            self.step(message);
+            self.raw.raft.msgs.truncate(count);
+        }
+    }
+
+    /// Appends an entry on the leader and returns its index.
+    pub(super) fn propose(&mut self, term: u64, entry: &[u8]) -> Result<u64, QuorumError> {
+        if self.active_term() != Some(term) {
+            return Err(QuorumError::NotLeader);
+        }
+        let result = self.raw.propose(Vec::new(), entry.to_vec());
+        result.map_err(|_| QuorumError::NotLeader)?;
+        Ok(self.last_index())
+    }
+
+    /// Appends a membership that adds or removes at most one voter, and returns its index.
+    pub(super) fn propose_membership(&mut self, next: &Membership) -> Result<u64, QuorumError> {
+        if !self.is_leader() || self.raw.raft.has_pending_conf() {
+            return Err(QuorumError::NotLeader);
+        }
+        // The entry type makes `raft` serialize the changes. `apply_membership` derives the change.
+        let result = self
+            .raw
+            .propose_conf_change(next.encode(), ConfChange::default());
+        result.map_err(|_| QuorumError::NotLeader)?;
+        Ok(self.last_index())
+    }
+
+    pub(super) fn apply_membership(&mut self, next: Membership) -> Result<(), String> {
+        let only_in = |a: &Membership, b: &Membership, kind: ConfChangeType| -> Vec<_> {
+            let ids = a.voters.iter().map(|voter| (voter.raft_id, kind));
+            ids.filter(|(id, _)| !b.contains(*id)).collect()
+        };
+        let added = only_in(&next, &self.membership, ConfChangeType::AddNode);
+        let removed = only_in(&self.membership, &next, ConfChangeType::RemoveNode);
+        for (id, kind) in added.into_iter().chain(removed) {
+            let mut change = ConfChange::default();
+            change.set_change_type(kind);
+            change.node_id = id;
+            let result = self.raw.apply_conf_change(&change);
+            result.map_err(|error| error.to_string())?;
+        }
+        self.membership = next;
+        if !self.is_voter() && self.raw.raft.state != StateRole::Follower {
+            self.forget_leader();
+        }
+        Ok(())
+    }
+
+    /// Moves the next `Ready` into the store, and returns the work that need not wait for the disk.
+    pub(super) fn next_work(&mut self) -> Option<Work> {
+        // A bootstrap can still be abandoned, so the application does not see its snapshot yet.
+        let has_log = self.has_log();
+        let mut work = Work {
+            messages: Vec::new(),
+            snapshot: self.initial.take_if(|_| has_log),
+            committed: Vec::new(),
+        };
+        if !self.raw.has_ready() {
+            return work.snapshot.is_some().then_some(work);
+        }
+        let mut ready = self.raw.ready();
+        let store = self.raw.mut_store();
+        if !ready.snapshot().is_empty() {
+            store.install(ready.snapshot().clone());
+            work.snapshot = Some(ready.snapshot().clone());
+            self.writes.is_appendable = false;
+        }
+        if let Some(first) = ready.entries().first() {
+            let index = self.writes.first_changed_index.unwrap_or(u64::MAX);
+            self.writes.first_changed_index = Some(index.min(first.index));
+        }
+        assert!(store.append(ready.take_entries()), "the log has no gaps");
+        if let Some(hard_state) = ready.hs() {
+            store.hard_state = hard_state.clone();
+        }
+        self.writes.wanted += u64::from(self.keeps_log && ready.must_sync());
+        // A heartbeat response promises nothing. Sending it at once keeps the leader in office
+        // during a slow flush.
+        let (at_once, messages): (Vec<_>, Vec<_>) = ready
+            .take_persisted_messages()
+            .into_iter()
+            .partition(|message| message.get_msg_type() == MessageType::MsgHeartbeatResponse);
+        work.messages = ready.take_messages();
+        work.messages.extend(at_once);
+        work.committed = ready.take_committed_entries();
+        self.held.push_back(Held {
+            write: self.writes.wanted,
+            ready: ready.number(),
+            messages,
+        });
+        self.raw.advance_append_async(ready);
+        Some(work)
+    }
+
+    /// Tells `raft` what is durable and applied, and returns the messages that waited for it.
+    pub(super) fn release(&mut self, applied: u64) -> Vec<Message> {
+        let mut messages = Vec::new();
+        let done = self.writes.done;
+        while let Some(held) = self.held.pop_front_if(|held| held.write <= done) {
+            self.raw.on_persist_ready(held.ready);
+            messages.extend(held.messages);
+        }
+        let log = &self.raw.raft.raft_log;
+        if applied > log.applied && applied <= log.persisted {
+            self.raw.advance_apply_to(applied);
+        }
+        messages
+    }
+
+    /// Replaces the applied entries with a snapshot of the application's `state`.
+    pub(super) fn trim(&mut self, state: &[u8], kept_weight: u64) {
+        let log = &self.raw.raft.raft_log;
+        let term = log.term(log.applied).expect("the applied entry is stored");
+        let position = (log.applied, term);
+        let snapshot = codec::build_snapshot(position, &self.membership, state, self.id());
+        self.raw.mut_store().trim(snapshot, kept_weight);
+        self.writes.is_appendable = false;
+        self.writes.is_due = self.keeps_log;
+    }
+
+    /// Starts to store the log, and returns the number of a write that makes all of it durable.
+    pub(super) fn keep_log(&mut self) -> u64 {
+        self.keeps_log = true;
+        self.writes.wanted += 1;
+        self.writes.wanted
+    }
+
+    /// Schedules a write of the commit index, so that a restart applies the log without a leader.
+    pub(super) fn save_commit_index(&mut self) {
+        let commit = self.raw.store().hard_state.commit;
+        self.writes.is_due |= self.writes.wanted > 0 && commit > self.writes.commit_index;
+    }
+
+    pub(super) fn wants_write(&self) -> bool {
+        self.writes.is_due || self.writes.wanted > self.writes.done
+    }
+
+    /// The next frame to write, and the value of `writes.done` after it is durable.
+    pub(super) fn next_frame(&mut self, options: &QuorumOptions) -> Option<(Frame, u64)> {
+        if !self.wants_write() {
+            return None;
+        }
+        let store = self.raw.store();
+        let index = self.writes.first_changed_index.take();
+        let frame = match self.writes.is_appendable {
+            true => Frame::update(store, index.unwrap_or(store.last() + 1)),
+            false => Frame::first(options, self.id(), store),
+        };
+        self.writes.commit_index = store.hard_state.commit;
+        self.writes.is_appendable = true;
+        self.writes.is_due = false;
+        Some((frame, self.writes.wanted))
+    }
+}
