@@ -109,6 +109,18 @@ pub(super) async fn advance(log: &Rc<LogInner>) -> Result<(), LogError> {
     made.inspect_err(|error| log.directory.fail(error))
 }
 
+/// Writes the log's state to both slots, and allows gaps below `end` in them.
+pub(super) async fn promise_gaps(log: &Rc<LogInner>, end: Offset) -> Result<(), LogError> {
+    // A truncation in between would lower what the first slot has.
+    let _turn = log.replication.rewinding.acquire(1).await;
+    let own = &log.checkpoint;
+    own.wanted_gaps_end.update(|wanted| wanted.max(end));
+    advance(log).await?;
+    advance(log).await?;
+    own.promised_gaps_end.set(own.wanted_gaps_end.get());
+    Ok(())
+}
+
 /// A log's checkpoint file. It is locked while the log is open.
 pub(super) struct CheckpointFile {
     file: RefCell<Option<File>>,
@@ -129,10 +141,12 @@ pub(super) struct CheckpointFile {
     wanted_start: Cell<Offset>,
     /// What the newest durable checkpoint promises; the writer keeps it.
     unflushed_bytes_max: Cell<u64>,
-    /// See [`RecoveryCheckpoint::gaps_end`].
+    /// See [`RecoveryCheckpoint::gaps_end`]. Checkpoints record it up to the log's end.
     gaps_end: Cell<Offset>,
-    /// The end of the last cleaned segment. The next checkpoint raises `gaps_end` to it.
-    cleaned_end: Cell<Offset>,
+    /// What checkpoints record beyond the log's end, for gaps that a follower is about to append.
+    wanted_gaps_end: Cell<Offset>,
+    /// How much of that both slots have.
+    promised_gaps_end: Cell<Offset>,
     /// Bytes of the log (since it was opened) behind the recovery point.
     covered_bytes: Cell<u64>,
     is_wanted: Cell<bool>,
@@ -165,7 +179,8 @@ impl CheckpointFile {
             log_start_offset: Cell::new(0),
             segment_base_offset: Cell::new(0),
             older_segment_base_offset: Cell::new(0),
-            cleaned_end: Cell::new(0),
+            wanted_gaps_end: Cell::new(0),
+            promised_gaps_end: Cell::new(0),
             wanted_start: Cell::new(checkpoint.state.log_start_offset),
             unflushed_bytes_max: Cell::new(checkpoint.unflushed_bytes_max),
             gaps_end: Cell::new(checkpoint.gaps_end),
@@ -207,7 +222,52 @@ impl CheckpointFile {
     /// The log's end goes back to `end`: no start was wanted behind it.
     pub(super) fn truncated_to(&self, end: Offset) {
         self.wanted_start.set(self.wanted_start.get().min(end));
-        self.cleaned_end.update(|known| known.min(end));
+        self.limit_gaps(end);
+    }
+
+    /// Allows no gaps from `end` on.
+    pub(super) fn limit_gaps(&self, end: Offset) {
+        for known in [
+            &self.gaps_end,
+            &self.wanted_gaps_end,
+            &self.promised_gaps_end,
+        ] {
+            known.update(|known| known.min(end));
+        }
+    }
+
+    /// The log is empty, and starts at `offset`.
+    pub(super) fn restarted_at(&self, offset: Offset) {
+        self.wanted_start.set(offset);
+        self.limit_gaps(0);
+    }
+
+    /// Continues in a new file that has only `checkpoint`, of an empty log.
+    pub(super) fn replaced(&self, file: File, checkpoint: &RecoveryCheckpoint) {
+        self.slot_size.set(align_down(file.size() / 2) as usize);
+        self.file.replace(Some(file));
+        self.has_own_blocks.set(true);
+        self.next_slot.set(1);
+        self.index_synced.take();
+        self.segment_base_offset.set(checkpoint.segment_base_offset);
+        self.written(checkpoint);
+    }
+
+    /// Notes a checkpoint that has become durable.
+    fn written(&self, checkpoint: &RecoveryCheckpoint) {
+        self.number.set(checkpoint.number);
+        self.recovery_point.set(checkpoint.state.log_end_offset);
+        self.log_start_offset.set(checkpoint.state.log_start_offset);
+        let older = self
+            .segment_base_offset
+            .replace(checkpoint.segment_base_offset);
+        self.older_segment_base_offset.set(older);
+        self.unflushed_bytes_max.set(checkpoint.unflushed_bytes_max);
+    }
+
+    /// Below it a batch may be appended after a gap.
+    pub(super) fn promised_gaps_end(&self) -> Offset {
+        self.promised_gaps_end.get()
     }
 
     /// Whether nobody needs a segment any more: no reader, and no recovery, which may begin in one
@@ -223,12 +283,12 @@ impl CheckpointFile {
 
     /// Below it a scan accepts that offsets are missing.
     pub(super) fn gaps_end(&self) -> Offset {
-        self.gaps_end.get().max(self.cleaned_end.get())
+        self.gaps_end.get().max(self.wanted_gaps_end.get())
     }
 
     /// Allows gaps below `end`, where the log's cleaned segments end.
     pub(super) fn cleaned_to(&self, end: Offset) {
-        self.cleaned_end.update(|known| known.max(end));
+        self.gaps_end.update(|known| known.max(end));
     }
 
     /// Returns the lowest segment at which recovery may begin, whichever slot it uses.
@@ -358,9 +418,15 @@ fn capture(log: &LogInner) -> (RecoveryCheckpoint, Rc<Segment>, u64) {
         "state and log agree"
     );
     state.raise_log_start(log.checkpoint.wanted_start());
+    // A read of the first record may pass gaps below it in its segment.
+    let first = core.segment_of(state.log_start_offset);
+    let first_base = first.map_or(state.log_start_offset, |first| first.base_offset);
     let gaps_end = match log.checkpoint.gaps_end() {
-        // What is appended from here on has none.
-        end if end > state.log_start_offset => end.min(state.log_end_offset),
+        end if end > first_base => end.min(
+            state
+                .log_end_offset
+                .max(log.checkpoint.wanted_gaps_end.get()),
+        ),
         _ => 0,
     };
     let checkpoint = RecoveryCheckpoint {
@@ -530,15 +596,7 @@ pub(super) async fn write_slot(
         log.directory.check_works()?;
         own.next_slot.set(1 - slot);
     }
-    own.number.set(checkpoint.number);
-    own.recovery_point.set(checkpoint.state.log_end_offset);
-    own.log_start_offset.set(checkpoint.state.log_start_offset);
-    let older = own
-        .segment_base_offset
-        .replace(checkpoint.segment_base_offset);
-    own.older_segment_base_offset.set(older);
-    own.unflushed_bytes_max.set(checkpoint.unflushed_bytes_max);
-    own.gaps_end.set(checkpoint.gaps_end);
+    own.written(checkpoint);
     let mut state = log.state.borrow_mut();
     state.raise_log_start(checkpoint.state.log_start_offset);
     Ok(())

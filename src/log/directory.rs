@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -12,14 +11,12 @@ use super::cold_reads::ColdReads;
 use super::committer::Committer;
 use super::corruption::Corruptions;
 use super::failed_flush::{check_failed_flush, note_failed_flush};
-use super::flush_file::{
-    FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, is_replaceable_flush_file,
-    make_device_flush,
-};
+use super::flush_file::{FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, make_device_flush};
 use super::format::FormatState;
+use super::high_watermarks::{HighWatermarkFile, REPLICATION_CHECKPOINT};
 use super::log::LogInner;
+use super::quarantine::Quarantines;
 use super::reader::AheadData;
-use super::recovery::SMALL_FILE_SIZE_MAX;
 use super::removal::{self, Removals, Target};
 use super::segment::{LOCK_WAIT_MAX, Segment};
 use super::space_budget::{ShardSpace, SpaceBudget};
@@ -35,13 +32,8 @@ use crate::io::{
     BufferFiller, DeviceFlush, Disk, DiskFacts, DiskSpace, FileSystem, Notify, OpenOptions, Permit,
     Reactor, Semaphore, Task, WriteBuffer,
 };
-use crate::log_state::{decode_offsets, encode_offsets};
 use crate::metrics::ShardMetrics;
 use crate::types::{Monotonic, Offset, TopicPartition};
-
-/// Kafka's checkpoint files of a log directory.
-const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
-const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 
 /// Logs that are zeroed ahead at the same time, per directory and shard.
 const ZEROING_LOGS_MAX: usize = 8;
@@ -163,12 +155,8 @@ struct DirectoryInner {
     removals: Removals,
     corruptions: Corruptions,
     format: FormatState,
-}
-
-/// Returns whether a file in a log directory is one that the broker writes again by itself.
-pub(crate) fn is_rewritten_file(name: &str, facts: &DiskFacts) -> bool {
-    is_replaceable_flush_file(name, facts)
-        || [RECOVERY_POINT_CHECKPOINT, LOG_START_CHECKPOINT].contains(&name)
+    high_watermark_file: HighWatermarkFile,
+    quarantines: Quarantines,
 }
 
 impl LogDirectory {
@@ -228,9 +216,14 @@ impl LogDirectory {
                 removals: Removals::default(),
                 corruptions: Corruptions::default(),
                 format: FormatState::default(),
+                high_watermark_file: HighWatermarkFile::default(),
+                quarantines: Quarantines::default(),
                 options,
             }),
         };
+        let high_watermarks = directory.read_offsets(REPLICATION_CHECKPOINT).await;
+        directory.high_watermark_file().load(high_watermarks);
+        directory.find_quarantines().await;
         reactor.spawn(run_writer(directory.clone())).detach();
         reactor.spawn(Committer::run(directory.clone())).detach();
         reactor.spawn(checkpoint::run(directory.clone())).detach();
@@ -258,6 +251,14 @@ impl LogDirectory {
 
     pub(super) fn format_state(&self) -> &FormatState {
         &self.inner.format
+    }
+
+    pub(super) fn high_watermark_file(&self) -> &HighWatermarkFile {
+        &self.inner.high_watermark_file
+    }
+
+    pub(super) fn quarantines(&self) -> &Quarantines {
+        &self.inner.quarantines
     }
 
     pub(super) fn metrics(&self) -> &ShardMetrics {
@@ -325,52 +326,6 @@ impl LogDirectory {
         let mut entries = self.inner.stopped.borrow().clone();
         entries.extend(self.logs().iter().map(|log| checkpoint_entry(&log.inner)));
         entries
-    }
-
-    /// Writes `recovery-point-offset-checkpoint` and `log-start-offset-checkpoint`, if the
-    /// directory is still there.
-    pub async fn write_checkpoints(&self, entries: &[CheckpointEntry]) -> Result<(), LogError> {
-        self.current_space(self.disk()).await?;
-        let recovery_points = entries.iter().map(|e| (&e.partition, e.recovery_point));
-        let log_starts = entries
-            .iter()
-            .filter(|entry| entry.log_start_offset > 0)
-            .map(|entry| (&entry.partition, entry.log_start_offset))
-            .collect::<Vec<_>>();
-        for (name, text) in [
-            (RECOVERY_POINT_CHECKPOINT, encode_offsets(recovery_points)),
-            (LOG_START_CHECKPOINT, encode_offsets(log_starts.into_iter())),
-        ] {
-            self.replace_file(name, text).await?;
-        }
-        Ok(())
-    }
-
-    /// Replaces a small file of the directory; durable when it returns.
-    pub async fn replace_file(&self, name: &str, text: String) -> Result<(), LogError> {
-        let path = self.path().join(name);
-        let written = self.disk().write_file(&path, text.into_bytes()).await;
-        let written = written.map_err(|error| LogError::replacing(&path, error));
-        written.inspect_err(|error| self.fail_if_flush(error))
-    }
-
-    /// What the checkpoint files say of each log: its start and its recovery point. One that cannot
-    /// be read says nothing.
-    pub async fn read_checkpoints(&self) -> BTreeMap<TopicPartition, Range<Offset>> {
-        let log_starts = self.read_offsets(LOG_START_CHECKPOINT).await;
-        let recovery_points = self.read_offsets(RECOVERY_POINT_CHECKPOINT).await;
-        let logs = recovery_points.into_iter().map(|(partition, end)| {
-            let start = log_starts.get(&partition).copied().unwrap_or(0);
-            (partition, start..end)
-        });
-        logs.collect()
-    }
-
-    async fn read_offsets(&self, name: &str) -> BTreeMap<TopicPartition, Offset> {
-        let path = self.path().join(name);
-        let read = self.disk().read_file(&path, SMALL_FILE_SIZE_MAX).await;
-        let text = read.unwrap_or_default();
-        decode_offsets(&String::from_utf8_lossy(&text)).unwrap_or_default()
     }
 
     /// Clean stop of all logs (see [`Log::stop`]), several at a time, and of what this directory
@@ -495,11 +450,16 @@ impl LogDirectory {
         }
     }
 
+    /// Forgets a stopped log, which is being opened again or has left the directory.
+    pub(super) fn forget_stopped(&self, partition: &TopicPartition) {
+        let mut stopped = self.inner.stopped.borrow_mut();
+        stopped.retain(|entry| entry.partition != *partition);
+        self.high_watermark_file().take(partition);
+    }
+
     pub(super) fn register(&self, log: &Rc<LogInner>) {
-        self.inner
-            .stopped
-            .borrow_mut()
-            .retain(|entry| entry.partition != log.partition);
+        self.high_watermark_file().opened(log);
+        self.forget_stopped(&log.partition);
         let before = self
             .inner
             .logs
@@ -512,6 +472,7 @@ impl LogDirectory {
     /// The directory's checkpoint files go on naming a log that was stopped.
     pub(super) fn keep_entry(&self, log: &LogInner) {
         self.inner.stopped.borrow_mut().push(checkpoint_entry(log));
+        self.high_watermark_file().stopped(log);
     }
 
     pub(super) fn forget(&self, log: &LogInner) {

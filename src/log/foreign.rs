@@ -1,6 +1,7 @@
 //! Entries that tools and storage systems leave in a log directory.
 
 use super::DELETED_SUFFIX;
+use super::quarantine::QUARANTINE_SUFFIX;
 
 /// Names without a leading dot.
 const FOREIGN_NAMES: [&str; 20] = [
@@ -48,7 +49,7 @@ pub(crate) fn is_foreign_entry(name: &str) -> bool {
         return true;
     }
     let is_partition = name.rsplit_once('-').is_some_and(|(_, end)| is_number(end));
-    let suffixes = [DELETED_SUFFIX, "-stray", "-future"];
+    let suffixes = [DELETED_SUFFIX, QUARANTINE_SUFFIX, "-stray", "-future"];
     !is_partition && !suffixes.iter().any(|suffix| name.ends_with(suffix))
 }
 

@@ -13,6 +13,11 @@ impl Opening<'_> {
         &mut self,
         mut entries: Vec<DirEntry>,
     ) -> Result<(), LogError> {
+        let mut names = entries.iter().filter_map(|it| parse_segment_name(&it.name));
+        if let Some((offset, _)) = names.find(|(_, kind)| *kind == extension::RESTART) {
+            self.restart = Some(offset);
+            return Ok(());
+        }
         if cleaner::finish_swaps(self.directory, &self.path, &entries).await? {
             let listed = self.directory.disk().list_dir(&self.path).await;
             entries = listed.map_err(|error| LogError::io(&self.path, error))?;

@@ -11,6 +11,7 @@ use super::cleaner::CleanerState;
 use super::committer::FlushPhase;
 use super::open_error::OpenError;
 use super::reader::{ReadAhead, Turn};
+use super::replication::ReplicationState;
 use super::segment::Segment;
 use super::spare::Spare;
 use super::tail::Tail;
@@ -95,6 +96,7 @@ pub(super) struct LogInner {
     /// The file for the next segment, at most one.
     pub(super) spare: RefCell<Option<Spare>>,
     pub(super) cleaner: CleanerState,
+    pub(super) replication: ReplicationState,
 }
 
 /// What changes with every append and every write.
@@ -217,6 +219,7 @@ impl LogInner {
             read_ahead: RefCell::default(),
             spare: RefCell::default(),
             cleaner: CleanerState::default(),
+            replication: ReplicationState::default(),
         })
     }
 
@@ -277,6 +280,33 @@ impl LogInner {
             }
             progressed.await;
         }
+    }
+
+    /// Adds a batch to the active segment, which has room for it and its offsets.
+    pub(super) fn push(self: &Rc<LogInner>, batch: BatchToAppend) {
+        assert!(
+            batch.last_offset >= batch.base_offset,
+            "a batch has records"
+        );
+        let mut core = self.core.borrow_mut();
+        let active = Rc::clone(core.active());
+        let (position, size) = (active.size.get(), batch.size() as u64);
+        let index = active.loaded_index().expect("the active index is loaded");
+        index.borrow_mut().add_batch(
+            batch.last_offset,
+            batch.max_timestamp,
+            position,
+            size,
+            self.config.borrow().index_interval_bytes,
+        );
+        active.size.set(position + size);
+        active.end_offset.set(batch.last_offset + 1);
+        core.tail.push(batch, active, position);
+        core.appended_bytes += size;
+        drop(core);
+        self.directory.unwritten().appended(size);
+        self.directory.space().charge(size);
+        self.directory.mark_dirty(self);
     }
 
     /// Flushes everything that is appended now and waits for it.
@@ -359,35 +389,13 @@ impl Log {
             "{} is being truncated",
             inner.partition
         );
-        let mut core = inner.core.borrow_mut();
-        let active = Rc::clone(core.active());
         assert_eq!(
             batch.base_offset,
-            active.end_offset.get(),
+            inner.core.borrow().active().end_offset.get(),
             "a batch continues the log {}",
             inner.partition
         );
-        assert!(
-            batch.last_offset >= batch.base_offset,
-            "a batch has records"
-        );
-        let (position, size) = (active.size.get(), batch.size() as u64);
-        let index = active.loaded_index().expect("the active index is loaded");
-        index.borrow_mut().add_batch(
-            batch.last_offset,
-            batch.max_timestamp,
-            position,
-            size,
-            inner.config.borrow().index_interval_bytes,
-        );
-        active.size.set(position + size);
-        active.end_offset.set(batch.last_offset + 1);
-        core.tail.push(batch, active, position);
-        core.appended_bytes += size;
-        drop(core);
-        inner.directory.unwritten().appended(size);
-        inner.directory.space().charge(size);
-        inner.directory.mark_dirty(inner);
+        inner.push(batch);
     }
 
     /// Whether [`Log::append`] appends: the log is not closed, its directory has not failed. While
@@ -587,8 +595,8 @@ impl Log {
     /// Takes back the batch that contains `offset` and all behind it; gives the log's new end,
     /// which is durable. [`LogError::OffsetOutOfRange`] below the log's start.
     ///
-    /// Nothing may be appended until it returns. Readers get what is before the cut. The producers
-    /// are those of the newest snapshot and of what is behind it.
+    /// Nothing may be appended until it returns. Readers get what is before the cut. Retries of
+    /// the batches before the cut are still recognized.
     pub async fn truncate_to(&self, offset: Offset) -> Result<Offset, LogError> {
         super::truncation::truncate_to(&self.inner, offset).await
     }

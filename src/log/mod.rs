@@ -20,7 +20,8 @@
 //! | how is it compacted? | `cleaner` (11), `format` |
 //! | which file does a segment take over, and what is old in it? | `spare`, `written_mark` (7) |
 //! | what if Kafka wrote it? | `adoption` |
-//! | how is its end taken back? | `truncation` (7) |
+//! | how is its end taken back? | `truncation` (7), `cut_search`, `restart` |
+//! | how does a follower use it? | `replication`, `high_watermarks`, `quarantine` |
 //! | a torn end, or corruption? | `remainder`, `judgement` (8) |
 //! | is what is read what was written? | `continuity`, `corruption`, `verification` |
 //! | what does the disk owe? | `unwritten`, `cold_reads` |
@@ -39,6 +40,7 @@ mod config;
 mod continuity;
 mod corruption;
 mod cut;
+mod cut_search;
 mod directory;
 mod error;
 mod failed_flush;
@@ -47,6 +49,7 @@ mod flush_file;
 mod foreign;
 mod format;
 mod hardening;
+mod high_watermarks;
 mod index_files;
 mod inventory;
 mod judgement;
@@ -57,7 +60,9 @@ mod landmark;
 )]
 mod log;
 mod lower_layer;
+mod offset_files;
 mod open_error;
+mod quarantine;
 mod read_types;
 mod reader;
 mod recovery;
@@ -65,6 +70,8 @@ mod recovery_start;
 mod remainder;
 mod removal;
 mod replay;
+mod replication;
+mod restart;
 mod retention;
 mod roll;
 mod sealed_index;
@@ -100,16 +107,17 @@ pub(crate) use cleaner::{
     SWAPPED_FILES,
 };
 pub use config::LogConfig;
-pub(crate) use directory::is_rewritten_file;
 pub use directory::{CheckpointEntry, DirectoryOptions, LogDirectory};
 pub use error::{LogError, may_be_of_flush};
 pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
 pub use fault::{DirectoryFault, DirectoryState, FlushFault};
 pub(crate) use foreign::is_foreign_entry;
+pub(crate) use high_watermarks::ReplicationOffsets;
 pub use judgement::Judgement;
 pub use landmark::{DamageReport, Landmark, Landmarks};
 pub use log::{Log, OpenLog, RecoveryReport};
 pub(crate) use lower_layer::move_by_entry;
+pub(crate) use offset_files::is_rewritten_file;
 pub(crate) use open_error::OpenError;
 pub use read_types::{ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset};
 pub use reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
@@ -117,6 +125,7 @@ pub use recovery::PARTITION_METADATA;
 pub(crate) use remainder::end_of_nonzero;
 pub use remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
 pub use replay::{ScanStop, discontinuity, replay_batch};
+pub(crate) use replication::ReplicateError;
 pub use segment::{extension, parse_segment_name, segment_path};
 pub(crate) use space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, default_reserve};
 pub(crate) use space_monitor::RESERVE_FILE;

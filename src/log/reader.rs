@@ -81,7 +81,8 @@ pub(super) fn read(
         return Ok(empty);
     }
     let core = log.core.borrow();
-    if core.tail.contains(request.offset) {
+    // The offset may be in a gap before the first batch of the tail.
+    if core.tail.contains(request.offset) || request.offset >= core.written_end {
         return Ok(ReadOutcome::Batches(
             core.tail.read(request, taken_size_max),
         ));
@@ -161,13 +162,15 @@ pub(super) async fn read_cold(
         match found {
             Ok(Some(batches)) => return Ok(batches),
             // The segment was deleted or replaced since it was found: look again.
-            Ok(None) | Err(LogError::Io { .. }) if segment.is_dropped.get() => {
+            Ok(None) | Err(LogError::Io { .. } | LogError::Corrupt { .. })
+                if segment.is_dropped.get() =>
+            {
                 search_from = request.offset;
                 continue;
             }
             Ok(None) => {}
             Err(error) => {
-                log.directory.note_corruption(&error);
+                log.note_corruption(&error);
                 return Err(error);
             }
         }
@@ -253,8 +256,7 @@ pub(super) async fn read_segment(
             "no batch at byte {} matches its index entry",
             first.position
         );
-        log.directory
-            .note_corruption(&LogError::corrupt(&path, first.position, fault));
+        log.note_corruption(&LogError::corrupt(&path, first.position, fault));
     }
     found
 }
@@ -519,8 +521,17 @@ fn remember(log: &LogInner, segment: &Segment, file: &File, next_offset: Offset,
 
 /// The segment's file; sealed ones are opened when they are read.
 async fn open(log: &LogInner, segment: &Rc<Segment>) -> Result<File, LogError> {
-    if let Some(file) = segment.open_file() {
-        return Ok(file);
+    loop {
+        let changed = segment.changed.notified();
+        if let Some(file) = segment.open_file() {
+            return Ok(file);
+        }
+        // A truncation may still replace the file of the segment that it cuts.
+        if !log.is_truncating.get() || segment.is_sealed.get() || segment.is_dropped.get() {
+            break;
+        }
+        log.directory.check_works()?;
+        changed.await;
     }
     let _names = log.names.acquire(1).await;
     log.check_readable()?;

@@ -14,7 +14,7 @@ use super::index_files::IndexFiles;
 use super::judgement::Judgement;
 use super::log::{Core, LogInner};
 use super::open_error::OpenError;
-use super::recovery_start::Start;
+use super::recovery_start::{OpenCheckpoint, Start};
 use super::remainder::Remainder;
 use super::removal::Target;
 use super::replay::{ScanStop, SegmentScan};
@@ -22,7 +22,7 @@ use super::segment::{Segment, align_down, align_up, extension, parse_segment_nam
 use super::segment_index::SegmentIndex;
 use super::{
     BrokenRule, DamageReport, Landmark, Log, LogDirectory, LogError, OpenLog, RecoveryReport,
-    cleaner, retention, roll, written_mark, zero_ahead,
+    cleaner, restart, retention, roll, written_mark, zero_ahead,
 };
 use crate::io::{File, IoClass};
 use crate::log_state::{
@@ -50,6 +50,8 @@ pub(super) struct Opening<'a> {
     pub(super) manifests: BTreeMap<Offset, Option<SegmentManifest>>,
     /// Files that were put out of use, with their sizes.
     pub(super) leftovers: Vec<(PathBuf, u64)>,
+    /// The offset of a restart that a crash interrupted.
+    pub(super) restart: Option<Offset>,
     /// Something on disk was changed or has to be: the checkpoint is written anew.
     pub(super) is_changed: bool,
 }
@@ -61,10 +63,7 @@ pub(super) async fn open(
 ) -> Result<(Log, RecoveryReport), OpenError> {
     let mut opening = Opening::new(directory, &options);
     directory.check_takes(&opening.path).await?;
-    // The lock comes before anything is read that the log writes, names too: rule 4.
-    let checkpoint = opening.open_checkpoint().await?;
-    opening.prepare_directory().await?;
-    let (file, newest) = match checkpoint {
+    let (file, newest) = match opening.lock_and_list().await? {
         Some((file, newest)) => (Some(file), newest),
         None => (None, None),
     };
@@ -99,7 +98,8 @@ pub(super) async fn open(
     };
     // Only now: without a checkpoint, nothing else records that the log may have gaps.
     opening.remove_manifests(&unused_manifests).await?;
-    checkpoint_file.cleaned_to(opening.cleaned_end().min(state.log_end_offset));
+    checkpoint_file.cleaned_to(opening.cleaned_end());
+    checkpoint_file.limit_gaps(state.log_end_offset);
     opening.drop_snapshots(&core.segments);
     let (is_changed, report, path) = (opening.is_changed, opening.report, opening.path);
     if report.dropped_bytes > 0 {
@@ -168,7 +168,22 @@ impl<'a> Opening<'a> {
             snapshots: Vec::new(),
             manifests: BTreeMap::new(),
             leftovers: Vec::new(),
+            restart: None,
             is_changed: false,
+        }
+    }
+
+    /// Opens the checkpoint and takes the inventory, after completing an interrupted restart.
+    async fn lock_and_list(&mut self) -> Result<Option<OpenCheckpoint>, LogError> {
+        loop {
+            // The lock comes before anything is read that the log writes, names too: rule 4.
+            let checkpoint = self.open_checkpoint().await?;
+            self.prepare_directory().await?;
+            let Some(offset) = self.restart.take() else {
+                return Ok(checkpoint);
+            };
+            let empty = restart::empty_checkpoint(offset, &self.options.config);
+            restart::complete(self.directory, &self.path, &empty).await?;
         }
     }
 

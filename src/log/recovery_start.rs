@@ -15,6 +15,9 @@ use crate::types::Offset;
 /// Both slots of a checkpoint file are read in one go up to this size of the file: nearly always.
 const READ_TOGETHER_MAX: u64 = 1 << 20;
 
+/// A locked checkpoint file, and the newest checkpoint in it with its slot.
+pub(super) type OpenCheckpoint = (File, Option<(RecoveryCheckpoint, usize)>);
+
 /// Where the scan starts.
 pub(super) struct Start {
     pub(super) checkpoint: RecoveryCheckpoint,
@@ -39,9 +42,7 @@ async fn read_slots(file: &File) -> std::io::Result<FoundCheckpoints> {
 
 impl Opening<'_> {
     /// The checkpoint file, locked, and the newest checkpoint in it.
-    pub(super) async fn open_checkpoint(
-        &mut self,
-    ) -> Result<Option<(File, Option<(RecoveryCheckpoint, usize)>)>, LogError> {
+    pub(super) async fn open_checkpoint(&mut self) -> Result<Option<OpenCheckpoint>, LogError> {
         let path = self.path.join(CHECKPOINT_FILE);
         let file = match self
             .directory

@@ -63,7 +63,8 @@ pub(super) async fn apply(
         return Ok(false);
     };
     log.check_open()?;
-    if log.is_truncating.get() || *end > log.state.borrow().log_end_offset {
+    if log.is_truncating.get() || last.is_dropped.get() || *end > log.state.borrow().log_end_offset
+    {
         return Ok(false);
     }
     let active = Rc::clone(log.core.borrow().active());
@@ -175,18 +176,12 @@ fn latest_time(
 /// See [`Log::raise_log_start`](super::Log::raise_log_start).
 pub(super) async fn raise_log_start(log: &Rc<LogInner>, offset: Offset) -> Result<bool, LogError> {
     log.check_open()?;
-    {
+    let offset = offset.min(log.state.borrow().log_end_offset);
+    if log.directory.breaks(BrokenRule::DropsAheadOfTheStart) {
         let mut state = log.state.borrow_mut();
-        assert!(
-            offset <= state.log_end_offset,
-            "{}: the start cannot move to {offset}, behind the end",
-            log.partition
-        );
-        if log.directory.breaks(BrokenRule::DropsAheadOfTheStart) {
-            let moved = offset > state.log_start_offset;
-            state.raise_log_start(offset);
-            return Ok(moved);
-        }
+        let moved = offset > state.log_start_offset;
+        state.raise_log_start(offset);
+        return Ok(moved);
     }
     let moved = log.checkpoint.want_start(offset);
     // Somebody else may be moving it, and not be done.
@@ -203,6 +198,10 @@ pub(super) async fn drop_old_segments(
 ) -> Result<usize, LogError> {
     let _names = log.names.acquire(1).await;
     log.check_open()?;
+    if log.is_truncating.get() {
+        // The truncation may read these segments, and point its checkpoint at them.
+        return Ok(0);
+    }
     let dropped = take_out(log, below);
     let delay = log.config.borrow().file_delete_delay;
     let renamed = rename_files(&log.directory, &log.path, &dropped).await;

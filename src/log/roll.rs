@@ -15,7 +15,7 @@ use crate::metrics::Counter;
 use crate::types::Timestamp;
 
 /// Largest last offset less base offset of a segment: index entries hold it in 32 bits.
-const RELATIVE_OFFSET_MAX: i64 = i32::MAX as i64;
+pub(super) const RELATIVE_OFFSET_MAX: i64 = i32::MAX as i64;
 
 /// Rolls when the next batch does not belong into the active segment any more (Kafka's
 /// `LogSegment.shouldRoll`).
@@ -33,7 +33,7 @@ fn should_roll(log: &LogInner, active: &Segment, plan: &AppendPlan, now: Timesta
     let index = active.loaded_index().expect("the active index is loaded");
     let index = index.borrow();
     let waited_ms = if index.first_timestamp > NO_TIMESTAMP {
-        plan.max_timestamp - index.first_timestamp
+        plan.max_timestamp.saturating_sub(index.first_timestamp)
     } else {
         now - active.created_at.get()
     };

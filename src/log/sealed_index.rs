@@ -35,7 +35,7 @@ pub(super) async fn load(log: &LogInner, segment: &Rc<Segment>) -> Result<Shared
     if let Some((extension, fault)) = fault {
         match make_anew(log, segment, extension, fault).await {
             // The segment is damaged too: what there is leads to what is whole.
-            Err(error @ LogError::Corrupt { .. }) => log.directory.note_corruption(&error),
+            Err(error @ LogError::Corrupt { .. }) => log.note_corruption(&error),
             made => return made,
         }
     }
@@ -127,8 +127,7 @@ pub(super) async fn make_anew(
 ) -> Result<SharedIndex, LogError> {
     let path = segment_path(&log.path, segment.base_offset, extension);
     let fault = format!("{fault}; rebuilding both indexes from the segment");
-    log.directory
-        .note_corruption(&LogError::corrupt(&path, 0, fault));
+    log.note_corruption(&LogError::corrupt(&path, 0, fault));
     let index = scan(log, segment).await?;
     let files = IndexFiles::of(&index);
     let _names = log.names.acquire(1).await;

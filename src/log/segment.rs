@@ -27,6 +27,8 @@ pub mod extension {
     pub const SNAPSHOT: &str = "snapshot";
     /// Only cleaned segments have one.
     pub(crate) const MANIFEST: &str = "manifest";
+    /// Commits a restart of the log at this offset, until it is complete.
+    pub(crate) const RESTART: &str = "restart";
     /// Added to the name of a file that is out of use and about to be removed.
     pub const DELETED: &str = "deleted";
 }
@@ -186,11 +188,16 @@ impl Segment {
 
     /// Makes a segment found on disk the one that takes the next batches.
     pub(super) fn activate(&self, file: File, index: SegmentIndex, now: Timestamp) {
+        self.reopen(index, now);
+        self.file.replace(Some(file));
+    }
+
+    /// As [`Segment::activate`], before the file is ready.
+    pub(super) fn reopen(&self, index: SegmentIndex, now: Timestamp) {
         self.is_sealed.set(false);
         self.created_at.set(now);
         self.modified_at.set(now);
         self.index.replace(Some(Rc::new(RefCell::new(index))));
-        self.file.replace(Some(file));
     }
 
     /// The index of a segment that has it in memory, as the active one always does.

@@ -148,6 +148,23 @@ impl SegmentIndex {
         })
     }
 
+    /// Returns the index from which a replay continues at `position`, which has an offset entry.
+    pub(super) fn up_to(&self, position: u64) -> SegmentIndex {
+        let mut index = SegmentIndex::new(self.base_offset);
+        let offsets = self.offsets.iter().copied();
+        index.offsets = offsets
+            .take_while(|it| u64::from(it.position) <= position)
+            .collect();
+        let last = index.offsets.last().map_or(0, |it| it.relative_offset);
+        let times = self.times.iter().copied();
+        index.times = times.take_while(|it| it.relative_offset <= last).collect();
+        if let Some(latest) = index.last_time_that(|_| true) {
+            (index.max_timestamp, index.max_timestamp_offset) = (latest.timestamp, latest.offset);
+        }
+        index.first_timestamp = self.first_timestamp;
+        index
+    }
+
     /// The segment takes no more batches: the time index ends with the largest timestamp.
     pub(super) fn seal(&mut self) {
         self.add_time_entry();

@@ -72,7 +72,15 @@ pub(super) async fn offer(log: &Rc<LogInner>, segment: &Segment) -> Option<PathB
         }
     }
     // The log may have been closed, or have got another one.
-    if !is_wanted(log, size) {
+    // A restart may have lowered its offsets below those in the file.
+    let is_old = log
+        .core
+        .borrow()
+        .segments
+        .range(..segment.end_offset.get())
+        .next()
+        .is_none();
+    if !is_wanted(log, size) || !is_old || log.is_truncating.get() {
         return None;
     }
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);

@@ -20,6 +20,7 @@ pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(super) async fn stop(log: &Rc<LogInner>) -> Result<(), LogError> {
     log.check_open()?;
     log.is_closed.set(true);
+    drop(log.replication.rewinding.acquire(1).await);
     log.flush_all().await?;
     end_rolls(log).await?;
     let sealing = log.sealing.acquire(1).await;
@@ -94,6 +95,7 @@ async fn close(log: &Rc<LogInner>) {
 pub(super) async fn delete(log: &Rc<LogInner>) -> Result<(), LogError> {
     log.check_readable()?;
     log.is_closed.set(true);
+    drop(log.replication.rewinding.acquire(1).await);
     if log.flush_phase.get() != FlushPhase::Idle {
         log.directory.reached(Landmark::DeletionDuringFlush);
     }
@@ -119,6 +121,7 @@ async fn put_aside(
     partition: &TopicPartition,
     segments: Vec<Rc<Segment>>,
 ) -> Result<(), LogError> {
+    directory.forget_stopped(partition);
     let name = partition.to_string();
     let path = directory.path().join(&name);
     let aside = directory.path_aside(&name, DELETED_SUFFIX);

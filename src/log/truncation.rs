@@ -7,23 +7,19 @@
 //! leaves the log as it was, or a part of it that is not shorter than was asked for.
 //!
 //! # Non-obvious
-//! - The producers are those of the newest snapshot before the cut and of the batches behind it, as
-//!   with Kafka. A snapshot knows only the last batch of each producer, so that a retry of an older
-//!   one may not be recognised.
 //! - Readers that have a segment open which is cut end before it is touched.
 
-use std::path::Path;
 use std::rc::Rc;
 
 use super::committer::FlushPhase;
 use super::cut::{cut_file, remove_files};
+use super::cut_search::find_cut;
 use super::log::LogInner;
-use super::replay::SegmentScan;
-use super::segment::{Segment, align_down, extension, parse_segment_name, segment_path};
+use super::segment::{Segment, extension, parse_segment_name, segment_path};
 use super::segment_index::SegmentIndex;
 use super::{BrokenRule, LogError, checkpoint, roll, stop, zero_ahead, zero_copy};
-use crate::io::{File, IoClass, OpenOptions, WRITE_UNIT};
-use crate::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
+use crate::io::{File, IoClass, Permit, WRITE_UNIT};
+use crate::log_state::LogState;
 use crate::types::Offset;
 
 /// The extension of a copy that is not complete yet. Recovery removes files that end in `deleted`.
@@ -33,39 +29,49 @@ const COPY_EXTENSION: &str = "copy.deleted";
 const COPY_SIZE: u64 = 1 << 20;
 
 /// Where a log is cut, and what it is then.
-struct Cut {
-    /// The segment in which it is: at most all of it goes, its file stays.
-    segment: Rc<Segment>,
-    position: u64,
-    state: LogState,
-    index: SegmentIndex,
+pub(super) struct Cut {
+    /// The segment in which it is, with its remaining size: at most all of it goes, its file stays.
+    pub(super) segment: Rc<Segment>,
+    pub(super) state: LogState,
+    pub(super) index: SegmentIndex,
     /// Bytes of the unit in which the cut is, before it.
-    partial_unit: Vec<u8>,
+    pub(super) partial_unit: Vec<u8>,
+}
+
+/// Keeps the cleaner, checkpoints and seals of a log from running.
+pub(super) struct Paused {
+    _cleaning: Permit,
+    running: Permit,
+    sealing: Permit,
 }
 
 /// See [`Log::truncate_to`](super::Log::truncate_to).
 pub(super) async fn truncate_to(log: &Rc<LogInner>, offset: Offset) -> Result<Offset, LogError> {
+    let _turn = log.replication.rewinding.acquire(1).await;
     log.check_open()?;
-    let log_start_offset = log.checkpoint.wanted_start();
     let end = log.state.borrow().log_end_offset;
     if offset >= end {
         return Ok(end);
     }
-    if offset < log_start_offset {
-        return Err(LogError::OffsetOutOfRange {
-            offset,
-            log_start_offset,
-            end,
-        });
-    }
-    let before = log.is_truncating.replace(true);
-    assert!(!before, "{}: one truncation at a time", log.partition);
+    log.is_truncating.set(true);
     let truncated = truncate(log, offset).await;
-    log.is_truncating.set(false);
-    truncated.inspect_err(|error| log.directory.fail(error))
+    finish(log);
+    truncated.inspect_err(|error| {
+        log.note_corruption(error);
+        log.directory.fail(error);
+    })
 }
 
-async fn truncate(log: &Rc<LogInner>, offset: Offset) -> Result<Offset, LogError> {
+pub(super) fn out_of_range(log: &LogInner, offset: Offset) -> LogError {
+    LogError::OffsetOutOfRange {
+        offset,
+        log_start_offset: log.checkpoint.wanted_start(),
+        end: log.state.borrow().log_end_offset,
+    }
+}
+
+/// Waits until everything appended is durable and nothing else changes the log's files.
+pub(super) async fn pause(log: &Rc<LogInner>) -> Result<Paused, LogError> {
     let _cleaning = log.cleaner.pause().await;
     log.flush_all().await?;
     stop::end_rolls(log).await?;
@@ -73,25 +79,44 @@ async fn truncate(log: &Rc<LogInner>, offset: Offset) -> Result<Offset, LogError
     let sealing = log.sealing.acquire(1).await;
     log.check_open()?;
     settle(log).await?;
+    Ok(Paused {
+        _cleaning,
+        running,
+        sealing,
+    })
+}
+
+/// Ends a truncation or a restart, and wakes the readers that wait for the active segment's file.
+pub(super) fn finish(log: &LogInner) {
+    log.is_truncating.set(false);
+    let active = Rc::clone(log.core.borrow().active());
+    active.changed.notify_all();
+}
+
+async fn truncate(log: &Rc<LogInner>, offset: Offset) -> Result<Offset, LogError> {
+    let paused = pause(log).await?;
+    // Checked only now, because the start may have moved during the wait.
+    if offset < log.checkpoint.wanted_start() {
+        return Err(out_of_range(log, offset));
+    }
     let (lowered, cut) = find_cut(log, offset).await?;
     checkpoint::write_slot(log, &lowered).await?;
     let end = cut.state.log_end_offset;
     log.checkpoint.truncated_to(end);
     tracing::info!(partition = %log.partition, end, "truncating");
-    let (active, position) = (Rc::clone(&cut.segment), cut.position);
-    let (dropped, file, index) = take_back(log, cut);
+    let active = Rc::clone(&cut.segment);
+    let (dropped, file) = take_back(log, cut, active.base_offset);
     for segment in &dropped {
         segment.unread().await;
         zero_copy::revoke(segment).await;
     }
     remove_behind(log, &dropped, end).await?;
-    let file = cut_segment(log, &dropped[0], file, position).await?;
-    let now = log.reactor.wall_clock();
-    active.activate(file, index, now);
-    drop(sealing);
+    let file = cut_segment(log, &dropped[0], file, active.size.get()).await?;
+    active.file.replace(Some(file));
+    drop(paused.sealing);
     roll::write_indexes(log, &active).await?;
     log.checkpoint.indexes_written(&active);
-    drop(running);
+    drop(paused.running);
     checkpoint::make(log).await?;
     Ok(end)
 }
@@ -112,118 +137,30 @@ async fn settle(log: &LogInner) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Replays what is before the cut, from the newest snapshot on; also gives the checkpoint with
-/// which a recovery would do the same.
-async fn find_cut(log: &LogInner, offset: Offset) -> Result<(RecoveryCheckpoint, Cut), LogError> {
-    let segments: Vec<_> = {
-        let core = log.core.borrow();
-        let until = core.segments.range(..=offset);
-        until.map(|(_, segment)| Rc::clone(segment)).collect()
-    };
-    let (from, producers) = newest_snapshot(log, &segments).await?;
-    let base_offset = segments[from].base_offset;
-    let mut state = log.state.borrow().clone();
-    state.producers = producers;
-    state.epochs.truncate_from_end(base_offset);
-    state.log_end_offset = base_offset;
-    let mut lowered = RecoveryCheckpoint {
-        number: log.checkpoint.next_number(),
-        state: state.clone(),
-        gaps_end: log.checkpoint.gaps_end().min(offset),
-        ..SegmentIndex::new(base_offset).checkpoint()
-    };
-    let mut end = None;
-    for segment in &segments[from..] {
-        let path = segment_path(&log.path, segment.base_offset, extension::LOG);
-        let file = open_to_read(log, segment, &path).await?;
-        let scan = SegmentScan::of(log, segment, (&file, &path), offset);
-        let mut index = SegmentIndex::new(segment.base_offset);
-        let first = segment.base_offset;
-        let stop = scan.replay(&mut state, &mut index, 0, 0, first).await?;
-        if !stop.fault.is_empty() {
-            return Err(LogError::corrupt(&path, stop.position, stop.fault));
-        }
-        let unit_start = align_down(stop.position);
-        let size = (stop.position - unit_start) as usize;
-        let read = file.read_at(unit_start, size, IoClass::Background).await;
-        let partial_unit = read.map_err(|error| LogError::io(&path, error))?;
-        end = Some((stop.position, index, partial_unit.to_vec()));
-    }
-    let (position, index, partial_unit) = end.expect("a log has a segment");
-    state.epochs = log.state.borrow().epochs.clone();
-    state.epochs.truncate_from_end(state.log_end_offset);
-    state.log_start_offset = state.log_start_offset.min(state.log_end_offset);
-    lowered.state.log_start_offset = state.log_start_offset;
-    let last = segments.last().expect("a log has a segment");
-    let now = log.directory.reactor().wall_clock();
-    let segment = Segment::sealed(last.base_offset, position, state.log_end_offset, now);
-    segment.was_cut.set(true);
-    let cut = Cut {
-        segment,
-        position,
-        state,
-        index,
-        partial_unit,
-    };
-    Ok((lowered, cut))
-}
-
-/// The newest of the segments that has a snapshot of the producers at its start, or the first one.
-async fn newest_snapshot(
+/// From here on the log ends at the cut, in an active segment that has no file yet. Returns the
+/// segments from `first` on, which readers may still have, and the first one's file if it is open
+/// for writing.
+pub(super) fn take_back(
     log: &LogInner,
-    segments: &[Rc<Segment>],
-) -> Result<(usize, ProducerState), LogError> {
-    for (at, segment) in segments.iter().enumerate().rev() {
-        let path = segment_path(&log.path, segment.base_offset, extension::SNAPSHOT);
-        let disk = log.directory.disk();
-        match disk.read_file(&path, SNAPSHOT_SIZE_MAX).await {
-            Ok(bytes) => {
-                let producers = ProducerState::decode_snapshot(&bytes);
-                let failed = |error| LogError::corrupt(&path, 0, format!("{error}"));
-                return Ok((at, producers.map_err(failed)?));
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            Err(error) => return Err(LogError::io(&path, error)),
-        }
-    }
-    Ok((0, ProducerState::default()))
-}
-
-async fn open_to_read(log: &LogInner, segment: &Segment, path: &Path) -> Result<File, LogError> {
-    if let Some(file) = segment.open_file() {
-        return Ok(file);
-    }
-    let opened = log
-        .directory
-        .disk()
-        .open(path, OpenOptions::default())
-        .await;
-    opened.map_err(|error| LogError::io(path, error))
-}
-
-/// From here on the log ends at the cut. Gives the segments that readers may still have, the one
-/// with the cut first, that one's file if it is open for writing, and its index.
-fn take_back(log: &LogInner, cut: Cut) -> (Vec<Rc<Segment>>, Option<File>, SegmentIndex) {
-    let Cut {
-        segment,
-        state,
-        index,
-        partial_unit,
-        ..
-    } = cut;
+    cut: Cut,
+    first: Offset,
+) -> (Vec<Rc<Segment>>, Option<File>) {
     let mut core = log.core.borrow_mut();
     assert!(core.in_flight.is_empty(), "all is written before it is cut");
-    let end = state.log_end_offset;
-    let dropped = core.segments.split_off(&segment.base_offset);
-    core.segments
-        .insert(segment.base_offset, Rc::clone(&segment));
+    let end = cut.state.log_end_offset;
+    let dropped = core.segments.split_off(&first);
+    // Not sealed even briefly: readers would cache its old index and a read-only file.
+    cut.segment.reopen(cut.index, log.reactor.wall_clock());
+    core.segments.insert(cut.segment.base_offset, cut.segment);
     core.tail.forget_all();
-    core.partial_unit = partial_unit;
+    core.partial_unit = cut.partial_unit;
     core.unflushed.clear();
     core.written_end = end;
     core.durable_end = end;
     drop(core);
-    log.state.replace(state);
+    log.state.replace(cut.state);
+    log.replication.truncated_to(end);
+    log.cleaner.truncated();
     log.generation.update(|generation| generation + 1);
     log.read_ahead.borrow_mut().clear();
     let dropped: Vec<_> = dropped.into_values().collect();
@@ -231,8 +168,9 @@ fn take_back(log: &LogInner, cut: Cut) -> (Vec<Rc<Segment>>, Option<File>, Segme
     let file = file.filter(|_| !dropped[0].is_sealed.get());
     for segment in &dropped {
         segment.take_out_of_use();
+        segment.changed.notify_all();
     }
-    (dropped, file, index)
+    (dropped, file)
 }
 
 /// Removes the segments after the cut, the newest first, and the snapshots after it. The first of

@@ -58,7 +58,7 @@ pub(super) async fn verify(log: &Rc<LogInner>, pace: VerifyPace) -> Result<(), L
         next_base = segment.base_offset + 1;
         match verify_segment(log, &segment, pace).await {
             Err(LogError::Io { .. }) if !is_settled(&segment) => {}
-            Err(error @ LogError::Corrupt { .. }) => log.directory.note_corruption(&error),
+            Err(error @ LogError::Corrupt { .. }) => log.note_corruption(&error),
             verified => verified?,
         }
     }
@@ -128,7 +128,7 @@ async fn verify_segment(
             Step::Read { .. } if chunk.len() < size as usize => {
                 let error =
                     LogError::corrupt(&path, walk.position, "the file is shorter than expected");
-                log.directory.note_corruption(&error);
+                log.note_corruption(&error);
                 return Ok(());
             }
             Step::Read { needed } => {
@@ -152,8 +152,7 @@ async fn verify_segment(
     if let Err(fault) = walk.end(segment)
         && walk.position == end
     {
-        log.directory
-            .note_corruption(&LogError::corrupt(&path, end, fault));
+        log.note_corruption(&LogError::corrupt(&path, end, fault));
     }
     if !walk.has_damage {
         time_lookup::check_times(log, segment, walk.max_timestamp).await?;
@@ -242,7 +241,7 @@ impl Walk {
         if next.is_some() || !self.is_behind_damage {
             let path = segment_path(&log.path, segment.base_offset, extension::LOG);
             let error = LogError::corrupt(&path, self.position, fault);
-            log.directory.note_corruption(&error);
+            log.note_corruption(&error);
         }
         self.has_damage = true;
         self.is_behind_damage = next.is_some();

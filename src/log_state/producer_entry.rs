@@ -94,6 +94,41 @@ impl ProducerEntry {
         }
     }
 
+    /// Returns whether the producer has written a transaction, whose state its batches do not show.
+    pub(super) fn is_transactional(&self) -> bool {
+        self.coordinator_epoch >= 0 || self.current_txn_first_offset.is_some()
+    }
+
+    /// Returns whether the first batch that is kept is the first of its epoch.
+    pub(super) fn has_first_batch(&self) -> bool {
+        self.batches()
+            .first()
+            .is_some_and(|it| it.base_sequence() == 0)
+    }
+
+    /// Drops the batches that end at or after `offset`. Returns whether there were any.
+    pub(super) fn cut(&mut self, offset: Offset) -> bool {
+        let count = self.batches().partition_point(|it| it.last_offset < offset);
+        if count == self.batches().len() {
+            return false;
+        }
+        self.batch_count = count as u8;
+        self.last_timestamp = self.batches().last().map_or(-1, |last| last.timestamp);
+        true
+    }
+
+    /// Adds the batches that `other`, the same producer at another offset, has before these.
+    pub(super) fn extend_history(&mut self, other: &ProducerEntry) {
+        let first = self.batches().first().map(|first| first.last_offset);
+        let is_first = |batch: &BatchMetadata| Some(batch.last_offset) == first;
+        let Some(count) = other.batches().iter().position(is_first) else {
+            return;
+        };
+        let all = [&other.batches()[..count], self.batches()].concat();
+        self.batch_count = 0;
+        all.into_iter().for_each(|batch| self.push(batch));
+    }
+
     pub(super) fn push(&mut self, batch: BatchMetadata) {
         if usize::from(self.batch_count) == BATCHES_RETAINED {
             self.batches.rotate_left(1);

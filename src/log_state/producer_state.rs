@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::FormatError;
-use super::producer_entry::{BatchMetadata, NO_SEQUENCE, ProducerEntry};
+use super::producer_entry::{BATCHES_RETAINED, BatchMetadata, NO_SEQUENCE, ProducerEntry};
 use crate::types::{ErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const SNAPSHOT_VERSION: i16 = 1;
@@ -131,6 +131,53 @@ impl ProducerState {
             entry.current_txn_first_offset.is_some() || is_young || was_heard
         });
         count - self.entries.len()
+    }
+
+    /// Drops the batches that end at or after `offset`. Returns the producers whose state before
+    /// that offset must be read from the log and passed to [`ProducerState::restore`].
+    pub(crate) fn cut(&mut self, offset: Offset) -> Vec<ProducerId> {
+        let mut ids = Vec::new();
+        self.entries.retain(|&id, entry| {
+            let is_whole = entry.producer_epoch == 0 && entry.has_first_batch();
+            let is_cut = entry.cut(offset);
+            if entry.is_transactional() || (is_cut && !is_whole) {
+                ids.push(id);
+            }
+            entry.is_transactional() || !is_cut || !entry.batches().is_empty()
+        });
+        ids
+    }
+
+    /// Takes the producers `ids` from `replayed`, the result of a replay that ended at the cut.
+    pub(crate) fn restore(&mut self, ids: &[ProducerId], replayed: &ProducerState) {
+        for id in ids {
+            let kept = self.entries.remove(id);
+            let mut found = replayed.entries.get(id).cloned();
+            if let Some((found, kept)) = found.as_mut().zip(kept.as_ref()) {
+                found.extend_history(kept);
+            }
+            let entry = found.or(kept.filter(|kept| !kept.is_transactional()));
+            self.entries.extend(entry.map(|entry| (*id, entry)));
+        }
+    }
+
+    /// Adds the older batches that `other`, the state at another offset, has of these producers.
+    pub(crate) fn extend_history(&mut self, other: &ProducerState) {
+        for (id, entry) in &mut self.entries {
+            if let Some(other) = other.entries.get(id) {
+                entry.extend_history(other);
+            }
+        }
+    }
+
+    /// Returns whether a producer's last five batches are known, or all of its epoch.
+    pub(crate) fn has_recent_batches(&self, id: ProducerId) -> bool {
+        let entry = self.entries.get(&id);
+        entry.is_some_and(|it| it.batches().len() == BATCHES_RETAINED || it.has_first_batch())
+    }
+
+    pub(crate) fn is_transactional(&self, id: ProducerId) -> bool {
+        self.get(id).is_some_and(ProducerEntry::is_transactional)
     }
 
     pub fn get(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {

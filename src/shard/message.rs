@@ -22,7 +22,7 @@ use crate::coordinator::Failure;
 use crate::coordinator::groups::{GroupRequest, GroupResponse};
 use crate::fetch_session::FetchSession;
 use crate::io::{Accepted, OneshotSender};
-use crate::log::CheckpointEntry;
+use crate::log::{CheckpointEntry, ReplicationOffsets};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::{GroupScrape, Snapshot, StageClock};
 use crate::partition::{Isolation, OffsetSpec};
@@ -120,6 +120,10 @@ pub(super) enum Command {
     CheckpointEntries {
         directory: usize,
     },
+    /// The high watermarks of the logs in a directory.
+    ReplicationOffsets {
+        directory: usize,
+    },
     /// Move the starts of the logs to what is to be kept.
     ApplyRetention {
         directory: usize,
@@ -153,6 +157,7 @@ pub(super) enum Reply {
     ServerStarted,
     Drained,
     CheckpointEntries(Vec<CheckpointEntry>),
+    ReplicationOffsets(ReplicationOffsets),
     /// How many logs start further on.
     RetentionApplied(usize),
     OldSegmentsDropped,

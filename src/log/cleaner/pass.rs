@@ -46,7 +46,7 @@ impl Log {
             Err(LogError::OffsetOutOfRange { .. }) => Err(LogError::Closed),
             Err(error) => {
                 log.directory.fail_if_flush(&error);
-                log.directory.note_corruption(&error);
+                log.note_corruption(&error);
                 Err(error)
             }
             cleaned => cleaned,

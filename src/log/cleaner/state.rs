@@ -34,6 +34,12 @@ impl Default for CleanerState {
 }
 
 impl CleanerState {
+    /// Forgets offsets whose batches a truncation or a restart may replace.
+    pub(in crate::log) fn truncated(&self) {
+        self.wanted_end.set(0);
+        self.oldest_dirty.set(None);
+    }
+
     /// Waits for a running pass and keeps others from starting. A pass ends early once the log is
     /// closed or being truncated.
     pub(in crate::log) async fn pause(&self) -> Permit {

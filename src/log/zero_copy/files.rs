@@ -137,7 +137,8 @@ pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Option<Rc<Cac
     }
     let files = log.directory.cold_reads().cached_files();
     let is_readable = log.check_readable().is_ok() && !segment.is_dropped.get();
-    if !is_readable || !files.make_room(log.reactor.now()) {
+    // A truncation may still replace the file of the segment that it cuts.
+    if !is_readable || log.is_truncating.get() || !files.make_room(log.reactor.now()) {
         return None;
     }
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);

@@ -4,6 +4,7 @@ pub(super) mod append;
 pub(super) mod cleaner;
 pub(super) mod delete_records;
 pub(super) mod describe;
+pub(super) mod high_watermark_file;
 pub(super) mod leader_epochs;
 pub(super) mod list_offsets;
 pub(super) mod produce;

@@ -23,6 +23,7 @@ use crate::shard::metadata::image::OpenedLogs;
 use crate::shard::metadata::latest_epoch;
 use crate::shard::metadata::metadata_log::MetadataLog;
 use crate::shard::plan::ShardPlan;
+use crate::shard::replicas::high_watermark_file;
 use crate::shard::replicas::retention;
 use crate::shard::replicas::verification;
 use crate::types::{TopicId, TopicIdPartition};
@@ -114,6 +115,8 @@ impl Shard {
         core.reactor.spawn(driver.run()).detach();
         for (index, directory) in core.opened_directories() {
             directory.start_space_monitor().await;
+            let writing = high_watermark_file::run(Rc::clone(core), index);
+            core.reactor.spawn(writing).detach();
             let writing = write_checkpoints(Rc::clone(core), index);
             core.reactor.spawn(writing).detach();
             let retaining = retention::run(Rc::clone(core), index);
@@ -212,6 +215,7 @@ impl Shard {
             let entries = entries.remove(&index).unwrap_or_default();
             let written = directory.write_checkpoints(&entries).await;
             written.map_err(storage)?;
+            high_watermark_file::write(core, index, || true).await;
             prepare::write_marker(&core.reactor.disk(), directory.path()).await?;
         }
         Ok(())
@@ -417,6 +421,12 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 let directory = serving.directory_at(directory);
                 let entries = directory.map(|directory| directory.checkpoint_entries());
                 Reply::CheckpointEntries(entries.unwrap_or_default())
+            }
+            Command::ReplicationOffsets { directory } => {
+                let offsets = serving
+                    .directory_at(directory)
+                    .map(|it| it.high_watermarks());
+                Reply::ReplicationOffsets(offsets.unwrap_or_default())
             }
             Command::ApplyRetention { directory } => {
                 Reply::RetentionApplied(retention::apply(&serving, directory).await)

@@ -14,7 +14,7 @@ pub(in crate::shard) struct Lifecycle {
     pub(super) server: RefCell<Option<ServerHandler>>,
     pub(super) server_start: RefCell<Option<ServerStart>>,
     /// On shard 0: the directories are open, until a clean shutdown.
-    pub(super) is_open: Cell<bool>,
+    pub(in crate::shard) is_open: Cell<bool>,
     pub(super) failure: RefCell<Option<ShardError>>,
     pub(super) has_ended: Cell<bool>,
     /// The server started, or the shard failed or ended.

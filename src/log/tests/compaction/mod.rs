@@ -5,3 +5,5 @@ mod faults;
 mod fixture;
 mod policy;
 mod readers;
+mod replicas;
+mod rewinding;
