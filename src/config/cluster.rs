@@ -223,9 +223,17 @@ fn lists_other_server(settings: &Settings, own: &OwnListeners) -> bool {
     entries.len() > 1 || servers.any(|(host, port)| !own.may_be_controller(&host, port))
 }
 
+/// Returns whatever looks like an address, also between wrong separators.
 fn distinct_entries<'a>(settings: &'a Settings, name: &str) -> BTreeSet<&'a str> {
-    let entries = settings.list(name).iter().map(String::as_str);
-    entries.filter(|entry| !entry.is_empty()).collect()
+    let entries = settings.list(name).iter();
+    let words = entries.flat_map(|entry| entry.split([' ', '\t', ';']));
+    let has_port = |word: &str| {
+        let port = word.rsplit_once(':');
+        port.is_some_and(|(_, port)| port.starts_with(|c: char| c.is_ascii_digit()))
+    };
+    words
+        .filter(|it| it.contains('@') || has_port(it))
+        .collect()
 }
 
 /// Parses `id@host:port`.

@@ -72,8 +72,9 @@ DescribeConfigs does show resolved numbers, booleans and enumerated values.
 | A non-empty `authorizer.class.name` | Error | Error |
 
 The protected keys are the retention, cleanup, flush, replication and log directory keys in the
-tables below, `delete.topic.enable`, `listeners`, `listener.security.protocol.map` and
-`authorizer.class.name`. For example, `log.rentention.hours` and the topic key `retention.ms` both
+tables below, `delete.topic.enable`, `listeners`, `listener.security.protocol.map`,
+`controller.quorum.voters`, `controller.quorum.bootstrap.servers` and `authorizer.class.name`.
+For example, `log.rentention.hours` and the topic key `retention.ms` both
 prevent startup. The values of unused keys are never logged.
 
 An invalid value of a [cluster key](#cluster) is an error on a cluster node and a warning on a single

@@ -109,6 +109,7 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "shard.cpus",
     "fetch.path",
     "memory.total.bytes",
+    "unclean.leader.election.enable",
 ];
 
 /// The tests in `compaction.rs` check these.
@@ -141,9 +142,8 @@ fn every_key_that_is_honoured_reaches_a_field() {
         // The coordinator and the controller read the group keys from the settings.
         let is_of_groups = key.name.starts_with("group.") || key.name.starts_with("offset");
         // `tests/cluster.rs` checks these.
-        let is_of_clusters = table::is_cluster_key(key.name)
-            || key.name.starts_with("unclean.")
-            || key.name.ends_with(".throttled.replicas");
+        let is_of_clusters =
+            table::is_cluster_key(key.name) || key.name.ends_with(".throttled.replicas");
         if !honoured || is_of_groups || is_of_clusters || COMPACTION_KEYS.contains(&key.name) {
             continue;
         }

@@ -1,5 +1,6 @@
 //! Classifies keys that are not broker keys in either Ringlog or Kafka, and suggests corrections.
 
+use super::cluster::{BOOTSTRAP_SERVERS, VOTERS};
 use super::key::Scope;
 use super::{client_names, kafka_names, table};
 
@@ -114,6 +115,8 @@ fn risk(key: &str, value: &str) -> Option<&'static str> {
         None
     } else if SECURITY_KEYS.contains(&key) {
         Some("ignoring it could leave the broker less secure than intended")
+    } else if [VOTERS, BOOTSTRAP_SERVERS].contains(&key) {
+        Some("ignoring it could start a single node instead of a cluster member")
     } else if protects_topics || decides_about_data(key) {
         Some("ignoring it could lose data")
     } else {

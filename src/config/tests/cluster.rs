@@ -98,8 +98,10 @@ fn a_single_node_starts_with_any_value_of_a_cluster_key() {
             assert!(!config.cluster().names_other_nodes, "{text}");
         }
         let misspelled = format!("{}x=1", key.name);
-        assert!(load(&misspelled).is_ok(), "{misspelled}");
+        let names_nodes = key.name.ends_with("voters") || key.name.ends_with("servers");
+        assert_eq!(load(&misspelled).is_err(), names_nodes, "{misspelled}");
     }
+    assert!(load("controller.quorum.voters=1@a:9093 # note: one, not three").is_ok());
     let config = load("replica.lag.time.max.ms=soon").unwrap();
     assert!(config.settings.warnings()[0].ends_with("(ignored on a single node)"));
     assert!(config.check_cluster().is_err());
@@ -123,6 +125,14 @@ fn a_cluster_node_reports_cause_and_remedy() {
             "wildcard address",
         ),
         ("listeners=PLAINTEXT://b:9092", "add CONTROLLER://:9093 to"),
+        (
+            "controller.quorum.voters=2@b:1;3@c:1",
+            "entry 1 is not of the form",
+        ),
+        (
+            "controller.quorum.voters=2@b:1 3@c:1",
+            "entry 1 is not of the form",
+        ),
         ("controller.listener.names=", "has no controller listener"),
         ("process.roles=broker", "is not a controller"),
         (

@@ -104,6 +104,9 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
         "log.cleaner.backoff.ms",
         "log.cleaner.dedupe.buffer.size",
         "log.cleaner.io.max.bytes.per.second",
+        "leader.replication.throttled.rate",
+        "follower.replication.throttled.rate",
+        "replica.alter.log.dirs.io.max.bytes.per.second",
     ];
     let config = started(&[]);
     for key in table::keys().filter(|key| key.scope == Scope::Broker && key.dynamic) {
