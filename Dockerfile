@@ -34,7 +34,7 @@ USER 10001:10001
 # Logs need a real disk: the container's own layer is slow and is deleted with it.
 VOLUME /var/lib/ringlog
 EXPOSE 9092
-# A clean shutdown finishes pending requests and flushes the logs. Allow it 30 s: docker stop -t 30.
+# A clean shutdown finishes pending requests and flushes the logs. Allow it 60 s: docker stop -t 60.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/ringlog"]
 # KAFKA_* environment variables override the file.

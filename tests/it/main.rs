@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `wire` | a synchronous connection: raw frames, requests in, responses out |
 //! | `broker`, `process` | a broker in this process, and as a process |
+//! | `cluster_harness` | a cluster of processes that can be killed, paused and wiped |
 //! | `consumers` | Ringlog's own consumer, with a listener that records its calls |
 //! | `small_disk` | file systems that can be filled and broken |
 //! | `extremes` | request bodies with every field at its extremes |
@@ -21,6 +22,7 @@
 )]
 
 mod broker;
+mod cluster_harness;
 mod consumers;
 mod exposition;
 mod extremes;
@@ -36,6 +38,7 @@ mod bad_bodies;
 mod bad_frames;
 mod client_properties;
 mod cluster;
+mod cluster_format;
 mod compaction;
 mod config_changes;
 mod config_commands;

@@ -1,0 +1,170 @@
+//! `ringlog format` for cluster members, and the starts that are refused before any network use.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster};
+use crate::formats::{FORMAT_1, contents, copy};
+use crate::kafkas_directories::SAMPLE;
+use crate::process::start_in_vain;
+
+pub(crate) const THREE: [(i32, Roles); 3] = [
+    (1, Roles::Combined),
+    (2, Roles::Combined),
+    (3, Roles::Combined),
+];
+
+pub(crate) fn meta_properties(directory: &Path) -> String {
+    std::fs::read_to_string(directory.join("meta.properties")).unwrap()
+}
+
+fn assert_refused(output: &Output, expected: &str) {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success(), "{stderr}");
+    assert!(stderr.contains(expected), "{expected}: {stderr}");
+}
+
+/// Starts a node that must exit with 1, give `expected` as the cause, and change nothing.
+pub(crate) fn assert_start_refused(cluster: &mut TestCluster, id: i32, expected: &[&str]) {
+    let data = cluster.data(id);
+    let files = || data.exists().then(|| contents(&data));
+    let before = files();
+    cluster.spawn(id);
+    assert_eq!(cluster.wait_for_exit(id).code(), Some(1));
+    let log = cluster.log(id);
+    let (_, error) = log.rsplit_once("ringlog: ").expect("an error message");
+    for text in expected {
+        assert!(error.contains(text), "{text}: {error}");
+    }
+    assert!(files() == before, "the refused start changed {data:?}");
+}
+
+#[test]
+fn a_member_needs_an_explicit_format_with_a_cluster_id() {
+    let mut cluster = TestCluster::new(&THREE, &[]);
+    assert_start_refused(&mut cluster, 1, &["ringlog format --cluster-id"]);
+    assert_refused(&cluster.try_format(1, &[]), "ringlog cluster random-uuid");
+    for id in ["", "a\nnode.id=7", "--standalone"] {
+        assert_refused(&cluster.try_format(1, &["--cluster-id", id]), "letters");
+    }
+    assert!(!cluster.data(1).exists());
+
+    let mut generate = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let generated = generate.args(["cluster", "random-uuid"]).output().unwrap();
+    let id = String::from_utf8(generated.stdout).unwrap();
+    assert_eq!(id.trim().len(), 22);
+    cluster.format(1, id.trim());
+    let text = meta_properties(&cluster.data(1));
+    assert!(text.contains(&format!("cluster.id={id}")), "{text}");
+    assert!(text.contains("ringlog.format=3\n"), "{text}");
+
+    cluster.format(1, id.trim());
+    assert_refused(
+        &cluster.try_format(1, &["-t", CLUSTER_ID]),
+        "belongs to cluster",
+    );
+    assert_eq!(meta_properties(&cluster.data(1)), text);
+}
+
+#[test]
+fn an_added_directory_gets_the_members_format() {
+    let mut cluster = TestCluster::new(&THREE, &[]);
+    cluster.format(1, CLUSTER_ID);
+    let (first, second) = (cluster.data(1), cluster.data(1).with_extension("more"));
+    let log_dirs = format!("log.dirs={},{}", first.display(), second.display());
+    cluster.configure(1, &log_dirs);
+    assert_start_refused(
+        &mut cluster,
+        1,
+        &["has no meta.properties", "ringlog format"],
+    );
+    assert!(cluster.try_format(1, &[]).status.success());
+    assert!(meta_properties(&second).contains("ringlog.format=3\n"));
+}
+
+#[test]
+fn one_voter_is_a_member_only_if_the_id_is_an_option() {
+    let cluster = TestCluster::new(&THREE[..1], &[]);
+    assert!(
+        cluster
+            .try_format(1, &["-o", "cluster.id=a"])
+            .status
+            .success()
+    );
+    assert!(meta_properties(&cluster.data(1)).contains("ringlog.format=1\n"));
+    cluster.wipe(1);
+    let standalone = cluster.try_format(1, &["-t", CLUSTER_ID, "--standalone"]);
+    assert_refused(&standalone, "controller.quorum.voters defines a static one");
+    cluster.format(1, CLUSTER_ID);
+    assert!(meta_properties(&cluster.data(1)).contains("ringlog.format=3\n"));
+
+    let before = contents(&cluster.data(1));
+    let failed = start_in_vain(&cluster.data(1), &[], || Ok(()));
+    failed.check(&["belongs to a cluster member", "controller.quorum.voters"]);
+    assert!(contents(&cluster.data(1)) == before);
+}
+
+#[test]
+fn a_single_nodes_directory_is_kept_and_needs_both_roles() {
+    let mut cluster = TestCluster::new(&[(1, Roles::Broker), (2, Roles::Controller)], &[]);
+    copy(Path::new(FORMAT_1), &cluster.data(1));
+    assert_start_refused(&mut cluster, 1, &["process.roles=broker,controller"]);
+
+    let cluster = TestCluster::new(&THREE, &[]);
+    copy(Path::new(FORMAT_1), &cluster.data(1));
+    let before = contents(&cluster.data(1));
+    assert!(cluster.try_format(1, &[]).status.success());
+    assert!(contents(&cluster.data(1)) == before);
+}
+
+#[test]
+fn a_member_does_not_import_kafkas_directory() {
+    let mut cluster = TestCluster::new(&THREE, &[]);
+    copy(Path::new(SAMPLE), &cluster.data(1));
+    assert_start_refused(&mut cluster, 1, &["Apache Kafka", "multi-node"]);
+}
+
+#[test]
+fn a_zookeeper_file_starts_a_single_node_and_gives_the_lines_for_a_cluster() {
+    let mut cluster = TestCluster::new(&[(111, Roles::Broker)], &["zookeeper.connect=zk:2181"]);
+    cluster.configure(111, "process.roles=\ncontroller.listener.names=");
+    cluster.start_nodes(&[111]);
+    crate::topics::works(&mut cluster.connect(111), "t");
+    let (log, address) = (cluster.log(111), cluster.address(111));
+    let controller = format!("{}:{}", address.ip(), address.port() + 10_000);
+    for line in [
+        "\nprocess.roles=broker,controller\n".to_owned(),
+        format!("\nlisteners=PLAINTEXT://{address},CONTROLLER://{controller}\n"),
+        format!("\ncontroller.quorum.voters=111@{controller},"),
+    ] {
+        assert!(log.contains(&line), "{line}: {log}");
+    }
+}
+
+/// Reads the `KEY: value` lines of the Compose file's shared settings and of each service.
+#[test]
+fn the_compose_files_settings_format_three_members() {
+    let variables = |text: &'static str| {
+        let pairs = text.lines().filter_map(|line| line.trim().split_once(": "));
+        let pairs = pairs.filter(|(name, _)| name.starts_with("KAFKA_") || *name == "CLUSTER_ID");
+        pairs.map(|(name, value)| (name, value.trim_matches('"')))
+    };
+    let mut parts = include_str!("../../compose.yaml").split("<<: *settings");
+    let shared = parts.next().unwrap();
+    let services: Vec<_> = parts.collect();
+    assert_eq!(services.len(), 3);
+    for (id, service) in (1..).zip(services) {
+        let directory = crate::broker::directory();
+        let mut format = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        format.args(["format", "--env"]).env_clear();
+        format.envs(variables(shared).chain(variables(service)));
+        let output = format.env("KAFKA_LOG_DIRS", directory.path()).output();
+        let stderr = String::from_utf8(output.unwrap().stderr).unwrap();
+        assert!(
+            !stderr.contains("WARN") && !stderr.contains("ringlog: "),
+            "{stderr}"
+        );
+        let text = meta_properties(directory.path());
+        assert!(text.contains(&format!("node.id={id}\n")) && text.contains("format=3"));
+    }
+}
