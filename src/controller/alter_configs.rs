@@ -121,11 +121,18 @@ impl Controller {
             ));
         }
         let node_id = self.config.node_id;
+        // The settings of an unregistered broker can still be deleted.
+        let is_member = |id: i32| {
+            self.image.broker(id).is_some()
+                || self.image.config(&ConfigResource::broker(id)).is_some()
+        };
+        let is_cluster = self.cluster.is_some();
         match resource.name.parse::<i32>() {
-            Ok(id) if id == node_id => Ok(Target::Broker(
+            Ok(id) if id == node_id || (is_cluster && is_member(id)) => Ok(Target::Broker(
                 ConfigResource::broker(id),
                 BrokerLevel::Node,
             )),
+            Ok(id) if is_cluster => Err(invalid(format!("No node with id {id} found."))),
             Ok(_) => Err(invalid(format!(
                 "Unexpected broker id, expected {node_id}, but received {}",
                 resource.name

@@ -10,7 +10,7 @@ use super::request::{
     ControllerReply, CreatePartitions, CreatePartitionsResult, GrownTopic, Outcome,
 };
 use crate::metadata::{MetadataRecord, TopicImage};
-use crate::types::{ErrorCode, FILE_NAME_SIZE_MAX};
+use crate::types::{ErrorCode, FILE_NAME_SIZE_MAX, TopicIdPartition};
 
 impl Controller {
     /// The duplicates are answered first, then the others in their order.
@@ -81,7 +81,16 @@ impl Controller {
         additional: usize,
     ) -> Result<Placement, Refusal> {
         let present = topic.partitions.len();
-        let replica_count = topic.partitions.first().map_or(0, |p| p.replicas.len());
+        let first = TopicIdPartition {
+            topic_id: topic.topic_id,
+            partition: 0,
+        };
+        // During a reassignment, the target gives the replication factor.
+        let removing = self.image.partition_extra(first).removing.len();
+        let replica_count = topic
+            .partitions
+            .first()
+            .map_or(0, |p| p.replicas.len() - removing);
         let Some(assignments) = &grown.assignments else {
             let partitions = present..present + additional;
             let factor = i16::try_from(replica_count).unwrap_or(i16::MAX);
@@ -89,8 +98,9 @@ impl Controller {
                 .spread(topic.topic_id, partitions, factor)
                 .map_err(|message| Refusal(ErrorCode::InvalidReplicationFactor, message));
         };
-        for broker_ids in assignments {
+        for (broker_ids, partition) in assignments.iter().zip(present..) {
             self.check_assignment(broker_ids, Some(replica_count))?;
+            self.check_has_active(broker_ids, partition)?;
         }
         Ok(assignments.clone())
     }

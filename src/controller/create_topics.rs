@@ -6,6 +6,7 @@ use super::directories::DirectoryPlacer;
 use super::machine::Controller;
 use super::placement::{Placement, Refusal};
 use super::request::{ControllerReply, CreateTopicResult, CreateTopics, NewTopic, Outcome};
+use crate::config::Source;
 use crate::metadata::{
     CLUSTER_METADATA_TOPIC, ConfigRecord, ConfigResource, GROUP_METADATA_TOPIC, MetadataRecord,
     TRANSACTION_STATE_TOPIC, TopicRecord, collision_key, validate_topic_name,
@@ -117,9 +118,7 @@ impl Controller {
         let settings = &self.config.settings;
         let (partition_count, segment_size) = match topic.name.as_str() {
             GROUP_METADATA_TOPIC => {
-                let factor = settings.number("offsets.topic.replication.factor");
-                let broker_count = self.image.brokers().count().max(1) as i64;
-                topic.replication_factor = factor.min(broker_count) as i16;
+                topic.replication_factor = self.offsets_replication_factor();
                 (
                     settings.number("offsets.topic.num.partitions"),
                     settings.number("offsets.topic.segment.bytes"),
@@ -144,6 +143,20 @@ impl Controller {
             .map(|(key, value)| (key.to_owned(), Some(value)))
             .into();
         topic
+    }
+
+    /// The number of brokers caps the factor, unless a cluster's configuration sets it explicitly.
+    fn offsets_replication_factor(&self) -> i16 {
+        const KEY: &str = "offsets.topic.replication.factor";
+        let settings = &self.config.settings;
+        let is_set = settings
+            .get(KEY)
+            .is_some_and(|s| s.source != Source::Default);
+        let limit = match is_set && self.cluster.is_some() {
+            true => i64::MAX,
+            false => self.image.brokers().count().max(1) as i64,
+        };
+        settings.number(KEY).min(limit) as i16
     }
 
     fn too_many_partitions(&self, topics: &[NewTopic]) -> bool {
@@ -299,6 +312,7 @@ impl Controller {
                 ));
             }
             self.check_assignment(&assignment.broker_ids, replica_count)?;
+            self.check_has_active(&assignment.broker_ids, partition)?;
             replica_count = Some(assignment.broker_ids.len());
             placed.insert(partition, assignment.broker_ids.clone());
         }

@@ -1,27 +1,41 @@
-//! In which of its log directories this node keeps a partition.
+//! In which of its log directories a broker keeps a partition.
 //!
 //! A new one goes where a partition has the most free space to itself, when all that are there and
 //! the new one share what is free: on equal disks that is the directory with the fewest partitions,
 //! and otherwise each takes as many as it has room for, also of many that are created at once.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
 
 use super::machine::Controller;
 use super::request::{ControllerReply, Outcome};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
-/// A log directory of this node that takes new partitions.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// A log directory that takes new partitions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DirectorySpace {
     pub directory_id: DirectoryId,
     /// Of its file system.
     pub free_bytes: u64,
 }
 
+impl DirectorySpace {
+    /// Describes directories whose free space is unknown, so that they fill evenly.
+    pub(super) fn unmeasured(directories: &[DirectoryId]) -> Vec<DirectorySpace> {
+        let space = |&directory_id: &DirectoryId| DirectorySpace {
+            directory_id,
+            free_bytes: 0,
+        };
+        directories.iter().map(space).collect()
+    }
+}
+
 /// Gives directories to the new partitions of one request, in turn.
 pub(super) struct DirectoryPlacer {
-    node_id: NodeId,
-    /// In the order of `log.dirs`, each with its number of partitions.
-    directories: Vec<(DirectorySpace, u64)>,
+    /// Each broker's directories in the order of `log.dirs`, with their numbers of partitions.
+    brokers: BTreeMap<NodeId, Vec<(DirectorySpace, u64)>>,
 }
 
 impl DirectoryPlacer {
@@ -30,38 +44,39 @@ impl DirectoryPlacer {
         image: &MetadataImage,
         node_id: NodeId,
     ) -> DirectoryPlacer {
-        let mut directories: Vec<_> = directories.iter().map(|space| (*space, 0)).collect();
-        // With one there is nothing to choose.
-        if directories.len() > 1 {
+        DirectoryPlacer::for_brokers([(node_id, directories.to_vec())], image)
+    }
+
+    pub(super) fn for_brokers(
+        brokers: impl IntoIterator<Item = (NodeId, Vec<DirectorySpace>)>,
+        image: &MetadataImage,
+    ) -> DirectoryPlacer {
+        let mut brokers: BTreeMap<NodeId, Vec<(DirectorySpace, u64)>> = brokers
+            .into_iter()
+            .map(|(id, spaces)| (id, spaces.into_iter().map(|space| (space, 0)).collect()))
+            .collect();
+        // With one directory per broker there is nothing to choose.
+        if brokers.values().any(|directories| directories.len() > 1) {
             let partitions = image.topics().flat_map(|topic| &topic.partitions);
-            for own in partitions.map(|partition| partition.directory_of(node_id)) {
-                let mut known = directories.iter_mut();
-                if let Some((_, count)) = known.find(|(space, _)| space.directory_id == own) {
+            for (id, own) in partitions.flat_map(|p| p.replicas.iter().zip(&p.directories)) {
+                let mut known = brokers.get_mut(id).into_iter().flatten();
+                if let Some((_, count)) = known.find(|(space, _)| space.directory_id == *own) {
                     *count += 1;
                 }
             }
         }
-        DirectoryPlacer {
-            node_id,
-            directories,
-        }
+        DirectoryPlacer { brokers }
     }
 
-    /// The directories of a new partition's replicas. Those of other nodes choose for themselves.
+    /// Returns the directories of a new partition's replicas.
     pub(super) fn place(&mut self, replicas: &[NodeId]) -> Vec<DirectoryId> {
-        let mut placed = Vec::with_capacity(replicas.len());
-        for &replica in replicas {
-            placed.push(match replica == self.node_id {
-                true => self.next(),
-                false => DirectoryId::UNASSIGNED,
-            });
-        }
-        placed
+        replicas.iter().map(|&id| self.next(id)).collect()
     }
 
-    fn next(&mut self) -> DirectoryId {
+    /// Returns [`DirectoryId::UNASSIGNED`] for a broker whose directories are unknown.
+    pub(super) fn next(&mut self, node_id: NodeId) -> DirectoryId {
         let mut best: Option<&mut (DirectorySpace, u64)> = None;
-        for candidate in &mut self.directories {
+        for candidate in self.brokers.get_mut(&node_id).into_iter().flatten() {
             let is_better = best
                 .as_deref()
                 .is_none_or(|best| has_more_room(candidate, best));

@@ -4,12 +4,13 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::cluster::{ClusterSettings, SoftState};
 use super::directories::{DirectoryPlacer, DirectorySpace};
 use super::request::{ControllerReply, ControllerRequest, Decision, Outcome};
 use crate::config::{BrokerConfig, DynamicBrokerConfig};
 use crate::metadata::{
-    AnyRecord, ApplyError, ConfigResourceType, MetadataDelta, MetadataImage, MetadataRecord,
-    collision_key,
+    AnyRecord, ApplyError, ClusterRecord, ConfigResourceType, MetadataDelta, MetadataImage,
+    MetadataRecord, collision_key,
 };
 use crate::types::{LeaderEpoch, Monotonic};
 
@@ -28,6 +29,9 @@ pub struct Controller {
     /// No partition has ever had a later one, those of deleted topics neither; `None` before the
     /// first partition.
     pub(super) latest_epoch: Option<LeaderEpoch>,
+    /// `None` on a single node.
+    pub(super) cluster: Option<ClusterSettings>,
+    pub(super) soft: SoftState,
 }
 
 impl Controller {
@@ -39,6 +43,8 @@ impl Controller {
             image: MetadataImage::default(),
             colliding: BTreeMap::new(),
             latest_epoch: None,
+            cluster: None,
+            soft: SoftState::default(),
         }
     }
 
@@ -68,7 +74,10 @@ impl Controller {
         directories: &[DirectorySpace],
         request: ControllerRequest,
     ) -> Outcome {
-        let placer = || DirectoryPlacer::new(directories, &self.image, self.config.node_id);
+        let placer = || match self.cluster {
+            Some(_) => self.cluster_directory_placer(),
+            None => DirectoryPlacer::new(directories, &self.image, self.config.node_id),
+        };
         match request {
             ControllerRequest::CreateTopics(request) => self.create_topics(request, placer()),
             ControllerRequest::AutoCreateTopics(topics) => {
@@ -116,7 +125,13 @@ impl Controller {
     ) -> Result<(), ApplyError> {
         match record {
             AnyRecord::Base(record) => self.replay(record, delta),
-            AnyRecord::GroupConfig(_) => self.image.apply_any(record, delta),
+            AnyRecord::Cluster(ClusterRecord::LatestEpoch(epoch)) => {
+                self.latest_epoch = self.latest_epoch.max(Some(*epoch));
+                Ok(())
+            }
+            AnyRecord::GroupConfig(_) | AnyRecord::Cluster(_) => {
+                self.image.apply_any(record, delta)
+            }
         }
     }
 

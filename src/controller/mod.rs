@@ -5,6 +5,8 @@
 //! atomic batch, replays them, publishes the image to all shards, and then sends the reply.
 //! Sans-IO: topic ids and incarnation ids are random bytes that come with the request.
 //!
+//! In a cluster, the entry point is `Controller::decide_cluster`: see the `cluster` module.
+//!
 //! Error codes and messages are those of Kafka's `ControllerApis` and `ReplicationControlManager`.
 //!
 //! # Non-obvious
@@ -16,6 +18,7 @@
 mod alter_configs;
 mod brokers;
 mod catch_up;
+mod cluster;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
@@ -30,6 +33,11 @@ mod request;
 mod tests;
 
 pub use brokers::bootstrap_records;
+pub(crate) use cluster::{
+    BROKER_ID_NOT_REGISTERED, ClusterDecision, ClusterReply, ClusterRequest,
+    DUPLICATE_BROKER_REGISTRATION, Heartbeat, IsrChange, LogEndReport, PartitionResult,
+    Registration, ReplicaFault, STALE_BROKER_EPOCH,
+};
 pub use create_topics::RECORDS_PER_REQUEST_MAX;
 pub use directories::DirectorySpace;
 pub use machine::Controller;

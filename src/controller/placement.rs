@@ -1,6 +1,7 @@
 //! Which brokers hold the replicas of new partitions (Kafka's `ReplicaPlacer`, and
 //! `validateManualPartitionAssignment` of `ReplicationControlManager`).
 
+use std::fmt::Display;
 use std::ops::Range;
 
 use super::directories::DirectoryPlacer;
@@ -23,6 +24,9 @@ impl Controller {
         partitions: Range<usize>,
         replication_factor: i16,
     ) -> Result<Placement, String> {
+        if self.cluster.is_some() {
+            return self.spread_over_racks(topic_id, partitions, replication_factor);
+        }
         let brokers: Vec<NodeId> = self.image.brokers().map(|broker| broker.node_id).collect();
         let replica_count = usize::try_from(replication_factor).unwrap_or(0);
         if replica_count == 0 || replica_count > brokers.len() {
@@ -81,6 +85,22 @@ impl Controller {
         }
     }
 
+    /// Checks that a manually assigned new partition can have a leader.
+    pub(super) fn check_has_active(
+        &self,
+        broker_ids: &[NodeId],
+        partition: impl Display,
+    ) -> Result<(), Refusal> {
+        if broker_ids.iter().any(|id| self.image.is_active(*id)) {
+            return Ok(());
+        }
+        let message = format!(
+            "All brokers specified in the manual partition assignment for partition {partition} \
+             are fenced or in controlled shutdown."
+        );
+        Err(Refusal(ErrorCode::InvalidReplicaAssignment, message))
+    }
+
     /// The records of a topic's new partitions, numbered from `first` on.
     ///
     /// Kafka begins with leader epoch 0. Clients that keep the largest epoch that they have seen of
@@ -95,12 +115,14 @@ impl Controller {
     ) -> Vec<MetadataRecord> {
         let numbered = (first..).zip(placement);
         let records = numbered.map(|(partition, replicas)| {
+            let mut isr = replicas.clone();
+            isr.retain(|id| self.image.is_active(*id));
             MetadataRecord::Partition(PartitionRecord {
                 topic_id,
                 partition: PartitionIndex::try_from(partition).expect("partition numbers are i32"),
                 replicas: replicas.clone(),
-                isr: replicas.clone(),
-                leader: replicas[0],
+                leader: isr[0],
+                isr,
                 leader_epoch: self.latest_epoch.unwrap_or(0),
                 partition_epoch: 0,
                 directories: placer.place(replicas),

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::metadata::{AnyRecord, MetadataRecord, RegisterBroker};
 use crate::types::{
     DirectoryId, ErrorCode, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Timestamp, TopicId,
@@ -9,7 +11,7 @@ use crate::types::{
 };
 
 /// A request to the controller.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ControllerRequest {
     CreateTopics(CreateTopics),
     /// Topics that a Metadata request named and that do not exist, each with a random id. One that
@@ -33,7 +35,7 @@ pub enum ControllerRequest {
 
 /// The answer to the [`ControllerRequest`] of the same name; AutoCreateTopics is answered as
 /// CreateTopics.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ControllerReply {
     CreateTopics(Vec<CreateTopicResult>),
     DeleteTopics(Vec<DeleteTopicResult>),
@@ -83,7 +85,7 @@ pub(crate) struct Decision {
 }
 
 /// A CreateTopics request.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CreateTopics {
     pub topics: Vec<NewTopic>,
     /// Check everything and answer as if it were done, but do nothing.
@@ -91,7 +93,7 @@ pub struct CreateTopics {
 }
 
 /// A topic to create.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NewTopic {
     pub name: String,
     /// Random; becomes the topic's id.
@@ -121,14 +123,14 @@ impl NewTopic {
 }
 
 /// Who shall hold a partition's replicas; the first leads.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ManualAssignment {
     pub partition: PartitionIndex,
     pub broker_ids: Vec<NodeId>,
 }
 
 /// What became of one topic of a CreateTopics request.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CreateTopicResult {
     pub name: String,
     /// Zero on an error.
@@ -158,13 +160,13 @@ impl CreateTopicResult {
 }
 
 /// A DeleteTopics request.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct DeleteTopics {
     pub topics: Vec<TopicReference>,
 }
 
 /// A topic by its name or by its id: as in DeleteTopics v6 exactly one of them must be given.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct TopicReference {
     pub name: Option<String>,
     /// Zero when the name is given.
@@ -172,7 +174,7 @@ pub struct TopicReference {
 }
 
 /// What became of one topic of a DeleteTopics request.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DeleteTopicResult {
     pub name: Option<String>,
     pub topic_id: TopicId,
@@ -182,7 +184,7 @@ pub struct DeleteTopicResult {
 }
 
 /// A CreatePartitions request.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CreatePartitions {
     pub topics: Vec<GrownTopic>,
     /// Check everything and answer as if it were done, but do nothing.
@@ -190,7 +192,7 @@ pub struct CreatePartitions {
 }
 
 /// A topic that is to have more partitions.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GrownTopic {
     pub name: String,
     /// With those that are there.
@@ -201,7 +203,7 @@ pub struct GrownTopic {
 }
 
 /// What became of one topic of a CreatePartitions request.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CreatePartitionsResult {
     pub name: String,
     pub error: ErrorCode,
@@ -209,7 +211,7 @@ pub struct CreatePartitionsResult {
 }
 
 /// An AlterConfigs or IncrementalAlterConfigs request.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AlterConfigs {
     pub resources: Vec<AlterResource>,
     /// Check everything and answer as if it were done, but do nothing.
@@ -217,7 +219,7 @@ pub struct AlterConfigs {
 }
 
 /// A resource whose settings change; type and name as they came.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AlterResource {
     /// Kafka's `ConfigResource.Type`: 2 a topic, 4 a broker (by its id; "" is all brokers), 32 a
     /// group.
@@ -227,7 +229,7 @@ pub struct AlterResource {
 }
 
 /// How settings change.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ConfigChange {
     /// Key by key (KIP-339).
     Each(Vec<ConfigOperation>),
@@ -236,7 +238,7 @@ pub enum ConfigChange {
 }
 
 /// What happens with one key.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ConfigOperation {
     pub name: String,
     /// 0 sets, 1 takes away, 2 appends to a list, 3 takes out of a list; others are refused.
@@ -246,7 +248,7 @@ pub struct ConfigOperation {
 }
 
 /// What became of one resource.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AlterResult {
     pub resource_type: i8,
     pub name: String,
@@ -255,7 +257,7 @@ pub struct AlterResult {
 }
 
 /// Where logs are ahead of the metadata.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct LogsAhead {
     /// The lowest id above those of all producers that the logs remember.
     pub next_producer_id: ProducerId,
@@ -264,7 +266,7 @@ pub struct LogsAhead {
 }
 
 /// Producer ids for one shard to hand out: `first`, and `count - 1` after it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ProducerIdBlock {
     pub first: ProducerId,
     pub count: i64,

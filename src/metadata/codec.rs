@@ -8,7 +8,11 @@
 //! A partition has version 1 as soon as one of its replicas has a directory; its directories' ids
 //! follow, one for each replica.
 
+mod cluster;
+
 use std::sync::Arc;
+
+pub(crate) use cluster::{encode_entry, split_entry};
 
 use super::record::{
     AnyRecord, ConfigRecord, ConfigResource, ConfigResourceType, Endpoint, FeatureRecord,
@@ -79,7 +83,10 @@ impl MetadataRecord {
                 out.kind(PRODUCER_IDS);
                 out.signed(record.next_producer_id);
             }
-            MetadataRecord::RegisterBroker(record) => out.register_broker(record),
+            MetadataRecord::RegisterBroker(record) => {
+                out.kind(REGISTER_BROKER);
+                out.broker(record);
+            }
             MetadataRecord::Feature(record) => {
                 out.kind(FEATURE);
                 out.string(&record.name);
@@ -101,6 +108,7 @@ impl AnyRecord {
         let mut out = Writer(vec![FRAME_VERSION]);
         match self {
             AnyRecord::Base(record) => return record.encode(),
+            AnyRecord::Cluster(record) => out.cluster_record(record),
             AnyRecord::GroupConfig(record) => {
                 out.kind(GROUP_CONFIG);
                 out.string(&record.group_id);
@@ -112,14 +120,19 @@ impl AnyRecord {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<AnyRecord, RecordError> {
-        decode(bytes, GROUP_CONFIG, |input, kind, version| match kind {
-            GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
-                group_id: input.string()?,
-                key: input.string()?.to_string(),
-                value: input.optional_string()?.map(|value| value.to_string()),
-            })),
-            _ => input.record(kind, version).map(AnyRecord::Base),
-        })
+        decode(
+            bytes,
+            cluster::LAST_KIND,
+            |input, kind, version| match kind {
+                cluster::FIRST_KIND.. => input.cluster_record(kind).map(AnyRecord::Cluster),
+                GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
+                    group_id: input.string()?,
+                    key: input.string()?.to_string(),
+                    value: input.optional_string()?.map(|value| value.to_string()),
+                })),
+                _ => input.record(kind, version).map(AnyRecord::Base),
+            },
+        )
     }
 }
 
@@ -228,8 +241,7 @@ impl Writer {
         }
     }
 
-    fn register_broker(&mut self, record: &RegisterBroker) {
-        self.kind(REGISTER_BROKER);
+    fn broker(&mut self, record: &RegisterBroker) {
         self.signed(i64::from(record.node_id));
         self.id(&record.incarnation_id);
         self.signed(record.broker_epoch);
@@ -268,18 +280,22 @@ impl Reader<'_> {
             PRODUCER_IDS => MetadataRecord::ProducerIds(ProducerIdsRecord {
                 next_producer_id: self.signed("next_producer_id")?,
             }),
-            REGISTER_BROKER => MetadataRecord::RegisterBroker(RegisterBroker {
-                node_id: self.signed("node_id")?,
-                incarnation_id: self.id()?,
-                broker_epoch: self.signed("broker_epoch")?,
-                endpoints: self.endpoints()?,
-                rack: self.optional_string()?,
-            }),
+            REGISTER_BROKER => MetadataRecord::RegisterBroker(self.broker()?),
             FEATURE => MetadataRecord::Feature(FeatureRecord {
                 name: self.string()?,
                 level: self.signed("level")?,
             }),
             _ => return Err(RecordError::UnknownType(kind)),
+        })
+    }
+
+    fn broker(&mut self) -> Result<RegisterBroker, RecordError> {
+        Ok(RegisterBroker {
+            node_id: self.signed("node_id")?,
+            incarnation_id: self.id()?,
+            broker_epoch: self.signed("broker_epoch")?,
+            endpoints: self.endpoints()?,
+            rack: self.optional_string()?,
         })
     }
 

@@ -1,8 +1,13 @@
 //! The metadata as of some offset of its log.
 
+mod cluster;
+mod difference;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use self::cluster::{DeletedTopics, TopicExtras};
+use super::cluster_record::BrokerStatus;
 use super::delta::MetadataDelta;
 use super::record::{
     AnyRecord, ConfigRecord, ConfigResource, FeatureRecord, GroupConfigRecord, MetadataRecord,
@@ -24,6 +29,9 @@ pub struct MetadataImage {
     brokers: Arc<BTreeMap<NodeId, Arc<BrokerImage>>>,
     features: Arc<BTreeMap<Arc<str>, i16>>,
     next_producer_id: ProducerId,
+    statuses: Arc<BTreeMap<NodeId, BrokerStatus>>,
+    extras: Arc<BTreeMap<TopicId, Arc<TopicExtras>>>,
+    deleted: DeletedTopics,
 }
 
 /// A topic.
@@ -175,6 +183,7 @@ impl MetadataImage {
     ) -> Result<(), ApplyError> {
         match record {
             AnyRecord::Base(record) => self.apply(record, delta),
+            AnyRecord::Cluster(record) => self.apply_cluster(record, delta),
             AnyRecord::GroupConfig(record) => {
                 let configs = Arc::make_mut(&mut self.group_configs);
                 set_value(configs, &record.group_id, &record.key, &record.value);
@@ -195,11 +204,13 @@ impl MetadataImage {
                 })
             }));
         }
+        self.complete_snapshot(&mut records);
         records
     }
 
     /// The fewest records that replay into this image, in an order in which they can be replayed.
-    /// The settings of groups are omitted, because [`MetadataRecord`] cannot express them.
+    /// The settings of groups and the state that only a cluster has are omitted, because
+    /// [`MetadataRecord`] cannot express them.
     pub fn snapshot(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         for (name, &level) in self.features.iter() {
@@ -308,6 +319,10 @@ impl MetadataImage {
         if self.configs.contains_key(&resource) {
             Arc::make_mut(&mut self.configs).remove(&resource);
         }
+        if self.extras.contains_key(&topic_id) {
+            Arc::make_mut(&mut self.extras).remove(&topic_id);
+        }
+        self.deleted.push(topic_id);
         delta.topic_deleted(topic);
         Ok(())
     }

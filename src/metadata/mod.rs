@@ -11,25 +11,31 @@
 //!
 //! - Only [`MetadataImage::apply`] changes an image, at start as in service; a record that does not
 //!   fit the image is corruption, and the process must stop rather than guess (KAFKA-14275).
-//! - A [`RegisterBroker`] bumps the leader epoch of every partition that the broker leads: what was
-//!   led under the old epoch was led by a process that is gone. One record, whatever
-//!   their number.
+//! - A single node's [`RegisterBroker`] bumps the leader epoch of every partition that the broker
+//!   leads, because the process that led them is gone. A cluster writes partition records instead.
 //! - A cloned image shares everything with the original; a change copies one topic and the map of
 //!   pointers to topics, and only if the old image is still held somewhere.
 
+mod cluster_record;
 mod codec;
 mod delta;
 mod image;
 pub mod kraft;
 mod placement;
 mod record;
+mod serialization;
 mod topic_name;
 mod topic_page;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use cluster_record::{
+    BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord,
+    PartitionExtra,
+};
 pub use codec::RecordError;
+pub(crate) use codec::{encode_entry, split_entry};
 pub use delta::MetadataDelta;
 pub use image::{ApplyError, BrokerImage, MetadataImage, PartitionImage, TopicImage};
 pub use placement::owner_shard;

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
+use super::cluster_record::ClusterRecord;
+use super::serialization;
 use crate::types::{DirectoryId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId};
 
 /// One record of the metadata log. Its bytes are the value of a Kafka record without key; see
@@ -23,6 +27,7 @@ pub enum MetadataRecord {
 pub(crate) enum AnyRecord {
     Base(MetadataRecord),
     GroupConfig(GroupConfigRecord),
+    Cluster(ClusterRecord),
 }
 
 impl AnyRecord {
@@ -30,7 +35,7 @@ impl AnyRecord {
     pub(crate) fn as_base(&self) -> Option<&MetadataRecord> {
         match self {
             AnyRecord::Base(record) => Some(record),
-            AnyRecord::GroupConfig(_) => None,
+            AnyRecord::GroupConfig(_) | AnyRecord::Cluster(_) => None,
         }
     }
 
@@ -137,10 +142,12 @@ pub struct ProducerIdsRecord {
 }
 
 /// Where a broker can be reached.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Endpoint {
     /// The listener's name, `PLAINTEXT` for instance.
+    #[serde(with = "serialization::text")]
     pub listener: Arc<str>,
+    #[serde(with = "serialization::text")]
     pub host: Arc<str>,
     pub port: u16,
     /// `SecurityProtocol`'s number: 0 is PLAINTEXT.
@@ -149,14 +156,16 @@ pub struct Endpoint {
 
 /// A broker process starts. Replaces what was known of an earlier one with the same id, and bumps
 /// the leader epoch of every partition that this broker leads.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RegisterBroker {
     pub node_id: NodeId,
     /// Random, drawn by the process at its start.
+    #[serde(with = "serialization::id")]
     pub incarnation_id: [u8; 16],
     /// The offset of this record in the metadata log: it grows with each registration.
     pub broker_epoch: i64,
     pub endpoints: Vec<Endpoint>,
+    #[serde(default, with = "serialization::optional_text")]
     pub rack: Option<Arc<str>>,
 }
 

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 /// A log offset: the position of a record in a partition, counted in records from 0.
 /// As on the wire an `i64`; negative values are only the special ones that a request may carry.
 pub type Offset = i64;
@@ -154,7 +156,7 @@ impl fmt::Display for TopicPartition {
 }
 
 /// A partition by its topic's id: what two topics of the same name in succession do not share.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct TopicIdPartition {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,

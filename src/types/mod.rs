@@ -2,6 +2,7 @@
 
 mod error_code;
 mod ids;
+mod serialization;
 mod time;
 mod time_text;
 

@@ -1,0 +1,194 @@
+//! The entry points of the active controller.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::draft::Draft;
+use super::request::{ClusterDecision, ClusterReply, ClusterRequest, Rejection};
+use super::soft_state::{ClusterSettings, SoftState};
+use crate::config::BrokerConfig;
+use crate::controller::{Controller, ControllerRequest, bootstrap_records};
+use crate::metadata::{
+    AnyRecord, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, FeatureRecord, MetadataRecord,
+};
+use crate::types::{Monotonic, NodeId, TopicId};
+
+impl Controller {
+    /// Creates the controller of a node in cluster mode, without metadata.
+    pub(crate) fn for_cluster(config: Arc<BrokerConfig>) -> Controller {
+        let cluster = config.cluster();
+        let interval = cluster.leader_imbalance_check_interval;
+        let mut controller = Controller::new(config);
+        controller.cluster = Some(ClusterSettings {
+            session_timeout: cluster.session_timeout,
+            rebalance_interval: cluster.auto_leader_rebalance.then_some(interval),
+        });
+        controller
+    }
+
+    /// Resets the soft state when this node becomes the active controller. Every broker gets a
+    /// fresh session, except for the registration that a converted single node left behind.
+    pub(crate) fn activate(&mut self, now: Monotonic) {
+        self.soft = SoftState {
+            last_tick: now,
+            last_rebalance: now,
+            ..SoftState::default()
+        };
+        for broker in self.image.brokers() {
+            if !self.image.broker_directories(broker.node_id).is_empty() {
+                self.soft.renew(now, broker.node_id, broker.broker_epoch);
+            }
+        }
+    }
+
+    /// Renews a session when a heartbeat arrives, so that its time in the queue does not count.
+    pub(crate) fn touch(&mut self, now: Monotonic, node_id: NodeId, broker_epoch: i64) {
+        if self.check_broker_epoch(node_id, broker_epoch).is_ok() {
+            self.soft.renew(now, node_id, broker_epoch);
+        }
+    }
+
+    /// Decides on a request, changing only soft state. `next_index` is the index that the entry
+    /// will have. A single node accepts the administrative requests.
+    pub(crate) fn decide_cluster(
+        &mut self,
+        now: Monotonic,
+        next_index: u64,
+        request: ClusterRequest,
+    ) -> ClusterDecision {
+        let is_tick = matches!(request, ClusterRequest::Tick);
+        let mut draft = Draft::new(&self.image, now, next_index);
+        let reply = self.dispatch(&mut draft, request);
+        match reply.and_then(|reply| draft.finish(reply)) {
+            Ok(mut decision) => {
+                if is_tick || !decision.records.is_empty() {
+                    decision.records.splice(0..0, self.missing_features());
+                }
+                decision
+            }
+            Err(Rejection(code, message)) => ClusterDecision {
+                records: Vec::new(),
+                reply: ClusterReply::Rejected { code, message },
+                notices: Vec::new(),
+            },
+        }
+    }
+
+    fn dispatch(
+        &mut self,
+        draft: &mut Draft,
+        request: ClusterRequest,
+    ) -> Result<ClusterReply, Rejection> {
+        match request {
+            ClusterRequest::Base(request) => return self.decide_base(draft, request),
+            ClusterRequest::Tick => self.tick(draft)?,
+            ClusterRequest::Register(registration) => return self.register(draft, registration),
+            ClusterRequest::Heartbeat(heartbeat) => return self.heartbeat(draft, heartbeat),
+            ClusterRequest::Unreachable {
+                node_id,
+                broker_epoch,
+            } => self.fence_unreachable(draft, node_id, broker_epoch)?,
+            ClusterRequest::AlterIsr {
+                node_id,
+                broker_epoch,
+                changes,
+            } => {
+                self.cluster_settings()?;
+                self.alter_isr(draft, node_id, broker_epoch, changes);
+            }
+            ClusterRequest::ReplicasFailed {
+                node_id,
+                broker_epoch,
+                replicas,
+            } => return self.replicas_failed(draft, node_id, broker_epoch, replicas),
+            ClusterRequest::AssignDirectories { node_id, replicas } => {
+                self.move_replicas(draft, node_id, replicas);
+            }
+            ClusterRequest::ElectLeaders {
+                is_unclean,
+                partitions,
+            } => return Ok(self.elect_leaders(draft, is_unclean, partitions)),
+            ClusterRequest::AlterReassignments {
+                allows_factor_change,
+                partitions,
+            } => return Ok(self.alter_reassignments(draft, allows_factor_change, partitions)),
+            ClusterRequest::UnregisterBroker { node_id } => self.unregister(draft, node_id)?,
+        }
+        Ok(ClusterReply::Done)
+    }
+
+    /// Fails on a single node.
+    pub(super) fn cluster_settings(&self) -> Result<ClusterSettings, Rejection> {
+        let message = "This request needs a cluster, but the broker runs as a single node.";
+        self.cluster.ok_or_else(|| Rejection::invalid(message))
+    }
+
+    /// Returns the records that finalize the features of a new or converted cluster.
+    fn missing_features(&self) -> Vec<AnyRecord> {
+        let features = self.image.features();
+        if self.cluster.is_none() || features.contains_key(CLUSTER_FEATURE) {
+            return Vec::new();
+        }
+        let mut records = match features.is_empty() {
+            true => bootstrap_records(),
+            false => Vec::new(),
+        };
+        records.push(MetadataRecord::Feature(FeatureRecord {
+            name: CLUSTER_FEATURE.into(),
+            level: CLUSTER_FEATURE_LEVEL,
+        }));
+        AnyRecord::from_base(records)
+    }
+
+    fn decide_base(
+        &self,
+        draft: &mut Draft,
+        request: ControllerRequest,
+    ) -> Result<ClusterReply, Rejection> {
+        match &request {
+            ControllerRequest::RegisterBroker(_)
+            | ControllerRequest::AssignDirectories(_)
+            | ControllerRequest::CatchUp(_) => {
+                let message = "Only a single node sends this request, during its startup.";
+                return Err(Rejection::invalid(message));
+            }
+            ControllerRequest::CreateTopics(request) => {
+                self.check_topic_ids(request.topics.iter().map(|t| (&*t.name, t.topic_id)))?;
+            }
+            ControllerRequest::AutoCreateTopics(topics) => {
+                self.check_topic_ids(topics.iter().map(|(name, id)| (&**name, *id)))?;
+            }
+            _ => {}
+        }
+        let alters_configs = matches!(request, ControllerRequest::AlterConfigs(_));
+        let decision = self.decide(draft.now, &[], request);
+        if alters_configs && !decision.records.is_empty() {
+            for record in decision.records {
+                draft.apply(record)?;
+            }
+            // A lower min ISR can clear an ELR or complete a reassignment.
+            for (of, _) in self.image.partition_extras() {
+                draft.change(of, |_, _| ());
+            }
+        } else {
+            draft.append(decision.records);
+        }
+        Ok(ClusterReply::Base(decision.reply))
+    }
+
+    /// The sender draws the IDs of new topics. A duplicate would make the entry fail to replay.
+    fn check_topic_ids<'a>(
+        &self,
+        topics: impl Iterator<Item = (&'a str, TopicId)>,
+    ) -> Result<(), Rejection> {
+        let mut seen = BTreeSet::new();
+        for (name, topic_id) in topics {
+            let is_taken = self.image.topic(topic_id).is_some_and(|t| &*t.name != name);
+            if topic_id == TopicId::ZERO || is_taken || !seen.insert(topic_id) {
+                let message = format!("The topic ID {topic_id} is reserved or already in use.");
+                return Err(Rejection::invalid(message));
+            }
+        }
+        Ok(())
+    }
+}

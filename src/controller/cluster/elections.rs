@@ -1,0 +1,233 @@
+//! Preferred elections, and elections from outside the ISR and the ELR. The ordinary election is
+//! part of [`PartitionChange::settle`].
+
+use std::cmp::Reverse;
+
+use super::draft::{Draft, all_partitions, partition_name};
+use super::partition_change::{NO_LEADER, PartitionChange};
+use super::request::{
+    ClusterReply, ELECTION_NOT_NEEDED, ELIGIBLE_LEADERS_NOT_AVAILABLE, Heartbeat,
+    PREFERRED_LEADER_NOT_AVAILABLE, PartitionResult, Rejection,
+};
+use super::soft_state::Report;
+use crate::config::{Overrides, allows_unclean_election};
+use crate::controller::Controller;
+use crate::metadata::{ConfigResource, MetadataImage, PartitionImage};
+use crate::types::{
+    ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicIdPartition,
+};
+
+/// The most automatic preferred elections in one entry, as in Kafka. The next tick continues.
+const REBALANCE_ELECTIONS_MAX: usize = 1000;
+
+/// A replica, the epoch of its last record, and its log end offset.
+type LogEnd = (NodeId, LeaderEpoch, Offset);
+
+impl Controller {
+    /// Stores a heartbeat's log end reports, and runs the elections that they make possible.
+    pub(super) fn take_reports(&mut self, draft: &mut Draft, heartbeat: &Heartbeat) {
+        for report in &heartbeat.leaderless {
+            let of = report.partition;
+            let is_current = self.image.partition(of).is_some_and(|state| {
+                state.leader == NO_LEADER
+                    && state.leader_epoch == report.leader_epoch
+                    && state.replicas.contains(&heartbeat.node_id)
+            });
+            if is_current {
+                let report = Report {
+                    broker_epoch: heartbeat.broker_epoch,
+                    leader_epoch: report.leader_epoch,
+                    end: report.end,
+                };
+                let reports = self.soft.reports.entry(of).or_default();
+                reports.insert(heartbeat.node_id, report);
+                self.recover(draft, of, false);
+            }
+        }
+    }
+
+    /// Retries the partitions with reports: a setting or the set of active brokers may have changed.
+    pub(super) fn recover_all(&mut self, draft: &mut Draft) {
+        let is_leaderless = |state: &PartitionImage| state.leader == NO_LEADER;
+        let reports = &mut self.soft.reports;
+        reports.retain(|of, _| self.image.partition(*of).is_some_and(is_leaderless));
+        for &of in self.soft.reports.keys() {
+            self.recover(draft, of, false);
+        }
+    }
+
+    /// Gives a leaderless partition the active replica with the most complete log, if the rules
+    /// allow it or an operator requested it. Returns whether it did.
+    fn recover(&self, draft: &mut Draft, of: TopicIdPartition, is_requested: bool) -> bool {
+        let elected = draft.change(of, |change, image| {
+            if change.state.leader != NO_LEADER {
+                return None;
+            }
+            let ends = self.log_ends(change, image)?;
+            let reason = if is_best_possible(change, &ends) {
+                "no replica is known to have every committed record"
+            } else if is_requested {
+                "requested with ElectLeaders"
+            } else if self.allows_unclean(of.topic_id) {
+                "unclean.leader.election.enable is set"
+            } else {
+                return None;
+            };
+            let best = most_complete(&ends)?;
+            change.set_isr(vec![best.0]);
+            change.extra.elr.clear();
+            change.extra.last_known_elr.clear();
+            change.extra.has_unclean_history = true;
+            Some((best, reason))
+        });
+        let Some(((leader, _, end), reason)) = elected.flatten() else {
+            return false;
+        };
+        draft.notices.push(format!(
+            "unclean leader election for {} ({reason}): the log of broker {leader} ends at offset \
+             {end}, and any records from that offset on are lost",
+            partition_name(&self.image, of)
+        ));
+        true
+    }
+
+    /// Returns the log ends of the active, online replicas, or `None` until all active replicas
+    /// have reported.
+    fn log_ends(&self, change: &PartitionChange, image: &MetadataImage) -> Option<Vec<LogEnd>> {
+        let reports = self.soft.reports.get(&change.of)?;
+        let mut ends = Vec::new();
+        for &id in change
+            .state
+            .replicas
+            .iter()
+            .filter(|id| image.is_active(**id))
+        {
+            let report = reports.get(&id)?;
+            if report.leader_epoch != change.state.leader_epoch
+                || report.broker_epoch != image.broker(id)?.broker_epoch
+            {
+                return None;
+            }
+            ends.extend(report.end.map(|(epoch, end)| (id, epoch, end)));
+        }
+        Some(ends)
+    }
+
+    pub(super) fn allows_unclean(&self, topic_id: TopicId) -> bool {
+        let none = Overrides::new();
+        let topic = self.image.topic(topic_id);
+        let set = topic.and_then(|t| self.image.config(&ConfigResource::topic(t.name.clone())));
+        allows_unclean_election(self.dynamic().settings(), set.map_or(&none, |set| &**set))
+    }
+
+    /// Moves leadership to preferred replicas. Returns whether it has covered every partition.
+    pub(super) fn rebalance_leaders(&self, draft: &mut Draft) -> bool {
+        let mut imbalanced = all_partitions(&self.image).filter(|(_, state)| {
+            let preferred = state.replicas.first();
+            preferred.is_some_and(|id| *id != state.leader && state.isr.contains(id))
+        });
+        for (of, _) in imbalanced.by_ref().take(REBALANCE_ELECTIONS_MAX) {
+            draft.change(of, |change, _| elect_preferred(change));
+        }
+        imbalanced.next().is_none()
+    }
+
+    pub(super) fn elect_leaders(
+        &self,
+        draft: &mut Draft,
+        is_unclean: bool,
+        partitions: Option<Vec<(String, Vec<PartitionIndex>)>>,
+    ) -> ClusterReply {
+        let mut results = Vec::new();
+        let Some(partitions) = partitions else {
+            for topic in self.image.topics() {
+                for (state, index) in topic.partitions.iter().zip(0..) {
+                    if needs_election(state, is_unclean) {
+                        let outcome = self.elect_leader(draft, &topic.name, index, is_unclean);
+                        results.push(PartitionResult::new(&topic.name, index, outcome));
+                    }
+                }
+            }
+            return ClusterReply::Partitions(results);
+        };
+        for (topic, indexes) in partitions {
+            for index in indexes {
+                let outcome = self.elect_leader(draft, &topic, index, is_unclean);
+                results.push(PartitionResult::new(&topic, index, outcome));
+            }
+        }
+        ClusterReply::Partitions(results)
+    }
+
+    fn elect_leader(
+        &self,
+        draft: &mut Draft,
+        name: &str,
+        partition: PartitionIndex,
+        is_unclean: bool,
+    ) -> Result<(), Rejection> {
+        let unknown = |message: String| Rejection::of(ErrorCode::UnknownTopicOrPartition, message);
+        let topic = self.image.topic_by_name(name);
+        let topic = topic.ok_or_else(|| unknown(format!("No such topic as {name}")))?;
+        let of = TopicIdPartition {
+            topic_id: topic.topic_id,
+            partition,
+        };
+        let is_needed = draft
+            .change(of, |change, _| needs_election(&change.state, is_unclean))
+            .ok_or_else(|| unknown(format!("No such partition as {name}-{partition}")))?;
+        let (code, message) = if !is_needed {
+            let message = "Leader election not needed for topic partition.";
+            (ELECTION_NOT_NEEDED, message)
+        } else if is_unclean {
+            if self.recover(draft, of, true) {
+                return Ok(());
+            }
+            let message = "Eligible topic partition leaders are not available.";
+            (ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
+        } else {
+            if draft.change(of, |change, _| elect_preferred(change)) == Some(true) {
+                return Ok(());
+            }
+            let message = "The preferred leader was not available.";
+            (PREFERRED_LEADER_NOT_AVAILABLE, message)
+        };
+        Err(Rejection(code, message.to_owned()))
+    }
+}
+
+fn needs_election(state: &PartitionImage, is_unclean: bool) -> bool {
+    match is_unclean {
+        true => state.leader == NO_LEADER,
+        false => state.replicas.first() != Some(&state.leader),
+    }
+}
+
+fn elect_preferred(change: &mut PartitionChange) -> bool {
+    let preferred = change.state.replicas.first().copied();
+    let preferred = preferred.filter(|id| change.state.isr.contains(id));
+    change.state.leader = preferred.unwrap_or(change.state.leader);
+    preferred.is_some()
+}
+
+/// Returns whether waiting longer cannot bring back a better log than those in `ends`.
+fn is_best_possible(change: &PartitionChange, ends: &[LogEnd]) -> bool {
+    let (extra, replica_count) = (&change.extra, change.state.replicas.len());
+    if !extra.elr.is_empty() {
+        return false;
+    }
+    if !extra.last_known_elr.is_empty() {
+        let has_reported = |id: &NodeId| ends.iter().any(|end| end.0 == *id);
+        return extra.last_known_elr.iter().all(has_reported);
+    }
+    replica_count == 1 || (ends.len() == replica_count && ends.iter().all(|end| end.2 == 0))
+}
+
+/// Returns the log with the highest epoch and end. The replica order breaks ties.
+fn most_complete(ends: &[LogEnd]) -> Option<LogEnd> {
+    // A log whose records were all deleted has no epoch, but the offsets below its end are used.
+    let without_records = ends.iter().filter(|end| end.1 < 0);
+    let used = without_records.map(|end| end.2).max().unwrap_or(0);
+    let rank = |&(_, epoch, end): &LogEnd| Reverse((end >= used, epoch, end));
+    ends.iter().copied().min_by_key(rank)
+}

@@ -1,0 +1,33 @@
+//! The controller of a cluster: broker liveness, leader election, ISR changes and reassignment.
+//!
+//! Every node replays committed entries. The active controller also decides on requests, one at a
+//! time: a decision is one atomic entry, and it is replayed before the next request is decided.
+//!
+//! # Invariants
+//!
+//! - Every ISR member is an active broker. A partition has a leader if and only if its ISR is not
+//!   empty, and the leader is in the ISR.
+//! - ISR and ELR members have every committed record. The ISR, the ELR and the last known ELR are
+//!   disjoint, and the latter two are empty while the ISR has at least min ISR members.
+//! - Sessions and log end reports are soft state. Losing them delays a decision but never makes one
+//!   unsafe.
+
+mod decide;
+mod draft;
+mod elections;
+mod heartbeats;
+mod isr;
+mod partition_change;
+mod placer;
+mod reassignment;
+mod registration;
+mod replay;
+mod request;
+mod soft_state;
+
+pub(crate) use request::{
+    BROKER_ID_NOT_REGISTERED, ClusterDecision, ClusterReply, ClusterRequest,
+    DUPLICATE_BROKER_REGISTRATION, Heartbeat, IsrChange, LogEndReport, PartitionResult,
+    Registration, ReplicaFault, STALE_BROKER_EPOCH,
+};
+pub(super) use soft_state::{ClusterSettings, SoftState};

@@ -1,0 +1,154 @@
+//! Partition reassignment (KIP-455).
+//!
+//! While a reassignment is in progress, the replicas are the target followed by those being
+//! removed. Without `adding` they are the original set, and without `removing` the target.
+
+use super::draft::Draft;
+use super::partition_change::PartitionChange;
+use super::request::{ClusterReply, NO_REASSIGNMENT_IN_PROGRESS, PartitionResult, Rejection};
+use crate::controller::Controller;
+use crate::controller::directories::DirectoryPlacer;
+use crate::controller::placement::Refusal;
+use crate::metadata::MetadataImage;
+use crate::types::{ErrorCode, NodeId, PartitionIndex, TopicIdPartition};
+
+impl Controller {
+    pub(super) fn alter_reassignments(
+        &self,
+        draft: &mut Draft,
+        allows_factor_change: bool,
+        partitions: Vec<(String, PartitionIndex, Option<Vec<NodeId>>)>,
+    ) -> ClusterReply {
+        let mut placer = self.cluster_directory_placer();
+        let unknown = |message: String| Rejection::of(ErrorCode::UnknownTopicOrPartition, message);
+        let mut alter = |name: &str, partition: PartitionIndex, target: Option<Vec<NodeId>>| {
+            let Some(topic) = self.image.topic_by_name(name) else {
+                return Err(unknown(format!("Unable to find a topic named {name}.")));
+            };
+            let of = TopicIdPartition {
+                topic_id: topic.topic_id,
+                partition,
+            };
+            let outcome = draft.change(of, |change, image| match target {
+                Some(target) => {
+                    self.check_target(change, &target, allows_factor_change)?;
+                    change.start_reassignment(target, &mut placer);
+                    Ok(())
+                }
+                None => change.cancel_reassignment(image, name, self.allows_unclean(of.topic_id)),
+            });
+            let missing = || unknown(format!("Unable to find partition {name}:{partition}."));
+            outcome.unwrap_or_else(|| Err(missing()))
+        };
+        let results = partitions.into_iter().map(|(name, partition, target)| {
+            PartitionResult::new(&name, partition, alter(&name, partition, target))
+        });
+        ClusterReply::Partitions(results.collect())
+    }
+
+    fn check_target(
+        &self,
+        change: &PartitionChange,
+        target: &[NodeId],
+        allows_factor_change: bool,
+    ) -> Result<(), Rejection> {
+        self.check_assignment(target, None)
+            .map_err(|Refusal(code, message)| Rejection::of(code, message))?;
+        let factor = without(&change.state.replicas, &change.extra.removing).len();
+        if !allows_factor_change && factor != target.len() {
+            let to = target.len();
+            let message = format!("The replication factor is changed from {factor} to {to}");
+            return Err(Rejection::of(ErrorCode::InvalidReplicationFactor, message));
+        }
+        Ok(())
+    }
+}
+
+impl PartitionChange {
+    /// Starts a reassignment, or replaces the one in progress.
+    fn start_reassignment(&mut self, target: Vec<NodeId>, placer: &mut DirectoryPlacer) {
+        let original = without(&self.state.replicas, &self.extra.adding);
+        let new = without(&target, &self.state.replicas);
+        // A replica that the replaced reassignment added goes at once, unless it is in sync. Then
+        // it is listed as both added and removed.
+        let mut removing = without(&self.state.replicas, &target);
+        removing.retain(|id| original.contains(id) || self.candidates().any(|other| other == *id));
+        removing.sort_unstable();
+        self.set_replicas([&target[..], &removing[..]].concat());
+        for id in new {
+            self.set_directory(id, placer.next(id));
+        }
+        self.extra.adding = without(&self.state.replicas, &original);
+        self.extra.adding.sort_unstable();
+        self.extra.removing = removing;
+    }
+
+    /// Completes the reassignment once every new replica is in sync and the target has min ISR
+    /// in-sync replicas.
+    pub(super) fn complete_reassignment(&mut self, image: &MetadataImage) {
+        if !self.extra.is_reassigning() {
+            return;
+        }
+        let target = without(&self.state.replicas, &self.extra.removing);
+        let lagging = without(&target, &self.state.isr);
+        let in_sync = target.len() - lagging.len();
+        if lagging.iter().any(|id| self.extra.adding.contains(id))
+            || in_sync < self.min_isr_of(image, &target).max(1)
+        {
+            return;
+        }
+        self.end_reassignment(target);
+    }
+
+    fn cancel_reassignment(
+        &mut self,
+        image: &MetadataImage,
+        topic: &str,
+        allows_unclean: bool,
+    ) -> Result<(), Rejection> {
+        if !self.extra.is_reassigning() {
+            let message = "No partition reassignment is in progress.".to_owned();
+            return Err(Rejection(NO_REASSIGNMENT_IN_PROGRESS, message));
+        }
+        let original = without(&self.state.replicas, &self.extra.adding);
+        if !allows_unclean && let Some(harm) = self.harm_of_reverting(image, &original) {
+            let message = format!(
+                "Unable to revert partition assignment for {topic}:{} because it would {harm}.",
+                self.of.partition
+            );
+            return Err(Rejection::of(ErrorCode::InvalidReplicaAssignment, message));
+        }
+        self.end_reassignment(original);
+        Ok(())
+    }
+
+    fn harm_of_reverting(
+        &self,
+        image: &MetadataImage,
+        original: &[NodeId],
+    ) -> Option<&'static str> {
+        let kept = |list: &[NodeId]| list.iter().filter(|id| original.contains(id)).count();
+        let (isr, elr) = (&self.state.isr, &self.extra.elr);
+        let loses_best_copy = match (isr.is_empty(), elr.is_empty()) {
+            (false, _) => kept(isr) == 0,
+            (true, false) => kept(elr) == 0,
+            (true, true) => kept(&self.extra.last_known_elr) < self.extra.last_known_elr.len(),
+        };
+        if loses_best_copy {
+            return Some("require an unclean leader election");
+        }
+        let is_too_small = kept(isr) < self.min_isr_of(image, original).min(isr.len());
+        is_too_small.then_some("leave fewer in-sync replicas than min.insync.replicas")
+    }
+
+    fn end_reassignment(&mut self, replicas: Vec<NodeId>) {
+        self.set_replicas(replicas);
+        self.extra.adding.clear();
+        self.extra.removing.clear();
+    }
+}
+
+fn without(list: &[NodeId], excluded: &[NodeId]) -> Vec<NodeId> {
+    let kept = list.iter().filter(|id| !excluded.contains(id));
+    kept.copied().collect()
+}

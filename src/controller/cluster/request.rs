@@ -1,0 +1,199 @@
+//! Requests to the active controller and their responses. They travel between nodes as JSON, and
+//! unknown fields are ignored: a field that is added later needs `#[serde(default)]`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::controller::{ControllerReply, ControllerRequest, DirectorySpace};
+use crate::metadata::{AnyRecord, RegisterBroker};
+use crate::types::{
+    DirectoryId, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicIdPartition,
+};
+
+// Kafka's error codes that the public `ErrorCode` lacks.
+pub(crate) const STALE_BROKER_EPOCH: i16 = 77;
+pub(super) const PREFERRED_LEADER_NOT_AVAILABLE: i16 = 80;
+pub(super) const ELIGIBLE_LEADERS_NOT_AVAILABLE: i16 = 83;
+pub(super) const ELECTION_NOT_NEEDED: i16 = 84;
+pub(super) const NO_REASSIGNMENT_IN_PROGRESS: i16 = 85;
+pub(crate) const DUPLICATE_BROKER_REGISTRATION: i16 = 101;
+pub(crate) const BROKER_ID_NOT_REGISTERED: i16 = 102;
+
+/// Any request can also get [`ClusterReply::Rejected`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum ClusterRequest {
+    /// Topics, partitions, settings and producer IDs. The requests of a single node's startup are
+    /// rejected.
+    Base(ControllerRequest),
+    /// Sent at activation and every 250 ms. Finalizes features, fences brokers whose sessions have
+    /// expired, and runs automatic elections.
+    Tick,
+    /// A repetition with the same incarnation ID returns the same broker epoch.
+    Register(Registration),
+    Heartbeat(Heartbeat),
+    /// The broker refuses connections, so it is fenced at once.
+    Unreachable {
+        node_id: NodeId,
+        broker_epoch: i64,
+    },
+    /// The leader learns the outcome from the metadata: a proposal with the current epochs always
+    /// raises the partition epoch, even if it is invalid.
+    AlterIsr {
+        node_id: NodeId,
+        broker_epoch: i64,
+        changes: Vec<IsrChange>,
+    },
+    ReplicasFailed {
+        node_id: NodeId,
+        broker_epoch: i64,
+        replicas: Vec<(TopicIdPartition, ReplicaFault)>,
+    },
+    AssignDirectories {
+        node_id: NodeId,
+        replicas: Vec<(TopicIdPartition, DirectoryId)>,
+    },
+    /// Without `partitions`, it covers all partitions that need an election.
+    ElectLeaders {
+        is_unclean: bool,
+        partitions: Option<Vec<(String, Vec<PartitionIndex>)>>,
+    },
+    /// A partition without target replicas has its reassignment cancelled.
+    AlterReassignments {
+        allows_factor_change: bool,
+        partitions: Vec<(String, PartitionIndex, Option<Vec<NodeId>>)>,
+    },
+    UnregisterBroker {
+        node_id: NodeId,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Registration {
+    /// The controller sets `broker_epoch`.
+    pub(crate) broker: RegisterBroker,
+    /// The broker's static value.
+    pub(crate) min_insync_replicas: u32,
+    /// The online log directories; the first holds the metadata.
+    pub(crate) directories: Vec<DirectoryId>,
+    pub(crate) has_offline_directories: bool,
+    /// The replicas that are not where the metadata says.
+    pub(crate) found: Vec<(TopicIdPartition, DirectoryId)>,
+    pub(crate) faults: Vec<(TopicIdPartition, ReplicaFault)>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    pub(crate) node_id: NodeId,
+    pub(crate) broker_epoch: i64,
+    pub(crate) applied_index: u64,
+    pub(crate) wants_fence: bool,
+    pub(crate) wants_shutdown: bool,
+    /// This is the last heartbeat of the process, so the broker is fenced at once.
+    pub(crate) is_stopping: bool,
+    /// The directories that take new partitions.
+    pub(crate) directories: Vec<DirectorySpace>,
+    /// Reports add to those of earlier heartbeats.
+    pub(crate) leaderless: Vec<LogEndReport>,
+}
+
+/// The end of a replica's log while its partition has no leader.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct LogEndReport {
+    pub(crate) partition: TopicIdPartition,
+    /// The partition's leader epoch in the sender's image.
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// The epoch of the last record (-1 without records) and the log end offset. `None` if the
+    /// replica is offline.
+    pub(crate) end: Option<(LeaderEpoch, Offset)>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct IsrChange {
+    pub(crate) partition: TopicIdPartition,
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) partition_epoch: i32,
+    pub(crate) isr: Vec<NodeId>,
+    /// Each new member with the broker epoch of its fetch.
+    pub(crate) added: Vec<(NodeId, i64)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum ReplicaFault {
+    /// A kill-safe log after an unclean stop, or a log on a failed disk.
+    MayLackTail,
+    /// The log is missing or unusable.
+    Lost,
+    /// Part of the log is still readable, so it is released only if another copy is in sync.
+    Corrupt,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum ClusterReply {
+    Base(ControllerReply),
+    Done,
+    Registered {
+        broker_epoch: i64,
+    },
+    Heartbeat {
+        is_fenced: bool,
+        should_shut_down: bool,
+    },
+    /// The replicas whose faults were accepted.
+    Released(Vec<TopicIdPartition>),
+    Partitions(Vec<PartitionResult>),
+    Rejected {
+        code: i16,
+        message: String,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct PartitionResult {
+    pub(crate) topic: String,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) code: i16,
+    pub(crate) message: Option<String>,
+}
+
+impl PartitionResult {
+    pub(super) fn new(
+        topic: &str,
+        partition: PartitionIndex,
+        outcome: Result<(), Rejection>,
+    ) -> PartitionResult {
+        let rejection = outcome.err();
+        PartitionResult {
+            topic: topic.to_owned(),
+            partition,
+            code: rejection.as_ref().map_or(0, |rejection| rejection.0),
+            message: rejection.map(|rejection| rejection.1),
+        }
+    }
+}
+
+/// The records of one atomic entry, and the response to send after it is committed.
+#[derive(Debug)]
+pub(crate) struct ClusterDecision {
+    pub(crate) records: Vec<AnyRecord>,
+    pub(crate) reply: ClusterReply,
+    /// Logged as warnings after the commit.
+    pub(crate) notices: Vec<String>,
+}
+
+/// Kafka's error code and a message.
+#[derive(Debug)]
+pub(super) struct Rejection(pub(super) i16, pub(super) String);
+
+impl Rejection {
+    pub(super) fn of(code: ErrorCode, message: impl Into<String>) -> Rejection {
+        Rejection(code.code(), message.into())
+    }
+
+    pub(super) fn invalid(message: impl Into<String>) -> Rejection {
+        Rejection::of(ErrorCode::InvalidRequest, message)
+    }
+
+    pub(super) fn not_registered(node_id: NodeId) -> Rejection {
+        let message = format!("Broker ID {node_id} is not currently registered");
+        Rejection(BROKER_ID_NOT_REGISTERED, message)
+    }
+}

@@ -1,0 +1,81 @@
+//! What the active controller knows but does not replicate: sessions and log end reports.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::controller::DirectorySpace;
+use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
+
+/// The static settings of a cluster's controller.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::controller) struct ClusterSettings {
+    pub(super) session_timeout: Duration,
+    /// `None` if `auto.leader.rebalance.enable` is off.
+    pub(super) rebalance_interval: Option<Duration>,
+}
+
+/// Its size is bounded by the number of registered brokers and of leaderless replicas.
+#[derive(Debug, Default)]
+pub(in crate::controller) struct SoftState {
+    pub(super) sessions: BTreeMap<NodeId, Session>,
+    pub(super) reports: BTreeMap<TopicIdPartition, BTreeMap<NodeId, Report>>,
+    pub(super) last_tick: Monotonic,
+    pub(super) last_rebalance: Monotonic,
+}
+
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) broker_epoch: i64,
+    pub(super) last_contact: Monotonic,
+    pub(super) applied_index: u64,
+    /// The directories that take new partitions; `None` before the first heartbeat.
+    pub(super) directories: Option<Vec<DirectorySpace>>,
+    /// The entry that the other brokers must apply before this one shuts down.
+    pub(super) shutdown_index: Option<u64>,
+    /// The broker has begun to stop, so a delayed heartbeat must not unfence it.
+    pub(super) is_stopping: bool,
+}
+
+/// A replica's log end. It counts only while both epochs are current.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Report {
+    pub(super) broker_epoch: i64,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) end: Option<(LeaderEpoch, Offset)>,
+}
+
+impl Session {
+    fn new(now: Monotonic, broker_epoch: i64) -> Session {
+        Session {
+            broker_epoch,
+            last_contact: now,
+            applied_index: 0,
+            directories: None,
+            shutdown_index: None,
+            is_stopping: false,
+        }
+    }
+}
+
+impl SoftState {
+    /// Renews the session of this registration, or starts one.
+    pub(super) fn renew(
+        &mut self,
+        now: Monotonic,
+        node_id: NodeId,
+        broker_epoch: i64,
+    ) -> &mut Session {
+        let fresh = || Session::new(now, broker_epoch);
+        let session = self.sessions.entry(node_id).or_insert_with(fresh);
+        if session.broker_epoch != broker_epoch {
+            *session = fresh();
+        }
+        session.last_contact = session.last_contact.max(now);
+        session
+    }
+
+    pub(super) fn is_live(&self, now: Monotonic, node_id: NodeId, timeout: Duration) -> bool {
+        let session = self.sessions.get(&node_id);
+        session.is_some_and(|session| now.since(session.last_contact) <= timeout)
+    }
+}

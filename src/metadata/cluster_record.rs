@@ -1,0 +1,72 @@
+//! The metadata records that only a cluster writes.
+
+use super::record::RegisterBroker;
+use crate::types::{DirectoryId, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
+
+/// The feature that enables [`ClusterRecord`]s. It is internal: ApiVersions does not list it.
+pub(crate) const CLUSTER_FEATURE: &str = "ringlog.cluster.version";
+
+/// The highest level of [`CLUSTER_FEATURE`] that this release supports.
+pub(crate) const CLUSTER_FEATURE_LEVEL: i16 = 1;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum ClusterRecord {
+    /// Replaces a broker's registration. Unlike a single node's, it changes no partition.
+    Register(RegisterBroker, BrokerStatus),
+    BrokerState {
+        node_id: NodeId,
+        broker_epoch: i64,
+        state: BrokerState,
+    },
+    Unregister(NodeId),
+    /// Replaces a partition's [`PartitionExtra`].
+    PartitionExtra(TopicIdPartition, PartitionExtra),
+    /// In snapshots only: a topic that was deleted. The oldest comes first.
+    DeletedTopic(TopicId),
+    /// In snapshots only: the highest leader epoch of any partition, including deleted ones.
+    LatestEpoch(LeaderEpoch),
+}
+
+/// The numbers are stored in the metadata log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum BrokerState {
+    Fenced = 0,
+    Active = 1,
+    /// In controlled shutdown: visible to clients, but in no ISR.
+    ShuttingDown = 2,
+}
+
+/// What a cluster records about a broker in addition to its [`RegisterBroker`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct BrokerStatus {
+    pub(crate) state: BrokerState,
+    /// The index of the entry with the registration.
+    pub(crate) registered_at: u64,
+    /// The broker's static `min.insync.replicas`.
+    pub(crate) min_insync_replicas: u32,
+    /// The online log directories; the first holds the metadata. Empty for the registration that a
+    /// converted single node left behind.
+    pub(crate) directories: Vec<DirectoryId>,
+}
+
+/// The state of a partition that the public `PartitionImage` has no fields for.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct PartitionExtra {
+    /// Eligible leader replicas (KIP-966): outside the ISR, but with every committed record. The
+    /// leader must not advance the high watermark while there are any.
+    pub(crate) elr: Vec<NodeId>,
+    /// Former ISR or ELR members that may have lost the end of their log.
+    pub(crate) last_known_elr: Vec<NodeId>,
+    /// The replicas that a reassignment in progress adds.
+    pub(crate) adding: Vec<NodeId>,
+    /// The replicas that a reassignment in progress removes.
+    pub(crate) removing: Vec<NodeId>,
+    /// Set from an election that may have lost records until every replica is in sync.
+    pub(crate) has_unclean_history: bool,
+}
+
+impl PartitionExtra {
+    pub(crate) fn is_reassigning(&self) -> bool {
+        !self.adding.is_empty() || !self.removing.is_empty()
+    }
+}

@@ -1,0 +1,159 @@
+//! The bytes of a cluster's records, and of the quorum's entries and snapshots.
+//!
+//! An entry is a `u8` version (1), a uvarint count, and each record after its uvarint size. A
+//! snapshot has the same layout.
+
+use bytes::Bytes;
+
+use super::{FRAME_VERSION, Reader, RecordError, Writer};
+use crate::metadata::{AnyRecord, BrokerState, BrokerStatus, ClusterRecord, PartitionExtra};
+use crate::types::{DirectoryId, TopicIdPartition};
+
+const REGISTER: u64 = 9;
+const BROKER_STATE: u64 = 10;
+const UNREGISTER: u64 = 11;
+const PARTITION_EXTRA: u64 = 12;
+const DELETED_TOPIC: u64 = 13;
+const LATEST_EPOCH: u64 = 14;
+
+pub(super) const FIRST_KIND: u64 = REGISTER;
+pub(super) const LAST_KIND: u64 = LATEST_EPOCH;
+
+/// Encodes records that are applied atomically. The result is never empty.
+pub(crate) fn encode_entry(records: &[AnyRecord]) -> Bytes {
+    let mut out = Writer(vec![FRAME_VERSION]);
+    out.unsigned(records.len() as u64);
+    for record in records {
+        let bytes = record.encode();
+        out.unsigned(bytes.len() as u64);
+        out.0.extend_from_slice(&bytes);
+    }
+    out.0.into()
+}
+
+/// Checks the framing of an entry and returns its encoded records. The caller decodes them one at a
+/// time, so that it reports an unknown feature level before the record types of that level.
+pub(crate) fn split_entry(entry: &[u8]) -> Result<Vec<&[u8]>, RecordError> {
+    let mut input = Reader(entry);
+    let frame = input.byte()?;
+    if frame != FRAME_VERSION {
+        return Err(RecordError::UnknownFrame(frame));
+    }
+    let mut records = Vec::new();
+    for _ in 0..input.count()? {
+        let size = input.count()?;
+        let (record, rest) = input.0.split_at(size);
+        records.push(record);
+        input.0 = rest;
+    }
+    match input.0.len() {
+        0 => Ok(records),
+        left => Err(RecordError::TrailingBytes(left)),
+    }
+}
+
+impl Writer {
+    pub(super) fn cluster_record(&mut self, record: &ClusterRecord) {
+        match record {
+            ClusterRecord::Register(broker, status) => {
+                self.kind(REGISTER);
+                self.broker(broker);
+                self.unsigned(status.state as u64);
+                self.unsigned(status.registered_at);
+                self.signed(i64::from(status.min_insync_replicas));
+                self.unsigned(status.directories.len() as u64);
+                status.directories.iter().for_each(|id| self.id(&id.0));
+            }
+            ClusterRecord::BrokerState {
+                node_id,
+                broker_epoch,
+                state,
+            } => {
+                self.kind(BROKER_STATE);
+                self.signed(i64::from(*node_id));
+                self.signed(*broker_epoch);
+                self.unsigned(*state as u64);
+            }
+            ClusterRecord::Unregister(node_id) => {
+                self.kind(UNREGISTER);
+                self.signed(i64::from(*node_id));
+            }
+            ClusterRecord::PartitionExtra(of, extra) => {
+                self.kind(PARTITION_EXTRA);
+                self.id(&of.topic_id.0);
+                self.signed(i64::from(of.partition));
+                self.nodes(&extra.elr);
+                self.nodes(&extra.last_known_elr);
+                self.nodes(&extra.adding);
+                self.nodes(&extra.removing);
+                self.unsigned(u64::from(extra.has_unclean_history));
+            }
+            ClusterRecord::DeletedTopic(topic_id) => {
+                self.kind(DELETED_TOPIC);
+                self.id(&topic_id.0);
+            }
+            ClusterRecord::LatestEpoch(epoch) => {
+                self.kind(LATEST_EPOCH);
+                self.signed(i64::from(*epoch));
+            }
+        }
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn cluster_record(&mut self, kind: u64) -> Result<ClusterRecord, RecordError> {
+        Ok(match kind {
+            REGISTER => ClusterRecord::Register(self.broker()?, self.broker_status()?),
+            BROKER_STATE => ClusterRecord::BrokerState {
+                node_id: self.signed("node_id")?,
+                broker_epoch: self.signed("broker_epoch")?,
+                state: self.broker_state()?,
+            },
+            UNREGISTER => ClusterRecord::Unregister(self.signed("node_id")?),
+            PARTITION_EXTRA => {
+                let of = TopicIdPartition {
+                    topic_id: self.topic_id()?,
+                    partition: self.signed("partition")?,
+                };
+                ClusterRecord::PartitionExtra(of, self.partition_extra()?)
+            }
+            DELETED_TOPIC => ClusterRecord::DeletedTopic(self.topic_id()?),
+            LATEST_EPOCH => ClusterRecord::LatestEpoch(self.signed("leader_epoch")?),
+            _ => return Err(RecordError::UnknownType(kind)),
+        })
+    }
+
+    fn broker_status(&mut self) -> Result<BrokerStatus, RecordError> {
+        Ok(BrokerStatus {
+            state: self.broker_state()?,
+            registered_at: self.unsigned()?,
+            min_insync_replicas: self.signed("min_insync_replicas")?,
+            directories: (0..self.count()?)
+                .map(|_| self.id().map(DirectoryId))
+                .collect::<Result<_, _>>()?,
+        })
+    }
+
+    fn broker_state(&mut self) -> Result<BrokerState, RecordError> {
+        match self.unsigned()? {
+            0 => Ok(BrokerState::Fenced),
+            1 => Ok(BrokerState::Active),
+            2 => Ok(BrokerState::ShuttingDown),
+            _ => Err(RecordError::Invalid("state")),
+        }
+    }
+
+    fn partition_extra(&mut self) -> Result<PartitionExtra, RecordError> {
+        Ok(PartitionExtra {
+            elr: self.nodes()?,
+            last_known_elr: self.nodes()?,
+            adding: self.nodes()?,
+            removing: self.nodes()?,
+            has_unclean_history: match self.unsigned()? {
+                0 => false,
+                1 => true,
+                _ => return Err(RecordError::Invalid("has_unclean_history")),
+            },
+        })
+    }
+}
