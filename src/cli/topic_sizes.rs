@@ -23,7 +23,12 @@ impl Sizes {
     pub(super) async fn ask(admin: &Admin) -> Result<Sizes, ClientError> {
         let mut sizes = Sizes::default();
         for &broker in admin.describe_cluster().await?.brokers.keys() {
-            for log_dir in admin.describe_log_dirs(broker).await? {
+            let log_dirs = match admin.describe_log_dirs(broker).await {
+                // The broker has been fenced since it was listed.
+                Err(ClientError::UnknownBroker(_)) => continue,
+                log_dirs => log_dirs?,
+            };
+            for log_dir in log_dirs {
                 let path = log_dir.path;
                 let replicas = log_dir.replicas.into_iter();
                 for (partition, replica) in replicas.filter(|(_, replica)| !replica.is_future) {

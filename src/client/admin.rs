@@ -388,7 +388,11 @@ impl Admin {
 
     /// The controller, or where it is not known any broker, which forwards (KIP-590).
     pub(super) async fn controller(&self) -> Result<Connection, ClientError> {
-        match self.client.view().controller_id {
+        let view = self.client.view();
+        match view
+            .controller_id
+            .filter(|id| view.brokers.contains_key(id))
+        {
             Some(node) => self.client.connection(node).await,
             None => self.client.any_connection().await,
         }

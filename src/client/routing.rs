@@ -11,11 +11,15 @@ use super::cluster_view::{BrokerAddress, ClusterView, TopicView};
 use super::connection::Connection;
 use super::error::ClientError;
 use super::options::ClientOptions;
-use crate::io::{Notify, Reactor, Semaphore};
+use crate::io::{Notify, Permit, Reactor, Semaphore};
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::{MetadataRequest, TopicName};
 use crate::protocol::{Api, StrBytes};
 use crate::types::{ErrorCode, Monotonic, NodeId, PartitionIndex};
+
+/// After this many refreshes in a row without a change, the next one asks another broker. A broker
+/// that is cut off from the controller keeps responding with outdated leaders.
+const UNCHANGED_REFRESHES_MAX: u32 = 3;
 
 /// A cluster as its clients see it. Clones share the cache and the connections for short calls.
 #[derive(Clone)]
@@ -44,8 +48,12 @@ struct Inner {
     /// For metadata, and for admin calls that any broker answers.
     any: RefCell<Option<Connection>>,
     by_node: RefCell<BTreeMap<NodeId, Connection>>,
-    /// One task at a time opens a shared connection.
-    opening: Semaphore,
+    /// The peer of the latest `any` connection. The next one tries it last.
+    last_peer: RefCell<Option<Arc<str>>>,
+    unchanged_count: Cell<u32>,
+    /// Admits one task at a time to open each shared connection (`None` is `any`), so that an
+    /// unresponsive broker delays only its own callers.
+    opening: RefCell<BTreeMap<Option<NodeId>, Semaphore>>,
 }
 
 impl Client {
@@ -85,7 +93,9 @@ impl Client {
                 refreshed: Notify::new(),
                 any: RefCell::default(),
                 by_node: RefCell::default(),
-                opening: Semaphore::new(1),
+                last_peer: RefCell::default(),
+                unchanged_count: Cell::new(0),
+                opening: RefCell::default(),
             }),
         }
     }
@@ -218,7 +228,15 @@ impl Client {
         let known = self.view();
         let view = known.updated(&response);
         self.inner.refreshed_at.set(self.inner.reactor.now());
-        if view != *known {
+        let has_changed = view != *known;
+        let is_repeated = !has_changed && view.brokers.len() > 1;
+        let unchanged_count = &self.inner.unchanged_count;
+        unchanged_count.update(|count| if is_repeated { count + 1 } else { 0 });
+        if unchanged_count.get() >= UNCHANGED_REFRESHES_MAX {
+            unchanged_count.set(0);
+            self.inner.any.take();
+        }
+        if has_changed {
             self.inner.view.replace(Rc::new(view));
             self.inner.generation.set(self.inner.generation.get() + 1);
         }
@@ -319,7 +337,7 @@ impl Client {
     /// Returns a shared connection to one broker, for short calls. A failure to connect is
     /// [`ClientError::Unreachable`], which tells the caller that its request was not sent.
     pub(super) async fn connection(&self, node: NodeId) -> Result<Connection, ClientError> {
-        let _turn = self.inner.opening.acquire(1).await;
+        let _turn = self.permit_to_open(Some(node)).await;
         if let Some(known) = self.inner.by_node.borrow().get(&node)
             && known.ended().is_none()
         {
@@ -341,6 +359,17 @@ impl Client {
         Ok(connection)
     }
 
+    async fn permit_to_open(&self, node: Option<NodeId>) -> Permit {
+        let semaphore = {
+            let mut opening = self.inner.opening.borrow_mut();
+            opening
+                .entry(node)
+                .or_insert_with(|| Semaphore::new(1))
+                .clone()
+        };
+        semaphore.acquire(1).await
+    }
+
     /// A new connection to one broker, the caller's own.
     pub async fn open(&self, node: NodeId) -> Result<Connection, ClientError> {
         let address = self.view().brokers.get(&node).cloned();
@@ -350,7 +379,7 @@ impl Client {
 
     /// A shared connection to any broker: the known ones first, then the bootstrap servers.
     pub(super) async fn any_connection(&self) -> Result<Connection, ClientError> {
-        let _turn = self.inner.opening.acquire(1).await;
+        let _turn = self.permit_to_open(None).await;
         if let Some(known) = &*self.inner.any.borrow()
             && known.ended().is_none()
         {
@@ -358,9 +387,16 @@ impl Client {
         }
         let view = self.view();
         let mut last: Arc<str> = "no address is known".into();
-        for address in view.brokers.values().chain(&self.inner.bootstrap) {
+        let mut known: Vec<&BrokerAddress> = view.brokers.values().collect();
+        if let Some(peer) = &*self.inner.last_peer.borrow()
+            && let Some(index) = known.iter().position(|it| it.to_string() == **peer)
+        {
+            known.rotate_left(index + 1);
+        }
+        for address in known.into_iter().chain(&self.inner.bootstrap) {
             match Connection::open(&self.inner.reactor, address, &self.inner.options).await {
                 Ok(connection) => {
+                    self.inner.last_peer.replace(Some(connection.peer()));
                     self.inner.any.replace(Some(connection.clone()));
                     return Ok(connection);
                 }

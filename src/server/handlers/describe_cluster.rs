@@ -1,13 +1,14 @@
 //! DescribeCluster (60), versions 0-2: lists the cluster's brokers (KIP-700, KIP-919).
 //!
-//! The controller ID in the response is the broker to which clients send controller requests. A
-//! single broker is never fenced, so asking for fenced brokers (KIP-1073) has no effect.
+//! Brokers and the controller ID are those of Metadata. From v2, a request can also ask for fenced
+//! brokers (KIP-1073).
 //!
 //! Not supported: endpoint type 2 (controllers), which only a controller endpoint serves. Types
 //! other than 1 and 2 are rejected with UNSUPPORTED_ENDPOINT_TYPE.
 
+use super::topology::{NO_BROKER, Topology};
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
+use crate::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
 use crate::server::authorization::Resource;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
@@ -18,9 +19,6 @@ const BROKERS: i8 = 1;
 
 /// The request's endpoint type for controllers.
 const CONTROLLERS: i8 = 2;
-
-/// No broker that this client can reach.
-const NO_BROKER: BrokerId = BrokerId(-1);
 
 pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeClusterRequest = call.decode(body)?;
@@ -44,24 +42,26 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
             .with_error_message(Some(StrBytes::from_string(message)));
         return call.reply_now(&response);
     }
-    let node = &call.node;
-    let node_id = BrokerId(node.config.node_id);
-    let broker = call.endpoint().map(|endpoint| {
+    let topology = Topology::new(call);
+    let brokers = topology.registered();
+    let brokers = brokers.filter(|broker| request.include_fenced_brokers || !broker.is_fenced);
+    let brokers = brokers.map(|broker| {
         DescribeClusterBroker::default()
-            .with_broker_id(node_id)
-            .with_host(StrBytes::from_string(endpoint.host.to_string()))
-            .with_port(i32::from(endpoint.port))
+            .with_broker_id(broker.id)
+            .with_host(broker.host.clone())
+            .with_port(broker.port)
+            .with_rack(broker.rack.clone())
+            .with_is_fenced(broker.is_fenced)
     });
     let operations = match request.include_cluster_authorized_operations {
         true => call.authorized_operations(Resource::Cluster),
         false => OPERATIONS_NOT_ASKED,
     };
-    let controller = broker.as_ref().map_or(NO_BROKER, |_| node_id);
     let response = DescribeClusterResponse::default()
         .with_endpoint_type(BROKERS)
-        .with_cluster_id(StrBytes::from_string(node.cluster_id.to_string()))
-        .with_controller_id(controller)
-        .with_brokers(broker.into_iter().collect())
+        .with_cluster_id(StrBytes::from_string(call.node.cluster_id.to_string()))
+        .with_controller_id(topology.controller().unwrap_or(NO_BROKER))
+        .with_brokers(brokers.collect())
         .with_cluster_authorized_operations(operations);
     call.reply_now(&response)
 }

@@ -5,11 +5,12 @@
 //! page returns the cursor for the next. An invalid cursor returns INVALID_REQUEST for each
 //! requested topic, because the response has no top-level error code.
 //!
-//! The eligible leader replica lists are always empty, as they are in Kafka for a partition with
-//! one replica.
+//! Leaders and offline replicas are those of Metadata. Each partition also lists its eligible
+//! leader replicas (ELR) and its last known ELR.
 
 use std::collections::BTreeSet;
 
+use super::topology::{NO_BROKER, Topology, broker_ids};
 use crate::metadata::{
     CursorError, PagedTopic, PartitionImage, TopicCursor, TopicPage, is_internal_topic,
     validate_topic_name,
@@ -18,15 +19,13 @@ use crate::protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use crate::protocol::messages::{
-    BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
 };
 use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, to_uuid};
 use crate::server::answer::Answer;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{ErrorCode, TopicId};
-
-const NO_LEADER: BrokerId = BrokerId(-1);
+use crate::types::{ErrorCode, TopicId, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeTopicPartitionsRequest = call.decode(body)?;
@@ -42,7 +41,8 @@ fn answer(call: &Call, request: &DescribeTopicPartitionsRequest) -> Result<Answe
     });
     let asked_limit = usize::try_from(request.response_partition_limit).unwrap_or(0);
     let limit = asked_limit.min(call.node.config.max_request_partition_size_limit);
-    let image = call.node.shard.image();
+    let topology = Topology::new(call);
+    let image = &topology.image;
     let is_visible = |name: &str| call.is_authorized(Operation::Describe, Resource::Topic(name));
     let response = match image.visible_topic_page(&names, cursor.as_ref(), limit, is_visible) {
         Ok(page) => {
@@ -51,7 +51,7 @@ fn answer(call: &Call, request: &DescribeTopicPartitionsRequest) -> Result<Answe
             let denied: BTreeSet<&str> = names
                 .filter(|name| *name >= from && !is_visible(name))
                 .collect();
-            let mut response = page_response(call, page);
+            let mut response = page_response(call, &topology, page);
             response
                 .topics
                 .extend(denied.into_iter().map(|name| denial(call, name)));
@@ -70,13 +70,20 @@ fn denial(call: &Call, name: &str) -> DescribeTopicPartitionsResponseTopic {
         .with_topic_authorized_operations(OPERATIONS_NOT_ASKED)
 }
 
-fn page_response(call: &Call, page: TopicPage) -> DescribeTopicPartitionsResponse {
+fn page_response(
+    call: &Call,
+    topology: &Topology,
+    page: TopicPage,
+) -> DescribeTopicPartitionsResponse {
     let next = page.next.map(|cursor| {
         Cursor::default()
             .with_topic_name(TopicName(StrBytes::from_string(cursor.topic)))
             .with_partition_index(cursor.partition)
     });
-    let topics = page.topics.iter().map(|topic| topic_response(call, topic));
+    let topics = page
+        .topics
+        .iter()
+        .map(|topic| topic_response(call, topology, topic));
     DescribeTopicPartitionsResponse::default()
         .with_topics(topics.collect())
         .with_next_cursor(next)
@@ -98,7 +105,11 @@ fn refused(
     DescribeTopicPartitionsResponse::default().with_topics(topics.collect())
 }
 
-fn topic_response(call: &Call, paged: &PagedTopic) -> DescribeTopicPartitionsResponseTopic {
+fn topic_response(
+    call: &Call,
+    topology: &Topology,
+    paged: &PagedTopic,
+) -> DescribeTopicPartitionsResponseTopic {
     let name = TopicName(StrBytes::from_string(paged.name.clone()));
     let error = match (&paged.topic, validate_topic_name(&paged.name)) {
         (Some(_), _) => ErrorCode::None,
@@ -109,8 +120,11 @@ fn topic_response(call: &Call, paged: &PagedTopic) -> DescribeTopicPartitionsRes
     let topic = paged.topic.as_ref();
     let partitions = topic.map_or_else(Vec::new, |topic| {
         let numbered = paged.partitions.clone().map(|index| {
-            let number = i32::try_from(index).expect("partition numbers are i32");
-            partition_response(call, number, &topic.partitions[index])
+            let of = TopicIdPartition {
+                topic_id: topic.topic_id,
+                partition: i32::try_from(index).expect("partition numbers are i32"),
+            };
+            partition_response(topology, of, &topic.partitions[index])
         });
         numbered.collect()
     });
@@ -125,23 +139,19 @@ fn topic_response(call: &Call, paged: &PagedTopic) -> DescribeTopicPartitionsRes
 }
 
 fn partition_response(
-    call: &Call,
-    number: i32,
+    topology: &Topology,
+    of: TopicIdPartition,
     partition: &PartitionImage,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let brokers = |ids: &[i32]| ids.iter().map(|&id| BrokerId(id)).collect::<Vec<_>>();
-    let response = DescribeTopicPartitionsResponsePartition::default()
-        .with_partition_index(number)
+    let extra = topology.image.partition_extra(of);
+    let leader = topology.leader(partition);
+    DescribeTopicPartitionsResponsePartition::default()
+        .with_partition_index(of.partition)
+        .with_leader_id(leader.map_or(NO_BROKER, |leader| leader.id))
         .with_leader_epoch(partition.leader_epoch)
-        .with_replica_nodes(brokers(&partition.replicas))
-        .with_isr_nodes(brokers(&partition.isr))
-        .with_eligible_leader_replicas(Some(Vec::new()))
-        .with_last_known_elr(Some(Vec::new()));
-    // Where the directory is offline, or the client's listener has no address to tell.
-    match call.node.shard.has_lost(partition) || call.endpoint().is_none() {
-        false => response.with_leader_id(BrokerId(partition.leader)),
-        true => response
-            .with_leader_id(NO_LEADER)
-            .with_offline_replicas(vec![BrokerId(call.node.config.node_id)]),
-    }
+        .with_replica_nodes(broker_ids(&partition.replicas))
+        .with_isr_nodes(broker_ids(&partition.isr))
+        .with_eligible_leader_replicas(Some(broker_ids(&extra.elr)))
+        .with_last_known_elr(Some(broker_ids(&extra.last_known_elr)))
+        .with_offline_replicas(topology.offline_replicas(of, partition))
 }

@@ -3,8 +3,8 @@
 //! A group's coordinator is the leader of its partition of `__consumer_offsets`. The first request
 //! for a group creates that topic, regardless of `auto.create.topics.enable`, and waits for it;
 //! Kafka returns COORDINATOR_NOT_AVAILABLE instead of waiting. Ringlog returns that error if the
-//! topic cannot be created, which it logs, or if the partition's log directory is offline. From v4,
-//! a request can carry several keys (KIP-699).
+//! topic cannot be created, which it logs, or if the partition has no leader that the client can
+//! reach. From v4, a request can carry several keys (KIP-699).
 //!
 //! The coordinator of a transactional ID is always this node, which then rejects InitProducerId.
 //!
@@ -12,14 +12,14 @@
 
 use kafka_protocol::ResponseError;
 
-use crate::metadata::{Endpoint, GROUP_METADATA_TOPIC, MetadataImage};
+use super::topology::{BrokerNode, NO_BROKER, Topology};
+use crate::metadata::GROUP_METADATA_TOPIC;
 use crate::protocol::messages::find_coordinator_response::Coordinator;
-use crate::protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
+use crate::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use crate::protocol::{CheckedBody, StrBytes, coordinator_partition};
 use crate::server::answer::Answer;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::NodeId;
 
 /// The first version in which a request carries a list of keys.
 const KEY_LIST_VERSION_MIN: i16 = 4;
@@ -67,48 +67,48 @@ fn authorize(call: &Call, key_type: i8, key: &str) -> Result<(), ResponseError> 
 }
 
 /// Returns the leader of the group's partition, if the client can reach it.
-fn group_coordinator(call: &Call, image: &MetadataImage, group_id: &str) -> Option<NodeId> {
-    let partitions = &image.topic_by_name(GROUP_METADATA_TOPIC)?.partitions;
+fn group_coordinator<'a>(topology: &'a Topology, group_id: &str) -> Option<&'a BrokerNode> {
+    let partitions = &topology
+        .image
+        .topic_by_name(GROUP_METADATA_TOPIC)?
+        .partitions;
     let index = coordinator_partition(group_id, i32::try_from(partitions.len()).ok()?);
-    let partition = &partitions[index as usize];
-    (!call.node.shard.has_lost(partition)).then_some(partition.leader)
+    topology.leader(&partitions[index as usize]).ok()
 }
 
 fn locate<'a>(
-    call: &'a Call,
-    image: &MetadataImage,
+    call: &Call,
+    topology: &'a Topology,
     key_type: i8,
     key: &str,
-) -> Result<&'a Endpoint, ResponseError> {
+) -> Result<&'a BrokerNode, ResponseError> {
     authorize(call, key_type, key)?;
-    let node_id = call.node.config.node_id;
-    let is_here = key_type != GROUP || group_coordinator(call, image, key) == Some(node_id);
-    let endpoint = call.endpoint().filter(|_| is_here);
-    endpoint.ok_or(ResponseError::CoordinatorNotAvailable)
+    let coordinator = match key_type {
+        GROUP => group_coordinator(topology, key),
+        _ => topology.live_broker(call.node.config.node_id),
+    };
+    coordinator.ok_or(ResponseError::CoordinatorNotAvailable)
 }
 
 fn respond(call: &Call, key_type: i8, keys: Vec<StrBytes>) -> Result<Answer, CloseReason> {
-    let image = call.node.shard.image();
-    // All entries share these strings.
-    let host = call.endpoint().map(|endpoint| endpoint.host.to_string());
-    let host = StrBytes::from_string(host.unwrap_or_default());
+    let topology = Topology::new(call);
     let message = (!matches!(key_type, GROUP | TRANSACTION))
         .then(|| StrBytes::from_string(format!("unknown coordinator type {key_type}")));
     let coordinators = keys.into_iter().map(|key| {
-        let located = locate(call, &image, key_type, &key);
+        let located = locate(call, &topology, key_type, &key);
         let coordinator = Coordinator::default()
             .with_key(key)
             .with_error_message(message.clone());
         match located {
-            Ok(endpoint) => coordinator
-                .with_node_id(BrokerId(call.node.config.node_id))
-                .with_host(host.clone())
-                .with_port(i32::from(endpoint.port)),
+            Ok(broker) => coordinator
+                .with_node_id(broker.id)
+                .with_host(broker.host.clone())
+                .with_port(broker.port),
             Err(error) => {
                 call.counted(error.code());
                 coordinator
                     .with_error_code(error.code())
-                    .with_node_id(BrokerId(-1))
+                    .with_node_id(NO_BROKER)
                     .with_port(-1)
             }
         }

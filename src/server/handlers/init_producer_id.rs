@@ -4,7 +4,7 @@
 //! previous ID does not matter. The controller allocates IDs in blocks and never reuses one. From
 //! v3, a request with an ID but no epoch, or an epoch but no ID, gets INVALID_REQUEST.
 //!
-//! While the metadata disk cannot allocate IDs, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
+//! While the controller cannot allocate IDs, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
 //! Kafka (KAFKA-14417), because many clients treat any other code as fatal.
 //!
 //! Not supported: transactional IDs, which are rejected with UNSUPPORTED_VERSION.
@@ -56,7 +56,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             ),
             Err(error) => {
                 let error = match error {
-                    ErrorCode::KafkaStorageError => ErrorCode::CoordinatorLoadInProgress,
+                    ErrorCode::KafkaStorageError
+                    | ErrorCode::RequestTimedOut
+                    | ErrorCode::NotController => ErrorCode::CoordinatorLoadInProgress,
                     error => error,
                 };
                 call.count_error(error);

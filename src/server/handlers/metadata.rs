@@ -8,13 +8,17 @@
 //! ignored. Versions 10 and 11 have the ID field, but using it returns INVALID_REQUEST for each
 //! topic, as does an entry with neither a name nor an ID.
 //!
-//! A partition in an offline log directory has no leader. It returns LEADER_NOT_AVAILABLE and lists
-//! this node as an offline replica (KIP-112).
+//! Only unfenced brokers are listed, each with its address on the listener that the client used.
+//! Every broker forwards controller requests, so the controller ID is that of a live broker,
+//! normally this one. A partition without a live leader returns LEADER_NOT_AVAILABLE, or from v6
+//! LISTENER_NOT_FOUND if the leader lacks that listener. Replicas on unlisted brokers or in offline
+//! log directories are offline replicas (KIP-112); v0 omits the former and returns
+//! REPLICA_NOT_AVAILABLE.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use crate::metadata::{TopicImage, is_internal_topic, validate_topic_name};
+use super::topology::{NO_BROKER, NoLeader, Topology, broker_ids};
+use crate::metadata::{PartitionImage, TopicImage, is_internal_topic, validate_topic_name};
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -23,15 +27,13 @@ use crate::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Top
 use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{ErrorCode, TopicId, TopicIdPartition};
 
 /// From this version on clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_VERSION_MIN: i16 = 6;
 
 /// From this version on topics may be asked for by id, and names be null.
 const TOPIC_ID_VERSION_MIN: i16 = 12;
-
-const NO_LEADER: BrokerId = BrokerId(-1);
 
 /// Which topics a request means.
 enum Asked {
@@ -45,16 +47,22 @@ enum Asked {
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: MetadataRequest = call.decode(body)?;
     Ok(Box::pin(async move {
-        let mut topics = match asked(call.header.api_version, request.topics.as_deref()) {
+        let asked = asked(call.header.api_version, request.topics.as_deref());
+        let created = match &asked {
+            Asked::Names(names) => auto_create(&call, &request, names).await?,
+            _ => AutoCreation::default(),
+        };
+        // Brokers and leaders come from one image, so every leader is a listed broker.
+        let topology = Topology::new(&call);
+        let mut topics = match asked {
             Asked::All => {
-                let image = call.node.shard.image();
-                let topics = image
-                    .topics()
-                    .filter(|topic| may_describe(&call, &topic.name));
-                topics.map(|topic| topic_response(&call, topic)).collect()
+                let topics = topology.image.topics();
+                let topics = topics.filter(|topic| may_describe(&call, &topic.name));
+                let topics = topics.map(|topic| topic_response(&call, &topology, topic));
+                topics.collect()
             }
-            Asked::Ids(ids) => by_id(&call, &ids),
-            Asked::Names(names) => by_name(&call, &request, names).await?,
+            Asked::Ids(ids) => by_id(&call, &topology, &ids),
+            Asked::Names(_) => by_name(&call, &topology, created),
             Asked::Refused => return call.finish(&refused(&call, &request)),
         };
         if request.include_topic_authorized_operations {
@@ -67,25 +75,22 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 }
             }
         }
-        let mut brokers = Vec::new();
-        let node_id = BrokerId(call.node.config.node_id);
-        match call.endpoint() {
-            Some(endpoint) => brokers.push(
-                MetadataResponseBroker::default()
-                    .with_node_id(node_id)
-                    .with_host(StrBytes::from_string(endpoint.host.to_string()))
-                    .with_port(i32::from(endpoint.port)),
-            ),
-            None => topics.iter_mut().for_each(without_leaders(&call)),
-        }
+        let brokers = topology.live_brokers().map(|broker| {
+            MetadataResponseBroker::default()
+                .with_node_id(broker.id)
+                .with_host(broker.host.clone())
+                .with_port(broker.port)
+                .with_rack(broker.rack.clone())
+        });
+        let own_id = BrokerId(call.node.config.node_id);
         for topic in &topics {
             call.count_error(ErrorCode::from_code(topic.error_code));
         }
         let cluster_id = StrBytes::from_string(call.node.cluster_id.to_string());
         let mut response = MetadataResponse::default()
-            .with_brokers(brokers)
+            .with_brokers(brokers.collect())
             .with_cluster_id(Some(cluster_id))
-            .with_controller_id(node_id)
+            .with_controller_id(topology.controller().unwrap_or(own_id))
             .with_topics(topics);
         if request.include_cluster_authorized_operations {
             response.cluster_authorized_operations = call.authorized_operations(Resource::Cluster);
@@ -130,47 +135,38 @@ fn refused(call: &Call, request: &MetadataRequest) -> MetadataResponse {
         .with_topics(topics.collect())
 }
 
-/// For a client whose listener is not advertised: no partition has a leader that it can reach
-/// (Kafka's `KRaftMetadataCache`).
-fn without_leaders(call: &Call) -> impl Fn(&mut MetadataResponseTopic) + use<> {
-    let error = if call.header.api_version < LISTENER_NOT_FOUND_VERSION_MIN {
-        ErrorCode::LeaderNotAvailable
-    } else {
-        ErrorCode::ListenerNotFound
-    };
-    move |topic| {
-        for partition in &mut topic.partitions {
-            partition.error_code = error.code();
-            partition.leader_id = NO_LEADER;
-            partition.offline_replicas = partition.replica_nodes.clone();
-        }
-    }
-}
-
-fn by_id(call: &Call, ids: &BTreeSet<TopicId>) -> Vec<MetadataResponseTopic> {
-    let image = call.node.shard.image();
+fn by_id(call: &Call, topology: &Topology, ids: &BTreeSet<TopicId>) -> Vec<MetadataResponseTopic> {
+    let image = &topology.image;
     let answers = ids.iter().map(|&topic_id| match image.topic(topic_id) {
-        Some(found) if may_describe(call, &found.name) => topic_response(call, found),
+        Some(found) if may_describe(call, &found.name) => topic_response(call, topology, found),
         Some(_) => unknown(None, topic_id, ErrorCode::TopicAuthorizationFailed),
         None => unknown(None, topic_id, ErrorCode::UnknownTopicId),
     });
     answers.collect()
 }
 
-async fn by_name(
+/// The requested names, after the missing topics among them have been created.
+#[derive(Default)]
+struct AutoCreation {
+    allowed: Vec<TopicName>,
+    denied: Vec<TopicName>,
+    failed: Vec<(String, ErrorCode)>,
+}
+
+async fn auto_create(
     call: &Call,
     request: &MetadataRequest,
-    names: BTreeSet<TopicName>,
-) -> Result<Vec<MetadataResponseTopic>, CloseReason> {
+    names: &BTreeSet<TopicName>,
+) -> Result<AutoCreation, CloseReason> {
     let creates = request.allow_auto_topic_creation && call.node.config.auto_create_topics_enable;
     let image = call.node.shard.image();
-    let (names, denied): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| {
+    let (allowed, denied): (Vec<_>, Vec<_>) = names.iter().cloned().partition(|name| {
         let would_create = creates && image.topic_by_name(name).is_none();
         may_describe(call, name) && (!would_create || call.may_create_topic(name))
     });
     let mut failed = Vec::new();
     if creates {
-        let missing = names.iter();
+        let missing = allowed.iter();
         let missing = missing.filter(|name| image.topic_by_name(name).is_none());
         let missing: Vec<String> = missing.map(|name| name.to_string()).collect();
         if !missing.is_empty() {
@@ -178,24 +174,37 @@ async fn by_name(
             failed = created.ok_or(CloseReason::Stopping)?;
         }
     }
-    let image = call.node.shard.image();
-    let answers = names
-        .into_iter()
-        .map(|name| match image.topic_by_name(&name) {
-            Some(found) => topic_response(call, found),
-            None => {
-                let tried = failed
-                    .iter()
-                    .find(|(tried, _)| tried.as_str() == name.as_str());
-                let error = tried.map_or_else(|| absence(&name), |(_, error)| *error);
-                unknown(Some(name), TopicId::ZERO, error)
-            }
-        });
-    let denied = denied.into_iter().map(|name| {
+    Ok(AutoCreation {
+        allowed,
+        denied,
+        failed,
+    })
+}
+
+fn by_name(call: &Call, topology: &Topology, names: AutoCreation) -> Vec<MetadataResponseTopic> {
+    let answers = names.allowed.into_iter().map(|name| {
+        if let Some(found) = topology.image.topic_by_name(&name) {
+            return topic_response(call, topology, found);
+        }
+        let mut failed = names.failed.iter();
+        let error = match failed.find(|(tried, _)| tried.as_str() == name.as_str()) {
+            // The controller is unavailable, or ahead of this broker. Clients retry on this code.
+            Some((
+                _,
+                ErrorCode::RequestTimedOut
+                | ErrorCode::NotController
+                | ErrorCode::TopicAlreadyExists,
+            )) => ErrorCode::LeaderNotAvailable,
+            Some((_, error)) => *error,
+            None => absence(&name),
+        };
+        unknown(Some(name), TopicId::ZERO, error)
+    });
+    let denied = names.denied.into_iter().map(|name| {
         let error = ErrorCode::TopicAuthorizationFailed;
         unknown(Some(name), TopicId::ZERO, error).with_is_internal(false)
     });
-    Ok(answers.chain(denied).collect())
+    answers.chain(denied).collect()
 }
 
 /// A name that no topic can have, or one that none has.
@@ -215,27 +224,48 @@ fn unknown(name: Option<TopicName>, topic_id: TopicId, error: ErrorCode) -> Meta
         .with_topic_id(to_uuid(topic_id))
 }
 
-fn topic_response(call: &Call, topic: &Arc<TopicImage>) -> MetadataResponseTopic {
-    let partitions = topic
-        .partitions
-        .iter()
-        .enumerate()
-        .map(|(index, partition)| {
-            let brokers = |ids: &[i32]| ids.iter().map(|&id| BrokerId(id)).collect::<Vec<_>>();
-            let response = MetadataResponsePartition::default()
-                .with_partition_index(i32::try_from(index).expect("a partition's number is an i32"))
-                .with_leader_id(BrokerId(partition.leader))
-                .with_leader_epoch(partition.leader_epoch)
-                .with_replica_nodes(brokers(&partition.replicas))
-                .with_isr_nodes(brokers(&partition.isr));
-            match call.node.shard.has_lost(partition) {
-                false => response,
-                true => response
-                    .with_error_code(ErrorCode::LeaderNotAvailable.code())
-                    .with_leader_id(NO_LEADER)
-                    .with_offline_replicas(vec![BrokerId(call.node.config.node_id)]),
+fn partition_response(
+    version: i16,
+    topology: &Topology,
+    of: TopicIdPartition,
+    partition: &PartitionImage,
+) -> MetadataResponsePartition {
+    let mut response = MetadataResponsePartition::default()
+        .with_partition_index(of.partition)
+        .with_leader_id(NO_BROKER)
+        .with_leader_epoch(partition.leader_epoch)
+        .with_replica_nodes(broker_ids(&partition.replicas))
+        .with_isr_nodes(broker_ids(&partition.isr))
+        .with_offline_replicas(topology.offline_replicas(of, partition));
+    let error = match topology.leader(partition) {
+        Ok(leader) => {
+            response.leader_id = leader.id;
+            if version == 0 {
+                let is_live = |id: &BrokerId| topology.live_broker(id.0).is_some();
+                response.replica_nodes.retain(is_live);
+                response.isr_nodes.retain(is_live);
             }
-        });
+            match response.replica_nodes.len() < partition.replicas.len() {
+                true => ErrorCode::ReplicaNotAvailable,
+                false => ErrorCode::None,
+            }
+        }
+        Err(NoLeader::ListenerNotFound) if version >= LISTENER_NOT_FOUND_VERSION_MIN => {
+            ErrorCode::ListenerNotFound
+        }
+        Err(_) => ErrorCode::LeaderNotAvailable,
+    };
+    response.with_error_code(error.code())
+}
+
+fn topic_response(call: &Call, topology: &Topology, topic: &TopicImage) -> MetadataResponseTopic {
+    let partitions = (0..).zip(&topic.partitions).map(|(index, partition)| {
+        let of = TopicIdPartition {
+            topic_id: topic.topic_id,
+            partition: index,
+        };
+        partition_response(call.header.api_version, topology, of, partition)
+    });
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(
             topic.name.to_string(),

@@ -40,5 +40,6 @@ mod offset_for_leader_epoch;
 mod produce;
 mod route;
 mod sync_group;
+mod topology;
 
 pub(super) use route::handle;

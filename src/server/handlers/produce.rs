@@ -5,6 +5,8 @@
 //! A slow disk applies backpressure to the producer. With `acks=0` there is no response, so an
 //! error closes the connection. From v13, topics are identified by ID (KIP-516).
 //!
+//! From v10, NOT_LEADER_OR_FOLLOWER comes with the current leader and its address (KIP-951).
+//!
 //! Internal topics such as `__consumer_offsets` reject every batch with INVALID_TOPIC_EXCEPTION.
 //!
 //! The connection's shard also recompresses a batch whose codec differs from the topic's
@@ -22,6 +24,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::topology::LeaderHints;
 use crate::batch::{
     BatchError, Codec, Compression, DECOMPRESSED_SIZE_MAX, Decompressor, ProduceLimits,
     ValidatedBatch, faulty_records, validate_produce,
@@ -32,7 +35,8 @@ use crate::metrics::Stage;
 use crate::partition::{Isolation, OffsetSpec};
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    TopicProduceResponse,
 };
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
 use crate::protocol::{CheckedBody, StrBytes, from_uuid};
@@ -44,6 +48,9 @@ use crate::types::{ErrorCode, TopicIdPartition};
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
+
+/// The first version that names the current leader.
+const CURRENT_LEADER_VERSION_MIN: i16 = 10;
 
 /// Bytes of records that are unpacked on the connection's core: some milliseconds.
 const UNPACKED_HERE_SIZE_MAX: usize = 4 << 20;
@@ -340,6 +347,9 @@ fn answer(
             None => Ok(Answer::default()),
         };
     }
+    let is_misrouted =
+        |(outcome, _): &(ProduceOutcome, _)| outcome.error == ErrorCode::NotLeaderOrFollower;
+    let has_misrouted = outcomes.iter().any(is_misrouted);
     let mut outcomes = outcomes.into_iter();
     let topics = request.topic_data.into_iter().map(|topic| {
         let partitions = topic.partition_data.iter().map(|partition| {
@@ -351,7 +361,47 @@ fn answer(
             .with_name(topic.name)
             .with_topic_id(topic.topic_id)
     });
-    call.encode(&ProduceResponse::default().with_responses(topics.collect()))
+    let mut response = ProduceResponse::default().with_responses(topics.collect());
+    if has_misrouted && call.header.api_version >= CURRENT_LEADER_VERSION_MIN {
+        name_leaders(call, &mut response);
+    }
+    call.encode(&response)
+}
+
+/// Names the leader of each partition that another broker leads.
+#[cold]
+fn name_leaders(call: &Call, response: &mut ProduceResponse) {
+    let shard = &call.node.shard;
+    let mut hints = LeaderHints::default();
+    for topic in &mut response.responses {
+        let topic_id = match shard.topic_by_name(&topic.name) {
+            Some(view) => view.topic_id,
+            None => from_uuid(topic.topic_id),
+        };
+        for partition in &mut topic.partition_responses {
+            let of = TopicIdPartition {
+                topic_id,
+                partition: partition.index,
+            };
+            let is_elsewhere = |(leader, _)| leader != call.node.config.node_id;
+            if partition.error_code == ErrorCode::NotLeaderOrFollower.code()
+                && shard.leader_of(of).is_some_and(is_elsewhere)
+                && let Some((leader, epoch)) = hints.leader_of(call, of)
+            {
+                partition.current_leader = LeaderIdAndEpoch::default()
+                    .with_leader_id(leader)
+                    .with_leader_epoch(epoch);
+            }
+        }
+    }
+    let endpoints = hints.endpoints(call).into_iter().map(|broker| {
+        NodeEndpoint::default()
+            .with_node_id(broker.id)
+            .with_host(broker.host)
+            .with_port(broker.port)
+            .with_rack(broker.rack)
+    });
+    response.node_endpoints = endpoints.collect();
 }
 
 fn partition_response(

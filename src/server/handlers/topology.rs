@@ -1,0 +1,149 @@
+//! The brokers and partition leaders that a client can reach through its listener.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::metadata::{MetadataImage, PartitionImage};
+use crate::protocol::StrBytes;
+use crate::protocol::messages::BrokerId;
+use crate::server::dispatch::Call;
+use crate::types::{LeaderEpoch, NodeId, TopicIdPartition};
+
+pub(super) const NO_BROKER: BrokerId = BrokerId(-1);
+
+pub(super) fn broker_ids(ids: &[NodeId]) -> Vec<BrokerId> {
+    ids.iter().map(|&id| BrokerId(id)).collect()
+}
+
+/// A broker's address on the client's listener, in the types of a response.
+#[derive(Clone)]
+pub(super) struct BrokerNode {
+    pub(super) id: BrokerId,
+    pub(super) host: StrBytes,
+    pub(super) port: i32,
+    pub(super) rack: Option<StrBytes>,
+    pub(super) is_fenced: bool,
+}
+
+/// Why a client cannot use a partition's leader.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NoLeader {
+    /// There is none, it is fenced, or its log directory is offline.
+    Unavailable,
+    /// It does not advertise the client's listener.
+    ListenerNotFound,
+}
+
+/// One metadata image, as seen by the client of one request.
+pub(super) struct Topology<'a> {
+    call: &'a Call,
+    pub(super) image: Arc<MetadataImage>,
+    /// The registered brokers that advertise the client's listener, sorted by ID.
+    brokers: Vec<BrokerNode>,
+}
+
+impl Topology<'_> {
+    pub(super) fn new(call: &Call) -> Topology<'_> {
+        let image = call.node.shard.image();
+        let listener = &call.node.config.listeners[call.session.listener].name;
+        let text = |text: &str| StrBytes::from_string(text.to_owned());
+        let brokers = image.brokers().filter_map(|broker| {
+            let mut endpoints = broker.endpoints.iter();
+            let endpoint = endpoints.find(|endpoint| *endpoint.listener == **listener)?;
+            Some(BrokerNode {
+                id: BrokerId(broker.node_id),
+                host: text(&endpoint.host),
+                port: i32::from(endpoint.port),
+                rack: broker.rack.as_deref().map(text),
+                is_fenced: !image.is_unfenced(broker.node_id),
+            })
+        });
+        Topology {
+            call,
+            brokers: brokers.collect(),
+            image,
+        }
+    }
+
+    /// Returns the brokers that advertise the client's listener, including fenced ones.
+    pub(super) fn registered(&self) -> impl Iterator<Item = &BrokerNode> {
+        self.brokers.iter()
+    }
+
+    pub(super) fn live_brokers(&self) -> impl Iterator<Item = &BrokerNode> {
+        self.registered().filter(|broker| !broker.is_fenced)
+    }
+
+    pub(super) fn live_broker(&self, id: NodeId) -> Option<&BrokerNode> {
+        let index = self.brokers.binary_search_by_key(&id, |broker| broker.id.0);
+        Some(&self.brokers[index.ok()?]).filter(|broker| !broker.is_fenced)
+    }
+
+    /// Returns the broker for the client's controller requests. Every broker forwards them. This
+    /// one is preferred, because the client then sees its own changes in later Metadata responses.
+    pub(super) fn controller(&self) -> Option<BrokerId> {
+        let own_id = self.call.node.config.node_id;
+        let ids = self.live_brokers().map(|broker| broker.id);
+        ids.min_by_key(|id| (!self.image.is_active(id.0), id.0 != own_id))
+    }
+
+    pub(super) fn leader(&self, partition: &PartitionImage) -> Result<&BrokerNode, NoLeader> {
+        let is_own = partition.leader == self.call.node.config.node_id;
+        match self.live_broker(partition.leader) {
+            Some(_) if is_own && self.has_lost(partition) => Err(NoLeader::Unavailable),
+            Some(leader) => Ok(leader),
+            None if self.image.is_unfenced(partition.leader) => Err(NoLeader::ListenerNotFound),
+            None => Err(NoLeader::Unavailable),
+        }
+    }
+
+    /// Returns the replicas in offline directories or on brokers that the client cannot reach.
+    pub(super) fn offline_replicas(
+        &self,
+        of: TopicIdPartition,
+        partition: &PartitionImage,
+    ) -> Vec<BrokerId> {
+        let own_id = self.call.node.config.node_id;
+        let recorded = self.image.offline_replicas(of);
+        let offline = partition.replicas.iter().filter(|&&id| {
+            recorded.contains(&id)
+                || self.live_broker(id).is_none()
+                || (id == own_id && self.has_lost(partition))
+        });
+        offline.map(|&id| BrokerId(id)).collect()
+    }
+
+    /// A broker knows that its own directory has failed before the metadata does.
+    fn has_lost(&self, partition: &PartitionImage) -> bool {
+        self.call.node.shard.has_lost(partition)
+    }
+}
+
+/// The leaders that a Produce or Fetch response names beside its errors (KIP-951).
+#[derive(Default)]
+pub(super) struct LeaderHints {
+    named: BTreeSet<NodeId>,
+}
+
+impl LeaderHints {
+    /// Returns a partition's leader and its epoch, and adds the leader to the endpoints.
+    pub(super) fn leader_of(
+        &mut self,
+        call: &Call,
+        partition: TopicIdPartition,
+    ) -> Option<(BrokerId, LeaderEpoch)> {
+        let (leader, epoch) = call.node.shard.leader_of(partition)?;
+        self.named.insert(leader);
+        Some((BrokerId(leader), epoch))
+    }
+
+    /// Returns the named leaders that the client can reach.
+    pub(super) fn endpoints(self, call: &Call) -> Vec<BrokerNode> {
+        if self.named.is_empty() {
+            return Vec::new();
+        }
+        let topology = Topology::new(call);
+        let live = self.named.iter().filter_map(|&id| topology.live_broker(id));
+        live.cloned().collect()
+    }
+}
