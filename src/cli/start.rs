@@ -13,7 +13,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 use super::signals::FirstSignal;
 use crate::config::{BrokerConfig, Host, Inputs, Variables, decode_properties};
 use crate::io::StopSignal;
-use crate::server::{Broker, BrokerInfo};
+use crate::server::{Broker, BrokerInfo, StartError};
 
 /// Printed when a second signal interrupts the shutdown. No acknowledged record is lost.
 const FAREWELL: &str = "ringlog: a second signal has ended the broker immediately; the logs will \
@@ -110,7 +110,13 @@ pub(super) fn run(args: &ConfigArgs) -> Result<()> {
     FirstSignal::register(&stop_signals(), &stop, FAREWELL)?;
     // Else a limit on the size of files ends the process; so the write fails, as on a full disk.
     signal_hook::flag::register(SIGXFSZ, Arc::default())?;
-    let broker = Broker::start(config, stop)?;
+    let broker = match Broker::start(config, stop) {
+        Err(StartError::Shard(error)) if error.is_interrupted() => {
+            tracing::info!("{error}");
+            return Ok(());
+        }
+        started => started?,
+    };
     banner(broker.info(), broker.memory_budget());
     if let Err(error) = broker.wait() {
         bail!("the broker ended: {error}");

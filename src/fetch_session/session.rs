@@ -26,6 +26,8 @@ struct CachedPartition {
     fetch_offset: Offset,
     current_leader_epoch: i32,
     last_fetched_epoch: i32,
+    /// The start of a follower's own log.
+    follower_start_offset: Offset,
     /// What the client was told last; -1 for nothing, or an error.
     high_watermark: Offset,
     log_start_offset: Offset,
@@ -127,6 +129,7 @@ impl FetchSession {
                 cached.fetch_offset = partition.fetch_offset;
                 cached.current_leader_epoch = partition.current_leader_epoch;
                 cached.last_fetched_epoch = partition.last_fetched_epoch;
+                cached.follower_start_offset = partition.log_start_offset;
             }
         }
         let is_new = order.into_iter().filter_map(|(topic, key)| {
@@ -149,6 +152,7 @@ impl FetchSession {
                 fetch_offset: partition.fetch_offset,
                 current_leader_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
+                follower_start_offset: partition.log_start_offset,
                 high_watermark: -1,
                 log_start_offset: -1,
             });
@@ -176,6 +180,7 @@ impl FetchSession {
                     .with_partition_max_bytes(cached.partition_max_bytes)
                     .with_fetch_offset(cached.fetch_offset)
                     .with_current_leader_epoch(cached.current_leader_epoch)
+                    .with_log_start_offset(cached.follower_start_offset)
                     .with_last_fetched_epoch(cached.last_fetched_epoch),
             );
         }

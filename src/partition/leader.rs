@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::event::{
     Acks, BatchSummary, Effect, Event, LeaderPolicy, ProduceOutcome, Progress, Ticket,
 };
-use super::isr::InSyncReplicas;
+use super::isr::{Assignment, InSyncReplicas};
 use crate::config::AckClass;
 use crate::log_state::{LogState, SequenceCheck};
 use crate::purgatory::DelayedProduce;
@@ -71,13 +71,15 @@ struct Waiter {
 #[derive(Debug)]
 pub struct Leader {
     node_id: NodeId,
-    policy: LeaderPolicy,
+    pub(super) policy: LeaderPolicy,
     role: Role,
     leader_epoch: LeaderEpoch,
-    leader_epoch_start_offset: Offset,
-    isr: InSyncReplicas,
-    progress: Progress,
-    high_watermark: Offset,
+    pub(super) leader_epoch_start_offset: Offset,
+    pub(super) isr: InSyncReplicas,
+    pub(super) progress: Progress,
+    pub(super) high_watermark: Offset,
+    /// Set only by simulations, which must detect it.
+    pub(super) ignores_followers: bool,
     /// acks=0 and acks=1, by the `written_end` that they need.
     waiting_for_write: DelayedProduce<Waiter>,
     /// acks=all, by the high watermark that they need.
@@ -104,6 +106,7 @@ impl Leader {
             isr: InSyncReplicas::default(),
             progress,
             high_watermark: log.log_start_offset,
+            ignores_followers: false,
             waiting_for_write: DelayedProduce::default(),
             waiting_for_commit: DelayedProduce::default(),
             timer: None,
@@ -125,7 +128,16 @@ impl Leader {
                 leader_epoch,
                 replicas,
                 isr,
-            } => self.become_leader(leader_epoch, replicas.len(), &isr, log, effects),
+            } => {
+                let assignment = Assignment {
+                    partition_epoch: 0,
+                    replicas: &replicas,
+                    isr: &isr,
+                    replication_factor: replicas.len(),
+                    has_eligible_leaders: false,
+                };
+                self.become_leader(now, leader_epoch, assignment, log, effects);
+            }
             Event::Produce {
                 ticket,
                 batch,
@@ -197,11 +209,11 @@ impl Leader {
         self.high_watermark < self.leader_epoch_start_offset
     }
 
-    fn become_leader(
+    pub(super) fn become_leader(
         &mut self,
+        now: Monotonic,
         leader_epoch: LeaderEpoch,
-        replica_count: usize,
-        isr: &[NodeId],
+        assignment: Assignment<'_>,
         log: &mut LogState,
         effects: &mut Vec<Effect>,
     ) {
@@ -210,14 +222,10 @@ impl Leader {
         {
             return;
         }
-        assert!(
-            isr.contains(&self.node_id),
-            "a leader is in sync with itself"
-        );
         self.role = Role::Leading;
         self.leader_epoch = leader_epoch;
         self.leader_epoch_start_offset = log.log_end_offset;
-        self.isr = InSyncReplicas::new(replica_count, isr);
+        self.isr = InSyncReplicas::new(self.node_id, now, assignment);
         // Before the first append under this epoch (rule R2).
         if log.epochs.assign(leader_epoch, log.log_end_offset) {
             effects.push(Effect::EpochStarted {
@@ -343,7 +351,7 @@ impl Leader {
         );
     }
 
-    fn advance_high_watermark(&mut self, log: &LogState, effects: &mut Vec<Effect>) {
+    pub(super) fn advance_high_watermark(&mut self, log: &LogState, effects: &mut Vec<Effect>) {
         // Nor does a failed log commit what completes beside the write that failed.
         if self.role != Role::Leading {
             return;
@@ -352,8 +360,12 @@ impl Leader {
             AckClass::PowerSafe => self.progress.durable_end,
             AckClass::KillSafe => self.progress.written_end,
         };
-        self.isr.advance(self.node_id, own_end);
-        let committed_end = self.isr.committed_end(self.policy.min_insync_replicas);
+        let committed_end = match self.ignores_followers {
+            false => self
+                .isr
+                .committed_end(own_end, self.policy.min_insync_replicas),
+            true => Some(own_end),
+        };
         let Some(high_watermark) = committed_end.filter(|&end| end > self.high_watermark) else {
             return;
         };

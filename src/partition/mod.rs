@@ -3,7 +3,7 @@
 //! [`Leader`] is a sans-IO machine: `step(now, event, log, effects)`. The shard that owns the
 //! partition runs its [`Effect`]s on the log and the connections, and hands what happened back as
 //! [`Event`]s. It reads and changes the log's [`LogState`](crate::log_state::LogState), never a
-//! file.
+//! file. A replica that does not lead is a [`Follower`]; each promotion builds a new leader.
 //!
 //! # Non-obvious
 //!
@@ -19,9 +19,11 @@
 
 mod delete_records;
 mod event;
+mod follower;
 mod isr;
 mod leader;
 mod list_offsets;
+mod replication;
 
 #[cfg(test)]
 mod tests;
@@ -29,5 +31,7 @@ mod tests;
 pub use event::{
     Acks, BatchSummary, Effect, Event, LeaderPolicy, ProduceOutcome, Progress, Ticket,
 };
+pub(crate) use follower::{Follower, truncation_point};
+pub(crate) use isr::{Assignment, FollowerFetch};
 pub use leader::{Isolation, Leader};
 pub use list_offsets::{OffsetAnswer, OffsetSpec};

@@ -35,6 +35,8 @@ pub(super) struct Acceptor {
     pub(super) listener: Listener,
     /// Its place in `listeners`.
     pub(super) index: usize,
+    /// A separate inter-broker listener is exempt from `max.connections`, as in Kafka.
+    pub(super) is_for_brokers: bool,
     pub(super) shard: Shard,
     pub(super) counts: ConnectionCounts,
     pub(super) ip_limits: Rc<IpLimits>,
@@ -93,7 +95,7 @@ impl Acceptor {
     }
 
     async fn place_free(&self) {
-        loop {
+        while !self.is_for_brokers {
             let total = self.limit("max.connections");
             if self.counts.total() < total {
                 break;

@@ -30,6 +30,7 @@ use super::authorization::Session;
 use super::connection_memory::{ConnectionMemory, RequestCharge};
 use super::connections::REAP_INTERVAL;
 use super::dispatch::{self, Arrival, CloseReason, Dispatched, ReplyFuture, SharedClock, lap};
+use super::follower_memory::FOLLOWER_HEAD_SIZE;
 use super::frame_buffer::FrameBuffer;
 use super::node::Node;
 use super::request_memory::{Part, RequestPermit};
@@ -385,7 +386,16 @@ async fn read_request(
     let prefix = frames.prefix(reader).await.map_err(CloseReason::Io)?;
     let size = request_frame_size(prefix, node.config.socket_request_max_bytes)?;
     state.arrival_deadline.set(None);
-    let admitted = async { Ok(node.admit(&node.request_memory, size).await) };
+    let mut budget = &node.request_memory;
+    if let Some(reserved) = &node.follower_memory {
+        state.expect_arrival(began, 0);
+        let head = frames.head(reader, size.min(FOLLOWER_HEAD_SIZE)).await;
+        state.arrival_deadline.set(None);
+        budget = reserved
+            .for_frame(head.map_err(CloseReason::Io)?, size)
+            .unwrap_or(budget);
+    }
+    let admitted = async { Ok(node.admit(budget, size).await) };
     let memory = future::or(admitted, gone(frames, reader, size)).await?;
     let admitted = node.reactor.now();
     state.expect_arrival(admitted, size);

@@ -125,7 +125,7 @@ impl Call {
         if size <= UNCOUNTED_SIZE_MAX {
             return true;
         }
-        let permit = self.node.decoded_memory.try_acquire(size);
+        let permit = self.node.memory_to_decode(&self.header).try_acquire(size);
         permit.map(|permit| self.charge.add(permit)).is_some()
     }
 
@@ -226,7 +226,7 @@ async fn admit_answer(
     if size <= UNCOUNTED_SIZE_MAX {
         return Ok(());
     }
-    let memory = &node.decoded_memory;
+    let memory = node.memory_to_decode(header);
     let capacity = memory.capacity();
     if size > capacity {
         let api = header.api_key;

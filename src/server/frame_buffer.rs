@@ -69,6 +69,20 @@ impl FrameBuffer {
         }
     }
 
+    /// The first `size` bytes of the frame whose prefix has been read. They stay in the buffer.
+    pub(super) async fn head(
+        &mut self,
+        reader: &mut Reader,
+        size: usize,
+    ) -> std::io::Result<&[u8]> {
+        while self.buffer.len() < FRAME_PREFIX_SIZE + size {
+            if reader.read(&mut self.buffer, READ_SIZE).await? == 0 {
+                return Err(std::io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(&self.buffer[FRAME_PREFIX_SIZE..][..size])
+    }
+
     /// The same frame as [`FrameBuffer::frame`] would give, if all of it has been read.
     pub(super) fn whole(&self, size: usize) -> Option<&[u8]> {
         self.buffer.get(FRAME_PREFIX_SIZE..FRAME_PREFIX_SIZE + size)

@@ -1,4 +1,4 @@
-//! The broker's own pages: `/metrics`, `/status`; and snapshots for who embeds the broker.
+//! The contents of `/metrics` and `/status`, and snapshots for programs that embed the broker.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::listeners;
 use crate::config::{BrokerConfig, HostPort, MetricsListener};
-use crate::http::{self, Request, Response, Status};
+use crate::http::{Request, Response, Status};
 use crate::io::{Listener, Mailbox, Reactor, SocketBuffers};
 use crate::metadata::Endpoint;
 use crate::metrics::{
@@ -67,17 +67,6 @@ pub(super) async fn listen(
 }
 
 impl Monitor {
-    /// Serves the pages until dropped.
-    pub(super) async fn serve_pages(self: Rc<Self>, listener: Listener) {
-        let reactor = self.reactor.clone();
-        let handler = Rc::new(move |request: Request| {
-            let monitor = Rc::clone(&self);
-            let answer = async move { monitor.page(&request).await };
-            Box::pin(answer) as std::pin::Pin<Box<dyn Future<Output = Response>>>
-        });
-        http::serve(reactor, listener, handler).await;
-    }
-
     /// Answers other threads until dropped.
     pub(super) async fn answer(self: Rc<Self>, requests: &SnapshotRequests) {
         loop {
@@ -89,13 +78,8 @@ impl Monitor {
         }
     }
 
-    async fn page(&self, request: &Request) -> Response {
-        if !matches!(request.path.as_str(), "/metrics" | "/status") {
-            return Response::refused(
-                Status::NotFound,
-                "not found; the available paths are /metrics and /status",
-            );
-        }
+    /// Returns `/metrics` or `/status`.
+    pub(super) async fn page(&self, request: &Request) -> Response {
         let Some(shards) = self.shard.metrics_by_shard().await else {
             return Response::refused(Status::Unavailable, "the broker is shutting down");
         };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::authorization::Authorizer;
 use super::connections::Connections;
+use super::follower_memory::FollowerMemory;
 use super::request_memory::{RequestMemory, RequestPermit};
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
@@ -24,6 +25,8 @@ pub(super) struct Node {
     pub(super) request_memory: RequestMemory,
     /// Bytes that it may take to decode and answer requests, beyond their size.
     pub(super) decoded_memory: RequestMemory,
+    /// Set in a cluster.
+    pub(super) follower_memory: Option<FollowerMemory>,
     /// Bytes of records that answers may hold.
     pub(super) response_memory: Semaphore,
     /// The right to validate a batch beside the shard's loop, which takes memory: one at a time.

@@ -14,17 +14,23 @@ use super::broker::BrokerInfo;
 use super::connection::serve;
 use super::connections::{ConnectionCounts, Connections};
 use super::descriptor_share::DescriptorShare;
+use super::follower_memory::FollowerMemory;
 use super::listeners;
 use super::monitor::{self, Monitor, SnapshotRequests};
 use super::node::Node;
+use super::pages::Pages;
 use super::request_memory::RequestMemory;
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
-use crate::io::{Listener, Reactor, Semaphore, StopSignal};
+use crate::io::{Listener, Reactor, Semaphore, SocketBuffers, StopSignal};
 use crate::log::{BrokenCleaning, Landmarks};
+use crate::metadata::Endpoint;
 use crate::metrics::Gauge;
-use crate::shard::{Broken, ServerEvent, ServerStart, Shard, ShardError, ShardPlan};
-use crate::types::ShardId;
+use crate::shard::{
+    Broken, BrokenReplication, Opened, ServerEvent, ServerStart, Shard, ShardError, ShardPlan,
+    Sockets,
+};
+use crate::types::{Monotonic, ShardId};
 
 /// How long connections may take to send their last answers at a stop.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -82,6 +88,14 @@ impl BrokerPlan {
         }
     }
 
+    /// For simulations only: breaks a rule of replication.
+    pub(crate) fn with_broken_replication(self, broken: Option<BrokenReplication>) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_broken_replication(broken),
+            ..self
+        }
+    }
+
     /// Tells `fetch.path=auto` how much memory the page cache can have.
     pub(super) fn with_page_cache(self, bytes: u64) -> BrokerPlan {
         BrokerPlan {
@@ -122,36 +136,48 @@ async fn run_first_shard(
     plan: &BrokerPlan,
     shard: &Shard,
 ) -> Result<(), ShardError> {
-    let started = start(reactor, plan, shard).await;
-    let Started {
-        acceptors,
-        monitor,
-        pages,
-        info,
-    } = match started {
-        Ok(started) => started,
-        Err(error) => {
-            (plan.report)(Err(error.clone()));
-            return Err(error);
+    let failed = |error: &ShardError| (plan.report)(Err(error.clone()));
+    let started = reactor.now();
+    // First of all: two brokers on one port would share its clients.
+    let bound = listeners::bind_all(reactor, &plan.config).await;
+    let bound = bound.inspect_err(failed)?;
+    let listener = monitor::listen(reactor, plan.config.metrics_listener.as_ref()).await;
+    let listener = listener.inspect_err(failed)?;
+    let metrics_address = listener.as_ref().map(Listener::local_address);
+    let pages = Rc::new(Pages::default());
+    let serving = async {
+        let started = start(reactor, plan, shard, (bound, metrics_address), started).await;
+        let Started {
+            acceptors,
+            monitor,
+            info,
+        } = started.inspect_err(failed)?;
+        pages.started(Rc::clone(&monitor));
+        (plan.report)(Ok(info));
+        let stopped = async {
+            reactor.stopped(&plan.stop).await;
+            shard.shut_down_in_order().await;
+        };
+        let observed = monitor.answer(&plan.snapshot_requests);
+        let mut until_stop: Pin<Box<dyn Future<Output = ()>>> =
+            Box::pin(or(observed, or(stopped, shard.failed())));
+        for acceptor in &acceptors {
+            until_stop = Box::pin(or(Rc::clone(acceptor).run(), until_stop));
         }
+        until_stop.await;
+        Ok::<_, ShardError>(acceptors)
     };
-    (plan.report)(Ok(info));
-    let observed = async {
-        let answering = Rc::clone(&monitor).answer(&plan.snapshot_requests);
-        match pages {
-            Some(listener) => or(monitor.serve_pages(listener), answering).await,
-            None => answering.await,
+    let showing = async {
+        if let Some(listener) = listener {
+            Rc::clone(&pages).serve(reactor.clone(), listener).await;
         }
+        std::future::pending().await
     };
-    let stopped = or(reactor.stopped(&plan.stop), shard.failed());
-    let mut until_stop: Pin<Box<dyn Future<Output = ()>>> = Box::pin(or(observed, stopped));
-    for acceptor in &acceptors {
-        until_stop = Box::pin(or(Rc::clone(acceptor).run(), until_stop));
-    }
-    until_stop.await;
+    let acceptors = or(showing, serving).await?;
     for acceptor in &acceptors {
         acceptor.drain().await;
     }
+    // In a cluster, the closed listeners also tell the controller that this broker is gone.
     drop(acceptors);
     shard.drain_connections().await;
     shard.close().await
@@ -162,22 +188,53 @@ struct Started {
     /// One for each listener.
     acceptors: Vec<Rc<Acceptor>>,
     monitor: Rc<Monitor>,
-    /// Where the monitor's pages are served.
-    pages: Option<Listener>,
     info: BrokerInfo,
 }
 
+/// Opens the logs, in a cluster after joining it. Also returns the controller listener's address.
+async fn open(
+    reactor: &Reactor,
+    plan: &BrokerPlan,
+    shard: &Shard,
+    endpoints: Vec<Endpoint>,
+) -> Result<(Opened, Option<SocketAddr>), ShardError> {
+    let claimed = shard.claim(&plan.shards).await?;
+    let wanted = plan.config.cluster().controller_listener;
+    let mut controller_listener = None;
+    if let Some(wanted) = wanted.filter(|_| claimed.is_cluster()) {
+        let (address, buffers) = (
+            (wanted.host.as_str(), wanted.port),
+            SocketBuffers::default(),
+        );
+        let bound = listeners::bind(reactor, address, buffers, listeners::PORT_WAIT_MAX).await;
+        controller_listener = Some(bound.map_err(|reason| ShardError::Listen {
+            listener: wanted.to_string(),
+            reason,
+        })?);
+    }
+    let address = controller_listener.as_ref().map(Listener::local_address);
+    let sockets = Sockets {
+        endpoints,
+        controller_listener,
+        stop: plan.stop.clone(),
+    };
+    Ok((shard.open(claimed, sockets).await?, address))
+}
+
 /// Everything up to the moment when clients can be served.
-async fn start(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard) -> Result<Started, ShardError> {
-    let started = reactor.now();
-    // First of all: two brokers on one port would share its clients.
-    let bound = listeners::bind_all(reactor, &plan.config).await?;
-    let pages = monitor::listen(reactor, plan.config.metrics_listener.as_ref()).await?;
+async fn start(
+    reactor: &Reactor,
+    plan: &BrokerPlan,
+    shard: &Shard,
+    (bound, metrics_address): (Vec<Listener>, Option<SocketAddr>),
+    started: Monotonic,
+) -> Result<Started, ShardError> {
     let overrides = listeners::ip_overrides(reactor, &plan.config).await?;
     let addresses: Vec<SocketAddr> = bound.iter().map(Listener::local_address).collect();
     let endpoints = listeners::endpoints(reactor, &plan.config, &addresses);
     let advertised = endpoints.iter().flatten().cloned().collect();
-    let opened = shard.open_all(advertised, &plan.shards).await?;
+    let (opened, controller_address) = open(reactor, plan, shard, advertised).await?;
+    let address = addresses.first().copied().or(controller_address);
     let start = ServerStart {
         cluster_id: Arc::clone(&opened.cluster_id),
         endpoints: Arc::clone(&endpoints),
@@ -186,14 +243,14 @@ async fn start(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard) -> Result<St
     serve_connections(reactor, plan, shard, start);
     let names = plan.config.listeners.iter().map(|l| l.name.clone());
     let info = BrokerInfo {
-        address: addresses[0],
+        address: address.expect("a node is a broker or a controller"),
         listeners: names.zip(addresses.iter().copied()).collect(),
         cluster_id: opened.cluster_id.to_string(),
         shard_count: reactor.shard_count(),
         partition_count: opened.partition_count,
         log_dirs: opened.log_dirs,
         disk: opened.disk,
-        metrics_address: pages.as_ref().map(Listener::local_address),
+        metrics_address,
     };
     let monitor = Monitor {
         reactor: reactor.clone(),
@@ -211,6 +268,7 @@ async fn start(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard) -> Result<St
             reactor: reactor.clone(),
             listener,
             index,
+            is_for_brokers: shard.is_cluster() && is_for_brokers(&plan.config, index),
             shard: shard.clone(),
             counts: plan.counts.clone(),
             ip_limits: Rc::clone(&ip_limits),
@@ -221,9 +279,13 @@ async fn start(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard) -> Result<St
     Ok(Started {
         acceptors: acceptors.collect(),
         monitor: Rc::new(monitor),
-        pages,
         info,
     })
+}
+
+fn is_for_brokers(config: &BrokerConfig, index: usize) -> bool {
+    let name = config.cluster().inter_broker_listener;
+    config.listeners.len() > 1 && config.listeners[index].name.eq_ignore_ascii_case(&name)
 }
 
 /// From now on this shard serves the connections that are handed to it.
@@ -239,6 +301,7 @@ fn serve_connections(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard, start:
         endpoints: start.endpoints,
         request_memory: request_memory(&plan.config, reactor.shard_count()),
         decoded_memory: RequestMemory::new(plan.config.shard_request_memory_bytes, 0),
+        follower_memory: shard.is_cluster().then(FollowerMemory::default),
         response_memory: Semaphore::new(plan.config.shard_response_memory_bytes),
         unpacking: Semaphore::new(1),
         zero_copy: ZeroCopy::new(

@@ -5,13 +5,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::broken_promise::{Broken, BrokenPromise};
+use super::cluster::forward;
+use super::cluster::node::ClusterNode;
 use super::coordinators::groups::{self, GroupCoordinators};
 use super::directories::Directories;
 use super::fetch::state::Fetches;
 use super::fetch::{partition_reads, ranges, sessions};
 use super::gauges::Probe;
 use super::message::{self, Command, Incoming, Message, Reply, Request, ServerEvent};
-use super::metadata::controller_log;
 use super::metadata::state::MetadataState;
 use super::peers::{Peers, ReturnAddress};
 use super::plan::ShardPlan;
@@ -20,6 +21,7 @@ use super::replicas::state::Replicas;
 use super::replicas::{
     delete_records, describe, leader_epochs, list_offsets, produce, producer_expiry,
 };
+use super::replication::state::Replication;
 use super::startup::lifecycle;
 use super::startup::state::Lifecycle;
 use crate::batch::Decompressor;
@@ -54,6 +56,9 @@ pub(super) struct Core {
     pub(super) fetches: Fetches,
     pub(super) groups: GroupCoordinators,
     pub(super) lifecycle: Lifecycle,
+    pub(super) replication: Replication,
+    /// Set on shard 0 while the node takes part in a cluster.
+    pub(super) cluster: RefCell<Option<Rc<ClusterNode>>>,
 }
 
 /// Where an answer goes.
@@ -88,6 +93,12 @@ impl Shard {
                 fetches: Fetches::new(&plan.config, reactor),
                 groups: GroupCoordinators::new(&plan.config, plan.group_memory),
                 lifecycle: Lifecycle::default(),
+                replication: Replication::new(
+                    &plan.config,
+                    plan.throttles,
+                    plan.broken_replication,
+                ),
+                cluster: RefCell::new(None),
                 config: plan.config,
             }),
         };
@@ -231,7 +242,12 @@ fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
         Request::DeleteRecords { items } => delete_records::start(core, to, items),
         Request::EpochEnds { items } => leader_epochs::start(core, to, items),
         Request::Group(partition, request) => groups::start(core, to, partition, *request),
-        Request::Controller(request) => controller_log::enqueue(core, to, request),
+        Request::LogEnds(partitions) => {
+            let ends = partitions.into_iter().map(|it| core.log_end(it)).collect();
+            core.answer(to, Reply::LogEnds(ends));
+        }
+        Request::Controller(job) => forward::start(core, to, job),
+        Request::Quorum(request) => forward::start_quorum(core, to, request),
         Request::Command(command) => lifecycle::start(core, to, command),
     }
 }

@@ -26,7 +26,7 @@ use super::message::Message;
 use super::metadata::descriptors::sealed_files_max;
 use super::replicas::replica::Replica;
 use super::startup::prepare::PreparedDirectory;
-use crate::controller::DirectorySpace;
+use crate::controller::{DirectorySpace, ReplicaFault};
 use crate::log::{
     DirectoryFault, DirectoryOptions, DirectoryState, FlushFault, Landmark, LogDirectory, LogError,
     SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes, default_reserve,
@@ -375,7 +375,8 @@ impl Core {
         self.unload_coordinator(&partition);
         self.replicas.mark_offline(partition);
         replica.log_progressed(self);
-        self.wake_watchers(&partition);
+        replica.withdraw(self);
+        self.report_fault(partition, ReplicaFault::MayLackTail);
     }
 
     /// Why the broker cannot go on with what is left of its directories.

@@ -39,7 +39,24 @@ pub enum ShardError {
     Stopped,
 }
 
+const INTERRUPTED: &str = "the node was stopped while it waited for its cluster";
+
 impl ShardError {
+    /// The node cannot join or stay in its cluster. This enum is public and cannot grow, so it uses
+    /// the variant that shows its text unchanged.
+    pub(super) fn cluster(reason: String) -> ShardError {
+        ShardError::Directory(reason)
+    }
+
+    pub(super) fn interrupted() -> ShardError {
+        ShardError::cluster(INTERRUPTED.to_owned())
+    }
+
+    /// Returns whether startup ended only because the node was told to stop.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        *self == ShardError::interrupted()
+    }
+
     pub(super) fn directory(path: &Path, what: impl std::fmt::Display) -> ShardError {
         ShardError::Directory(format!("log directory {}: {what}", path.display()))
     }

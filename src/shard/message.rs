@@ -11,13 +11,15 @@ use super::coordinators::group_metrics::HighWatermarks;
 use super::directories::DirectoryPlan;
 use super::error::ShardError;
 use super::fetch::query::{FetchQuery, PartitionRead, RangeQuery};
+use super::metadata::controller_log::Job;
 use super::metadata::image::OpenedLogs;
 use super::replicas::describe::{LogSize, Producers};
 use super::replicas::leader_epochs::EpochEnd;
 use super::replicas::replica::ProduceOutcome;
+use super::replication::status::ReplicaStatus;
 use super::startup::lifecycle::ServerStart;
 use crate::batch::ValidatedBatch;
-use crate::controller::{ControllerReply, ControllerRequest};
+use crate::controller::{ClusterReply, ControllerReply, LogEndReport};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{GroupRequest, GroupResponse};
 use crate::fetch_session::FetchSession;
@@ -26,7 +28,8 @@ use crate::log::{CheckpointEntry, ReplicationOffsets};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::{GroupScrape, Snapshot, StageClock};
 use crate::partition::{Isolation, OffsetSpec};
-use crate::types::{ErrorCode, LeaderEpoch, NodeId, Offset, ShardId, Timestamp, TopicIdPartition};
+use crate::quorum::{QuorumReply, QuorumRequest};
+use crate::types::{ErrorCode, LeaderEpoch, Offset, ShardId, Timestamp, TopicIdPartition};
 
 /// Between two shards, FIFO.
 pub(super) enum Message {
@@ -84,12 +87,16 @@ pub(super) enum Request {
         partitions: Vec<TopicIdPartition>,
     },
     DeleteRecords {
-        items: Vec<DeleteRecordsItem>,
+        /// Each with the time that followers have to delete the records too.
+        items: Vec<(DeleteRecordsItem, Duration)>,
     },
     EpochEnds {
         items: Vec<EpochEndItem>,
     },
-    Controller(ControllerRequest),
+    /// Where the logs of these partitions without a leader end.
+    LogEnds(Vec<TopicIdPartition>),
+    Controller(Job),
+    Quorum(QuorumRequest),
     /// For the coordinator of a partition of `__consumer_offsets`.
     Group(TopicIdPartition, Box<GroupRequest>),
     Command(Command),
@@ -102,6 +109,8 @@ pub(super) enum Command {
         directories: Arc<[DirectoryPlan]>,
         /// What may be in a directory that is offline: not to be made anew.
         missing: Arc<BTreeSet<TopicIdPartition>>,
+        /// Set in a cluster.
+        broker_epoch: Option<i64>,
     },
     /// Open what is new, and serve by this image.
     ApplyImage {
@@ -132,6 +141,9 @@ pub(super) enum Command {
     DropOldSegments {
         directory: usize,
     },
+    /// Replied to once the controller knows the faults that recovery found.
+    AwaitFaultReports,
+    ReplicaStates,
     StopLogs,
     Metrics,
     HighWatermarks,
@@ -150,6 +162,11 @@ pub(super) enum Reply {
     RecordsDeleted(Vec<Result<Offset, ErrorCode>>),
     EpochEnds(Vec<Result<EpochEnd, ErrorCode>>),
     Controller(Result<ControllerReply, ErrorCode>),
+    Cluster(Result<ClusterReply, ErrorCode>),
+    Quorum(Result<QuorumReply, ErrorCode>),
+    LogEnds(Vec<Option<LogEndReport>>),
+    FaultsReported,
+    ReplicaStates(Vec<ReplicaStatus>),
     Opened(Result<OpenedLogs, ShardError>),
     Applied(Result<(), ShardError>),
     Settled,
@@ -377,11 +394,4 @@ pub struct EpochEndItem {
 pub(super) fn owner(partition: TopicIdPartition, shard_count: usize) -> ShardId {
     let shard_count = u16::try_from(shard_count).expect("as many shards as fit a ShardId");
     crate::metadata::owner_shard(partition.topic_id, partition.partition, shard_count)
-}
-
-/// The node that a partition's leader must be for this broker to serve it.
-pub(super) fn leads(image: &MetadataImage, partition: TopicIdPartition, node_id: NodeId) -> bool {
-    image
-        .partition(partition)
-        .is_some_and(|partition| partition.leader == node_id)
 }

@@ -8,13 +8,14 @@
 //! # Non-obvious
 //! - A request's messages are pushed before the call returns; only the answer is awaited. Together
 //!   with the mesh's FIFO order that keeps the order of a connection's requests for each partition.
-//! - Shard 0 runs the controller. A change of the metadata is durable, then replayed by all shards,
-//!   then published for all at once, and only then answered: whoever has the answer, or has seen
-//!   the change, finds the topic on every core.
+//! - Shard 0 runs the controller, or in a cluster forwards to it. A metadata change is durable,
+//!   then applied by all shards, then published for all at once, and only then answered. A client
+//!   that has the response, or has seen the change, finds the topic on every core of this node.
 //! - Progress of a log is told from the log's own task, so it is only noted there; the machine
 //!   steps in a task of the shard.
 
 mod broken_promise;
+mod cluster;
 mod coordinators;
 mod core;
 mod directories;
@@ -28,10 +29,12 @@ mod owners;
 mod peers;
 mod plan;
 mod replicas;
+mod replication;
 mod startup;
 
 pub use self::core::Shard;
 pub use broken_promise::{Broken, BrokenPromise};
+pub(crate) use cluster::start::Sockets;
 pub use directories::LogDirState;
 pub use error::ShardError;
 pub(crate) use fetch::query::{
@@ -47,5 +50,7 @@ pub use plan::ShardPlan;
 pub use replicas::describe::{DescribedLogDir, LogSize};
 pub use replicas::leader_epochs::EpochEnd;
 pub use replicas::replica::ProduceOutcome;
+pub(crate) use replication::status::ReplicaStatus;
+pub(crate) use replication::{BrokenReplication, REPLICA_CLIENT_ID};
 pub(crate) use startup::format::FormatMode;
 pub use startup::lifecycle::{Formatted, Opened, ServerStart};

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use super::Broken;
 use super::message::Message;
 use super::metadata::published::Published;
+use super::replication::BrokenReplication;
+use super::replication::throttle::Throttles;
 use super::startup::prepare::DirectoryLocks;
 use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
@@ -20,6 +22,8 @@ pub struct ShardPlan {
     pub(super) cleaner: CleanerResources,
     pub(super) mesh: MeshBuilder<Message>,
     pub(super) broken: Broken,
+    pub(super) broken_replication: Option<BrokenReplication>,
+    pub(super) throttles: Throttles,
     pub(super) landmarks: Landmarks,
     pub(super) published: Published,
     pub(super) locks: DirectoryLocks,
@@ -35,6 +39,8 @@ impl ShardPlan {
             produced_bytes: ProducedBytes::default(),
             mesh: MeshBuilder::new(shard_count),
             broken: Broken::default(),
+            broken_replication: None,
+            throttles: Throttles::default(),
             landmarks: Landmarks::default(),
             locks: DirectoryLocks::default(),
         }
@@ -43,6 +49,12 @@ impl ShardPlan {
     /// For simulations only: breaks a rule of compaction.
     pub(crate) fn with_broken_cleaning(mut self, broken: Option<BrokenCleaning>) -> ShardPlan {
         self.cleaner.broken = broken;
+        self
+    }
+
+    /// For simulations only: breaks a rule of replication.
+    pub(crate) fn with_broken_replication(mut self, broken: Option<BrokenReplication>) -> Self {
+        self.broken_replication = broken;
         self
     }
 

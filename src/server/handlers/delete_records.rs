@@ -4,9 +4,11 @@
 //! removes the files later. If a request lists a partition twice, the last offset applies, as in
 //! Kafka.
 //!
-//! `timeout_ms` is ignored: it limits the wait for followers, and each partition has one replica.
+//! In a cluster the response waits up to `timeout_ms` until the in-sync followers have deleted the
+//! records too.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::metadata::is_internal_topic;
 use crate::protocol::CheckedBody;
@@ -25,6 +27,7 @@ const NO_LOW_WATERMARK: Offset = -1;
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DeleteRecordsRequest = call.decode(body)?;
     Ok(Box::pin(async move {
+        let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         let mut asked: BTreeMap<TopicName, BTreeMap<i32, Offset>> = BTreeMap::new();
         for topic in request.topics {
             let partitions = asked.entry(topic.name).or_default();
@@ -40,7 +43,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 items.extend(item);
             }
         }
-        let deleted = call.node.shard.delete_records(items).await;
+        let deleted = call.node.shard.delete_records_within(items, timeout).await;
         let mut deleted = deleted.ok_or(CloseReason::Stopping)?.into_iter();
         let mut slots = slots.into_iter();
         let topics = asked.into_iter().map(|(name, partitions)| {

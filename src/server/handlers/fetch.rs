@@ -24,8 +24,11 @@
 //! A negative size limit returns INVALID_REQUEST for the partitions that it applies to, and an
 //! unknown isolation level for all partitions. A negative leader epoch matches any epoch.
 //!
-//! Not supported: follower fetches (replica IDs) and aborted transactions for `read_committed`. The
-//! last stable offset equals the high watermark.
+//! Followers replicate with v15 or later, which carries their broker epoch. From v11, consumers may
+//! read from an in-sync follower, and the leader names one in their rack (KIP-392).
+//!
+//! Not supported: aborted transactions for `read_committed`. The last stable offset equals the high
+//! watermark.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,10 +56,13 @@ use crate::shard::{
     DeferredRecords, FetchItem, FetchLimits, FetchOutcome, FetchQuery, FetchReader, FetchWait,
     PartitionRead, TopicView,
 };
-use crate::types::{ErrorCode, ShardId, TopicIdPartition};
+use crate::types::{ErrorCode, Offset, ShardId, TopicIdPartition};
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
+
+/// The first version in which a consumer can read from a follower.
+const FOLLOWER_READ_VERSION_MIN: i16 = 11;
 
 /// From this version on an error that another leader may cure names that leader (KIP-951).
 const CURRENT_LEADER_VERSION_MIN: i16 = 16;
@@ -127,9 +133,12 @@ struct Reading {
     reader: FetchReader,
     reads: Vec<PartitionRead>,
     by_owner: BTreeMap<ShardId, Vec<(usize, FetchItem)>>,
+    /// A follower's log start offset for each of `reads`; empty for a consumer.
+    log_start_offsets: Vec<Offset>,
     size_max: usize,
-    /// Whether a partition is asked for in a way that has no answer: the client hears at once.
-    has_malformed: bool,
+    /// A partition is malformed, or unknown to this broker but not to its follower, so the response
+    /// does not wait.
+    is_urgent: bool,
     /// For the records that the outcomes hold.
     memory: Option<Permit>,
 }
@@ -150,7 +159,7 @@ async fn read_enough(call: &Call, request: &FetchRequest) -> Result<Reading, Clo
     } else {
         Stage::ReadMemory
     });
-    let is_over = reactor.now() >= deadline || owners.is_empty() || reading.has_malformed;
+    let is_over = reactor.now() >= deadline || owners.is_empty() || reading.is_urgent;
     if reading.is_enough(min_bytes) || is_over {
         return Ok(reading);
     }
@@ -204,14 +213,16 @@ impl Reading {
         let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
         let size_max = usize::try_from(request.max_bytes).unwrap_or(0);
         let mut reading = Reading {
-            reader: reader_of(request),
+            reader: reader_of(request, call.header.api_version),
             reads: Vec::new(),
             by_owner: BTreeMap::new(),
             size_max: size_max.min(call.node.config.fetch_max_bytes),
-            has_malformed: false,
+            log_start_offsets: Vec::new(),
+            is_urgent: false,
             memory: None,
         };
-        let is_follower = reading.reader.replica_id.is_some();
+        let is_follower = reading.reader.replica.is_some();
+        let replicates = is_follower && call.node.shard.is_cluster();
         for topic in &request.topics {
             let found = find_topic(call, topic, by_id, is_follower);
             for partition in &topic.partitions {
@@ -219,7 +230,11 @@ impl Reading {
                 let view = found.as_ref().map_err(|&error| error);
                 let item = view.and_then(|view| item(call, request, view, partition));
                 let error = item.as_ref().err().copied();
-                reading.has_malformed |= error == Some(ErrorCode::InvalidRequest);
+                reading.is_urgent |= error == Some(ErrorCode::InvalidRequest);
+                if replicates {
+                    reading.is_urgent |= error.is_some();
+                    reading.log_start_offsets.push(partition.log_start_offset);
+                }
                 let unread = FetchOutcome::failed(error.unwrap_or(ErrorCode::UnknownServerError));
                 reading.reads.push(unread.into());
                 if let Ok(item) = item {
@@ -265,10 +280,13 @@ impl Reading {
                     .iter()
                     .map(|(_, item)| item.clone())
                     .collect();
+                let starts = self.by_owner[owner].iter();
+                let starts = starts.filter_map(|(index, _)| self.log_start_offsets.get(*index));
                 let query = FetchQuery {
                     items,
+                    log_start_offsets: starts.copied().collect(),
                     limits,
-                    reader: self.reader,
+                    reader: self.reader.clone(),
                     disk_path: call.node.zero_copy.disk_path(owner_count),
                 };
                 (*owner, call.node.shard.read_partitions(*owner, query, wait))
@@ -329,11 +347,13 @@ impl Reading {
     }
 }
 
-fn reader_of(request: &FetchRequest) -> FetchReader {
+fn reader_of(request: &FetchRequest, version: i16) -> FetchReader {
     // The id is in `replica_state` from version 15 on; the field that a version lacks is -1.
     let replica_id = request.replica_id.0.max(request.replica_state.replica_id.0);
     FetchReader {
-        replica_id: (replica_id >= 0).then_some(replica_id),
+        replica: (replica_id >= 0).then_some((replica_id, request.replica_state.replica_epoch)),
+        rack: (replica_id < 0 && version >= FOLLOWER_READ_VERSION_MIN)
+            .then(|| request.rack_id.as_str().into()),
         isolation: match request.isolation_level {
             READ_COMMITTED => Isolation::ReadCommitted,
             _ => Isolation::ReadUncommitted,
@@ -427,8 +447,10 @@ fn answer(
             let mut read = reads.next().expect("a read for each partition");
             if is_selected() {
                 let records = read.take_deferred();
+                let data = partition_data(call, &request, partition.partition, &read.outcome);
+                let preferred_replica = read.preferred_replica.unwrap_or(NO_REPLICA);
                 partitions.push(FetchedPartition {
-                    data: partition_data(call, &request, partition.partition, &read.outcome),
+                    data: data.with_preferred_read_replica(preferred_replica.into()),
                     records: read.outcome.records,
                     gap_size: records.as_ref().map_or(0, DeferredRecords::size),
                 });
@@ -455,7 +477,8 @@ fn session_answer(read: &PartitionRead) -> PartitionAnswer {
     PartitionAnswer {
         has_records: read.size_in_bytes() > 0,
         is_error: outcome.error.is_error(),
-        is_diverging: outcome.diverging_epoch.is_some(),
+        // A redirection is sent whatever the session knows, as a divergence is.
+        is_diverging: outcome.diverging_epoch.is_some() || read.preferred_replica.is_some(),
         high_watermark: outcome.high_watermark,
         log_start_offset: outcome.log_start_offset,
     }
@@ -531,8 +554,7 @@ fn partition_data(
         .with_aborted_transactions(has_aborted.then(Vec::new))
         .with_high_watermark(outcome.high_watermark)
         .with_last_stable_offset(outcome.last_stable_offset)
-        .with_log_start_offset(outcome.log_start_offset)
-        .with_preferred_read_replica(NO_REPLICA.into());
+        .with_log_start_offset(outcome.log_start_offset);
     if let Some(diverging) = outcome.diverging_epoch {
         data = data.with_diverging_epoch(
             EpochEndOffset::default()

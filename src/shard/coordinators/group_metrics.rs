@@ -41,7 +41,7 @@ impl Core {
     pub(in crate::shard) fn high_watermarks(&self) -> HighWatermarks {
         let replicas = self.replicas.all().into_iter();
         replicas
-            .map(|replica| (replica.partition(), replica.leader().high_watermark()))
+            .map(|replica| (replica.partition(), replica.high_watermark()))
             .collect()
     }
 

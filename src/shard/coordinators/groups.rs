@@ -68,7 +68,10 @@ impl Core {
                 partition,
             };
             let is_loaded = groups.hosts.borrow().contains_key(&partition);
-            let Some(replica) = self.replica(&partition).filter(|_| !is_loaded) else {
+            let Some(replica) = self
+                .replica(&partition)
+                .filter(|it| !is_loaded && it.is_leader())
+            else {
                 continue;
             };
             let host = Rc::new(Host::new(replica, |outcome| {

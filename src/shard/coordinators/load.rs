@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::host::{Host, now};
 use crate::batch::{BatchError, BatchIter, CrcCheck};
-use crate::coordinator::{Loader, Replay, Runtime};
+use crate::coordinator::{Loader, Replay, Runtime, StateMachine};
 use crate::io::Semaphore;
 use crate::log::{LogError, ReadRequest};
 use crate::shard::core::Core;
@@ -48,7 +48,11 @@ pub(super) async fn load<L: Loader<Machine: 'static>>(
 ) {
     let mut replay = Replay::new(loader);
     let began = core.reactor.now();
-    let outcome = read_log(&core, &host, &mut replay, &options).await;
+    let end = host.replica.log().state().log_end_offset;
+    if core.is_cluster() {
+        wait_until_committed(&host, end).await;
+    }
+    let outcome = read_log(&core, &host, &mut replay, end, &options).await;
     let log = host.replica.log();
     let partition = log.partition();
     if host.is_unloaded() || log.is_closed() {
@@ -75,14 +79,26 @@ pub(super) async fn load<L: Loader<Machine: 'static>>(
     host.activate(&core, runtime);
 }
 
+/// A new leader's log may end with records that are not committed yet. Responses must not depend on
+/// them, because the next leader may not have them.
+async fn wait_until_committed<M: StateMachine + 'static>(host: &Host<M>, end: Offset) {
+    loop {
+        let changed = host.replica.changed.notified();
+        if host.is_unloaded() || host.replica.high_watermark() >= end {
+            return;
+        }
+        changed.await;
+    }
+}
+
 async fn read_log<L: Loader<Machine: 'static>>(
     core: &Core,
     host: &Host<L::Machine>,
     replay: &mut Replay<L>,
+    end_bound: Offset,
     options: &LoadOptions,
 ) -> Result<(), LoadError> {
     let log = host.replica.log();
-    let end_bound = log.state().log_end_offset;
     let (mut next_offset, mut retries) = (0, 0);
     let mut turn = None;
     loop {

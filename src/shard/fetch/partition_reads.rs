@@ -9,6 +9,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures_lite::future;
 
+use super::access::{Access, access};
 use super::query::{DiskPath, FetchQuery, PartitionRead};
 use super::ranges::{COPIED_SIZE_MAX, copied};
 use super::watchers::Watcher;
@@ -21,8 +22,8 @@ use crate::metrics::Counter;
 use crate::shard::broken_promise::{self, BrokenPromise};
 use crate::shard::core::{Core, ReplyTo};
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::shard::message::{FetchItem, FetchOutcome, RecordsRange, Reply};
-use crate::types::{ErrorCode, Monotonic, NodeId, Offset, ShardId, TopicIdPartition};
+use crate::shard::message::{FetchOutcome, RecordsRange, Reply};
+use crate::types::{ErrorCode, Monotonic, Offset, ShardId, TopicIdPartition};
 
 /// The state of one partition after everything that needs no waiting.
 enum Started {
@@ -49,6 +50,8 @@ struct Target {
     /// The offset up to which this client may read.
     end_bound: Offset,
     generation: u64,
+    /// The records count against `leader.replication.throttled.rate`.
+    is_throttled: bool,
 }
 
 /// Reads the items that this shard owns. Partitions on disk are read concurrently. Those on a disk
@@ -60,13 +63,16 @@ pub(in crate::shard) fn start(
     watch: Option<(ShardId, u64)>,
 ) {
     if let Some((shard, fetch)) = watch {
-        let mut watchers = core.fetches.watchers.borrow_mut();
+        let mut watchers = match query.reader.replica.filter(|_| core.is_cluster()) {
+            Some(_) => core.fetches.followers.borrow_mut(),
+            None => core.fetches.watchers.borrow_mut(),
+        };
         for item in &query.items {
             watchers.watch(Watcher { shard, fetch }, item.partition);
         }
     }
     let mut fetch = Fetch::new(core, &query);
-    let started: Vec<Started> = query.items.iter().map(|item| fetch.read(item)).collect();
+    let started: Vec<Started> = (0..query.items.len()).map(|it| fetch.read(it)).collect();
     let Some(answered) = fetch.answered else {
         let reads = started.into_iter().map(|one| match one {
             Started::Done(read) => read,
@@ -136,20 +142,23 @@ impl<'a> Fetch<'a> {
         }
     }
 
-    fn read(&mut self, item: &FetchItem) -> Started {
-        let core = self.core;
+    fn read(&mut self, index: usize) -> Started {
+        let (core, item) = (self.core, &self.query.items[index]);
         let replica = match core.serving(&item.partition) {
             Ok(replica) => replica,
             Err(error) => return Started::Done(FetchOutcome::failed(error).into()),
         };
-        let bounds = replica.fetch_bounds(item);
-        let isolation = self
-            .query
-            .reader
-            .isolation(|id| is_follower(core, item.partition, id));
-        let end_bound = replica.read_bound(isolation);
+        let Access {
+            bounds,
+            end_bound,
+            throttled_size_max,
+            preferred_replica,
+        } = access(core, &replica, self.query, index);
         if bounds.ends_the_wait() || item.fetch_offset >= end_bound {
-            return Started::Done(bounds.into());
+            return Started::Done(PartitionRead {
+                preferred_replica,
+                ..bounds.into()
+            });
         }
         let log = replica.log();
         let target = Target {
@@ -157,13 +166,17 @@ impl<'a> Fetch<'a> {
             bounds,
             end_bound,
             generation: log.generation(),
+            is_throttled: throttled_size_max.is_some(),
         };
         let Some(size_left) = self.size_left else {
             return Started::Done(target.skipped());
         };
         let request = ReadRequest {
             offset: item.fetch_offset,
-            size_max: item.size_max.min(size_left),
+            size_max: item
+                .size_max
+                .min(size_left)
+                .min(throttled_size_max.unwrap_or(usize::MAX)),
             end_bound,
         };
         match log.read_taking(request, self.taken_left) {
@@ -274,12 +287,6 @@ impl<'a> Fetch<'a> {
     }
 }
 
-fn is_follower(core: &Core, partition: TopicIdPartition, node_id: NodeId) -> bool {
-    let image = core.image();
-    let partition = image.partition(partition);
-    partition.is_some_and(|it| it.leader != node_id && it.replicas.contains(&node_id))
-}
-
 impl Target {
     /// The partition has more records, but the response has no room for them.
     fn skipped(self) -> PartitionRead {
@@ -325,11 +332,19 @@ impl Target {
         if core.broken.promise.is_some() {
             broken_promise::at_fetch(core, &mut outcome);
         }
-        PartitionRead {
+        let read = PartitionRead {
             outcome,
             generation: self.generation,
             file,
+            preferred_replica: None,
+        };
+        if self.is_throttled {
+            core.replication
+                .throttles
+                .leader
+                .charge(read.size_in_bytes());
         }
+        read
     }
 }
 

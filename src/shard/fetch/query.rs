@@ -2,37 +2,33 @@
 //!
 //! These extend the public types in `message`, which cannot gain fields.
 
+use std::sync::Arc;
+
 use crate::log::FileRecords;
 use crate::partition::Isolation;
 use crate::shard::message::{FetchItem, FetchLimits, FetchOutcome, RangeItem, RecordsRange};
-use crate::types::NodeId;
+use crate::types::{NodeId, Offset};
 
 /// A read of partitions that one shard owns.
 pub(crate) struct FetchQuery {
     pub(crate) items: Vec<FetchItem>,
+    /// A follower's log start offset for each item; empty for a consumer.
+    pub(crate) log_start_offsets: Vec<Offset>,
     pub(crate) limits: FetchLimits,
     pub(crate) reader: FetchReader,
     pub(crate) disk_path: DiskPath,
 }
 
 /// The client of a fetch, which decides how far it may read.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct FetchReader {
-    /// The broker that the request names as its sender.
-    pub(crate) replica_id: Option<NodeId>,
+    /// The broker that the request names as its sender, and its broker epoch. Only a follower of a
+    /// partition reads above the high watermark.
+    pub(crate) replica: Option<(NodeId, i64)>,
     /// The isolation level that the request asks for.
     pub(crate) isolation: Isolation,
-}
-
-impl FetchReader {
-    /// Returns how far this client reads in a partition. Only a follower of that partition reads
-    /// above the high watermark.
-    pub(in crate::shard) fn isolation(self, is_follower: impl FnOnce(NodeId) -> bool) -> Isolation {
-        match self.replica_id.is_some_and(is_follower) {
-            true => Isolation::LogEnd,
-            false => self.isolation,
-        }
-    }
+    /// The rack of a consumer that can read from followers (KIP-392), which may be empty.
+    pub(crate) rack: Option<Arc<str>>,
 }
 
 /// How records that are not in the tail cache are read.
@@ -52,6 +48,8 @@ pub(crate) struct PartitionRead {
     pub(in crate::shard) generation: u64,
     /// If present, `outcome` has no records.
     pub(in crate::shard) file: Option<FileRecords>,
+    /// The follower from which the consumer should read instead.
+    pub(crate) preferred_replica: Option<NodeId>,
 }
 
 /// Records that a response has announced and reads or sends later.
@@ -81,6 +79,7 @@ impl From<FetchOutcome> for PartitionRead {
             outcome,
             generation: 0,
             file: None,
+            preferred_replica: None,
         }
     }
 }
@@ -118,27 +117,6 @@ impl DeferredRecords {
         match self {
             DeferredRecords::Range(deferred) => deferred.range.size,
             DeferredRecords::File(file) => file.size(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_followers_read_above_the_high_watermark() {
-        let isolation = |replica_id, isolation| {
-            let reader = FetchReader {
-                replica_id,
-                isolation,
-            };
-            reader.isolation(|id| id == 2)
-        };
-        for asked in [Isolation::ReadUncommitted, Isolation::ReadCommitted] {
-            assert_eq!(isolation(None, asked), asked);
-            assert_eq!(isolation(Some(7), asked), asked);
-            assert_eq!(isolation(Some(2), asked), Isolation::LogEnd);
         }
     }
 }

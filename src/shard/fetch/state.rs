@@ -18,6 +18,8 @@ use crate::types::{ShardId, TopicIdPartition};
 pub(in crate::shard) struct Fetches {
     /// Fetches of any shard that watch partitions of this one.
     pub(super) watchers: RefCell<Watchers>,
+    /// Followers wait for writes, not for the high watermark.
+    pub(super) followers: RefCell<Watchers>,
     /// Fetches of this shard that wait.
     pub(super) waits: RefCell<BTreeMap<u64, Rc<Woken>>>,
     pub(super) next_id: Cell<u64>,
@@ -29,6 +31,7 @@ impl Fetches {
     pub(in crate::shard) fn new(config: &BrokerConfig, reactor: &Reactor) -> Fetches {
         Fetches {
             watchers: RefCell::default(),
+            followers: RefCell::default(),
             waits: RefCell::default(),
             next_id: Cell::new(0),
             sessions: RefCell::new(SessionCache::of_shard(
@@ -49,7 +52,9 @@ impl Fetches {
 
     /// Removes the watches of a fetch of `shard`.
     pub(in crate::shard) fn unwatch(&self, fetch: u64, shard: ShardId) {
-        self.watchers.borrow_mut().forget(&Watcher { shard, fetch });
+        for watchers in [&self.watchers, &self.followers] {
+            watchers.borrow_mut().forget(&Watcher { shard, fetch });
+        }
     }
 
     pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {
@@ -63,12 +68,21 @@ impl Fetches {
 }
 
 impl Core {
-    /// Tells every fetch that watches a partition, once.
+    /// Wakes every consumer's fetch that watches a partition, once.
     pub(in crate::shard) fn wake_watchers(&self, partition: &TopicIdPartition) {
-        if self.fetches.watchers.borrow().is_empty() {
+        self.wake(&self.fetches.watchers, partition);
+    }
+
+    /// Wakes every follower's fetch that watches a partition, once.
+    pub(in crate::shard) fn wake_followers(&self, partition: &TopicIdPartition) {
+        self.wake(&self.fetches.followers, partition);
+    }
+
+    fn wake(&self, watchers: &RefCell<Watchers>, partition: &TopicIdPartition) {
+        if watchers.borrow().is_empty() {
             return;
         }
-        let woken = self.fetches.watchers.borrow_mut().wake(partition);
+        let woken = watchers.borrow_mut().wake(partition);
         for watcher in woken {
             self.peers.tell(
                 watcher.shard,

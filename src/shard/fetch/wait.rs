@@ -92,9 +92,11 @@ impl Shard {
     ) -> impl Future<Output = Option<Vec<FetchOutcome>>> + use<> {
         let query = FetchQuery {
             items,
+            log_start_offsets: Vec::new(),
             limits,
             reader: FetchReader {
-                replica_id: None,
+                replica: None,
+                rack: None,
                 isolation: Isolation::ReadCommitted,
             },
             disk_path: DiskPath::Direct,

@@ -1,5 +1,5 @@
-//! Shard 0's controller: one request after the other, each durable and made true by every shard
-//! before it is answered. The next ones do not wait for a disk that hangs.
+//! The controller of a single node, on shard 0. Each change is durable and applied by every shard
+//! before it is answered. Later requests do not wait for a disk that hangs.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -9,15 +9,15 @@ use std::sync::Arc;
 use super::descriptors::{offsets_partitions_left, partitions_left};
 use super::metadata_log::MetadataLog;
 use crate::controller::{
-    AlterConfigs, AlterResult, Controller, ControllerReply, ControllerRequest, CreatePartitions,
-    CreatePartitionsResult, CreateTopicResult, CreateTopics, DeleteTopicResult, DeleteTopics,
-    LogsAhead, RECORDS_PER_REQUEST_MAX,
+    AlterConfigs, AlterResult, ClusterReply, ClusterRequest, Controller, ControllerReply,
+    ControllerRequest, CreatePartitions, CreatePartitionsResult, CreateTopicResult, CreateTopics,
+    DeleteTopicResult, DeleteTopics, LogsAhead, RECORDS_PER_REQUEST_MAX,
 };
 use crate::io::{Notify, OneshotReceiver};
 use crate::log::LogError;
 use crate::metadata::{
     AnyRecord, ConfigResource, ConfigResourceType, GROUP_METADATA_TOPIC, GROUP_RESOURCE_TYPE,
-    MetadataDelta, MetadataRecord,
+    MetadataDelta, MetadataImage, MetadataRecord,
 };
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
@@ -27,18 +27,33 @@ use crate::types::{ErrorCode, LeaderEpoch, ShardId, TopicId};
 
 /// Bytes of the records of one request, hence of one batch of the metadata log: what one read of it
 /// at a start must hold. Kafka's is 8 MiB too (`MAX_BATCH_SIZE_BYTES`).
-const RECORDS_SIZE_MAX: usize = 8 << 20;
+pub(in crate::shard) const RECORDS_SIZE_MAX: usize = 8 << 20;
+
+/// A request for the controller, by the reply that it gets.
+pub(in crate::shard) enum Job {
+    Base(ControllerRequest),
+    Cluster(Box<ClusterRequest>),
+}
+
+impl Job {
+    fn failed(&self, error: ErrorCode) -> Reply {
+        match self {
+            Job::Base(_) => Reply::Controller(Err(error)),
+            Job::Cluster(_) => Reply::Cluster(Err(error)),
+        }
+    }
+}
 
 /// Requests that wait for the controller. Each belongs to a request of a connection, of which each
 /// has a bounded number.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct ControllerQueue {
-    waiting: Rc<RefCell<VecDeque<(ReplyTo, ControllerRequest)>>>,
+    waiting: Rc<RefCell<VecDeque<(ReplyTo, Job)>>>,
     changed: Notify,
 }
 
 impl ControllerQueue {
-    async fn next(&self) -> (ReplyTo, ControllerRequest) {
+    async fn next(&self) -> (ReplyTo, Job) {
         loop {
             let changed = self.changed.notified();
             if let Some(next) = self.waiting.borrow_mut().pop_front() {
@@ -49,7 +64,7 @@ impl ControllerQueue {
     }
 }
 
-pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: ControllerRequest) {
+pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: Job) {
     let queue = core.metadata.controller.borrow().clone();
     match queue {
         Some(queue) => {
@@ -57,7 +72,8 @@ pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: Controlle
             queue.changed.notify_all();
         }
         // As those were told who waited: clients ask again, and the broker may be back by then.
-        None => core.answer(to, Reply::Controller(Err(ErrorCode::KafkaStorageError))),
+        None if core.is_cluster() => core.answer(to, request.failed(ErrorCode::RequestTimedOut)),
+        None => core.answer(to, request.failed(ErrorCode::KafkaStorageError)),
     }
 }
 
@@ -65,8 +81,8 @@ pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: Controlle
 /// end of the broker waits for what its connections have asked.
 fn refuse_all(core: &Core) {
     let queue = core.metadata.controller.take().unwrap_or_default();
-    for (to, _) in queue.waiting.take() {
-        core.answer(to, Reply::Controller(Err(ErrorCode::KafkaStorageError)));
+    for (to, job) in queue.waiting.take() {
+        core.answer(to, job.failed(ErrorCode::KafkaStorageError));
     }
 }
 
@@ -75,10 +91,10 @@ type Answer = Result<ControllerReply, ErrorCode>;
 
 /// The shards that are still making a change true; none when there was none.
 #[derive(Default)]
-struct Settling(Vec<OneshotReceiver<Reply>>);
+pub(in crate::shard) struct Settling(Vec<OneshotReceiver<Reply>>);
 
 impl Settling {
-    async fn ended(self) {
+    pub(in crate::shard) async fn ended(self) {
         for settled in self.0 {
             let _ = settled.await;
         }
@@ -154,7 +170,14 @@ impl ControllerDriver {
         let queue = ControllerQueue::default();
         *self.core.metadata.controller.borrow_mut() = Some(queue.clone());
         loop {
-            let (to, request) = queue.next().await;
+            let (to, request) = match queue.next().await {
+                (to, Job::Base(request)) => (to, request),
+                (to, Job::Cluster(request)) => {
+                    let reply = self.decide_alone(*request);
+                    self.core.answer(to, Reply::Cluster(Ok(reply)));
+                    continue;
+                }
+            };
             let is_for_groups = creates_offsets_topic(&request);
             match self.serve(request).await {
                 Ok((reply, settling)) => {
@@ -184,6 +207,26 @@ impl ControllerDriver {
         }
     }
 
+    /// Decides a request about the cluster. With one broker, none of them has anything to change.
+    fn decide_alone(&mut self, request: ClusterRequest) -> ClusterReply {
+        let rejected = ClusterReply::Rejected {
+            code: ErrorCode::InvalidRequest.code(),
+            message: "This broker runs as a single node, not in a cluster.".to_owned(),
+        };
+        let node_id = self.core.config.node_id;
+        match request {
+            ClusterRequest::ElectLeaders { .. } | ClusterRequest::AlterReassignments { .. } => {}
+            ClusterRequest::UnregisterBroker { node_id: other } if other != node_id => {}
+            _ => return rejected,
+        }
+        let (now, index) = (self.core.reactor.now(), self.end_offset().unsigned_abs());
+        let decision = self.controller.decide_cluster(now, index, request);
+        match decision.records.is_empty() {
+            true => decision.reply,
+            false => rejected,
+        }
+    }
+
     async fn serve(
         &mut self,
         request: ControllerRequest,
@@ -198,10 +241,7 @@ impl ControllerDriver {
         let now = self.core.reactor.now();
         let is_forgotten = self.is_forgotten(&request);
         let is_tried = is_tried(&request);
-        let partitions_left = match creates_offsets_topic(&request) {
-            true => offsets_partitions_left,
-            false => partitions_left,
-        };
+        let is_for_groups = creates_offsets_topic(&request);
         let outcome = self.controller.decide(now, &directories, request);
         if is_forgotten {
             return done(Ok(outcome.reply));
@@ -213,14 +253,8 @@ impl ControllerDriver {
             let refused = outcome.reply.refused(ErrorCode::KafkaStorageError, message);
             return done(Ok(refused));
         }
-        if made > 0
-            && let Some(left) = partitions_left(&self.core.reactor, self.controller.image())
-            && left < made
-        {
-            let message = format!(
-                "The broker's open file limit allows only {left} more partitions; raise \
-                 RLIMIT_NOFILE."
-            );
+        let image = self.controller.image();
+        if let Some(message) = descriptor_refusal(&self.core, image, made, is_for_groups) {
             let refused = outcome.reply.refused(ErrorCode::PolicyViolation, &message);
             return done(Ok(refused));
         }
@@ -293,6 +327,7 @@ impl ControllerDriver {
 
     async fn commit_any(&mut self, records: &[AnyRecord]) -> Result<MetadataDelta, ShardError> {
         self.log.append(&self.core.reactor, records).await?;
+        self.core.metadata.log_end.set(self.log.end_offset());
         let mut delta = MetadataDelta::default();
         for record in records {
             self.controller
@@ -302,12 +337,22 @@ impl ControllerDriver {
         Ok(delta)
     }
 
-    /// Gives all shards the new image and publishes it when each serves by it. What is left is that
-    /// each makes it true.
     async fn publish(&self, delta: MetadataDelta) -> Settling {
         let image = Arc::new(self.controller.image().clone());
+        self.core.distribute(image, delta).await
+    }
+}
+
+impl Core {
+    /// On shard 0: gives all shards a new image, and publishes it when each serves by it. They then
+    /// still have to delete and reconfigure logs.
+    pub(in crate::shard) async fn distribute(
+        self: &Rc<Core>,
+        image: Arc<MetadataImage>,
+        delta: MetadataDelta,
+    ) -> Settling {
         let delta = Arc::new(delta);
-        for reply in self.core.ask_all(|| Command::ApplyImage {
+        for reply in self.ask_all(|| Command::ApplyImage {
             image: Arc::clone(&image),
             delta: Arc::clone(&delta),
         }) {
@@ -315,12 +360,31 @@ impl ControllerDriver {
                 tracing::error!(%error, "failed to apply a metadata change");
             }
         }
-        self.core.publish(Arc::clone(&image));
-        Settling(self.core.ask_all(|| Command::SettleImage {
+        self.publish(Arc::clone(&image));
+        Settling(self.ask_all(|| Command::SettleImage {
             image: Arc::clone(&image),
             delta: Arc::clone(&delta),
         }))
     }
+}
+
+/// Returns why this node cannot open `count` more partitions, if it cannot.
+pub(in crate::shard) fn descriptor_refusal(
+    core: &Core,
+    image: &MetadataImage,
+    count: usize,
+    is_for_groups: bool,
+) -> Option<String> {
+    let left = match is_for_groups {
+        _ if count == 0 => return None,
+        true => offsets_partitions_left(core, image)?,
+        false => partitions_left(core, image)?,
+    };
+    (left < count).then(|| {
+        format!(
+            "The broker's open file limit allows only {left} more partitions; raise RLIMIT_NOFILE."
+        )
+    })
 }
 
 fn creates_offsets_topic(request: &ControllerRequest) -> bool {
@@ -367,7 +431,7 @@ impl Shard {
     ) -> Option<Result<ControllerReply, ErrorCode>> {
         match self
             .core
-            .ask(ShardId(0), Request::Controller(request))
+            .ask(ShardId(0), Request::Controller(Job::Base(request)))
             .await
         {
             Some(Reply::Controller(reply)) => Some(reply),

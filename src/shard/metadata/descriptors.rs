@@ -3,6 +3,7 @@
 
 use crate::io::{Descriptors, Reactor};
 use crate::metadata::MetadataImage;
+use crate::shard::core::Core;
 use crate::shard::error::ShardError;
 
 /// What a partition always has open: its active segment and its checkpoint.
@@ -29,15 +30,15 @@ pub(in crate::shard) fn sealed_files_max(reactor: &Reactor, directory_count: usi
 }
 
 /// How many partitions may be made beside those in the image; `None` where nothing limits them.
-pub(in crate::shard) fn partitions_left(reactor: &Reactor, image: &MetadataImage) -> Option<usize> {
-    Some(left(reactor.descriptors()?, taken_by(image)))
+pub(in crate::shard) fn partitions_left(core: &Core, image: &MetadataImage) -> Option<usize> {
+    Some(left(core.reactor.descriptors()?, taken_by(core, image)))
 }
 
 /// How many partitions `__consumer_offsets` may be created with. It is exempt from the partitions'
 /// share, so that groups also work on a broker whose topics have used that up.
-pub(super) fn offsets_partitions_left(reactor: &Reactor, image: &MetadataImage) -> Option<usize> {
-    let descriptors = reactor.descriptors()?;
-    Some(left(descriptors, taken_by(image)).max(left_beyond_share(descriptors)))
+pub(super) fn offsets_partitions_left(core: &Core, image: &MetadataImage) -> Option<usize> {
+    let descriptors = core.reactor.descriptors()?;
+    Some(left(descriptors, taken_by(core, image)).max(left_beyond_share(descriptors)))
 }
 
 /// Leaves what [`has_room`] requires at the next start.
@@ -48,14 +49,11 @@ fn left_beyond_share(descriptors: Descriptors) -> usize {
 
 /// Whether all partitions in the image can be opened, and somebody can connect then. A log that is
 /// recovered without a descriptor for its flush would take the directory with it.
-pub(in crate::shard) fn check_start(
-    reactor: &Reactor,
-    image: &MetadataImage,
-) -> Result<(), ShardError> {
-    let Some(descriptors) = reactor.descriptors() else {
+pub(in crate::shard) fn check_start(core: &Core, image: &MetadataImage) -> Result<(), ShardError> {
+    let Some(descriptors) = core.reactor.descriptors() else {
         return Ok(());
     };
-    let taken = taken_by(image);
+    let taken = taken_by(core, image);
     match has_room(descriptors, taken) {
         true => Ok(()),
         false => Err(ShardError::OpenFiles {
@@ -66,9 +64,10 @@ pub(in crate::shard) fn check_start(
     }
 }
 
-fn taken_by(image: &MetadataImage) -> u64 {
-    let counts = image.topics().map(|topic| topic.partitions.len() as u64);
-    PER_PARTITION * counts.sum::<u64>()
+fn taken_by(core: &Core, image: &MetadataImage) -> u64 {
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    let own = partitions.filter(|it| it.replicas.contains(&core.config.node_id));
+    PER_PARTITION * own.count() as u64
 }
 
 fn has_room(descriptors: Descriptors, taken: u64) -> bool {

@@ -6,7 +6,6 @@
 //!   change is answered when it is done. Until then such a partition is told as one that is led
 //!   elsewhere, and its directory takes no new ones.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::rc::Rc;
@@ -15,61 +14,19 @@ use std::time::Duration;
 
 use crate::config::{AckClass, BrokerConfig, CompactionConfig, Overrides, TopicConfig};
 use crate::controller::LogsAhead;
-use crate::io::{Notify, Semaphore, Task};
-use crate::log::{
-    CHECKPOINT_FILE, DamageReport, Landmark, Log, LogConfig, LogDirectory, LogError, OpenError,
-    OpenLog, RecoveryReport,
-};
+use crate::io::Task;
+use crate::log::{LogConfig, LogError};
 use crate::metadata::{
     ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, TopicImage, is_internal_topic,
 };
-use crate::shard::broken_promise::{self, BrokenPromise};
 use crate::shard::core::Core;
-use crate::shard::directories::with_remedy;
 use crate::shard::error::ShardError;
-use crate::shard::message::leads;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{DirectoryId, ShardId, TopicId, TopicIdPartition, TopicPartition};
-
-/// Logs that one shard opens, and so recovers, at the same time.
-const LOGS_OPENING_MAX: usize = 32;
 
 /// How long later changes of the metadata wait for one that makes or deletes logs, twice: once for
 /// the logs that it opens, once for the others.
 const LOG_CHANGES_WAIT_MAX: Duration = Duration::from_secs(5);
-
-/// Partitions of a shard whose logs are being opened since a change of the metadata.
-#[derive(Default)]
-pub(in crate::shard) struct Opening {
-    partitions: RefCell<BTreeSet<TopicIdPartition>>,
-    changed: Notify,
-}
-
-impl Opening {
-    fn has(&self, partition: &TopicIdPartition) -> bool {
-        self.partitions.borrow().contains(partition)
-    }
-
-    fn end(&self, partitions: &[TopicIdPartition]) {
-        let mut opening = self.partitions.borrow_mut();
-        for partition in partitions {
-            opening.remove(partition);
-        }
-        self.changed.notify_all();
-    }
-
-    /// Waits until a partition is not being opened; whether it was.
-    async fn ended(&self, partition: &TopicIdPartition) -> bool {
-        let was_opening = self.has(partition);
-        loop {
-            let changed = self.changed.notified();
-            if !self.has(partition) {
-                return was_opening;
-            }
-            changed.await;
-        }
-    }
-}
 
 /// What a shard has opened at a start.
 #[derive(Default)]
@@ -106,6 +63,7 @@ impl Core {
             ahead: self.logs_ahead(&image),
         };
         *self.metadata.image.borrow_mut() = image;
+        self.assign_roles(mine);
         self.load_coordinators();
         Ok(opened)
     }
@@ -131,6 +89,12 @@ impl Core {
         image: Arc<MetadataImage>,
         delta: &MetadataDelta,
     ) -> Result<(), ShardError> {
+        if self.is_cluster() {
+            // One delta can delete a topic and create another with the same directory names.
+            let mut deleting = self.delete_topics(delta);
+            deleting.push(self.delete_reassigned(&image, delta));
+            self.unless_it_hangs(all_ended(deleting)).await;
+        }
         if self.are_ours(&delta.configs_changed) {
             self.apply_broker_configs(&image);
         }
@@ -138,9 +102,7 @@ impl Core {
         let created = delta.partitions_changed.iter().copied();
         let opened: Vec<_> = created
             .filter(|partition| self.serves(&image, *partition))
-            .filter(|partition| {
-                self.replica(partition).is_none() && !self.metadata.opening.has(partition)
-            })
+            .filter(|partition| self.is_unopened(partition))
             .collect();
         let opening = self.open_by_directory(&image, &opened);
         let opening = async {
@@ -153,8 +115,19 @@ impl Core {
         let outcome = self.unless_it_hangs(opening).await.unwrap_or(Ok(()));
         // From here on requests see the new image.
         *self.metadata.image.borrow_mut() = image;
+        self.assign_roles(delta.partitions_changed.iter().copied());
         self.update_coordinators(delta);
         outcome
+    }
+
+    fn is_unopened(&self, partition: &TopicIdPartition) -> bool {
+        let metadata = &self.metadata;
+        let is_taken = self.replica(partition).is_some()
+            || metadata.opening.has(partition)
+            || metadata.held.has(partition)
+            // Its partition changes with every election, and only a repair opens it again.
+            || (self.is_cluster() && self.replicas.is_offline(partition));
+        !is_taken
     }
 
     /// On shard 0: tells all clients of an image by which all shards serve.
@@ -169,7 +142,10 @@ impl Core {
         image: &MetadataImage,
         delta: &MetadataDelta,
     ) {
-        let deleting = self.delete_topics(delta);
+        let deleting = match self.is_cluster() {
+            true => Vec::new(),
+            false => self.delete_topics(delta),
+        };
         let mut changed = self.topics_changed(image, delta);
         for partition in &delta.partitions_changed {
             if self.metadata.opening.ended(partition).await {
@@ -185,9 +161,7 @@ impl Core {
             // Its end tells whoever waits for it; a log that fails says so itself.
             drop(replica.log().harden().await);
         }
-        for deleted in deleting {
-            deleted.await;
-        }
+        all_ended(deleting).await;
     }
 
     /// Waits for spawned work on logs; `None` when it takes long and may be that of a disk that
@@ -202,9 +176,11 @@ impl Core {
         }
     }
 
-    fn serves(&self, image: &MetadataImage, partition: TopicIdPartition) -> bool {
-        self.owner(partition) == self.reactor.shard()
-            && leads(image, partition, self.config.node_id)
+    /// Returns whether this shard holds a replica of a partition by `image`.
+    pub(in crate::shard) fn serves(&self, image: &MetadataImage, of: TopicIdPartition) -> bool {
+        let state = image.partition(of);
+        self.owner(of) == self.reactor.shard()
+            && state.is_some_and(|it| it.replicas.contains(&self.config.node_id))
     }
 
     /// Whether settings of this broker are among these.
@@ -240,6 +216,7 @@ impl Core {
             }
         }
         self.cleaner.configure(dynamic.settings());
+        self.replication.set_rates(dynamic.replication_rates());
         let delay = dynamic.topic_defaults().file_delete_delay;
         for (_, directory) in self.opened_directories() {
             directory.set_delete_delay(delay);
@@ -285,211 +262,6 @@ impl Core {
         }
     }
 
-    /// Opens partitions, those of each directory by themselves: a disk that hangs holds up no
-    /// others.
-    fn open_by_directory(
-        self: &Rc<Core>,
-        image: &Arc<MetadataImage>,
-        partitions: &[TopicIdPartition],
-    ) -> Vec<Task<Result<(), ShardError>>> {
-        let mut by_directory: BTreeMap<DirectoryId, Vec<TopicIdPartition>> = BTreeMap::new();
-        for &partition in partitions {
-            let state = image.partition(partition);
-            let state = state.expect("the partition is in its image");
-            let directory = state.directory_of(self.config.node_id);
-            by_directory.entry(directory).or_default().push(partition);
-        }
-        let mut opening = Vec::with_capacity(by_directory.len());
-        for (directory, partitions) in by_directory {
-            self.metadata
-                .opening
-                .partitions
-                .borrow_mut()
-                .extend(&partitions);
-            let change = self.begin_log_change(directory);
-            let (core, image) = (Rc::clone(self), Arc::clone(image));
-            opening.push(self.reactor.spawn(async move {
-                let outcome = core.open_partitions(&image, &partitions).await;
-                core.metadata.opening.end(&partitions);
-                // The image is already in place if the disk has hung.
-                core.load_coordinators();
-                drop(change);
-                outcome
-            }));
-        }
-        opening
-    }
-
-    async fn open_partitions(
-        self: &Rc<Core>,
-        image: &Arc<MetadataImage>,
-        partitions: &[TopicIdPartition],
-    ) -> Result<(), ShardError> {
-        let turns = Semaphore::new(LOGS_OPENING_MAX);
-        let mut opening = Vec::with_capacity(partitions.len());
-        for &partition in partitions {
-            let turn = turns.acquire(1).await;
-            let (core, image) = (Rc::clone(self), Arc::clone(image));
-            opening.push(self.reactor.spawn(async move {
-                let opened = core.open_partition(&image, partition).await;
-                drop(turn);
-                opened
-            }));
-        }
-        for opened in opening {
-            opened.await?;
-        }
-        Ok(())
-    }
-
-    async fn open_partition(
-        self: &Rc<Core>,
-        image: &MetadataImage,
-        partition: TopicIdPartition,
-    ) -> Result<(), ShardError> {
-        let topic = image
-            .topic(partition.topic_id)
-            .expect("a partition's topic is in its image");
-        let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
-        let config = self
-            .metadata
-            .topic_configs
-            .borrow()
-            .get(&partition.topic_id)
-            .cloned();
-        let Some(config) = config else {
-            // It has waited for a disk that hung, and its topic was deleted.
-            return Ok(());
-        };
-        let led = image
-            .partition(partition)
-            .expect("the partition is in its image");
-        let directory_id = led.directory_of(self.config.node_id);
-        let directory = self.log_directory(directory_id);
-        let is_missing = self.metadata.missing.borrow().contains(&partition);
-        let Some(directory) = directory.filter(|_| !is_missing) else {
-            let reason = format!(
-                "its log directory (directory.id={directory_id} in meta.properties) is offline or \
-                 not listed in log.dirs"
-            );
-            self.not_opened(partition, &name, &reason);
-            return Ok(());
-        };
-        let open = || self.open_log(partition, name.clone(), &config);
-        let (log, report) = match open_with_retries(&directory, open).await {
-            Ok(opened) => opened,
-            Err(failure) => return self.open_failed(partition, &name, &directory, &failure),
-        };
-        log_missing(&name, &report);
-        broken_promise::at_open(self, &log).await;
-        let config = self.latest_config(&log, config);
-        let replica = Replica::lead(self, partition, log, led, &config);
-        self.replicas.insert(Rc::clone(&replica));
-        if directory.is_lost() && self.has_several_directories() {
-            // It was told before this partition was there to hear it.
-            self.take_offline(&replica);
-        }
-        Ok(())
-    }
-
-    /// Takes a partition offline whose log failed to open, or returns an error to end startup.
-    fn open_failed(
-        &self,
-        partition: TopicIdPartition,
-        name: &TopicPartition,
-        directory: &LogDirectory,
-        failure: &OpenError,
-    ) -> Result<(), ShardError> {
-        let error = failure.error();
-        if matches!(error, LogError::Corrupt { .. } | LogError::Elsewhere { .. }) {
-            // Nothing is truncated, and the other partitions are still served.
-            self.report_offline(name, failure);
-            self.replicas.mark_offline(partition);
-        } else if error.is_out_of_space() {
-            // The broker must run so that topics can be deleted to free space.
-            self.not_opened(partition, name, &with_remedy(error));
-        } else if self.can_do_without(directory) || self.server().is_some() {
-            // One partition does not end a running broker.
-            if self.can_do_without(directory) || error.is_no_space() {
-                directory.fail(error);
-            }
-            self.not_opened(partition, name, error);
-        } else {
-            return Err(ShardError::Partition {
-                partition: name.to_string(),
-                reason: error.to_string(),
-            });
-        }
-        Ok(())
-    }
-
-    /// What a topic's settings are now that a log of it is open with these: a change that was made
-    /// meanwhile has not found the partition.
-    fn latest_config(&self, log: &Log, opened_with: Arc<TopicConfig>) -> Arc<TopicConfig> {
-        let configs = self.metadata.topic_configs.borrow();
-        match configs.get(&log.topic_id()) {
-            Some(latest) if !Arc::ptr_eq(latest, &opened_with) => {
-                log.set_config(log_config(&self.config, latest));
-                Arc::clone(latest)
-            }
-            // The same, or the topic is deleted.
-            _ => opened_with,
-        }
-    }
-
-    fn open_log(
-        self: &Rc<Core>,
-        partition: TopicIdPartition,
-        name: TopicPartition,
-        config: &TopicConfig,
-    ) -> OpenLog {
-        let progressed = Rc::downgrade(self);
-        OpenLog {
-            partition: name,
-            topic_id: partition.topic_id,
-            config: log_config(&self.config, config),
-            on_progress: Rc::new(move |_| {
-                if let Some(core) = progressed.upgrade() {
-                    core.note_progress(partition);
-                }
-            }),
-        }
-    }
-
-    fn report_offline(&self, name: &TopicPartition, failure: &OpenError) {
-        if self.breaks(BrokenPromise::HidesDamage) {
-            return;
-        }
-        let error = failure.error();
-        if failure.can_be_cut() {
-            tracing::error!(partition = %name, %error,
-                "the partition is offline. If you have no backup, you can recover the records \
-                 before the corrupt batch, but all later records will be permanently lost: stop \
-                 the broker, copy the partition directory, move {CHECKPOINT_FILE} out of it, and \
-                 start the broker");
-        } else {
-            tracing::error!(partition = %name, %error, "the partition is offline");
-        }
-        if let LogError::Corrupt { path, position, .. } = error {
-            self.landmarks.report(|| DamageReport::Offline {
-                file: path.clone(),
-                position: *position,
-            });
-        }
-    }
-
-    /// A partition has no log, or its directory is offline: clients are told so.
-    fn not_opened(
-        &self,
-        partition: TopicIdPartition,
-        name: &TopicPartition,
-        reason: &dyn std::fmt::Display,
-    ) {
-        tracing::error!(partition = %name, %reason, "the partition is offline");
-        self.landmarks.reached(Landmark::PartitionOffline);
-        self.replicas.mark_offline(partition);
-    }
-
     /// Deletes this shard's partitions of deleted topics, those of each directory by themselves.
     fn delete_topics(self: &Rc<Core>, delta: &MetadataDelta) -> Vec<Task<()>> {
         let mut by_directory: BTreeMap<DirectoryId, Vec<_>> = BTreeMap::new();
@@ -521,13 +293,24 @@ impl Core {
         deleting
     }
 
-    async fn delete_partition(self: &Rc<Core>, topic: &TopicImage, partition: TopicIdPartition) {
+    pub(in crate::shard) async fn delete_partition(
+        self: &Rc<Core>,
+        topic: &TopicImage,
+        partition: TopicIdPartition,
+    ) {
         self.metadata.opening.ended(&partition).await;
+        self.metadata.held.ended(&partition).await;
+        self.forget_repairs(&partition);
         let was_offline = self.replicas.forget_offline(&partition);
         let replica = self.replicas.remove(&partition);
         self.unload_coordinator(&partition);
         let deleted = if let Some(replica) = replica {
+            if self.topic_config(partition.topic_id).is_some() {
+                // It was reassigned, so producers must look for its leader.
+                replica.withdraw(self);
+            }
             crate::shard::replicas::produce::retire(self, &replica);
+            replica.operation_ended().await;
             replica.log().delete().await
         } else if was_offline {
             self.delete_unopened(topic, partition).await
@@ -576,28 +359,19 @@ impl Core {
             if let Some(replica) = self.replica(&partition) {
                 replica.log().set_config(log_config(&self.config, &config));
                 replica.set_config(self, &config);
-                let is_ahead = replica.leader().high_watermark() > replica.log().durable_end();
+                let exposed_end = match self.is_cluster() {
+                    // The high watermark and a follower's next fetch wait for all that is written.
+                    true => replica.log().written_end(),
+                    false => replica.high_watermark(),
+                };
+                self.set_throttled(image, &replica);
+                let is_ahead = exposed_end > replica.log().durable_end();
                 if is_ahead && config.ack_class() == AckClass::PowerSafe {
                     hardened.push(replica);
                 }
             }
         }
         hardened
-    }
-}
-
-/// Opens a log, and waits briefly for free space if the disk is full. A failed attempt leaves the
-/// files as a crash during recovery would.
-async fn open_with_retries(
-    directory: &LogDirectory,
-    options: impl Fn() -> OpenLog,
-) -> Result<(Log, RecoveryReport), OpenError> {
-    let mut wait = directory.space_wait();
-    loop {
-        match Log::open_with_cause(directory, options()).await {
-            Err(failure) if wait.should_repeat(failure.error()).await => {}
-            outcome => return outcome,
-        }
     }
 }
 
@@ -628,6 +402,12 @@ fn log_compacted_topics(topics: &[&str], is_cleaner_enabled: bool) {
     }
 }
 
+async fn all_ended(tasks: Vec<Task<()>>) {
+    for task in tasks {
+        task.await;
+    }
+}
+
 fn all_topics(image: &MetadataImage) -> Vec<TopicId> {
     image.topics().map(|topic| topic.topic_id).collect()
 }
@@ -641,7 +421,7 @@ fn partitions(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> + us
     })
 }
 
-fn log_config(broker: &BrokerConfig, topic: &TopicConfig) -> LogConfig {
+pub(super) fn log_config(broker: &BrokerConfig, topic: &TopicConfig) -> LogConfig {
     let deletes = topic.cleanup_policy.delete;
     LogConfig {
         segment_size_max: u64::from(topic.segment_bytes).min(broker.log_segment_size_limit),
@@ -661,27 +441,5 @@ fn log_config(broker: &BrokerConfig, topic: &TopicConfig) -> LogConfig {
             .map(|age| i64::try_from(age.as_millis()).unwrap_or(i64::MAX)),
         retention_size: topic.retention_bytes.filter(|_| deletes),
         file_delete_delay: topic.file_delete_delay,
-    }
-}
-
-/// What recovery did not find.
-fn log_missing(partition: &TopicPartition, report: &RecoveryReport) {
-    if report.lost_checkpoint {
-        tracing::warn!(
-            %partition,
-            "{CHECKPOINT_FILE} is missing or unreadable; the log was recovered from its first \
-             segment, so deleted records may reappear"
-        );
-    } else if report.has_spoilt_slot {
-        tracing::warn!(
-            %partition,
-            "one of the two checkpoints in {CHECKPOINT_FILE} is unreadable because of corruption \
-             or a power loss while it was written; records deleted since the other checkpoint may \
-             reappear"
-        );
-    }
-    if let Some((from, to)) = report.missing {
-        tracing::error!(%partition, from, to,
-            "records are lost because their segment files are missing");
     }
 }

@@ -64,6 +64,10 @@ impl MetadataLog {
         Ok(MetadataLog { log, progress })
     }
 
+    pub(in crate::shard) async fn close(self) -> Result<(), ShardError> {
+        self.log.stop().await.map_err(metadata_error)
+    }
+
     pub(in crate::shard) fn end_offset(&self) -> Offset {
         self.log.state().log_end_offset
     }

@@ -5,6 +5,7 @@ pub(super) mod descriptors;
 pub(super) mod image;
 pub(super) mod latest_epoch;
 pub(super) mod metadata_log;
+mod opening;
 pub(super) mod producer_ids;
 pub(super) mod published;
 pub(super) mod state;

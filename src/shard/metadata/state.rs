@@ -1,11 +1,11 @@
 //! A shard's copy of the metadata, and lookups in it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::controller_log::ControllerQueue;
-use super::image::Opening;
+use super::opening::Opening;
 use super::producer_ids::ProducerIds;
 use super::published::Published;
 use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
@@ -26,6 +26,10 @@ pub(in crate::shard) struct MetadataState {
     /// Partitions that were not found at startup while a log directory was unreadable.
     pub(super) missing: RefCell<Arc<BTreeSet<TopicIdPartition>>>,
     pub(super) opening: Opening,
+    /// Partitions that are closed while their files are moved.
+    pub(super) held: Opening,
+    /// On shard 0 of a single node: the end offset of the metadata log.
+    pub(super) log_end: Cell<i64>,
     pub(super) producer_ids: ProducerIds,
     /// Set on shard 0 while the controller runs.
     pub(super) controller: RefCell<Option<ControllerQueue>>,
@@ -40,6 +44,8 @@ impl MetadataState {
             topic_configs: RefCell::default(),
             missing: RefCell::default(),
             opening: Opening::default(),
+            held: Opening::default(),
+            log_end: Cell::new(0),
             producer_ids: ProducerIds::default(),
             controller: RefCell::default(),
         }
@@ -50,6 +56,15 @@ impl Core {
     /// The image by which this shard serves requests.
     pub(in crate::shard) fn image(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.metadata.image.borrow())
+    }
+
+    /// The image by which all shards serve requests.
+    pub(in crate::shard) fn published_image(&self) -> Arc<MetadataImage> {
+        self.metadata.published.image()
+    }
+
+    pub(in crate::shard) fn metadata_log_end(&self) -> i64 {
+        self.metadata.log_end.get()
     }
 
     pub(in crate::shard) fn dynamic(&self) -> Arc<DynamicBrokerConfig> {

@@ -1,6 +1,7 @@
 //! The append path of a partition, for batches of clients and of the broker's coordinators.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::replica::{ProduceOutcome, Replica};
 use crate::batch::ValidatedBatch;
@@ -27,6 +28,21 @@ const AFTER_REJECTED: Rejection = (
     ErrorCode::OutOfOrderSequenceNumber,
     "An earlier batch of this producer was rejected; send that batch again first.",
 );
+
+const UNDER_MIN_ISR: Rejection = (
+    ErrorCode::NotEnoughReplicas,
+    "The partition has fewer in-sync replicas than min.insync.replicas requires.",
+);
+
+const NEW_LEADER: Rejection = (
+    ErrorCode::NotLeaderOrFollower,
+    "This broker has just become the leader and has no earlier batch of this producer; retry.",
+);
+
+/// For this long, a new leader accepts an unknown producer only from sequence 0. The producer's
+/// first batch may have arrived a moment before the broker led the partition; accepting the second
+/// would lose it (KAFKA-15591).
+const NEW_LEADER_TIME: Duration = Duration::from_secs(5);
 
 /// A retriable error and its message.
 pub(in crate::shard) type Rejection = (ErrorCode, &'static str);
@@ -70,7 +86,7 @@ impl Core {
         replica: &Replica,
         append: Append,
     ) -> Result<(), Rejection> {
-        if let Some(rejection) = self.refusal(replica, &append.batch) {
+        if let Some(rejection) = self.refusal(replica, &append) {
             return Err(rejection);
         }
         replica.append(self, append);
@@ -78,10 +94,16 @@ impl Core {
     }
 
     /// Returns why a batch cannot be appended now, if it cannot.
-    fn refusal(&self, replica: &Replica, batch: &ValidatedBatch) -> Option<Rejection> {
-        let log = replica.log();
+    fn refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {
+        let (log, batch) = (replica.log(), &append.batch);
+        if !replica.is_leader() {
+            // The state machine gives the error.
+            return None;
+        }
         // The leader rejects batches for a log that is closed or has failed.
-        let rejection = if !log.admit(batch.size_in_bytes()) && log.takes_batches() {
+        let rejection = if let Some(rejection) = self.cluster_refusal(replica, append) {
+            Some(rejection)
+        } else if !log.admit(batch.size_in_bytes()) && log.takes_batches() {
             Some(DISK_FULL)
         } else if self.has_too_much_unwritten(replica) {
             self.metrics.increment(Counter::ProducesExpired);
@@ -90,8 +112,26 @@ impl Core {
             None
         };
         let (known, refused) = (&log.state().producers, &replica.refused_producers);
-        let has_gap = refused.has_gap(batch.producer(), known, rejection.is_some());
+        // A batch that skips its predecessor is not the producer's first.
+        let is_first_rejected = rejection.is_some_and(|it| it != NEW_LEADER);
+        let has_gap = refused.has_gap(batch.producer(), known, is_first_rejected);
         rejection.or(has_gap.then_some(AFTER_REJECTED))
+    }
+
+    fn cluster_refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {
+        let led_since = replica.role.led_since()?;
+        let needs_isr = match append.origin {
+            Origin::Client { acks, .. } => acks == Acks::All,
+            Origin::Coordinator => true,
+        };
+        if needs_isr && replica.leader().is_under_min_isr() {
+            return Some(UNDER_MIN_ISR);
+        }
+        let producer = append.batch.producer()?;
+        let may_skip_a_batch = producer.base_sequence != 0
+            && replica.log().state().producers.get(producer.id).is_none()
+            && self.reactor.now().since(led_since) < NEW_LEADER_TIME;
+        may_skip_a_batch.then_some(NEW_LEADER)
     }
 
     /// Whether the disk of a partition owes more than all requests in flight can be, those of all

@@ -3,12 +3,19 @@
 
 use std::future::Future;
 use std::rc::Rc;
+use std::time::Duration;
 
+use super::replica::Replica;
 use crate::shard::ShardError;
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{DeleteRecordsItem, Reply, Request};
 use crate::types::{ErrorCode, Offset};
+
+/// Kafka's default `request.timeout.ms`.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Shard {
     /// Deletes what lies before an offset of each of these partitions: where each starts now, which
@@ -17,9 +24,18 @@ impl Shard {
         &self,
         items: Vec<DeleteRecordsItem>,
     ) -> impl Future<Output = Option<Vec<Result<Offset, ErrorCode>>>> + use<> {
+        self.delete_records_within(items, DEFAULT_TIMEOUT)
+    }
+
+    /// Like [`Shard::delete_records`]. In-sync followers have `timeout` to delete the records too.
+    pub(crate) fn delete_records_within(
+        &self,
+        items: Vec<DeleteRecordsItem>,
+        timeout: Duration,
+    ) -> impl Future<Output = Option<Vec<Result<Offset, ErrorCode>>>> + use<> {
         self.core.ask_owners(
-            items,
-            |item| item.partition,
+            items.into_iter().map(|item| (item, timeout)).collect(),
+            |(item, _)| item.partition,
             |items| Request::DeleteRecords { items },
             |reply| match reply {
                 Reply::RecordsDeleted(starts) => Some(starts),
@@ -29,14 +45,18 @@ impl Shard {
     }
 }
 
-pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<DeleteRecordsItem>) {
+pub(in crate::shard) fn start(
+    core: &Rc<Core>,
+    to: ReplyTo,
+    items: Vec<(DeleteRecordsItem, Duration)>,
+) {
     let deleting: Vec<_> = items
         .into_iter()
-        .map(|item| {
+        .map(|(item, timeout)| {
             let core = Rc::clone(core);
             let deleting = Rc::clone(&core);
             core.reactor
-                .spawn(async move { delete(&deleting, &item).await })
+                .spawn(async move { delete(&deleting, &item, timeout).await })
         })
         .collect();
     let answering = Rc::clone(core);
@@ -50,7 +70,11 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<DeleteRec
     core.reactor.spawn(finish).detach();
 }
 
-async fn delete(core: &Core, item: &DeleteRecordsItem) -> Result<Offset, ErrorCode> {
+async fn delete(
+    core: &Core,
+    item: &DeleteRecordsItem,
+    timeout: Duration,
+) -> Result<Offset, ErrorCode> {
     let replica = core.serving(&item.partition)?;
     let log = replica.log();
     let before = {
@@ -71,5 +95,29 @@ async fn delete(core: &Core, item: &DeleteRecordsItem) -> Result<Offset, ErrorCo
         tracing::warn!(partition = %log.partition(), %error, "failed to delete records");
         error.error_code()
     })?;
-    Ok(log.state().log_start_offset)
+    let start = log.state().log_start_offset;
+    if core.is_cluster() {
+        wait_for_followers(core, &replica, start, timeout).await?;
+    }
+    Ok(start)
+}
+
+/// Waits until no election among the in-sync replicas can bring the records below `start` back.
+async fn wait_for_followers(
+    core: &Core,
+    replica: &Replica,
+    start: Offset,
+    timeout: Duration,
+) -> Result<(), ErrorCode> {
+    let deadline = core.reactor.now() + timeout;
+    loop {
+        replica.leader().check_serving(-1)?;
+        if replica.leader().have_followers_deleted(start) {
+            return Ok(());
+        }
+        if core.reactor.now() >= deadline {
+            return Err(ErrorCode::RequestTimedOut);
+        }
+        core.reactor.sleep(FOLLOWER_POLL_INTERVAL).await;
+    }
 }

@@ -113,7 +113,7 @@ pub(in crate::shard) fn log_sizes(
         let mut opened = directories.iter();
         let found = opened.find(|(_, directory)| directory.path() == log.directory());
         let (directory, _) = found.expect("a log is in a directory that was opened");
-        let high_watermark = replica.leader().high_watermark();
+        let high_watermark = replica.leader_high_watermark();
         sizes.push(LogSize {
             partition: log.partition().clone(),
             directory: *directory,

@@ -12,5 +12,6 @@ pub(super) mod producer_expiry;
 mod refused_producers;
 pub(super) mod replica;
 pub(super) mod retention;
+pub(super) mod role;
 pub(super) mod state;
 pub(super) mod verification;

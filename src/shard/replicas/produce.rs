@@ -229,5 +229,5 @@ pub(in crate::shard) async fn expire_waiters(core: Rc<Core>) {
 /// The partition is deleted: whoever waits for it is told.
 pub(in crate::shard) fn retire(core: &Core, replica: &Replica) {
     replica.step(core, Event::Deleted);
-    core.wake_watchers(&replica.partition());
+    replica.withdraw(core);
 }

@@ -1,4 +1,4 @@
-//! A partition that this shard owns: its log and its leader, stepped together.
+//! A partition that this shard owns: its log and its state machine, stepped together.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -6,8 +6,10 @@ use std::rc::Rc;
 
 use super::append::{Append, Completion, Origin};
 use super::refused_producers::RefusedProducers;
+use super::role::Role;
 use crate::batch::{Producer, TimestampType, ValidatedBatch};
 use crate::config::TopicConfig;
+use crate::io::Notify;
 use crate::log::{AppendPlan, BatchToAppend, Log, LogError, LogProgress};
 use crate::log_state::{LogState, ProducerBatch};
 use crate::metadata::PartitionImage;
@@ -32,11 +34,15 @@ type Waiter = (Rc<dyn Completion>, usize);
 pub(in crate::shard) struct Replica {
     partition: TopicIdPartition,
     log: Log,
-    leader: RefCell<Leader>,
+    /// Rejects all requests while the replica does not lead.
+    pub(super) leader: RefCell<Leader>,
+    pub(in crate::shard) role: Role,
+    /// Notified in a cluster when the role, the high watermark or a follower's log changes.
+    pub(in crate::shard) changed: Notify,
     /// Who is told of which ticket's outcome.
     waiting: RefCell<BTreeMap<Ticket, Waiter>>,
     /// Appended and not yet written: where the batch ends, and whose it is.
-    unwritten: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
+    pub(super) unwritten: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
     pub(in crate::shard) refused_producers: RefusedProducers,
     /// When the machine wants [`Event::Timer`].
     timer: Cell<Option<Monotonic>>,
@@ -50,27 +56,20 @@ pub(in crate::shard) struct Replica {
 }
 
 impl Replica {
-    /// Leads a partition from now on, under the epoch that the metadata gives it. Where those were
-    /// restored from a copy, the log may have passed it, and recovery cuts what goes back: then it
-    /// is the log's next one.
-    pub(in crate::shard) fn lead(
+    pub(super) fn new(
         core: &Core,
         partition: TopicIdPartition,
         log: Log,
-        image: &PartitionImage,
         config: &TopicConfig,
-    ) -> Rc<Replica> {
-        let progress = log.progress();
-        let (leader, next_epoch) = {
-            let state = log.state();
-            let latest = state.epochs.latest_epoch();
-            let leader = Leader::new(core.config.node_id, policy(config), ends(&progress), &state);
-            (leader, latest.and_then(|latest| latest.checked_add(1)))
-        };
-        let replica = Rc::new(Replica {
+    ) -> Replica {
+        let progress = ends(&log.progress());
+        let leader = Leader::new(core.config.node_id, policy(config), progress, &log.state());
+        Replica {
             partition,
             log,
             leader: RefCell::new(leader),
+            role: Role::new(policy(config)),
+            changed: Notify::new(),
             waiting: RefCell::new(BTreeMap::new()),
             unwritten: RefCell::new(VecDeque::new()),
             refused_producers: RefusedProducers::default(),
@@ -78,7 +77,23 @@ impl Replica {
             is_noted: Cell::new(false),
             noted_start: Cell::new(0),
             is_in_retention: Cell::new(false),
-        });
+        }
+    }
+
+    /// Leads a partition of a single node, in the metadata's epoch. If the metadata was restored
+    /// from a backup, the log may be ahead of it, and the epoch is then the log's next one. In a
+    /// cluster only the controller assigns epochs.
+    pub(in crate::shard) fn lead(
+        core: &Core,
+        partition: TopicIdPartition,
+        log: Log,
+        image: &PartitionImage,
+        config: &TopicConfig,
+    ) -> Rc<Replica> {
+        let latest = log.state().epochs.latest_epoch();
+        // A log that is reopened after a move continues in its epoch.
+        let next_epoch = latest.and_then(|it| it.checked_add(i32::from(!core.is_running())));
+        let replica = Rc::new(Replica::new(core, partition, log, config));
         replica.step(
             core,
             Event::BecomeLeader {
@@ -107,6 +122,7 @@ impl Replica {
     }
 
     pub(in crate::shard) fn set_config(&self, core: &Core, config: &TopicConfig) {
+        self.role.policy.set(policy(config));
         self.step(core, Event::PolicyChanged(policy(config)));
     }
 
@@ -156,11 +172,20 @@ impl Replica {
 
     /// Tells the machine how far the log has come.
     pub(in crate::shard) fn log_progressed(&self, core: &Core) {
+        if !self.is_leader() {
+            return self.follower_progressed(core);
+        }
         let progress = self.log.progress();
         let event = match progress.failed {
             None => {
+                let written_before = self.leader().read_bound(Isolation::LogEnd);
                 self.tell_written(core, progress.written_end);
-                return self.step(core, Event::Progress(ends(&progress)));
+                self.step(core, Event::Progress(ends(&progress)));
+                if progress.written_end > written_before {
+                    // Followers copy the records while the leader flushes them.
+                    core.wake_followers(&self.partition);
+                }
+                return;
             }
             Some(LogError::Full { .. }) => Event::LogFull,
             Some(_) => Event::LogFailed,
@@ -182,6 +207,24 @@ impl Replica {
 
     pub(in crate::shard) fn step(&self, core: &Core, event: Event) {
         self.step_with(core, event, None);
+    }
+
+    /// Calls the leader with the time and the log's state, and carries out its effects.
+    pub(super) fn with_leader(
+        &self,
+        core: &Core,
+        call: impl FnOnce(&mut Leader, Monotonic, &mut LogState, &mut Vec<Effect>),
+    ) {
+        let (now, mut effects) = (core.reactor.now(), Vec::new());
+        call(
+            &mut self.leader.borrow_mut(),
+            now,
+            &mut self.log.state(),
+            &mut effects,
+        );
+        for effect in effects {
+            self.carry_out(core, effect, None);
+        }
     }
 
     fn step_with(&self, core: &Core, event: Event, batch: Option<(Ticket, &ValidatedBatch)>) {
@@ -245,7 +288,7 @@ impl Replica {
                 }
                 call.complete(core, slot, outcome);
             }
-            Effect::HighWatermark(_) => core.wake_watchers(&self.partition),
+            Effect::HighWatermark(offset) => self.high_watermark_moved(core, offset),
             Effect::SetTimer(at) => self.timer.set(Some(at)),
         }
     }
@@ -264,6 +307,20 @@ impl Replica {
         }
     }
 
+    /// A Fetch result without records.
+    pub(in crate::shard) fn offsets(&self, state: &LogState) -> FetchOutcome {
+        FetchOutcome {
+            high_watermark: self.high_watermark(),
+            last_stable_offset: self.read_bound(Isolation::ReadCommitted),
+            log_start_offset: state.log_start_offset,
+            ..FetchOutcome::failed(ErrorCode::None)
+        }
+    }
+
+    pub(in crate::shard) fn high_watermark(&self) -> Offset {
+        self.read_bound(Isolation::ReadUncommitted)
+    }
+
     /// What a fetch is told before anything is read: bounds, or why it may not read.
     pub(in crate::shard) fn fetch_bounds(&self, item: &FetchItem) -> FetchOutcome {
         let leader = self.leader.borrow();
@@ -271,18 +328,7 @@ impl Replica {
         if let Err(error) = leader.check_serving(item.current_leader_epoch) {
             return FetchOutcome::failed(error);
         }
-        let high_watermark = leader.high_watermark();
-        let bounds = FetchOutcome {
-            error: ErrorCode::None,
-            high_watermark,
-            last_stable_offset: leader.read_bound(Isolation::ReadCommitted),
-            log_start_offset: state.log_start_offset,
-            diverging_epoch: None,
-            records: Vec::new(),
-            rest: None,
-            is_from_disk: false,
-            is_cut_short: false,
-        };
+        let bounds = self.offsets(&state);
         let diverging_epoch = match divergence(item, &state) {
             Ok(diverging_epoch) => diverging_epoch,
             Err(error) => return FetchOutcome::failed(error),
@@ -303,14 +349,20 @@ impl Replica {
 
     /// Returns the offset up to which a reader with this isolation may read.
     pub(in crate::shard) fn read_bound(&self, isolation: Isolation) -> Offset {
-        self.leader.borrow().read_bound(isolation)
+        match self.role.follower() {
+            Some(follower) => follower.high_watermark(),
+            None => self.leader.borrow().read_bound(isolation),
+        }
     }
 }
 
 /// Where the reader's log parts from ours, if it does (KIP-595), as Kafka's
 /// `Partition.readRecords`: `OFFSET_OUT_OF_RANGE` where the log does not know of the reader's
 /// epoch, and below the log's start in any case.
-fn divergence(item: &FetchItem, state: &LogState) -> Result<Option<DivergingEpoch>, ErrorCode> {
+pub(in crate::shard) fn divergence(
+    item: &FetchItem,
+    state: &LogState,
+) -> Result<Option<DivergingEpoch>, ErrorCode> {
     if item.last_fetched_epoch < 0 {
         return Ok(None);
     }
@@ -341,7 +393,7 @@ fn policy(config: &TopicConfig) -> LeaderPolicy {
     }
 }
 
-fn ends(progress: &LogProgress) -> Progress {
+pub(super) fn ends(progress: &LogProgress) -> Progress {
     Progress {
         written_end: progress.written_end,
         durable_end: progress.durable_end,

@@ -89,7 +89,7 @@ pub(in crate::shard) async fn apply(core: &Core, directory: usize) -> usize {
 
 async fn apply_to(reactor: &Reactor, replica: &Rc<Replica>) -> bool {
     let (log, now) = (replica.log().clone(), reactor.wall_clock());
-    let high_watermark = replica.leader().high_watermark();
+    let high_watermark = replica.high_watermark();
     let step = async move { log.apply_retention(high_watermark, now).await.map(drop) };
     run_step(reactor, replica, step).await;
     let start = replica.log().state().log_start_offset;

@@ -43,6 +43,10 @@ impl Replicas {
         self.offline.borrow_mut().remove(partition)
     }
 
+    pub(in crate::shard) fn is_offline(&self, partition: &TopicIdPartition) -> bool {
+        self.offline.borrow().contains(partition)
+    }
+
     pub(in crate::shard) fn offline_count(&self) -> usize {
         self.offline.borrow().len()
     }

@@ -6,13 +6,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::identity::KnownTopics;
-use super::prepare::{self, DirectoryLocks};
+use super::prepare::{self, Prepared};
 use crate::controller::{
     Controller, ControllerReply, ControllerRequest, RECORDS_PER_REQUEST_MAX, bootstrap_records,
 };
-use crate::io::oneshot;
+use crate::io::{StopSignal, oneshot};
 use crate::metadata::{Endpoint, MetadataImage, RegisterBroker};
 use crate::metrics::Snapshot;
+use crate::shard::cluster::{self, start::Sockets};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::directories::{DirectoryPlan, LogDirState, storage};
 use crate::shard::error::ShardError;
@@ -41,6 +42,15 @@ pub struct Opened {
     pub disk: Vec<String>,
 }
 
+/// Log directories that are checked and locked, and not yet opened.
+pub(crate) struct Claimed(Prepared);
+
+impl Claimed {
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.0.is_cluster
+    }
+}
+
 /// What was formatted.
 pub struct Formatted {
     pub cluster_id: String,
@@ -58,27 +68,43 @@ pub struct ServerStart {
 
 impl Shard {
     /// On shard 0: prepares the log directories, replays the metadata, lets every shard open and
-    /// recover its partitions, and starts the controller. `endpoints` are those that clients are
-    /// told, `plan` the one that this shard has joined with.
+    /// recover its partitions, and starts the controller. `endpoints` are the advertised addresses,
+    /// and `plan` is the one that this shard has joined with. It opens no controller listener, so
+    /// a voter of a cluster must be started as a `Broker`.
     pub async fn open_all(
         &self,
         endpoints: Vec<Endpoint>,
         plan: &ShardPlan,
     ) -> Result<Opened, ShardError> {
-        let opened = self.try_open_all(endpoints, &plan.locks).await;
+        let sockets = Sockets {
+            endpoints,
+            controller_listener: None,
+            stop: StopSignal::new(),
+        };
+        self.open(self.claim(plan).await?, sockets).await
+    }
+
+    /// On shard 0: checks and locks the log directories, which decide the node's mode.
+    pub(crate) async fn claim(&self, plan: &ShardPlan) -> Result<Claimed, ShardError> {
+        let prepared = prepare::prepare(&self.core.reactor, &self.core.config, &plan.locks);
+        prepared.await.map(Claimed)
+    }
+
+    /// On shard 0: the rest of [`Shard::open_all`].
+    pub(crate) async fn open(
+        &self,
+        claimed: Claimed,
+        sockets: Sockets,
+    ) -> Result<Opened, ShardError> {
+        let opened = self.try_open(claimed.0, sockets).await;
         if opened.is_err() {
             self.core.failures_noted().await;
         }
         opened
     }
 
-    async fn try_open_all(
-        &self,
-        endpoints: Vec<Endpoint>,
-        locks: &DirectoryLocks,
-    ) -> Result<Opened, ShardError> {
+    async fn try_open(&self, prepared: Prepared, sockets: Sockets) -> Result<Opened, ShardError> {
         let core = &self.core;
-        let prepared = prepare::prepare(&core.reactor, &core.config, locks).await?;
         let cluster_id = Arc::from(prepared.cluster_id.as_str());
         let mut disk = Vec::new();
         let directories = prepared.directories.iter();
@@ -93,26 +119,10 @@ impl Shard {
             }
         }
         let directories = core.open_prepared(&prepared.directories).await?;
-        let log = MetadataLog::open(&core.metadata_directory()).await?;
-        let mut controller = Controller::new(Arc::clone(&core.config));
-        let deleted = log.replay_into(&mut controller).await?;
-        descriptors::check_start(&core.reactor, controller.image())?;
-        let mut driver = ControllerDriver::new(Rc::clone(core), controller, log);
-        if driver.controller().image().configured_groups().len() > 0 {
-            // After an import, or a restore of the metadata log. The next start retries a failure.
-            let _ = driver.raise_format_version().await;
-        }
-        register(core, &mut driver, endpoints).await?;
-        let missing = place(core, &mut driver, &deleted).await?;
-        let image = Arc::new(driver.controller().image().clone());
-        let to_open = Arc::clone(&image);
-        let opened = open_on_all_shards(core, to_open, directories, missing).await?;
-        core.publish(image);
-        driver.catch_up(opened.ahead).await?;
-        if let Some(epoch) = driver.controller().latest_epoch() {
-            latest_epoch::note(core, epoch).await;
-        }
-        core.reactor.spawn(driver.run()).detach();
+        let partition_count = match prepared.is_cluster {
+            true => cluster::start::start(core, &prepared, directories, sockets).await?,
+            false => start_single_node(core, directories, sockets.endpoints).await?,
+        };
         for (index, directory) in core.opened_directories() {
             directory.start_space_monitor().await;
             let writing = high_watermark_file::run(Rc::clone(core), index);
@@ -125,7 +135,7 @@ impl Shard {
         core.lifecycle.is_open.set(true);
         Ok(Opened {
             cluster_id,
-            partition_count: opened.partition_count,
+            partition_count,
             log_dirs: self.log_dirs().await,
             disk,
         })
@@ -160,13 +170,7 @@ impl Shard {
 
     /// Completes when something failed that ends the broker.
     pub async fn failed(&self) {
-        loop {
-            let changed = self.core.lifecycle.changed.notified();
-            if self.core.lifecycle.failure.borrow().is_some() {
-                return;
-            }
-            changed.await;
-        }
+        self.core.failure().await;
     }
 
     /// Completes when shard 0 has told this shard to end.
@@ -191,6 +195,7 @@ impl Shard {
     /// directories that has failed goes without.
     pub async fn close(&self) -> Result<(), ShardError> {
         let core = &self.core;
+        core.leave_cluster().await;
         let mut entries = EntriesByDirectory::new();
         let mut failure = core.lifecycle.failure.borrow().clone();
         for reply in core.ask_all(|| Command::StopLogs) {
@@ -244,6 +249,13 @@ impl Shard {
 }
 
 impl Core {
+    /// Waits until every shard has told the controller which of its replicas are faulty.
+    pub(in crate::shard) async fn all_faults_reported(self: &Rc<Core>) {
+        for reply in self.ask_all(|| Command::AwaitFaultReports) {
+            let _ = reply.await;
+        }
+    }
+
     /// Writes a directory's checkpoint files from what all shards say; `false` when the broker
     /// stops.
     pub(in crate::shard) async fn write_checkpoint_files(self: &Rc<Core>, index: usize) -> bool {
@@ -274,6 +286,35 @@ fn merge(all: &mut EntriesByDirectory, of_shard: EntriesByDirectory) {
     for (index, entries) in of_shard {
         all.entry(index).or_default().extend(entries);
     }
+}
+
+/// Replays the local metadata log, opens the partitions and starts the controller. Returns the
+/// number of partitions.
+async fn start_single_node(
+    core: &Rc<Core>,
+    directories: Arc<[DirectoryPlan]>,
+    endpoints: Vec<Endpoint>,
+) -> Result<usize, ShardError> {
+    let log = MetadataLog::open(&core.metadata_directory()).await?;
+    let mut controller = Controller::new(Arc::clone(&core.config));
+    let deleted = log.replay_into(&mut controller).await?;
+    descriptors::check_start(core, controller.image())?;
+    let mut driver = ControllerDriver::new(Rc::clone(core), controller, log);
+    if driver.controller().image().configured_groups().len() > 0 {
+        // After an import, or a restore of the metadata log. The next start retries a failure.
+        let _ = driver.raise_format_version().await;
+    }
+    register(core, &mut driver, endpoints).await?;
+    let missing = place(core, &mut driver, &deleted).await?;
+    let image = Arc::new(driver.controller().image().clone());
+    let opened = open_on_all_shards(core, Arc::clone(&image), directories, missing, None).await?;
+    core.publish(image);
+    driver.catch_up(opened.ahead).await?;
+    if let Some(epoch) = driver.controller().latest_epoch() {
+        latest_epoch::note(core, epoch).await;
+    }
+    core.reactor.spawn(driver.run()).detach();
+    Ok(opened.partition_count)
 }
 
 /// This process's registration: it bumps the leader epochs, so that what an earlier process
@@ -351,17 +392,19 @@ async fn place(
     })
 }
 
-async fn open_on_all_shards(
+pub(in crate::shard) async fn open_on_all_shards(
     core: &Rc<Core>,
     image: Arc<MetadataImage>,
     directories: Arc<[DirectoryPlan]>,
     missing: Arc<BTreeSet<TopicIdPartition>>,
+    broker_epoch: Option<i64>,
 ) -> Result<OpenedLogs, ShardError> {
     let mut all = OpenedLogs::default();
     for reply in core.ask_all(|| Command::OpenLogs {
         image: Arc::clone(&image),
         directories: Arc::clone(&directories),
         missing: Arc::clone(&missing),
+        broker_epoch,
     }) {
         match reply.await {
             Some(Reply::Opened(opened)) => all.merge(opened?),
@@ -391,17 +434,16 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 image,
                 directories,
                 missing,
-            } => Reply::Opened(match serving.open_directories(&directories).await {
-                Ok(()) => {
-                    serving.set_missing(missing);
-                    let opened = serving.open_logs(image).await;
-                    let verifying = verification::run(Rc::clone(&serving));
-                    serving.reactor.spawn(verifying).detach();
-                    crate::shard::replicas::cleaner::start(&serving);
-                    opened
-                }
-                Err(error) => Err(error),
-            }),
+                broker_epoch,
+            } => {
+                serving.set_missing(missing);
+                Reply::Opened(open_logs(&serving, image, &directories, broker_epoch).await)
+            }
+            Command::AwaitFaultReports => {
+                serving.faults_reported().await;
+                Reply::FaultsReported
+            }
+            Command::ReplicaStates => Reply::ReplicaStates(serving.replica_states()),
             Command::ApplyImage { image, delta } => {
                 Reply::Applied(serving.apply_image(image, &delta).await)
             }
@@ -448,6 +490,28 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
     core.reactor.spawn(serve).detach();
 }
 
+/// Opens this shard's directories and logs, and starts its background work.
+async fn open_logs(
+    core: &Rc<Core>,
+    image: Arc<MetadataImage>,
+    directories: &[DirectoryPlan],
+    broker_epoch: Option<i64>,
+) -> Result<OpenedLogs, ShardError> {
+    core.open_directories(directories).await?;
+    if let Some(broker_epoch) = broker_epoch {
+        core.join_cluster(broker_epoch);
+    }
+    let opened = core.open_logs(image).await;
+    core.reactor
+        .spawn(verification::run(Rc::clone(core)))
+        .detach();
+    crate::shard::replicas::cleaner::start(core);
+    if core.is_cluster() {
+        core.start_replication();
+    }
+    opened
+}
+
 /// Lets this shard's server part start, and waits until it takes connections.
 async fn start_server(core: &Core, start: ServerStart) {
     *core.lifecycle.server_start.borrow_mut() = Some(start);
@@ -473,6 +537,9 @@ async fn drain(core: &Core) {
 /// One of several directories that has failed has nothing to say any more.
 async fn stop_logs(core: &Core) -> Result<EntriesByDirectory, ShardError> {
     core.stop_coordinators();
+    if core.is_cluster() {
+        core.stop_replication().await;
+    }
     let mut entries = EntriesByDirectory::new();
     let mut failure = None;
     for (index, directory) in core.opened_directories() {

@@ -38,6 +38,14 @@ impl Core {
         self.lifecycle.server.borrow().clone()
     }
 
+    /// Returns whether the shard has finished opening its logs at startup.
+    pub(in crate::shard) fn is_running(&self) -> bool {
+        match self.is_cluster() {
+            true => self.image().broker(self.config.node_id).is_some(),
+            false => self.server().is_some(),
+        }
+    }
+
     pub(in crate::shard) fn has_ended(&self) -> bool {
         self.lifecycle.has_ended.get()
     }
@@ -45,6 +53,17 @@ impl Core {
     pub(in crate::shard) fn end(&self) {
         self.lifecycle.has_ended.set(true);
         self.lifecycle.changed.notify_all();
+    }
+
+    /// Waits for a failure that ends the broker.
+    pub(in crate::shard) async fn failure(&self) -> ShardError {
+        loop {
+            let changed = self.lifecycle.changed.notified();
+            if let Some(error) = self.lifecycle.failure.borrow().clone() {
+                return error;
+            }
+            changed.await;
+        }
     }
 
     /// Notes a failure that ends the broker; the first one counts.

@@ -84,6 +84,42 @@ impl Survey {
         moved
     }
 
+    /// Every partition that was found, and its directory.
+    pub(in crate::shard) fn places(&self) -> impl Iterator<Item = (TopicIdPartition, DirectoryId)> {
+        self.found
+            .iter()
+            .map(|(partition, (id, _))| (*partition, *id))
+    }
+
+    /// The node's replicas that were found in another directory than the metadata's.
+    pub(in crate::shard) fn relocated(
+        &self,
+        image: &MetadataImage,
+        node_id: i32,
+    ) -> Vec<(TopicIdPartition, DirectoryId)> {
+        let relocated = own_partitions(image, node_id).filter_map(|(partition, recorded)| {
+            let (found, _) = self.found.get(&partition)?;
+            (*found != recorded).then_some((partition, *found))
+        });
+        relocated.collect()
+    }
+
+    /// The partitions that were found, but are now assigned to other brokers only.
+    pub(in crate::shard) fn unassigned(
+        &self,
+        image: &MetadataImage,
+        node_id: i32,
+    ) -> impl Iterator<Item = (TopicIdPartition, DirectoryId)> {
+        self.places().filter(move |(partition, _)| {
+            let state = image.partition(*partition);
+            state.is_some_and(|it| !it.replicas.contains(&node_id))
+        })
+    }
+
+    pub(in crate::shard) fn forget(&mut self, partition: &TopicIdPartition) {
+        self.found.remove(partition);
+    }
+
     /// The partitions that were not found.
     pub(in crate::shard) fn missing(
         &self,
@@ -287,6 +323,13 @@ impl Core {
                 let segments = self.segments(&path).await;
                 if segments.is_ok_and(|segments| !segments.is_empty()) {
                     // It is not made anew: its log says what is wrong.
+                    continue;
+                }
+                let topic = image.topic_by_name(&partition.topic);
+                let state = topic.and_then(|it| it.partitions.get(partition.partition as usize));
+                if state.is_some_and(|it| it.replicas.len() > 1) {
+                    tracing::warn!(%partition, directory = %path.display(),
+                        "the replica's directory is missing or empty; copying it from its leader");
                     continue;
                 }
                 tracing::error!(%partition, from = offsets.start, to = offsets.end,

@@ -1,0 +1,112 @@
+//! The leader's side of replication: promotion, follower fetches and ISR changes.
+
+use std::time::Duration;
+
+use super::event::{Effect, LeaderPolicy, Progress};
+use super::isr::{Assignment, FollowerFetch, FollowerProgress, IsrProposal, LeaderOffsets};
+use super::leader::Leader;
+use crate::log_state::LogState;
+use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset};
+
+impl Leader {
+    /// Like [`Leader::new`], for a follower that knows `high_watermark` to be committed.
+    pub(crate) fn promoted(
+        node_id: NodeId,
+        policy: LeaderPolicy,
+        progress: Progress,
+        high_watermark: Offset,
+        log: &LogState,
+    ) -> Leader {
+        assert!(
+            high_watermark <= log.log_end_offset,
+            "high watermark {high_watermark} is above log end offset {}",
+            log.log_end_offset
+        );
+        let mut leader = Leader::new(node_id, policy, progress, log);
+        leader.high_watermark = leader.high_watermark.max(high_watermark);
+        leader
+    }
+
+    /// Takes the metadata's state of a partition that this node leads.
+    pub(crate) fn assign(
+        &mut self,
+        now: Monotonic,
+        leader_epoch: LeaderEpoch,
+        assignment: Assignment<'_>,
+        log: &mut LogState,
+        effects: &mut Vec<Effect>,
+    ) {
+        if leader_epoch == self.leader_epoch() {
+            self.isr.update(now, assignment);
+            self.advance_high_watermark(log, effects);
+        } else {
+            self.become_leader(now, leader_epoch, assignment, log, effects);
+        }
+    }
+
+    /// Counts a follower's progress.
+    pub(crate) fn follower_fetched(
+        &mut self,
+        now: Monotonic,
+        fetch: FollowerFetch,
+        log: &LogState,
+        effects: &mut Vec<Effect>,
+    ) {
+        assert!(
+            fetch.offset <= log.log_end_offset,
+            "a follower at offset {} has diverged from a log that ends at {}",
+            fetch.offset,
+            log.log_end_offset
+        );
+        let offsets = LeaderOffsets {
+            log_start: log.log_start_offset,
+            // An earlier leader may have committed more than this one knows (KAFKA-7128).
+            committed_end: self.high_watermark.max(self.leader_epoch_start_offset),
+            readable_end: self.progress.written_end,
+        };
+        self.isr.fetched(now, fetch, offsets);
+        self.advance_high_watermark(log, effects);
+    }
+
+    /// Looks for followers that lag by more than `lag_max`. The driver calls it periodically.
+    pub(crate) fn check_followers(
+        &mut self,
+        now: Monotonic,
+        lag_max: Duration,
+        log: &LogState,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.isr.check_lag(now, lag_max, self.progress.written_end);
+        self.advance_high_watermark(log, effects);
+    }
+
+    /// The ISR change to send to the controller, again and again until the metadata changes.
+    pub(crate) fn isr_proposal(&self) -> Option<&IsrProposal> {
+        self.isr
+            .proposal()
+            .filter(|_| self.check_serving(-1).is_ok())
+    }
+
+    pub(crate) fn followers(&self) -> &[FollowerProgress] {
+        self.isr.followers()
+    }
+
+    pub(crate) fn is_under_min_isr(&self) -> bool {
+        self.isr.count() < self.isr.required(self.policy.min_insync_replicas)
+    }
+
+    /// Returns whether all in-sync followers have deleted the records below `offset`.
+    pub(crate) fn have_followers_deleted(&self, offset: Offset) -> bool {
+        self.isr.maximal().all(|it| it.log_start_offset >= offset)
+    }
+
+    /// Returns whether the high watermark is new to a follower, which is then taken to know it.
+    pub(crate) fn tell_high_watermark(&mut self, node_id: NodeId) -> bool {
+        self.isr.tell(node_id, self.high_watermark)
+    }
+
+    /// For simulations only: acknowledges without waiting for followers.
+    pub(crate) fn ignore_followers(&mut self) {
+        self.ignores_followers = true;
+    }
+}

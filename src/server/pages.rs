@@ -1,0 +1,58 @@
+//! Routes the requests of the metrics listener. It serves from before the broker has started, so
+//! that a node which waits for its quorum or recovers its logs is not taken for dead.
+
+use std::cell::OnceCell;
+use std::pin::Pin;
+use std::rc::Rc;
+
+use super::monitor::Monitor;
+use crate::http::{self, Request, Response, Status};
+use crate::io::{Listener, Notify, Reactor};
+
+const TEXT: &str = "text/plain; charset=utf-8";
+
+#[derive(Default)]
+pub(super) struct Pages {
+    monitor: OnceCell<Rc<Monitor>>,
+    has_started: Notify,
+}
+
+impl Pages {
+    pub(super) fn started(&self, monitor: Rc<Monitor>) {
+        self.monitor.get_or_init(|| monitor);
+        self.has_started.notify_all();
+    }
+
+    /// Serves until dropped.
+    pub(super) async fn serve(self: Rc<Self>, reactor: Reactor, listener: Listener) {
+        let handler = Rc::new(move |request: Request| {
+            let pages = Rc::clone(&self);
+            let response = async move { pages.respond(&request).await };
+            Box::pin(response) as Pin<Box<dyn Future<Output = Response>>>
+        });
+        http::serve(reactor, listener, handler).await;
+    }
+
+    async fn respond(&self, request: &Request) -> Response {
+        match request.path.as_str() {
+            "/healthz" => Response::ok(TEXT, "ok\n"),
+            "/readyz" => {
+                let monitor = self.monitor.get().ok_or("the node is starting");
+                match monitor.and_then(|it| it.shard.check_ready()) {
+                    Ok(()) => Response::ok(TEXT, "ready\n"),
+                    Err(reason) => Response::refused(Status::Unavailable, reason),
+                }
+            }
+            "/metrics" | "/status" => loop {
+                match self.monitor.get() {
+                    Some(monitor) => break monitor.page(request).await,
+                    None => self.has_started.notified().await,
+                }
+            },
+            _ => Response::refused(
+                Status::NotFound,
+                "not found; the available paths are /metrics, /status, /healthz and /readyz",
+            ),
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The active controller: decides one request at a time, on committed metadata only.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future;
+
+use super::forward::{NodeReply, NodeRequest};
+use super::loader::Queued;
+use super::node::ClusterNode;
+use super::watch::Watches;
+use crate::controller::{ClusterDecision, ClusterReply, ClusterRequest, ControllerRequest};
+use crate::metadata::{AnyRecord, MetadataRecord, encode_entry};
+use crate::quorum::QuorumError;
+use crate::shard::core::Core;
+use crate::shard::metadata::controller_log::{RECORDS_SIZE_MAX, descriptor_refusal};
+use crate::types::ErrorCode;
+
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
+    loop {
+        if let Some(term) = node.quorum.active_term() {
+            tracing::info!(term, "this node is the active controller");
+            lead(&core, &node, term).await;
+            tracing::info!(term, "this node is no longer the active controller");
+        }
+        for queued in node.loader.queue.take() {
+            respond(queued.caller, Err(QuorumError::NotLeader));
+        }
+        if node.quorum.active_term().is_none() {
+            next_event(&node).await;
+        }
+    }
+}
+
+async fn next_event(node: &ClusterNode) {
+    future::or(
+        node.quorum.changed().notified(),
+        node.loader.queued.notified(),
+    )
+    .await;
+}
+
+fn respond<T>(caller: Option<crate::io::OneshotSender<T>>, reply: T) {
+    if let Some(caller) = caller {
+        caller.send(reply);
+    }
+}
+
+async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64) {
+    let mut tick_at = core.reactor.now();
+    node.loader.controller.borrow_mut().activate(tick_at);
+    let mut watches = Watches::default();
+    while node.quorum.active_term() == Some(term) {
+        let is_tick = core.reactor.now() >= tick_at;
+        let next = match is_tick {
+            true => Some(Queued {
+                request: NodeRequest::Control(ClusterRequest::Tick),
+                caller: None,
+            }),
+            false => node.loader.queue.borrow_mut().pop_front(),
+        };
+        let Some(Queued { request, caller }) = next else {
+            let pause = tick_at.since(core.reactor.now());
+            core.reactor.timeout(pause, next_event(node)).await;
+            continue;
+        };
+        let reply = execute(core, node, term, request).await;
+        let is_undecided = matches!(reply, Err(QuorumError::TimedOut | QuorumError::Stopped));
+        respond(caller, reply);
+        // The entry may still be committed, so no decision in this term could rely on the image.
+        while is_undecided && node.quorum.active_term() == Some(term) {
+            node.quorum.changed().notified().await;
+        }
+        watches.update(core, node);
+        if is_tick {
+            tick_at = core.reactor.now() + TICK_INTERVAL;
+        }
+    }
+}
+
+async fn execute(
+    core: &Core,
+    node: &ClusterNode,
+    term: u64,
+    request: NodeRequest,
+) -> Result<NodeReply, QuorumError> {
+    let reply = match request {
+        NodeRequest::Sync => {
+            node.quorum.propose(term, encode_entry(&[])).await?;
+            ClusterReply::Done
+        }
+        NodeRequest::Control(request) => {
+            let decision = decide(core, node, request);
+            if !decision.records.is_empty() {
+                node.quorum
+                    .propose(term, encode_entry(&decision.records))
+                    .await?;
+            }
+            for notice in decision.notices {
+                tracing::warn!("{notice}");
+            }
+            decision.reply
+        }
+    };
+    let index = node.quorum.applied_index();
+    Ok(NodeReply { index, reply })
+}
+
+fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDecision {
+    let is_from_client = matches!(request, ClusterRequest::Base(_));
+    let is_automatic = matches!(
+        request,
+        ClusterRequest::Base(ControllerRequest::AutoCreateTopics(_))
+    );
+    let mut controller = node.loader.controller.borrow_mut();
+    let next_index = node.quorum.applied_index() + 1;
+    let decision = controller.decide_cluster(core.reactor.now(), next_index, request);
+    let (true, ClusterReply::Base(reply)) = (is_from_client, &decision.reply) else {
+        return decision;
+    };
+    let size: usize = decision.records.iter().map(|it| it.encode().len()).sum();
+    // Replicas are spread evenly, so this node's limit stands for the others'.
+    let own_count = decision
+        .records
+        .iter()
+        .filter(|it| is_new_replica(core, it))
+        .count();
+    let is_for_groups = is_automatic && decision.records.iter().any(is_offsets_topic);
+    let reply = match descriptor_refusal(core, controller.image(), own_count, is_for_groups) {
+        Some(text) => ClusterReply::Base(reply.clone().refused(ErrorCode::PolicyViolation, &text)),
+        None if size > RECORDS_SIZE_MAX => ClusterReply::Rejected {
+            code: ErrorCode::PolicyViolation.code(),
+            message: "The request changes too much metadata at once.".to_owned(),
+        },
+        None => return decision,
+    };
+    ClusterDecision {
+        records: Vec::new(),
+        reply,
+        notices: Vec::new(),
+    }
+}
+
+fn is_new_replica(core: &Core, record: &AnyRecord) -> bool {
+    matches!(record.as_base(), Some(MetadataRecord::Partition(it))
+        if it.partition_epoch == 0 && it.replicas.contains(&core.config.node_id))
+}
+
+fn is_offsets_topic(record: &AnyRecord) -> bool {
+    matches!(record.as_base(), Some(MetadataRecord::Topic(it))
+        if &*it.name == crate::metadata::GROUP_METADATA_TOPIC)
+}

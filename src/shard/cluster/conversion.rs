@@ -1,0 +1,80 @@
+//! Converts a single node's metadata log into the first snapshot of a quorum.
+//!
+//! 1. The quorum's files are written beside the metadata log.
+//! 2. The format version is raised. This is the commit point.
+//! 3. The metadata log is deleted.
+//!
+//! After a crash before step 2 the directory is still a single node's, and the next conversion
+//! replaces the quorum's files. Every start in a cluster repeats step 3.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::controller::Controller;
+use crate::io::Disk;
+use crate::quorum::{Quorum, QuorumOptions};
+use crate::shard::core::Core;
+use crate::shard::error::ShardError;
+use crate::shard::metadata::metadata_log::MetadataLog;
+use crate::shard::startup::prepare::{self, Prepared};
+
+/// Makes the log directories those of a cluster member, if they are not yet.
+pub(super) async fn convert(
+    core: &Core,
+    prepared: &Prepared,
+    options: &QuorumOptions,
+) -> Result<(), ShardError> {
+    let disk = core.reactor.disk();
+    if !prepared.has_cluster_format {
+        found_quorum(core, options).await?;
+    }
+    prepare::raise_to_cluster_format(&disk, &prepared.directories).await?;
+    let path = options
+        .path
+        .parent()
+        .expect("the quorum is inside a log directory");
+    let deleted = delete_metadata_log(&disk, path).await;
+    deleted.map_err(|error| ShardError::directory(path, error))
+}
+
+async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardError> {
+    let log = MetadataLog::open(&core.metadata_directory()).await?;
+    let mut controller = Controller::new(Arc::clone(&core.config));
+    log.replay_into(&mut controller).await?;
+    // Broker epochs are offsets of this log, and continue as indexes of the quorum's entries.
+    let index = log.end_offset().unsigned_abs();
+    log.close().await?;
+    if index == 0 {
+        return core.check_is_first_start().await;
+    }
+    if !(options.config.is_controller && options.config.is_broker) {
+        return Err(ShardError::directory(
+            core.metadata_directory().path(),
+            "holds the topics of a single node, which must start its cluster with \
+             process.roles=broker,controller. To join an existing cluster, use an empty directory",
+        ));
+    }
+    let checked = Quorum::check_founding(&core.reactor, options).await;
+    checked.map_err(ShardError::cluster)?;
+    let founded = Quorum::found(&core.reactor, options, index, controller.encode_snapshot());
+    founded.await.map_err(ShardError::cluster)?;
+    tracing::info!(
+        topics = controller.image().topic_count(),
+        "converting this single node into the first member of a cluster, because its configuration \
+         names other nodes; release 0.1.0 ignored those settings and can no longer open its data"
+    );
+    Ok(())
+}
+
+/// Deletes the files of the metadata log, but not the quorum's directory among them.
+async fn delete_metadata_log(disk: &Disk, path: &Path) -> std::io::Result<()> {
+    let entries = match disk.list_dir(path).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries.iter().filter(|it| !it.is_dir) {
+        disk.remove_file(&path.join(&entry.name)).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! Connects the quorum to the node's controller: committed entries are replayed, and requests from
+//! other nodes are queued.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::forward::{NodeReply, NodeRequest};
+use crate::controller::{ClusterRequest, Controller};
+use crate::io::{Notify, OneshotSender, oneshot};
+use crate::metadata::MetadataImage;
+use crate::quorum::{Application, QuorumError};
+use crate::shard::core::Core;
+use crate::shard::error::ShardError;
+
+/// Requests that wait for the active controller. Further ones are refused.
+const QUEUED_MAX: usize = 4096;
+
+pub(super) struct Queued {
+    pub(super) request: NodeRequest,
+    /// `None` for the controller's own requests.
+    pub(super) caller: Option<OneshotSender<Result<NodeReply, QuorumError>>>,
+}
+
+pub(super) struct Loader {
+    core: Weak<Core>,
+    pub(super) controller: RefCell<Controller>,
+    pub(super) queue: RefCell<VecDeque<Queued>>,
+    pub(super) queued: Notify,
+}
+
+impl Loader {
+    pub(super) fn new(core: &Rc<Core>) -> Loader {
+        Loader {
+            core: Rc::downgrade(core),
+            controller: RefCell::new(Controller::for_cluster(Arc::clone(&core.config))),
+            queue: RefCell::default(),
+            queued: Notify::new(),
+        }
+    }
+
+    /// The metadata as of the quorum's applied index.
+    pub(super) fn image(&self) -> Arc<MetadataImage> {
+        Arc::new(self.controller.borrow().image().clone())
+    }
+
+    pub(super) fn enqueue(&self, queued: Queued) {
+        self.queue.borrow_mut().push_back(queued);
+        self.queued.notify_all();
+    }
+
+    async fn decide(&self, request: &[u8]) -> Result<Bytes, QuorumError> {
+        let refused = |error| QuorumError::Refused(format!("unsupported request: {error}"));
+        let request: NodeRequest = serde_json::from_slice(request).map_err(refused)?;
+        if let NodeRequest::Control(ClusterRequest::Heartbeat(heartbeat)) = &request {
+            // At once, because a busy controller must not make a broker look dead.
+            let now = self
+                .core
+                .upgrade()
+                .ok_or(QuorumError::Stopped)?
+                .reactor
+                .now();
+            let mut controller = self.controller.borrow_mut();
+            controller.touch(now, heartbeat.node_id, heartbeat.broker_epoch);
+        }
+        if self.queue.borrow().len() >= QUEUED_MAX {
+            return Err(QuorumError::TimedOut);
+        }
+        let (caller, reply) = oneshot();
+        let caller = Some(caller);
+        self.enqueue(Queued { request, caller });
+        let reply = reply.await.ok_or(QuorumError::TimedOut)??;
+        Ok(serde_json::to_vec(&reply).map_err(refused)?.into())
+    }
+}
+
+impl Application for Loader {
+    fn apply(&self, _index: u64, entry: &Bytes) -> Result<(), String> {
+        self.controller.borrow_mut().replay_entry(entry)
+    }
+
+    fn restore(&self, _index: u64, snapshot: &Bytes) -> Result<(), String> {
+        self.controller.borrow_mut().restore(snapshot)
+    }
+
+    fn snapshot(&self) -> Bytes {
+        self.controller.borrow().encode_snapshot()
+    }
+
+    fn serve(
+        self: Rc<Self>,
+        request: Bytes,
+    ) -> Pin<Box<dyn Future<Output = Result<Bytes, QuorumError>>>> {
+        Box::pin(async move { self.decide(&request).await })
+    }
+
+    fn failed(&self, reason: String) {
+        if let Some(core) = self.core.upgrade() {
+            core.fail(ShardError::cluster(reason));
+        }
+    }
+}

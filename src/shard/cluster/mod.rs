@@ -1,0 +1,16 @@
+//! A node's membership in a cluster. Everything here runs on shard 0.
+//!
+//! The quorum commits metadata entries, and the `loader` replays them into the node's controller.
+//! The `publisher` gives the resulting images to the shards. On the quorum's leader, the same
+//! controller is `active` and decides requests, which every node sends to it through `forward`.
+
+mod active;
+mod conversion;
+pub(super) mod forward;
+mod heartbeat;
+mod loader;
+pub(super) mod node;
+mod publisher;
+mod registration;
+pub(super) mod start;
+mod watch;

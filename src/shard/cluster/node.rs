@@ -1,0 +1,191 @@
+//! The state that the tasks of a cluster node share, its readiness, and its controlled shutdown.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::heartbeat;
+use super::loader::Loader;
+use crate::controller::DirectorySpace;
+use crate::io::{Notify, Semaphore};
+use crate::metadata::MetadataImage;
+use crate::quorum::Quorum;
+use crate::shard::core::{Core, Shard};
+use crate::types::{Monotonic, NodeId, TopicIdPartition};
+
+/// How long a broker that stops waits for its partitions' leadership to move.
+const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The same, in election timeouts, since the controller last responded.
+const SHUTDOWN_ELECTIONS_MAX: u32 = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Phase {
+    Running,
+    /// The broker has asked the controller to move its leaders, and still serves.
+    ShuttingDown,
+    /// The controller has let it go, or it has stopped waiting.
+    Released,
+    Stopped,
+}
+
+pub(in crate::shard) struct ClusterNode {
+    pub(super) quorum: Quorum,
+    pub(super) loader: Rc<Loader>,
+    pub(super) phase: Cell<Phase>,
+    /// The index of the last entry by which all shards serve.
+    pub(super) published_index: Cell<u64>,
+    /// Held while the shards apply an image.
+    pub(super) publishing: Semaphore,
+    /// When the controller last responded to a heartbeat.
+    pub(super) heard_at: Cell<Monotonic>,
+    /// Measured beside the heartbeats, which must not wait for a disk.
+    pub(super) spaces: RefCell<Vec<DirectorySpace>>,
+    has_caught_up: Cell<bool>,
+    /// Notified when the phase or the published index changes.
+    pub(super) changed: Notify,
+}
+
+impl ClusterNode {
+    pub(super) fn new(quorum: Quorum, loader: Rc<Loader>) -> ClusterNode {
+        ClusterNode {
+            quorum,
+            loader,
+            phase: Cell::new(Phase::Running),
+            published_index: Cell::new(0),
+            publishing: Semaphore::new(1),
+            heard_at: Cell::default(),
+            spaces: RefCell::default(),
+            has_caught_up: Cell::new(false),
+            changed: Notify::new(),
+        }
+    }
+
+    pub(super) fn enter(&self, phase: Phase) {
+        self.phase.set(self.phase.get().max(phase));
+        self.changed.notify_all();
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.phase.get() == Phase::Stopped
+    }
+
+    /// Waits until the quorum has applied entry `index` on this node.
+    pub(super) async fn applied(&self, index: u64) {
+        while self.quorum.applied_index() < index {
+            self.quorum.changed().notified().await;
+        }
+    }
+
+    /// Waits until the shards serve by entry `index`, or the node stops.
+    pub(super) async fn published(&self, index: u64) {
+        while self.published_index.get() < index && !self.is_stopped() {
+            self.changed.notified().await;
+        }
+    }
+
+    fn check_ready(&self, core: &Core) -> Result<(), &'static str> {
+        let config = &core.replication.config;
+        if self.phase.get() != Phase::Running {
+            return Err("the node is shutting down");
+        }
+        if !config.is_broker {
+            let leader = self.quorum.leader_id();
+            return leader.map(drop).ok_or("the metadata quorum has no leader");
+        }
+        let (image, node_id) = (core.image(), core.config.node_id);
+        if core.reactor.now().since(self.heard_at.get()) > config.session_timeout {
+            return Err("the broker cannot reach the active controller");
+        }
+        if !image.is_active(node_id) {
+            return Err("the broker is fenced");
+        }
+        // Only once, so that a rolling restart waits but a slow replica does not remove a broker.
+        if !self.has_caught_up.get() && is_catching_up(&image, node_id) {
+            return Err("the broker's replicas are catching up");
+        }
+        self.has_caught_up.set(true);
+        Ok(())
+    }
+}
+
+fn is_catching_up(image: &MetadataImage, node_id: NodeId) -> bool {
+    image.topics().any(|topic| {
+        topic.partitions.iter().zip(0..).any(|(state, partition)| {
+            let topic_id = topic.topic_id;
+            let of = TopicIdPartition {
+                topic_id,
+                partition,
+            };
+            state.leader >= 0
+                && state.replicas.contains(&node_id)
+                && !state.isr.contains(&node_id)
+                && !image.partition_extra(of).adding.contains(&node_id)
+                && !image.offline_replicas(of).contains(&node_id)
+        })
+    })
+}
+
+impl Core {
+    /// On shard 0 of a cluster node, until it stops.
+    pub(in crate::shard) fn cluster_node(&self) -> Option<Rc<ClusterNode>> {
+        self.cluster.borrow().clone()
+    }
+
+    /// On shard 0: applies no more metadata, and leaves the quorum. The logs can then be closed.
+    pub(in crate::shard) async fn leave_cluster(&self) {
+        let Some(node) = self.cluster.take() else {
+            return;
+        };
+        node.enter(Phase::Stopped);
+        heartbeat::send_last(self, &node).await;
+        node.quorum.stop().await;
+        drop(node.publishing.acquire(1).await);
+    }
+}
+
+impl Shard {
+    /// On shard 0: returns why the node should get no clients now, if it should not.
+    pub(crate) fn check_ready(&self) -> Result<(), &'static str> {
+        match self.core.cluster_node() {
+            Some(node) => node.check_ready(&self.core),
+            None if self.core.is_cluster() => Err("the node is shutting down"),
+            None => Ok(()),
+        }
+    }
+
+    /// On shard 0: returns whether this node is the active controller.
+    pub(crate) fn is_active_controller(&self) -> bool {
+        match self.core.cluster_node() {
+            Some(node) => node.quorum.active_term().is_some(),
+            None => !self.core.is_cluster(),
+        }
+    }
+
+    /// On shard 0: has the controller move this broker's leaders to other brokers. The broker must
+    /// keep serving meanwhile.
+    pub(crate) async fn shut_down_in_order(&self) {
+        let (core, config) = (&self.core, &self.core.replication.config);
+        let Some(node) = core.cluster_node() else {
+            return;
+        };
+        if config.is_broker && config.controlled_shutdown {
+            tracing::info!("moving partition leadership to other brokers before shutdown");
+            node.enter(Phase::ShuttingDown);
+            let began = core.reactor.now();
+            while node.phase.get() == Phase::ShuttingDown {
+                let silence_max = config.election_timeout * SHUTDOWN_ELECTIONS_MAX;
+                let silence_end = node.heard_at.get().max(began) + silence_max;
+                let left = silence_end
+                    .min(began + SHUTDOWN_TIME_MAX)
+                    .since(core.reactor.now());
+                if left.is_zero() {
+                    tracing::warn!("the controller did not confirm the shutdown; stopping anyway");
+                    break;
+                }
+                core.reactor.timeout(left, node.changed.notified()).await;
+            }
+        }
+        node.enter(Phase::Released);
+    }
+}

@@ -1,0 +1,51 @@
+//! Gives the shards the metadata that the quorum has committed.
+//!
+//! Entries that arrive while the shards apply an image are merged into the next one. The controller
+//! and the heartbeats never wait for this task, and so never for a data disk.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::node::ClusterNode;
+use crate::metadata::{MetadataDelta, MetadataImage};
+use crate::shard::core::Core;
+use crate::shard::error::ShardError;
+
+/// Runs until the node stops. The shards serve by `image`.
+pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, mut image: Arc<MetadataImage>) {
+    loop {
+        node.applied(node.published_index.get() + 1).await;
+        let _publishing = node.publishing.acquire(1).await;
+        if node.is_stopped() {
+            return;
+        }
+        let (index, next) = (node.quorum.applied_index(), node.loader.image());
+        let delta = MetadataDelta::between(&image, &next);
+        // The delta does not list the settings of groups.
+        if !delta.is_empty() || next != image {
+            let settling = core.distribute(Arc::clone(&next), delta).await;
+            let settled = core.reactor.spawn(settling.ended());
+            core.unless_it_hangs(settled).await;
+        }
+        if let Err(error) = check_registration(&core, &next) {
+            core.fail(error);
+        }
+        image = next;
+        node.published_index.set(index);
+        node.changed.notify_all();
+    }
+}
+
+fn check_registration(core: &Core, image: &MetadataImage) -> Result<(), ShardError> {
+    let node_id = core.config.node_id;
+    match image.broker(node_id) {
+        _ if !core.replication.config.is_broker => Ok(()),
+        Some(broker) if broker.broker_epoch == core.replication.broker_epoch() => Ok(()),
+        Some(_) => Err(ShardError::cluster(format!(
+            "another process has registered as broker {node_id}; give each node its own node.id"
+        ))),
+        None => Err(ShardError::cluster(format!(
+            "broker {node_id} was unregistered; start it again to rejoin the cluster"
+        ))),
+    }
+}

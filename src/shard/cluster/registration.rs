@@ -1,0 +1,194 @@
+//! A broker's registration: which of its replicas it can vouch for, and where they are.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::start::Starting;
+use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicConfig};
+use crate::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
+use crate::metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker};
+use crate::shard::core::Core;
+use crate::shard::directories::storage;
+use crate::shard::error::ShardError;
+use crate::shard::metadata::descriptors;
+use crate::shard::startup::identity::KnownTopics;
+use crate::shard::startup::prepare::Prepared;
+use crate::shard::startup::survey::Survey;
+use crate::types::{DirectoryId, TopicIdPartition, TopicPartition};
+
+/// The metadata by which a node opens its logs.
+pub(super) struct Registered {
+    pub(super) broker_epoch: i64,
+    pub(super) index: u64,
+    pub(super) image: Arc<MetadataImage>,
+    /// Replicas that may be in an offline log directory, and must not be created again.
+    pub(super) missing: BTreeSet<TopicIdPartition>,
+}
+
+/// Registers the broker before it opens any log. Opening creates missing logs, so their loss must
+/// be recorded first.
+pub(super) async fn register(
+    starting: &Starting<'_>,
+    prepared: &Prepared,
+    endpoints: Vec<Endpoint>,
+) -> Result<Registered, ShardError> {
+    let (core, node) = (starting.core, starting.node);
+    let (node_id, mut image) = (core.config.node_id, node.loader.image());
+    descriptors::check_start(core, &image)?;
+    let mut survey = survey_by(core, &image).await?;
+    let request = registration(core, prepared, (&image, &survey), endpoints)?;
+    let broker_epoch = submit(starting, request).await?;
+    if !core.misses_directories() {
+        core.report_vanished(&survey, &image).await;
+    }
+    // The metadata may have changed since the survey.
+    loop {
+        let (index, latest) = (node.quorum.applied_index(), node.loader.image());
+        let has_deletions = !MetadataDelta::between(&image, &latest)
+            .topics_deleted
+            .is_empty();
+        image = latest;
+        if has_deletions || survey.unassigned(&image, node_id).next().is_some() {
+            survey = survey_by(core, &image).await?;
+        }
+        let replicas = survey.relocated(&image, node_id);
+        if replicas.is_empty() {
+            let missing = survey.missing(&image, node_id).into_iter();
+            return Ok(Registered {
+                broker_epoch,
+                index,
+                missing: missing.filter(|_| core.misses_directories()).collect(),
+                image,
+            });
+        }
+        starting
+            .control(ClusterRequest::AssignDirectories { node_id, replicas })
+            .await?;
+    }
+}
+
+/// Finds the replicas on disk, and deletes those that were reassigned while the broker was down.
+async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, ShardError> {
+    let deleted = &image.deleted_topics();
+    let mut survey = core
+        .survey_directories(&KnownTopics { image, deleted })
+        .await?;
+    let unassigned: Vec<_> = survey.unassigned(image, core.config.node_id).collect();
+    for (partition, directory_id) in unassigned {
+        let (topic, directory) = (
+            image.topic(partition.topic_id),
+            core.log_directory(directory_id),
+        );
+        if let (Some(topic), Some(directory)) = (topic, directory) {
+            let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
+            tracing::info!(partition = %name,
+                "deleting a replica that was reassigned to another broker");
+            directory.delete_unopened(&name).await.map_err(storage)?;
+        }
+        survey.forget(&partition);
+    }
+    Ok(survey)
+}
+
+fn registration(
+    core: &Core,
+    prepared: &Prepared,
+    (image, survey): (&MetadataImage, &Survey),
+    endpoints: Vec<Endpoint>,
+) -> Result<Registration, ShardError> {
+    let node_id = core.config.node_id;
+    let directories: Vec<_> = core.online_directories().iter().map(|it| it.0).collect();
+    if directories.first() != prepared.directories[0].directory_id.as_ref() {
+        return Err(ShardError::Stopped);
+    }
+    let incarnation = (u128::from(core.reactor.random()) << 64) | u128::from(core.reactor.random());
+    let previous = image.broker_directories(node_id).first();
+    let defaults = TopicConfig::resolve_stored(&core.config.settings, &Overrides::new()).0;
+    Ok(Registration {
+        broker: RegisterBroker {
+            node_id,
+            incarnation_id: incarnation.to_be_bytes(),
+            broker_epoch: -1,
+            endpoints,
+            rack: core.replication.config.rack.as_deref().map(Arc::from),
+        },
+        min_insync_replicas: defaults.min_insync_replicas,
+        has_offline_directories: core.misses_directories(),
+        // With a new first directory, the controller takes every other replica as lost.
+        found: match previous == directories.first() {
+            true => survey.relocated(image, node_id),
+            false => survey.places().collect(),
+        },
+        directories,
+        faults: faults(core, prepared, image, survey),
+    })
+}
+
+/// Returns the replicas that may lack records which this broker has acknowledged.
+fn faults(
+    core: &Core,
+    prepared: &Prepared,
+    image: &MetadataImage,
+    survey: &Survey,
+) -> Vec<(TopicIdPartition, ReplicaFault)> {
+    let node_id = core.config.node_id;
+    let when_missing = match core.misses_directories() {
+        true => ReplicaFault::MayLackTail,
+        false => ReplicaFault::Lost,
+    };
+    let missing = survey.missing(image, node_id).into_iter();
+    let mut faults: Vec<_> = missing.map(|it| (it, when_missing)).collect();
+    let (of_cluster, of_node) = image.broker_configs(node_id);
+    let dynamic = DynamicBrokerConfig::new(Arc::clone(&core.config));
+    let (dynamic, none) = (dynamic.with(of_cluster, of_node).0, Overrides::new());
+    let kill_safe = image.topics().filter(|topic| {
+        let overrides = image.config(&ConfigResource::topic(Arc::clone(&topic.name)));
+        let overrides = overrides.map_or(&none, |it| &**it);
+        let config = TopicConfig::resolve_stored(dynamic.settings(), overrides).0;
+        config.ack_class() == AckClass::KillSafe
+    });
+    let kill_safe: BTreeSet<_> = kill_safe.map(|topic| topic.topic_id).collect();
+    let was_flushed = |id: DirectoryId| {
+        let mut directories = prepared.directories.iter();
+        directories.any(|it| it.directory_id == Some(id) && it.was_stopped_cleanly)
+    };
+    for (partition, directory_id) in survey.places() {
+        if kill_safe.contains(&partition.topic_id) && !was_flushed(directory_id) {
+            faults.push((partition, ReplicaFault::MayLackTail));
+        }
+    }
+    faults
+}
+
+/// Returns the broker epoch. An earlier process with this node ID has one session to expire.
+async fn submit(starting: &Starting<'_>, registration: Registration) -> Result<i64, ShardError> {
+    let (reactor, config) = (&starting.core.reactor, &starting.core.replication.config);
+    let mut rejected_since = None;
+    loop {
+        let reply = starting.control(ClusterRequest::Register(registration.clone()));
+        let message = match reply.await? {
+            ClusterReply::Registered { broker_epoch } => return Ok(broker_epoch),
+            ClusterReply::Rejected { message, .. } => message,
+            other => format!("unexpected response {other:?}"),
+        };
+        let (now, leader) = (reactor.now(), starting.node.quorum.leader_id());
+        // A new controller grants every broker a new session.
+        let since = rejected_since
+            .filter(|(_, of)| *of == leader)
+            .map(|(at, _)| at);
+        if since.is_some_and(|at| now.since(at) > config.session_timeout * 3 / 2) {
+            return Err(ShardError::cluster(format!(
+                "cannot register as broker {}: {message}",
+                registration.broker.node_id
+            )));
+        }
+        if rejected_since.is_none() {
+            tracing::warn!("the registration was rejected; retrying for one session: {message}");
+        }
+        rejected_since = Some((since.unwrap_or(now), leader));
+        starting
+            .wait(reactor.sleep(config.heartbeat_interval / 8))
+            .await?;
+    }
+}

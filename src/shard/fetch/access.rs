@@ -1,0 +1,162 @@
+//! Decides how far a fetch may read in one partition, and records a follower's progress.
+
+use super::query::FetchQuery;
+use crate::partition::{FollowerFetch, Isolation};
+use crate::shard::core::Core;
+use crate::shard::message::{FetchItem, FetchOutcome};
+use crate::shard::replicas::replica::{Replica, divergence};
+use crate::types::{ErrorCode, NodeId, Offset};
+
+pub(super) struct Access {
+    /// The result without records.
+    pub(super) bounds: FetchOutcome,
+    /// Records at and above this offset are not returned.
+    pub(super) end_bound: Offset,
+    /// The size limit of a read that counts against the leader's replication throttle.
+    pub(super) throttled_size_max: Option<usize>,
+    pub(super) preferred_replica: Option<NodeId>,
+}
+
+impl Access {
+    fn up_to(end_bound: Offset, bounds: FetchOutcome) -> Access {
+        Access {
+            bounds,
+            end_bound,
+            throttled_size_max: None,
+            preferred_replica: None,
+        }
+    }
+
+    fn without_records(bounds: FetchOutcome) -> Access {
+        Access::up_to(-1, bounds)
+    }
+
+    fn failed(error: ErrorCode) -> Access {
+        Access::without_records(FetchOutcome::failed(error))
+    }
+}
+
+/// Checks item `index` of a query.
+pub(super) fn access(core: &Core, replica: &Replica, query: &FetchQuery, index: usize) -> Access {
+    let (reader, item) = (&query.reader, &query.items[index]);
+    if !replica.is_leader() {
+        return match reader.rack {
+            Some(_) => read_from_follower(replica, item).unwrap_or_else(Access::failed),
+            None => Access::failed(ErrorCode::NotLeaderOrFollower),
+        };
+    }
+    if let Some(sender) = reader.replica
+        && replica
+            .leader()
+            .followers()
+            .iter()
+            .any(|it| it.node_id == sender.0)
+    {
+        let log_start_offset = query.log_start_offsets.get(index).copied().unwrap_or(-1);
+        return replicate(core, replica, item, sender, log_start_offset);
+    }
+    let bounds = replica.fetch_bounds(item);
+    let rack = reader.rack.as_deref().filter(|_| !bounds.ends_the_wait());
+    match rack.and_then(|rack| follower_in_rack(core, replica, rack, item.fetch_offset)) {
+        None => Access::up_to(replica.read_bound(reader.isolation), bounds),
+        preferred_replica => Access {
+            preferred_replica,
+            ..Access::without_records(FetchOutcome {
+                is_cut_short: true,
+                ..bounds
+            })
+        },
+    }
+}
+
+/// A consumer reads from this broker, which does not lead the partition.
+fn read_from_follower(replica: &Replica, item: &FetchItem) -> Result<Access, ErrorCode> {
+    let follower = replica
+        .role
+        .follower()
+        .ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let state = replica.log().state();
+    follower.check_fetch(item.current_leader_epoch, item.fetch_offset, &state)?;
+    // Only the leader can tell a consumer to move its position.
+    let is_committed = item.fetch_offset <= follower.high_watermark();
+    if is_committed && divergence(item, &state) != Ok(None) {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    Ok(Access::up_to(
+        follower.high_watermark(),
+        replica.offsets(&state),
+    ))
+}
+
+/// A follower reads from the leader. Its fetch offset acknowledges everything below it.
+fn replicate(
+    core: &Core,
+    replica: &Replica,
+    item: &FetchItem,
+    (node_id, broker_epoch): (NodeId, i64),
+    log_start_offset: Offset,
+) -> Access {
+    let image = core.image();
+    let registered_epoch = image.broker(node_id).map_or(0, |it| it.broker_epoch);
+    // A request from before the follower's restart says nothing about its log (KIP-903).
+    if broker_epoch < registered_epoch || item.current_leader_epoch < 0 {
+        return Access::failed(ErrorCode::NotLeaderOrFollower);
+    }
+    let checked = replica.fetch_bounds(item);
+    if checked.error == ErrorCode::OffsetOutOfRange {
+        // The follower needs the log start offset to begin again.
+        return Access::without_records(FetchOutcome {
+            error: checked.error,
+            ..replica.offsets(&replica.log().state())
+        });
+    }
+    if checked.ends_the_wait() {
+        return Access::without_records(checked);
+    }
+    let fetch = FollowerFetch {
+        node_id,
+        broker_epoch,
+        offset: item.fetch_offset,
+        log_start_offset,
+        is_eligible: broker_epoch == registered_epoch && image.is_active(node_id),
+    };
+    let is_in_sync = replica.follower_fetched(core, fetch);
+    let mut bounds = replica.offsets(&replica.log().state());
+    // Consumers of a follower see records only when it has the high watermark.
+    bounds.is_cut_short =
+        core.replication.config.fetches_by_rack && replica.tell_high_watermark(node_id);
+    let mut access = Access::up_to(replica.read_bound(Isolation::LogEnd), bounds);
+    if !is_in_sync
+        && replica.role.throttled().as_leader
+        && let Some(rate) = core.replication.rates().leader
+    {
+        let throttle = &core.replication.throttles.leader;
+        access.throttled_size_max = throttle.allowance(core.reactor.now(), rate);
+        if access.throttled_size_max.is_none() {
+            access.end_bound = -1;
+        }
+    }
+    access
+}
+
+/// Returns the most advanced in-sync follower in a consumer's rack, unless the leader is there.
+fn follower_in_rack(core: &Core, replica: &Replica, rack: &str, offset: Offset) -> Option<NodeId> {
+    if rack.is_empty() || !core.replication.config.fetches_by_rack {
+        return None;
+    }
+    let image = core.image();
+    let is_in_rack = |id| {
+        image
+            .broker(id)
+            .is_some_and(|it| it.rack.as_deref() == Some(rack))
+    };
+    if is_in_rack(core.config.node_id) {
+        return None;
+    }
+    let leader = replica.leader();
+    let candidates = leader.followers().iter().filter(|it| {
+        let has_offset = it.log_start_offset <= offset && Some(offset) <= it.end;
+        it.is_in_sync && has_offset && is_in_rack(it.node_id) && image.is_active(it.node_id)
+    });
+    candidates.max_by_key(|it| it.end).map(|it| it.node_id)
+}

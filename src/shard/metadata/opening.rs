@@ -1,0 +1,353 @@
+//! Opens a shard's logs, and closes them for a while so that their files can be moved.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::image::log_config;
+use crate::config::TopicConfig;
+use crate::controller::ReplicaFault;
+use crate::io::{Notify, Semaphore, Task};
+use crate::log::{
+    CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OpenError, OpenLog,
+    RecoveryReport,
+};
+use crate::metadata::MetadataImage;
+use crate::partition::Event;
+use crate::shard::broken_promise::{self, BrokenPromise};
+use crate::shard::core::Core;
+use crate::shard::directories::with_remedy;
+use crate::shard::error::ShardError;
+use crate::shard::replicas::replica::Replica;
+use crate::types::{DirectoryId, TopicIdPartition, TopicPartition};
+
+/// Logs that one shard opens, and so recovers, at the same time.
+const LOGS_OPENING_MAX: usize = 32;
+
+/// Partitions of a shard whose logs are being opened or moved.
+#[derive(Default)]
+pub(in crate::shard) struct Opening {
+    partitions: RefCell<BTreeSet<TopicIdPartition>>,
+    changed: Notify,
+}
+
+impl Opening {
+    pub(super) fn has(&self, partition: &TopicIdPartition) -> bool {
+        self.partitions.borrow().contains(partition)
+    }
+
+    fn end(&self, partitions: &[TopicIdPartition]) {
+        let mut opening = self.partitions.borrow_mut();
+        for partition in partitions {
+            opening.remove(partition);
+        }
+        self.changed.notify_all();
+    }
+
+    /// Waits until a partition is not being opened; whether it was.
+    pub(super) async fn ended(&self, partition: &TopicIdPartition) -> bool {
+        let was_opening = self.has(partition);
+        loop {
+            let changed = self.changed.notified();
+            if !self.has(partition) {
+                return was_opening;
+            }
+            changed.await;
+        }
+    }
+}
+
+impl Core {
+    /// Keeps a partition from being opened or deleted until it is released or reopened.
+    pub(in crate::shard) fn hold_replica(&self, partition: TopicIdPartition) {
+        self.metadata.held.partitions.borrow_mut().insert(partition);
+    }
+
+    pub(in crate::shard) fn release_replica(&self, partition: TopicIdPartition) {
+        self.metadata.held.end(&[partition]);
+    }
+
+    /// Stops serving and replicating a partition, and holds it. Its log stays open.
+    pub(in crate::shard) async fn close_replica(
+        &self,
+        partition: TopicIdPartition,
+    ) -> Option<Rc<Replica>> {
+        let replica = self.replicas.remove(&partition)?;
+        self.hold_replica(partition);
+        self.unload_coordinator(&partition);
+        replica.step(self, Event::Resign);
+        replica.withdraw(self);
+        replica.operation_ended().await;
+        Some(replica)
+    }
+
+    /// Opens a held partition by the shard's image, and releases it. Its old log must be stopped.
+    pub(in crate::shard) async fn reopen_replica(self: &Rc<Core>, partition: TopicIdPartition) {
+        let image = self.image();
+        if self.serves(&image, partition)
+            && let Err(error) = self.open_partition(&image, partition).await
+        {
+            tracing::error!(%error, "failed to reopen a partition");
+        }
+        self.release_replica(partition);
+        self.assign_roles([partition]);
+        self.load_coordinators();
+    }
+
+    /// Opens partitions, those of each directory by themselves: a disk that hangs holds up no
+    /// others.
+    pub(super) fn open_by_directory(
+        self: &Rc<Core>,
+        image: &Arc<MetadataImage>,
+        partitions: &[TopicIdPartition],
+    ) -> Vec<Task<Result<(), ShardError>>> {
+        let mut by_directory: BTreeMap<DirectoryId, Vec<TopicIdPartition>> = BTreeMap::new();
+        for &partition in partitions {
+            let state = image.partition(partition);
+            let state = state.expect("the partition is in its image");
+            let directory = state.directory_of(self.config.node_id);
+            by_directory.entry(directory).or_default().push(partition);
+        }
+        let mut opening = Vec::with_capacity(by_directory.len());
+        for (directory, partitions) in by_directory {
+            self.metadata
+                .opening
+                .partitions
+                .borrow_mut()
+                .extend(&partitions);
+            let change = self.begin_log_change(directory);
+            let (core, image) = (Rc::clone(self), Arc::clone(image));
+            opening.push(self.reactor.spawn(async move {
+                let outcome = core.open_partitions(&image, &partitions).await;
+                core.metadata.opening.end(&partitions);
+                // The image is already in place if the disk has hung.
+                core.assign_roles(partitions);
+                core.load_coordinators();
+                drop(change);
+                outcome
+            }));
+        }
+        opening
+    }
+
+    pub(super) async fn open_partitions(
+        self: &Rc<Core>,
+        image: &Arc<MetadataImage>,
+        partitions: &[TopicIdPartition],
+    ) -> Result<(), ShardError> {
+        let turns = Semaphore::new(LOGS_OPENING_MAX);
+        let mut opening = Vec::with_capacity(partitions.len());
+        for &partition in partitions {
+            let turn = turns.acquire(1).await;
+            let (core, image) = (Rc::clone(self), Arc::clone(image));
+            opening.push(self.reactor.spawn(async move {
+                let opened = core.open_partition(&image, partition).await;
+                drop(turn);
+                opened
+            }));
+        }
+        for opened in opening {
+            opened.await?;
+        }
+        Ok(())
+    }
+
+    async fn open_partition(
+        self: &Rc<Core>,
+        image: &MetadataImage,
+        partition: TopicIdPartition,
+    ) -> Result<(), ShardError> {
+        let topic = image
+            .topic(partition.topic_id)
+            .expect("a partition's topic is in its image");
+        let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
+        let config = self
+            .metadata
+            .topic_configs
+            .borrow()
+            .get(&partition.topic_id)
+            .cloned();
+        let Some(config) = config else {
+            // It has waited for a disk that hung, and its topic was deleted.
+            return Ok(());
+        };
+        let led = image
+            .partition(partition)
+            .expect("the partition is in its image");
+        let directory_id = led.directory_of(self.config.node_id);
+        let directory = self.log_directory(directory_id);
+        let is_missing = self.metadata.missing.borrow().contains(&partition);
+        let Some(directory) = directory.filter(|_| !is_missing) else {
+            let reason = format!(
+                "its log directory (directory.id={directory_id} in meta.properties) is offline or \
+                 not listed in log.dirs"
+            );
+            self.not_opened(partition, &name, &reason);
+            return Ok(());
+        };
+        let open = || self.open_log(partition, name.clone(), &config);
+        let (log, report) = match open_with_retries(&directory, open).await {
+            Ok(opened) => opened,
+            Err(failure) => return self.open_failed(partition, &name, &directory, &failure),
+        };
+        log_missing(&name, &report);
+        broken_promise::at_open(self, &log).await;
+        let config = self.latest_config(&log, config);
+        let replica = match self.is_cluster() {
+            true => {
+                let replica = Replica::in_cluster(self, partition, log, &config);
+                self.set_throttled(image, &replica);
+                self.check_recovery(image, &replica, &directory, &report);
+                replica
+            }
+            false => Replica::lead(self, partition, log, led, &config),
+        };
+        self.replicas.insert(Rc::clone(&replica));
+        if directory.is_lost() && self.has_several_directories() {
+            // It was told before this partition was there to hear it.
+            self.take_offline(&replica);
+        }
+        Ok(())
+    }
+
+    /// Takes a partition offline whose log failed to open, or returns an error to end startup.
+    fn open_failed(
+        &self,
+        partition: TopicIdPartition,
+        name: &TopicPartition,
+        directory: &LogDirectory,
+        failure: &OpenError,
+    ) -> Result<(), ShardError> {
+        let error = failure.error();
+        if matches!(error, LogError::Corrupt { .. } | LogError::Elsewhere { .. }) {
+            // Nothing is truncated, and the other partitions are still served.
+            self.report_offline(name, failure);
+            self.replicas.mark_offline(partition);
+            self.report_unusable(partition);
+        } else if error.is_out_of_space() {
+            // The broker must run so that topics can be deleted to free space.
+            self.not_opened(partition, name, &with_remedy(error));
+        } else if self.can_do_without(directory) || self.is_running() {
+            // One partition does not end a running broker.
+            if self.can_do_without(directory) || error.is_no_space() {
+                directory.fail(error);
+            }
+            self.not_opened(partition, name, error);
+        } else {
+            return Err(ShardError::Partition {
+                partition: name.to_string(),
+                reason: error.to_string(),
+            });
+        }
+        Ok(())
+    }
+
+    /// What a topic's settings are now that a log of it is open with these: a change that was made
+    /// meanwhile has not found the partition.
+    fn latest_config(&self, log: &Log, opened_with: Arc<TopicConfig>) -> Arc<TopicConfig> {
+        let configs = self.metadata.topic_configs.borrow();
+        match configs.get(&log.topic_id()) {
+            Some(latest) if !Arc::ptr_eq(latest, &opened_with) => {
+                log.set_config(log_config(&self.config, latest));
+                Arc::clone(latest)
+            }
+            // The same, or the topic is deleted.
+            _ => opened_with,
+        }
+    }
+
+    fn open_log(
+        self: &Rc<Core>,
+        partition: TopicIdPartition,
+        name: TopicPartition,
+        config: &TopicConfig,
+    ) -> OpenLog {
+        let progressed = Rc::downgrade(self);
+        OpenLog {
+            partition: name,
+            topic_id: partition.topic_id,
+            config: log_config(&self.config, config),
+            on_progress: Rc::new(move |_| {
+                if let Some(core) = progressed.upgrade() {
+                    core.note_progress(partition);
+                }
+            }),
+        }
+    }
+
+    fn report_offline(&self, name: &TopicPartition, failure: &OpenError) {
+        if self.breaks(BrokenPromise::HidesDamage) {
+            return;
+        }
+        let error = failure.error();
+        if self.is_cluster() {
+            tracing::error!(partition = %name, %error,
+                "the replica is offline; it is rebuilt if another broker leads the partition");
+        } else if failure.can_be_cut() {
+            tracing::error!(partition = %name, %error,
+                "the partition is offline. If you have no backup, you can recover the records \
+                 before the corrupt batch, but all later records will be permanently lost: stop \
+                 the broker, copy the partition directory, move {CHECKPOINT_FILE} out of it, and \
+                 start the broker");
+        } else {
+            tracing::error!(partition = %name, %error, "the partition is offline");
+        }
+        if let LogError::Corrupt { path, position, .. } = error {
+            self.landmarks.report(|| DamageReport::Offline {
+                file: path.clone(),
+                position: *position,
+            });
+        }
+    }
+
+    /// A partition has no log, or its directory is offline: clients are told so.
+    fn not_opened(
+        &self,
+        partition: TopicIdPartition,
+        name: &TopicPartition,
+        reason: &dyn std::fmt::Display,
+    ) {
+        tracing::error!(partition = %name, %reason, "the partition is offline");
+        self.landmarks.reached(Landmark::PartitionOffline);
+        self.replicas.mark_offline(partition);
+        self.report_fault(partition, ReplicaFault::MayLackTail);
+    }
+}
+
+/// Opens a log, and waits briefly for free space if the disk is full. A failed attempt leaves the
+/// files as a crash during recovery would.
+async fn open_with_retries(
+    directory: &LogDirectory,
+    options: impl Fn() -> OpenLog,
+) -> Result<(Log, RecoveryReport), OpenError> {
+    let mut wait = directory.space_wait();
+    loop {
+        match Log::open_with_cause(directory, options()).await {
+            Err(failure) if wait.should_repeat(failure.error()).await => {}
+            outcome => return outcome,
+        }
+    }
+}
+
+/// What recovery did not find.
+fn log_missing(partition: &TopicPartition, report: &RecoveryReport) {
+    if report.lost_checkpoint {
+        tracing::warn!(
+            %partition,
+            "{CHECKPOINT_FILE} is missing or unreadable; the log was recovered from its first \
+             segment, so deleted records may reappear"
+        );
+    } else if report.has_spoilt_slot {
+        tracing::warn!(
+            %partition,
+            "one of the two checkpoints in {CHECKPOINT_FILE} is unreadable because of corruption \
+             or a power loss while it was written; records deleted since the other checkpoint may \
+             reappear"
+        );
+    }
+    if let Some((from, to)) = report.missing {
+        tracing::error!(%partition, from, to,
+            "records are lost because their segment files are missing");
+    }
+}

@@ -1,0 +1,342 @@
+//! Fetches a shard's partitions from one leader.
+//!
+//! A fetch offset acknowledges the records below it, so each round stores its records before the
+//! next one starts. One flush covers all partitions of the round. A partition whose disk is slow,
+//! or that has an error, is left out so that the others continue.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future;
+
+use super::response::{self, Fetched};
+use super::session::{Position, Session};
+use super::state::BrokenReplication;
+use crate::client::{BrokerAddress, ClientOptions, Connection};
+use crate::io::Notify;
+use crate::protocol::messages::fetch_request::ReplicaState;
+use crate::protocol::messages::{FetchRequest, FetchResponse};
+use crate::protocol::{Api, from_uuid};
+use crate::shard::core::Core;
+use crate::shard::replicas::replica::Replica;
+use crate::types::{ErrorCode, Monotonic, NodeId, TopicIdPartition};
+
+/// The client ID of followers, for which the leader reserves request memory.
+pub(crate) const REPLICA_CLIENT_ID: &str = "ringlog-replica";
+
+/// The first version of Fetch with the follower's broker epoch, and the last that followers use.
+const FETCH_VERSION_MIN: i16 = 15;
+const FETCH_VERSION_MAX: i16 = 17;
+
+/// How long a round waits for its records to be stored before it leaves partitions out.
+const STORE_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// How often partitions that are being stored or throttled are looked at again.
+const LEFT_OUT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The first pause after an error. It doubles up to `replica.fetch.backoff.ms`. Most errors only
+/// mean that the leader applies a metadata change a moment later than its follower.
+const BACKOFF_MIN: Duration = Duration::from_millis(2);
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// An error is logged when it has occurred this many times in a row.
+const LOGGED_FAILURE: u32 = 30;
+
+#[derive(Default)]
+pub(super) struct Fetchers(RefCell<BTreeMap<NodeId, Rc<Fetcher>>>);
+
+struct Fetcher {
+    leader_id: NodeId,
+    partitions: RefCell<BTreeMap<TopicIdPartition, Rc<Followed>>>,
+    /// A partition was added or has a new leader epoch, or the last one was removed.
+    changed: Notify,
+}
+
+/// A partition in one leader epoch.
+pub(super) struct Followed {
+    pub(super) replica: Rc<Replica>,
+    failure_count: Cell<u32>,
+    retry_at: Cell<Monotonic>,
+}
+
+impl Followed {
+    pub(super) fn succeeded(&self) {
+        self.failure_count.set(0);
+    }
+
+    /// Leaves the partition out for a while. Logs the reason once if it persists.
+    pub(super) fn failed(&self, core: &Core, reason: impl std::fmt::Display) {
+        let count = self.failure_count.get().saturating_add(1);
+        self.failure_count.set(count);
+        self.retry_at.set(core.reactor.now() + backoff(core, count));
+        if count == LOGGED_FAILURE {
+            let partition = self.replica.log().partition();
+            tracing::warn!(%partition, %reason, "cannot replicate the partition; retrying");
+        }
+    }
+}
+
+fn backoff(core: &Core, failure_count: u32) -> Duration {
+    let longest = core.replication.config.replica_fetch_backoff;
+    (BACKOFF_MIN * (1 << failure_count.min(16))).min(longest.max(BACKOFF_MIN))
+}
+
+impl Core {
+    /// Moves a follower to the fetcher of its new leader, or starts it over in a new epoch.
+    pub(in crate::shard) fn change_source(
+        self: &Rc<Core>,
+        replica: &Rc<Replica>,
+        before: Option<NodeId>,
+        source: Option<NodeId>,
+    ) {
+        self.stop_fetching(replica.partition(), before);
+        let Some(leader_id) = source else { return };
+        let mut fetchers = self.replication.fetchers.0.borrow_mut();
+        let fetcher = fetchers.entry(leader_id).or_insert_with(|| {
+            let fetcher = Rc::new(Fetcher {
+                leader_id,
+                partitions: RefCell::default(),
+                changed: Notify::new(),
+            });
+            self.reactor
+                .spawn(run(Rc::clone(self), Rc::clone(&fetcher)))
+                .detach();
+            fetcher
+        });
+        let followed = Rc::new(Followed {
+            replica: Rc::clone(replica),
+            failure_count: Cell::new(0),
+            retry_at: Cell::default(),
+        });
+        let mut partitions = fetcher.partitions.borrow_mut();
+        partitions.insert(replica.partition(), Rc::clone(&followed));
+        fetcher.changed.notify_all();
+        if self
+            .replication
+            .breaks(BrokenReplication::TruncatesToHighWatermark)
+        {
+            response::truncate_to_high_watermark(self, followed);
+        }
+    }
+
+    pub(in crate::shard) fn stop_fetching(&self, of: TopicIdPartition, source: Option<NodeId>) {
+        let fetchers = self.replication.fetchers.0.borrow();
+        if let Some(fetcher) = source.and_then(|id| fetchers.get(&id)) {
+            let mut partitions = fetcher.partitions.borrow_mut();
+            if partitions.remove(&of).is_some() && partitions.is_empty() {
+                fetcher.changed.notify_all();
+            }
+        }
+    }
+}
+
+/// The fetcher's connection and session.
+#[derive(Default)]
+struct Link {
+    connection: Option<(Connection, i16)>,
+    session: Session,
+}
+
+async fn run(core: Rc<Core>, fetcher: Rc<Fetcher>) {
+    let (mut link, mut failure_count) = (Link::default(), 0_u32);
+    while !fetcher.partitions.borrow().is_empty() {
+        let Err(reason) = round(&core, &fetcher, &mut link).await else {
+            failure_count = 0;
+            continue;
+        };
+        link.connection = None;
+        link.session.restart();
+        failure_count = failure_count.saturating_add(1);
+        if failure_count == LOGGED_FAILURE {
+            let leader = fetcher.leader_id;
+            tracing::warn!(leader, %reason, "cannot fetch from the leader; retrying");
+        }
+        let pause = backoff(&core, failure_count);
+        core.reactor
+            .timeout(pause, fetcher.changed.notified())
+            .await;
+    }
+    let fetchers = &core.replication.fetchers.0;
+    fetchers.borrow_mut().remove(&fetcher.leader_id);
+}
+
+async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<(), String> {
+    let Some((connection, version)) = link.connection.clone() else {
+        link.connection = Some(connect(core, fetcher.leader_id).await?);
+        return Ok(());
+    };
+    let changed = fetcher.changed.notified();
+    let (wanted, wait) = positions(core, fetcher);
+    if wanted.is_empty() {
+        core.reactor.timeout(wait, changed).await;
+        return Ok(());
+    }
+    let request = complete(core, link.session.request(&wanted), wait);
+    let timeout = wait + core.replication.config.replica_socket_timeout;
+    let responded = async { Some(connection.call_within(version, &request, timeout).await) };
+    // A new partition cannot wait for the long poll, and only a new connection ends that.
+    let interrupted = async {
+        changed.await;
+        None
+    };
+    let Some(response) = future::or(interrupted, responded).await else {
+        link.connection = None;
+        link.session.restart();
+        return Ok(());
+    };
+    let response = response.map_err(|error| error.to_string())?;
+    match ErrorCode::from_code(response.error_code) {
+        ErrorCode::None => link.session.responded(response.session_id),
+        error => return Err(error.to_string()),
+    }
+    let appended = apply(core, fetcher, &link.session, response);
+    if !appended.is_empty() {
+        core.reactor
+            .timeout(STORE_WAIT_MAX, stored(core, &appended))
+            .await;
+    }
+    Ok(())
+}
+
+async fn connect(core: &Core, leader_id: NodeId) -> Result<(Connection, i16), String> {
+    let config = &core.replication.config;
+    let listener = &config.inter_broker_listener;
+    let image = core.image();
+    let endpoint = image.broker(leader_id).and_then(|broker| {
+        let mut endpoints = broker.endpoints.iter();
+        endpoints.find(|it| it.listener.eq_ignore_ascii_case(listener))
+    });
+    let endpoint = endpoint.ok_or_else(|| {
+        format!("it does not advertise the listener {listener} (inter.broker.listener.name)")
+    })?;
+    let address = BrokerAddress {
+        host: endpoint.host.to_string(),
+        port: endpoint.port,
+    };
+    let options = ClientOptions {
+        client_id: REPLICA_CLIENT_ID.to_owned(),
+        connect_timeout: CONNECT_TIMEOUT,
+        request_timeout: CONNECT_TIMEOUT,
+        ..ClientOptions::default()
+    };
+    let connection = Connection::open(&core.reactor, &address, &options).await;
+    let connection = connection.map_err(|error| error.to_string())?;
+    match connection.api_version(Api::Fetch, FETCH_VERSION_MAX) {
+        Ok(version @ FETCH_VERSION_MIN..) => Ok((connection, version)),
+        _ => Err(format!(
+            "{address} does not support Fetch v{FETCH_VERSION_MIN}"
+        )),
+    }
+}
+
+/// Returns the partitions that can be fetched now, and how long the others allow a poll to wait.
+fn positions(core: &Core, fetcher: &Fetcher) -> (Vec<(TopicIdPartition, Position)>, Duration) {
+    let (replication, now) = (&core.replication, core.reactor.now());
+    let size_max = replication.config.replica_fetch_size_max;
+    let throttled_size_max = replication.rates().follower.map_or(Some(size_max), |rate| {
+        let allowance = replication.throttles.follower.allowance(now, rate)?;
+        Some(size_max.min(i32::try_from(allowance).unwrap_or(i32::MAX)))
+    });
+    let partitions = fetcher.partitions.borrow();
+    let mut wanted = Vec::with_capacity(partitions.len());
+    let mut wait = replication.config.replica_fetch_wait_max;
+    for (&partition, followed) in partitions.iter() {
+        let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
+        let follower = replica.role.follower().expect("a leader has no fetcher");
+        let size_max = match is_throttled(replica) {
+            true => throttled_size_max,
+            false => Some(size_max),
+        };
+        if retry_at > now {
+            wait = wait.min(retry_at.since(now));
+        } else if let Some(size_max) = size_max.filter(|_| replica.has_stored_all(core)) {
+            let last_epoch = replica.log().last_record_epoch().unwrap_or(-1);
+            let state = replica.log().state();
+            let position = Position {
+                leader_epoch: follower.leader_epoch,
+                offset: state.log_end_offset,
+                last_epoch,
+                log_start_offset: state.log_start_offset,
+                size_max,
+            };
+            wanted.push((partition, position));
+        } else {
+            wait = wait.min(LEFT_OUT_INTERVAL);
+        }
+    }
+    (wanted, wait.max(Duration::from_millis(1)))
+}
+
+/// An in-sync replica is never throttled, because producers wait for it.
+fn is_throttled(replica: &Replica) -> bool {
+    replica.role.throttled().as_follower && replica.role.follower().is_some_and(|it| !it.is_in_sync)
+}
+
+fn complete(core: &Core, request: FetchRequest, wait: Duration) -> FetchRequest {
+    let sender = ReplicaState::default()
+        .with_replica_id(core.config.node_id.into())
+        .with_replica_epoch(core.replication.broker_epoch());
+    request
+        .with_replica_state(sender)
+        .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
+        .with_min_bytes(1)
+        .with_max_bytes(core.replication.config.replica_fetch_response_size_max)
+}
+
+/// Hands each partition its part of a response, and returns those that have something to store.
+fn apply(
+    core: &Rc<Core>,
+    fetcher: &Fetcher,
+    session: &Session,
+    response: FetchResponse,
+) -> Vec<Rc<Replica>> {
+    let mut storing = Vec::new();
+    let is_rate_limited = core.replication.rates().follower.is_some();
+    for topic in response.responses {
+        let topic_id = from_uuid(topic.topic_id);
+        for data in topic.partitions {
+            let partition = TopicIdPartition {
+                topic_id,
+                partition: data.partition_index,
+            };
+            let followed = fetcher.partitions.borrow().get(&partition).cloned();
+            let (Some(followed), Some(position)) = (followed, session.position(&partition)) else {
+                continue;
+            };
+            let replica = Rc::clone(&followed.replica);
+            if is_rate_limited && is_throttled(&replica) {
+                let size = data.records.as_ref().map_or(0, |it| it.len());
+                core.replication.throttles.follower.charge(size);
+            }
+            response::apply(
+                core,
+                Fetched {
+                    followed,
+                    position,
+                    data,
+                },
+            );
+            if !replica.has_stored_all(core) {
+                storing.push(replica);
+            }
+        }
+    }
+    storing
+}
+
+async fn stored(core: &Core, replicas: &[Rc<Replica>]) {
+    for replica in replicas {
+        let follows = || {
+            replica
+                .role
+                .follower()
+                .is_some_and(|it| it.source.is_some())
+        };
+        while follows() && !replica.has_stored_all(core) {
+            replica.changed.notified().await;
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! Replication on one shard: fetching from leaders, changing ISRs and repairing replicas.
+//!
+//! Each shard has one fetcher, with one connection, for each broker that leads some of its
+//! partitions. The leader serves it as it serves consumers, through the mesh.
+
+mod fetcher;
+mod isr_changes;
+pub(super) mod placement;
+mod repair;
+mod response;
+mod session;
+pub(super) mod state;
+pub(super) mod status;
+pub(super) mod throttle;
+
+pub(crate) use fetcher::REPLICA_CLIENT_ID;
+pub(crate) use state::BrokenReplication;

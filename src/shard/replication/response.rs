@@ -1,0 +1,174 @@
+//! Applies a leader's response to one follower: truncate or append, then the high watermark, then
+//! the log start offset.
+
+use std::rc::Rc;
+use std::task::{Context, Waker};
+
+use bytes::Bytes;
+
+use super::fetcher::Followed;
+use super::session::Position;
+use crate::partition::truncation_point;
+use crate::protocol::messages::fetch_response::PartitionData;
+use crate::shard::core::Core;
+use crate::shard::replicas::replica::Replica;
+use crate::types::{ErrorCode, Offset};
+
+/// One partition of a response, and what was asked for.
+pub(super) struct Fetched {
+    pub(super) followed: Rc<Followed>,
+    pub(super) position: Position,
+    pub(super) data: PartitionData,
+}
+
+/// Starts to apply a response. Most finish at once; the others continue in their own task.
+pub(super) fn apply(core: &Rc<Core>, fetched: Fetched) {
+    let (replica, position) = (&fetched.followed.replica, fetched.position);
+    // A response from an earlier leader epoch must change nothing (KAFKA-7786).
+    let is_current = replica.role.follows_in(position.leader_epoch)
+        && !replica.role.is_busy()
+        && replica.log().state().log_end_offset == position.offset;
+    if !is_current {
+        return;
+    }
+    replica.begin_operation();
+    let applying = Rc::clone(core);
+    let mut operation = Box::pin(async move {
+        let (core, followed) = (applying, fetched.followed);
+        match change_log(&core, &followed.replica, position, fetched.data).await {
+            Ok(()) => followed.succeeded(),
+            Err(reason) => followed.failed(&core, reason),
+        }
+        followed.replica.end_operation(&core);
+    });
+    let polled = operation
+        .as_mut()
+        .poll(&mut Context::from_waker(Waker::noop()));
+    if polled.is_pending() {
+        core.reactor.spawn(operation).detach();
+    }
+}
+
+async fn change_log(
+    core: &Core,
+    replica: &Replica,
+    position: Position,
+    data: PartitionData,
+) -> Result<(), String> {
+    match ErrorCode::from_code(data.error_code) {
+        ErrorCode::None => {}
+        ErrorCode::OffsetOutOfRange => {
+            return out_of_range(replica, position, data.log_start_offset).await;
+        }
+        error => return Err(format!("the leader responded with {error}")),
+    }
+    if data.diverging_epoch.end_offset >= 0 {
+        let (epoch, leader_end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+        let end = truncation_point(&replica.log().state(), epoch, leader_end);
+        if end >= position.offset {
+            return Err(format!(
+                "the leader reports a divergence at offset {leader_end}"
+            ));
+        }
+        return truncate(replica, end).await;
+    }
+    if let Some(records) = data.records.filter(|it| !it.is_empty()) {
+        append(core, replica, position, records).await?;
+    }
+    if !replica.role.follows_in(position.leader_epoch) {
+        return Ok(());
+    }
+    replica.role.update(|it| it.confirmed(data.high_watermark));
+    let written_end = replica.log().written_end();
+    if data.log_start_offset > replica.log().state().log_start_offset {
+        replica.follower_progressed(core);
+        // The leader deletes only committed records, so its start is below its high watermark.
+        let start = data.log_start_offset.min(written_end);
+        let raised = replica.log().raise_log_start(start).await;
+        raised.map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+async fn append(
+    core: &Core,
+    replica: &Replica,
+    position: Position,
+    records: Bytes,
+) -> Result<(), String> {
+    let log = replica.log();
+    if !log.takes_batches() || !log.admit(records.len()) {
+        return Err("its log directory is full or has failed".to_owned());
+    }
+    // The tail cache may keep the response, as it keeps a Produce request.
+    core.tail_budget.request_received(records.len());
+    let is_wanted = || replica.role.follows_in(position.leader_epoch);
+    let appended = log.append_replicated(records, core.reactor.wall_clock(), is_wanted);
+    match appended.await.map_err(|error| error.to_string())? {
+        0 if is_wanted() => Err("the leader's response has no new batch".to_owned()),
+        _ => Ok(()),
+    }
+}
+
+/// The leader has deleted the records that follow this log, or this empty log is ahead of it.
+async fn out_of_range(replica: &Replica, at: Position, leader_start: Offset) -> Result<(), String> {
+    let is_empty = at.log_start_offset == at.offset;
+    if leader_start < 0 || (at.offset >= leader_start && !is_empty) {
+        return Err(format!(
+            "the leader does not know leader epoch {}; if the cluster's metadata was restored from \
+             a backup, stop this broker and move the partition's directory away",
+            at.last_epoch
+        ));
+    }
+    tracing::info!(partition = %replica.log().partition(), from = at.offset, to = leader_start,
+        "restarting the replica at the leader's log start offset");
+    restart(replica, leader_start).await
+}
+
+async fn restart(replica: &Replica, offset: Offset) -> Result<(), String> {
+    let start = replica.log().state().log_start_offset;
+    replica.role.update(|it| it.truncated(start.min(offset)));
+    let restarted = replica.log().restart_at(offset).await;
+    restarted.map_err(|error| error.to_string())?;
+    replica.role.update(|it| it.restarted(offset));
+    replica.log().set_high_watermark(offset);
+    Ok(())
+}
+
+/// Removes the records from `end` on, which the leader does not have.
+async fn truncate(replica: &Replica, end: Offset) -> Result<(), String> {
+    let (log, high_watermark) = (replica.log(), replica.high_watermark());
+    if end < high_watermark {
+        tracing::error!(partition = %log.partition(), from = end, to = high_watermark,
+            "committed records are lost: the leader does not have these offsets, after an unclean \
+             election or a loss on every in-sync replica");
+    }
+    if end < log.state().log_start_offset {
+        return restart(replica, end).await;
+    }
+    let lower = |end| {
+        replica.role.update(|it| it.truncated(end));
+        log.set_high_watermark(replica.high_watermark());
+    };
+    lower(end);
+    // A batch that contains `end` goes as a whole.
+    lower(log.truncate_to(end).await.map_err(|it| it.to_string())?);
+    Ok(())
+}
+
+/// For simulations only: the rule that KIP-101 replaced.
+pub(super) fn truncate_to_high_watermark(core: &Rc<Core>, followed: Rc<Followed>) {
+    if followed.replica.role.is_busy() {
+        return;
+    }
+    followed.replica.begin_operation();
+    let truncating = Rc::clone(core);
+    let operation = async move {
+        let replica = &followed.replica;
+        if let Err(reason) = truncate(replica, replica.high_watermark()).await {
+            followed.failed(&truncating, reason);
+        }
+        replica.end_operation(&truncating);
+    };
+    core.reactor.spawn(operation).detach();
+}

@@ -1,0 +1,149 @@
+//! A follower's incremental fetch session (KIP-227): a request lists only what has changed.
+
+use std::collections::BTreeMap;
+
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use crate::protocol::to_uuid;
+use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
+
+/// What a follower asks of one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Position {
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) offset: Offset,
+    /// The epoch of the record before `offset`, or -1.
+    pub(super) last_epoch: LeaderEpoch,
+    pub(super) log_start_offset: Offset,
+    pub(super) size_max: i32,
+}
+
+#[derive(Default)]
+pub(super) struct Session {
+    id: i32,
+    /// Of the next request; 0 opens a new session and closes the old one.
+    epoch: i32,
+    /// What the leader reads for the last request.
+    positions: BTreeMap<TopicIdPartition, Position>,
+}
+
+impl Session {
+    /// Builds the request for these positions, which are in the order of their partitions.
+    pub(super) fn request(&mut self, wanted: &[(TopicIdPartition, Position)]) -> FetchRequest {
+        if self.epoch == 0 {
+            self.positions.clear();
+        }
+        let mut request = FetchRequest::default()
+            .with_session_id(self.id)
+            .with_session_epoch(self.epoch);
+        for &(partition, position) in wanted {
+            if self.positions.insert(partition, position) != Some(position) {
+                add(&mut request.topics, partition, position);
+            }
+        }
+        if self.positions.len() > wanted.len() {
+            let is_dropped = |key: &TopicIdPartition, _: &mut Position| {
+                wanted.binary_search_by_key(key, |(it, _)| *it).is_err()
+            };
+            for (partition, _) in self.positions.extract_if(.., is_dropped) {
+                forget(&mut request.forgotten_topics_data, partition);
+            }
+        }
+        request
+    }
+
+    pub(super) fn position(&self, partition: &TopicIdPartition) -> Option<Position> {
+        self.positions.get(partition).copied()
+    }
+
+    /// The leader has responded. Session ID 0 means that it keeps no session.
+    pub(super) fn responded(&mut self, session_id: i32) {
+        self.id = session_id;
+        self.epoch = match session_id {
+            0 => 0,
+            _ => self.epoch.checked_add(1).unwrap_or(1),
+        };
+    }
+
+    /// Makes the next request a full one.
+    pub(super) fn restart(&mut self) {
+        self.epoch = 0;
+    }
+}
+
+fn add(topics: &mut Vec<FetchTopic>, of: TopicIdPartition, position: Position) {
+    let topic_id = to_uuid(of.topic_id);
+    let partition = FetchPartition::default()
+        .with_partition(of.partition)
+        .with_current_leader_epoch(position.leader_epoch)
+        .with_fetch_offset(position.offset)
+        .with_last_fetched_epoch(position.last_epoch)
+        .with_log_start_offset(position.log_start_offset)
+        .with_partition_max_bytes(position.size_max);
+    match topics.last_mut().filter(|it| it.topic_id == topic_id) {
+        Some(topic) => topic.partitions.push(partition),
+        None => {
+            let topic = FetchTopic::default().with_topic_id(topic_id);
+            topics.push(topic.with_partitions(vec![partition]));
+        }
+    }
+}
+
+fn forget(topics: &mut Vec<ForgottenTopic>, of: TopicIdPartition) {
+    let topic_id = to_uuid(of.topic_id);
+    match topics.last_mut().filter(|it| it.topic_id == topic_id) {
+        Some(topic) => topic.partitions.push(of.partition),
+        None => {
+            let topic = ForgottenTopic::default().with_topic_id(topic_id);
+            topics.push(topic.with_partitions(vec![of.partition]));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::TopicId;
+
+    fn at(partition: i32, offset: Offset) -> (TopicIdPartition, Position) {
+        let topic_id = TopicId([1; 16]);
+        let position = Position {
+            leader_epoch: 3,
+            offset,
+            last_epoch: 2,
+            log_start_offset: 0,
+            size_max: 100,
+        };
+        (
+            TopicIdPartition {
+                topic_id,
+                partition,
+            },
+            position,
+        )
+    }
+
+    fn listed(request: &FetchRequest) -> Vec<i32> {
+        let partitions = request.topics.iter().flat_map(|it| &it.partitions);
+        partitions.map(|it| it.partition).collect()
+    }
+
+    #[test]
+    fn requests_list_only_changes_until_the_session_restarts() {
+        let mut session = Session::default();
+        assert_eq!(
+            listed(&session.request(&[at(0, 5), at(1, 5), at(2, 5)])),
+            [0, 1, 2]
+        );
+        session.responded(9);
+        let request = session.request(&[at(0, 5), at(1, 6), at(3, 0)]);
+        assert_eq!((request.session_id, request.session_epoch), (9, 1));
+        assert_eq!(listed(&request), [1, 3]);
+        assert_eq!(request.forgotten_topics_data[0].partitions, [2]);
+        session.restart();
+        let request = session.request(&[at(0, 5), at(1, 6)]);
+        assert_eq!((request.session_id, request.session_epoch), (9, 0));
+        assert_eq!(listed(&request), [0, 1]);
+        assert!(request.forgotten_topics_data.is_empty());
+    }
+}

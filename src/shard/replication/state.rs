@@ -1,0 +1,134 @@
+//! A shard's replication state, and its start and stop.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::fetcher::Fetchers;
+use super::isr_changes::{self, IsrChanges};
+use super::repair::{self, Repairs};
+use super::throttle::Throttles;
+use crate::config::{BrokerConfig, ClusterConfig, ReplicationRates};
+use crate::shard::core::{Core, Shard};
+
+/// The longest pause between two checks of followers' lag and of logs' faults.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
+
+/// A rule of replication that a simulation breaks to show that its checks notice.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum BrokenReplication {
+    /// A follower truncates to its high watermark when the leader changes (KIP-101).
+    TruncatesToHighWatermark,
+    /// The high watermark does not wait for followers.
+    AcknowledgesBeforeIsr,
+    /// A follower of a power-safe topic fetches again before its flush.
+    ReportsBeforeFlush,
+}
+
+pub(in crate::shard) struct Replication {
+    pub(in crate::shard) config: ClusterConfig,
+    pub(in crate::shard) throttles: Throttles,
+    rates: Cell<ReplicationRates>,
+    broken: Option<BrokenReplication>,
+    /// `None` on a single node; -1 on a node that is only a controller.
+    broker_epoch: Cell<Option<i64>>,
+    is_stopping: Cell<bool>,
+    pub(super) fetchers: Fetchers,
+    pub(super) isr_changes: IsrChanges,
+    pub(super) repairs: Repairs,
+}
+
+impl Replication {
+    pub(in crate::shard) fn new(
+        config: &BrokerConfig,
+        throttles: Throttles,
+        broken: Option<BrokenReplication>,
+    ) -> Replication {
+        Replication {
+            config: config.cluster(),
+            throttles,
+            rates: Cell::default(),
+            broken,
+            broker_epoch: Cell::new(None),
+            is_stopping: Cell::new(false),
+            fetchers: Fetchers::default(),
+            isr_changes: IsrChanges::default(),
+            repairs: Repairs::default(),
+        }
+    }
+
+    pub(in crate::shard) fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.get().unwrap_or(-1)
+    }
+
+    pub(in crate::shard) fn rates(&self) -> ReplicationRates {
+        self.rates.get()
+    }
+
+    pub(in crate::shard) fn set_rates(&self, rates: ReplicationRates) {
+        self.rates.set(rates);
+    }
+
+    pub(in crate::shard) fn breaks(&self, rule: BrokenReplication) -> bool {
+        self.broken == Some(rule)
+    }
+
+    pub(in crate::shard) fn is_stopping(&self) -> bool {
+        self.is_stopping.get()
+    }
+}
+
+impl Shard {
+    /// Returns whether this node is a member of a cluster, as opposed to a single node.
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.core.is_cluster()
+    }
+}
+
+impl Core {
+    pub(in crate::shard) fn is_cluster(&self) -> bool {
+        self.replication.broker_epoch.get().is_some()
+    }
+
+    /// Puts the shard into cluster mode, before it opens its logs.
+    pub(in crate::shard) fn join_cluster(&self, broker_epoch: i64) {
+        self.replication.broker_epoch.set(Some(broker_epoch));
+    }
+
+    /// Starts the background tasks once the logs are open.
+    pub(in crate::shard) fn start_replication(self: &Rc<Core>) {
+        self.reactor
+            .spawn(isr_changes::run(Rc::clone(self)))
+            .detach();
+        self.reactor.spawn(repair::run(Rc::clone(self))).detach();
+        self.reactor.spawn(check_replicas(Rc::clone(self))).detach();
+    }
+
+    /// Stops fetching, and waits until no operation is changing a log.
+    pub(in crate::shard) async fn stop_replication(&self) {
+        self.replication.is_stopping.set(true);
+        self.replication.repairs.ended().await;
+        let replicas = self.replicas.all();
+        for replica in &replicas {
+            replica.withdraw(self);
+        }
+        for replica in &replicas {
+            replica.operation_ended().await;
+        }
+    }
+}
+
+async fn check_replicas(core: Rc<Core>) {
+    let interval = CHECK_INTERVAL_MAX.min(core.replication.config.replica_lag_time_max / 2);
+    while !core.replication.is_stopping() {
+        for replica in core.replicas.all() {
+            if replica.is_leader() {
+                replica.check_followers(&core);
+            }
+            core.check_for_faults(&replica);
+        }
+        core.reactor
+            .sleep(interval.max(Duration::from_millis(1)))
+            .await;
+    }
+}

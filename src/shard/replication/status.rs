@@ -1,0 +1,86 @@
+//! Reports the state of a node's replicas, for metrics and for elections.
+
+use std::rc::Rc;
+
+use crate::controller::LogEndReport;
+use crate::shard::core::{Core, Shard};
+use crate::shard::message::{Command, Reply, Request};
+use crate::types::{NodeId, Offset, TopicIdPartition};
+
+/// The state of one open replica.
+pub(crate) struct ReplicaStatus {
+    pub(crate) partition: TopicIdPartition,
+    pub(crate) is_leader: bool,
+    pub(crate) high_watermark: Offset,
+    pub(crate) log_end_offset: Offset,
+    pub(crate) is_under_min_isr: bool,
+    /// On a leader: each follower and its log end offset, if it has fetched.
+    pub(crate) followers: Vec<(NodeId, Option<Offset>)>,
+    pub(crate) leader_high_watermark: Offset,
+}
+
+impl Shard {
+    /// Returns the open replicas of all shards.
+    pub(crate) async fn replica_states(&self) -> Vec<ReplicaStatus> {
+        let mut all = Vec::new();
+        for reply in self.core.ask_all(|| Command::ReplicaStates) {
+            if let Some(Reply::ReplicaStates(of_shard)) = reply.await {
+                all.extend(of_shard);
+            }
+        }
+        all
+    }
+}
+
+impl Core {
+    pub(in crate::shard) fn replica_states(&self) -> Vec<ReplicaStatus> {
+        let replicas = self.replicas.all().into_iter();
+        let states = replicas.map(|replica| {
+            let (leader, is_leader) = (replica.leader(), replica.is_leader());
+            let followers = leader.followers().iter().filter(|_| is_leader);
+            ReplicaStatus {
+                partition: replica.partition(),
+                is_leader,
+                high_watermark: replica.high_watermark(),
+                log_end_offset: replica.log().state().log_end_offset,
+                is_under_min_isr: is_leader && leader.is_under_min_isr(),
+                followers: followers.map(|it| (it.node_id, it.end)).collect(),
+                leader_high_watermark: replica.leader_high_watermark(),
+            }
+        });
+        states.collect()
+    }
+
+    /// Asks the owners where the logs of partitions without a leader end.
+    pub(in crate::shard) async fn log_ends(
+        self: &Rc<Core>,
+        partitions: Vec<TopicIdPartition>,
+    ) -> Vec<LogEndReport> {
+        let answers = |reply| match reply {
+            Reply::LogEnds(ends) => Some(ends),
+            _ => None,
+        };
+        let asked = self.ask_owners(partitions, |it| *it, Request::LogEnds, answers);
+        asked.await.into_iter().flatten().flatten().collect()
+    }
+
+    /// Returns `None` while the log may still change.
+    pub(in crate::shard) fn log_end(&self, partition: TopicIdPartition) -> Option<LogEndReport> {
+        let image = self.image();
+        let state = image.partition(partition).filter(|it| it.leader < 0)?;
+        let end = match self.replica(&partition) {
+            Some(replica) if replica.role.is_busy() => return None,
+            Some(replica) if replica.log().takes_batches() => {
+                let epoch = replica.log().last_record_epoch().unwrap_or(-1);
+                Some((epoch, replica.log().state().log_end_offset))
+            }
+            None if !self.replicas.is_offline(&partition) => return None,
+            _ => None,
+        };
+        Some(LogEndReport {
+            partition,
+            leader_epoch: state.leader_epoch,
+            end,
+        })
+    }
+}
