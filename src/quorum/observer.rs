@@ -88,6 +88,8 @@ impl Node {
             raft_id: self.replica.borrow().id(),
             index: self.replica.borrow().committed(),
             wait_ms: match is_joining && search.join_count < FAST_JOIN_COUNT {
+                // The first response tells this node who the leader is.
+                _ if !search.is_fetching => 0,
                 true => JOINING_FETCH_WAIT_MS,
                 false => FETCH_WAIT_MS,
             },

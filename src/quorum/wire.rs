@@ -1,7 +1,7 @@
 //! The messages of the quorum protocol.
 //!
 //! Handshakes, requests and responses are JSON, and receivers ignore unknown fields. Any other
-//! change needs a new protocol version, which a node may use only if the peer's handshake offers it.
+//! change needs a new protocol version, which a node may use only if the peer offers it.
 
 use bytes::{Buf, BufMut, Bytes};
 use raft::eraftpb::Message;

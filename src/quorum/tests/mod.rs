@@ -1,1 +1,9 @@
 //! Seeded tests of the quorum on the simulator.
+
+mod chaos;
+mod cluster;
+mod failover;
+mod formation;
+mod protocol;
+mod storage;
+mod voters;
