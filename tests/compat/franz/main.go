@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -79,7 +80,8 @@ func errorCode(err error) int16 {
 }
 
 func connect(bootstrap string, options ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(bootstrap)}, options...)...)
+	seeds := kgo.SeedBrokers(strings.Split(bootstrap, ",")...)
+	return kgo.NewClient(append([]kgo.Opt{seeds}, options...)...)
 }
 
 func version() error {
@@ -108,16 +110,18 @@ func run(command string) error {
 		return consume(ctx, newInput(), output)
 	case "member":
 		return member(ctx, newInput())
+	case "stream":
+		return stream(ctx, newInput())
 	case "admin":
 		return administrate(ctx, newInput(), output)
 	default:
-		return fmt.Errorf("no command called %q: version, produce, consume, member, admin", command)
+		return fmt.Errorf("no command called %q: version, produce, consume, member, stream, admin", command)
 	}
 }
 
 func main() {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: franz version|produce|consume|member|admin")
+		fmt.Fprintln(os.Stderr, "usage: franz version|produce|consume|member|stream|admin")
 		os.Exit(2)
 	}
 	if err := run(os.Args[1]); err != nil {

@@ -127,6 +127,11 @@ func groupOptions(options memberOptions) ([]kgo.Opt, error) {
 		kgo.FetchMaxWait(500 * time.Millisecond),
 		kgo.MetadataMinAge(time.Second),
 	}
+	timeouts, err := timeoutOptions(properties)
+	if err != nil {
+		return nil, err
+	}
+	opts = append(opts, timeouts...)
 	if options.Pattern != "" {
 		opts = append(opts, kgo.ConsumeTopics(options.Pattern), kgo.ConsumeRegex())
 	}

@@ -1,0 +1,270 @@
+"""A cluster of three combined broker and controller nodes, Ringlog or Kafka, as real processes."""
+
+import argparse
+import base64
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import uuid
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from driver import broker, kafka, process, wire
+from driver.cluster import eventually
+from driver.groups import Partition, call, check_code
+from driver.network import Loopback
+from driver.records import check, check_equal
+
+NODE_IDS = (1, 2, 3)
+START_TIMEOUT_S = 180
+STOP_TIMEOUT_S = 90
+LOG_LINE_COUNT = 15
+TOPIC_ALREADY_EXISTS = 36
+LATEST_OFFSET = -1
+SETTINGS = {
+    "process.roles": "broker,controller",
+    "controller.listener.names": "CONTROLLER",
+    "auto.create.topics.enable": "false",
+    "min.insync.replicas": 2,
+    "offsets.topic.replication.factor": 3,
+    "offsets.topic.num.partitions": 6,
+    "group.initial.rebalance.delay.ms": 0,
+}
+
+
+def add_cluster_arguments(parser: argparse.ArgumentParser) -> None:
+    target = parser.add_mutually_exclusive_group()
+    target.add_argument("--kafka", action="store_true", help="run Kafka, to validate the test")
+    target.add_argument("--binary", help="this ringlog instead of building the release binary")
+    parser.add_argument(
+        "-o", dest="overrides", action="append", default=[], metavar="KEY=VALUE",
+        help="a setting for every node",
+    )
+    parser.add_argument("--keep", action="store_true", help="keep logs and data after a pass")
+
+
+@dataclass(frozen=True)
+class PartitionState:
+    leader: int
+    replicas: list[int]
+    isr: set[int]
+
+
+class Node:
+    """One node's files and its current process."""
+
+    def __init__(self, node_id: int, root: Path, network: Loopback) -> None:
+        self.id = node_id
+        self.address, self.controller = network.attach(node_id)
+        self.prefix = network.prefix(node_id)
+        self.properties = root / f"node-{node_id}.properties"
+        self.log = root / f"node-{node_id}.log"
+        self.log_dirs = [root / f"node-{node_id}" / name for name in ("a", "b")]
+        self.process: subprocess.Popen[bytes] | None = None
+
+    def launch(self, command: list[Any]) -> None:
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(
+                [*self.prefix, *command, self.properties],
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+            )
+
+    def check_alive(self) -> None:
+        if self.process and self.process.poll() is not None:
+            raise RuntimeError(f"node {self.id} exited with {self.process.returncode}")
+
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+    def partition_directory(self, partition: Partition) -> Path:
+        name = "{}-{}".format(*partition)
+        found = [each / name for each in self.log_dirs if (each / name).is_dir()]
+        check_equal(len(found), 1, f"directories of {name} on node {self.id}")
+        return found[0]
+
+
+class Nodes:
+    """Starts and stops the nodes, and reads the cluster's state from those that are reachable."""
+
+    def __init__(self, arguments: argparse.Namespace, network: Loopback) -> None:
+        self.is_kafka = arguments.kafka
+        self.overrides = arguments.overrides
+        self.binary = None if self.is_kafka else arguments.binary or broker.build()
+        self.directory = Path(tempfile.mkdtemp(prefix="ringlog-cluster-"))
+        self.network = network
+        self.all = {each: Node(each, self.directory, network) for each in NODE_IDS}
+        self.bootstrap = ",".join(node.address for node in self.all.values())
+        # Nodes that are paused or cut off.
+        self.silent: set[int] = set()
+
+    def __getitem__(self, node_id: int) -> Node:
+        return self.all[node_id]
+
+    def configure(self, node: Node, settings: dict[str, object]) -> None:
+        own: dict[str, object] = {
+            "node.id": node.id,
+            "broker.rack": f"rack-{node.id}",
+            "listeners": f"PLAINTEXT://{node.address},CONTROLLER://{node.controller}",
+            "log.dirs": ",".join(map(str, node.log_dirs)),
+        }
+        if self.is_kafka:
+            # Kafka changes its voters only if they are not listed in controller.quorum.voters.
+            servers = [each.controller for each in self.all.values()]
+            own["controller.quorum.bootstrap.servers"] = ",".join(servers)
+        else:
+            voters = [f"{each.id}@{each.controller}" for each in self.all.values()]
+            own |= {"controller.quorum.voters": ",".join(voters), "metrics.listener": ""}
+        merged = SETTINGS | own | settings | dict(each.split("=", 1) for each in self.overrides)
+        node.properties.write_text("".join(f"{key}={value}\n" for key, value in merged.items()))
+
+    def format(self, settings: dict[str, object]) -> None:
+        command = [self.binary, "format"]
+        if self.is_kafka:
+            voters = ",".join(
+                f"{node.id}@{node.controller}:"
+                + base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+                for node in self.all.values()
+            )
+            tool = kafka.java("kafka.tools.StorageTool")
+            command = [*tool, "format", "--initial-controllers", voters]
+
+        def format_node(node: Node) -> None:
+            self.configure(node, settings)
+            options = ["--cluster-id", kafka.CLUSTER_ID, "-c", node.properties]
+            process.run([*node.prefix, *command, *options])
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(format_node, self.all.values()))
+
+    def start(self, *node_ids: int) -> None:
+        """Starts the nodes together and waits until each one lists itself as a broker."""
+        command = [self.binary, "start", "-c"]
+        if self.is_kafka:
+            command = kafka.java("-Dlog4j2.level=INFO", "kafka.Kafka")
+        for node_id in node_ids:
+            self[node_id].launch(command)
+
+        def are_listed() -> None:
+            self.check_alive()
+            for node_id in node_ids:
+                check(wire.answers(self[node_id].address), f"node {node_id} does not respond")
+                check(node_id in self.brokers(node_id), f"node {node_id} is fenced")
+
+        eventually(are_listed, START_TIMEOUT_S)
+
+    def stop(self, node_id: int) -> None:
+        """Stops a node with SIGTERM and checks its exit code."""
+        node = self[node_id]
+        node.process.terminate()
+        expected = 128 + signal.SIGTERM if self.is_kafka else 0
+        check_equal(node.process.wait(STOP_TIMEOUT_S), expected, f"exit code of node {node_id}")
+        node.process = None
+
+    def check_alive(self) -> None:
+        for node in self.all.values():
+            node.check_alive()
+
+    def reachable(self) -> list[int]:
+        self.check_alive()
+        return [each for each in NODE_IDS if self[each].process and each not in self.silent]
+
+    def call(
+        self, api: str, version: int, content: dict[str, Any], node_id: int | None = None
+    ) -> dict[str, Any]:
+        """Sends a request to the given node, or else to the first reachable one."""
+        reachable = self.reachable()
+        node_id = reachable[0] if node_id is None else node_id
+        check(node_id in reachable, f"{api} is for node {node_id}, which is not reachable")
+        return call(self[node_id].address, api, version, content)
+
+    def brokers(self, node_id: int | None = None) -> set[int]:
+        response = self.call("Metadata", 8, {"Topics": []}, node_id)
+        return {each["NodeId"] for each in response["Brokers"]}
+
+    def partitions(self, node_id: int | None = None) -> dict[Partition, PartitionState]:
+        return {
+            (topic["Name"], each["PartitionIndex"]):
+                PartitionState(each["LeaderId"], each["ReplicaNodes"], set(each["IsrNodes"]))
+            for topic in self.call("Metadata", 8, {"Topics": None}, node_id)["Topics"]
+            for each in topic["Partitions"]
+        }
+
+    def quorum_leader(self) -> int:
+        topic = {"TopicName": "__cluster_metadata", "Partitions": [{"PartitionIndex": 0}]}
+        response = self.call("DescribeQuorum", 1, {"Topics": [topic]})
+        check_code(response)
+        partition = response["Topics"][0]["Partitions"][0]
+        check_code(partition)
+        check(partition["LeaderId"] in self.reachable(), f"the quorum has no leader: {partition}")
+        return partition["LeaderId"]
+
+    def high_watermark(self, partition: Partition) -> int:
+        query = {"PartitionIndex": partition[1], "Timestamp": LATEST_OFFSET}
+        request = {"ReplicaId": -1, "Topics": [{"Name": partition[0], "Partitions": [query]}]}
+        response = self.call("ListOffsets", 5, request, self.partitions()[partition].leader)
+        result = response["Topics"][0]["Partitions"][0]
+        check_code(result)
+        return result["Offset"]
+
+    def create_topic(self, name: str, count: int, configs: dict[str, str]) -> None:
+        topic = {
+            "Name": name, "NumPartitions": count, "ReplicationFactor": len(NODE_IDS),
+            "Configs": [{"Name": key, "Value": value} for key, value in configs.items()],
+        }
+
+        def create() -> None:
+            (result,) = self.call("CreateTopics", 4, {"Topics": [topic]})["Topics"]
+            check(result["ErrorCode"] in (0, TOPIC_ALREADY_EXISTS), f"CreateTopics: {result}")
+            check((name, count - 1) in self.partitions(), f"{name} is not in the metadata")
+
+        eventually(create)
+
+    def check_in_sync(self) -> None:
+        """Checks that every node reports all brokers, and a leader and a full ISR everywhere."""
+        for node_id in NODE_IDS:
+            check_equal(self.brokers(node_id), set(NODE_IDS), f"brokers on node {node_id}")
+            for partition, state in self.partitions(node_id).items():
+                is_in_sync = state.leader in state.isr and state.isr == set(state.replicas)
+                check(is_in_sync, f"node {node_id} reports {partition} as {state}")
+
+    def print_logs(self) -> None:
+        for node in self.all.values():
+            if node.log.exists():
+                lines = node.log.read_text(errors="replace").splitlines()[-LOG_LINE_COUNT:]
+                print(f"--- {node.log}", *(line[:300] for line in lines), sep="\n")
+
+
+@contextmanager
+def started(
+    arguments: argparse.Namespace, network: Loopback, settings: dict[str, object]
+) -> Iterator[Nodes]:
+    """Runs a new cluster. Keeps its directory after a failure."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    nodes = Nodes(arguments, network)
+    has_passed = False
+    try:
+        nodes.format(settings)
+        nodes.start(*NODE_IDS)
+        eventually(nodes.check_in_sync)
+        yield nodes
+        nodes.check_alive()
+        has_passed = True
+    finally:
+        for node in nodes.all.values():
+            node.kill()
+        network.close()
+        if not has_passed:
+            nodes.print_logs()
+        if has_passed and not arguments.keep:
+            shutil.rmtree(nodes.directory)
+        else:
+            print(f"logs and data are kept in {nodes.directory}")
