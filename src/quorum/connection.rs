@@ -1,8 +1,8 @@
 //! One connection between two nodes: the handshake, framing and the send queues.
 //!
-//! Each side sends [`PREAMBLE`] and then frames. A frame is a 32-bit size, a kind byte, the CRC-32C
-//! of the kind and body, and the body. A large message is split into frames, and small messages
-//! overtake it between two frames, so a snapshot does not delay heartbeats.
+//! Each side sends [`PREAMBLE`] and then frames. A frame is a 32-bit size, a kind byte, the CRC32C
+//! of the body with the kind as its initial value, and the body. A large message is split into
+//! frames, and small messages overtake it between two frames, so a snapshot delays no heartbeat.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
