@@ -1,11 +1,11 @@
 //! Converts a single node's metadata log into the first snapshot of a quorum.
 //!
-//! 1. The quorum's files are written beside the metadata log.
+//! 1. The quorum file is written beside the metadata log.
 //! 2. The format version is raised. This is the commit point.
 //! 3. The metadata log is deleted.
 //!
 //! After a crash before step 2 the directory is still a single node's, and the next conversion
-//! replaces the quorum's files. Every start in a cluster repeats step 3.
+//! replaces the quorum file. Every start in a cluster repeats step 3.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -18,6 +18,9 @@ use crate::shard::core::Core;
 use crate::shard::error::ShardError;
 use crate::shard::metadata::metadata_log::MetadataLog;
 use crate::shard::startup::prepare::{self, Prepared};
+
+/// Its name in the directory of the metadata log.
+pub(super) const QUORUM_FILE: &str = "quorum";
 
 /// Makes the log directories those of a cluster member, if they are not yet.
 pub(super) async fn convert(
@@ -67,13 +70,13 @@ async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardE
     Ok(())
 }
 
-/// Deletes the files of the metadata log, but not the quorum's directory among them.
+/// Deletes the files of the metadata log, but not the quorum file among them.
 async fn delete_metadata_log(disk: &Disk, path: &Path) -> std::io::Result<()> {
     let entries = match disk.list_dir(path).await {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
-    for entry in entries.iter().filter(|it| !it.is_dir) {
+    for entry in entries.iter().filter(|it| !it.is_dir && it.name != QUORUM_FILE) {
         disk.remove_file(&path.join(&entry.name)).await?;
     }
     Ok(())

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_lite::future;
 
+use super::conversion::QUORUM_FILE;
 use super::forward::NodeRequest;
 use super::loader::Loader;
 use super::node::ClusterNode;
@@ -201,7 +202,7 @@ async fn join_quorum(
         config: core.replication.config.clone(),
         path: first
             .path
-            .join(format!("{CLUSTER_METADATA_TOPIC}-0/quorum")),
+            .join(format!("{CLUSTER_METADATA_TOPIC}-0/{QUORUM_FILE}")),
         founds_quorum: prepared.founds_quorum,
     };
     conversion::convert(core, prepared, &options).await?;
