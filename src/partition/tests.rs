@@ -6,6 +6,7 @@ use crate::log_state::{LogState, ProducerBatch};
 use crate::types::{ErrorCode, Monotonic};
 
 mod model;
+mod replication;
 
 const LATER: Monotonic = Monotonic(1_000_000);
 

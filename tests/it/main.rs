@@ -88,6 +88,7 @@ mod produce;
 mod produce_command;
 mod produce_errors;
 mod recreate;
+mod replication;
 mod restart;
 mod retention;
 mod sim_command;
