@@ -205,7 +205,10 @@ fn a_replaced_disk_is_filled_again_and_its_node_votes_again() {
     cluster.start_nodes(&[1]);
     cluster.wait_for_isr(&topic, 0, &[1, 2, 3]);
     wait_for_copy(&cluster, 1, &topic, &["a"]);
-    cluster.wait_for_log(1, "is a voter");
+    wait_for("a change of voters", || {
+        let text = "voters of the metadata quorum are now [1, 2, 3]";
+        (cluster.log(2) + &cluster.log(3)).contains(text).then_some(())
+    });
     cluster.kill(2);
     cluster.produce(&topic, 0, &batch(&["b"]));
     assert_eq!(all_values(&cluster, &topic), ["a", "b"]);
