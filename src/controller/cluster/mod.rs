@@ -25,6 +25,9 @@ mod replay;
 mod request;
 mod soft_state;
 
+#[cfg(test)]
+mod tests;
+
 pub(crate) use request::{
     BROKER_ID_NOT_REGISTERED, ClusterDecision, ClusterReply, ClusterRequest,
     DUPLICATE_BROKER_REGISTRATION, Heartbeat, IsrChange, LogEndReport, PartitionResult,

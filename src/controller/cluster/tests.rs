@@ -1,0 +1,412 @@
+//! Tests of the cluster controller, and the driver that they share.
+
+mod brokers;
+mod elections;
+mod model;
+mod reassignment;
+mod storage;
+mod topics;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::draft::all_partitions;
+use super::*;
+use crate::config::BrokerConfig;
+use crate::controller::*;
+use crate::metadata::*;
+use crate::types::*;
+
+/// A controller whose decisions are committed at once. Requests and responses pass through JSON,
+/// records pass through their codec, and the invariants are checked after each entry.
+struct Cluster {
+    controller: Controller,
+    now: Monotonic,
+    index: u64,
+    /// The source of incarnation and topic IDs.
+    last_id: u128,
+    /// Those of the last request.
+    notices: Vec<String>,
+}
+
+fn config(settings: &[&str]) -> Arc<BrokerConfig> {
+    let settings: Vec<String> = settings.iter().map(|text| (*text).to_owned()).collect();
+    Arc::new(BrokerConfig::load(None, &settings).expect("valid settings"))
+}
+
+fn directory(node_id: NodeId, number: u8) -> DirectoryId {
+    let mut id = [number; 16];
+    id[0] = node_id as u8;
+    DirectoryId(id)
+}
+
+fn through_json<T>(value: T) -> T
+where
+    T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
+{
+    let text = serde_json::to_string(&value).expect("serializes");
+    assert_eq!(serde_json::from_str::<T>(&text).expect("parses"), value);
+    value
+}
+
+fn rejection_code(reply: ClusterReply) -> i16 {
+    match reply {
+        ClusterReply::Rejected { code, .. } => code,
+        reply => panic!("{reply:?}"),
+    }
+}
+
+fn only_result(reply: ClusterReply) -> (i16, String) {
+    match reply {
+        ClusterReply::Partitions(mut results) if results.len() == 1 => {
+            let result = results.remove(0);
+            (result.code, result.message.unwrap_or_default())
+        }
+        reply => panic!("{reply:?}"),
+    }
+}
+
+impl Cluster {
+    /// Starts brokers 1 to `count`.
+    fn of(count: NodeId) -> Cluster {
+        Cluster::with(count, &[])
+    }
+
+    fn with(count: NodeId, settings: &[&str]) -> Cluster {
+        let mut cluster = Cluster::around(Controller::for_cluster(config(settings)));
+        cluster.send(ClusterRequest::Tick);
+        (1..=count).for_each(|id| cluster.restart(id, &[]));
+        cluster
+    }
+
+    fn around(mut controller: Controller) -> Cluster {
+        controller.activate(Monotonic(0));
+        Cluster {
+            controller,
+            now: Monotonic(0),
+            index: 1,
+            last_id: 0,
+            notices: Vec::new(),
+        }
+    }
+
+    fn image(&self) -> &MetadataImage {
+        self.controller.image()
+    }
+
+    fn send(&mut self, request: ClusterRequest) -> ClusterReply {
+        let before = self.image().clone();
+        let request = through_json(request);
+        let decision = self
+            .controller
+            .decide_cluster(self.now, self.index + 1, request);
+        assert_eq!(*self.image(), before, "deciding changes only soft state");
+        if !decision.records.is_empty() {
+            let (mut applied, mut delta) = (before.clone(), MetadataDelta::default());
+            for record in &decision.records {
+                assert_eq!(AnyRecord::decode(&record.encode()).as_ref(), Ok(record));
+                applied.apply_any(record, &mut delta).expect("applies");
+            }
+            let entry = encode_entry(&decision.records);
+            self.controller.replay_entry(&entry).expect("replays");
+            self.index += 1;
+            assert_eq!(MetadataDelta::between(&before, self.image()), delta);
+            check_invariants(&before, self.image());
+        }
+        self.notices = decision.notices;
+        through_json(decision.reply)
+    }
+
+    /// Replaces the controller with one that has only a snapshot.
+    fn fail_over(&mut self) {
+        let snapshot = self.controller.encode_snapshot();
+        let mut next = Controller::for_cluster(Arc::clone(&self.controller.config));
+        next.restore(&snapshot).expect("restores");
+        assert_eq!(next.image(), self.image());
+        assert_eq!(next.encode_snapshot(), snapshot);
+        assert_eq!(next.colliding, self.controller.colliding);
+        next.activate(self.now);
+        self.controller = next;
+        self.index += 1;
+    }
+
+    fn next_id(&mut self) -> [u8; 16] {
+        self.last_id += 1;
+        self.last_id.to_be_bytes()
+    }
+
+    fn registration(&mut self, node_id: NodeId) -> Registration {
+        Registration {
+            broker: RegisterBroker {
+                node_id,
+                incarnation_id: self.next_id(),
+                broker_epoch: -1,
+                endpoints: vec![Endpoint {
+                    listener: "PLAINTEXT".into(),
+                    host: format!("broker-{node_id}").into(),
+                    port: 9092,
+                    security_protocol: 0,
+                }],
+                rack: None,
+            },
+            min_insync_replicas: 2,
+            directories: vec![directory(node_id, 1)],
+            has_offline_directories: false,
+            found: Vec::new(),
+            faults: Vec::new(),
+        }
+    }
+
+    /// Registers a broker and unfences it.
+    fn start(&mut self, registration: Registration) {
+        let node_id = registration.broker.node_id;
+        let reply = self.send(ClusterRequest::Register(registration));
+        assert!(
+            matches!(reply, ClusterReply::Registered { .. }),
+            "{reply:?}"
+        );
+        assert_eq!(self.beat(node_id, |_| ()), (false, false));
+    }
+
+    fn restart(&mut self, node_id: NodeId, faults: &[(TopicIdPartition, ReplicaFault)]) {
+        let mut registration = self.registration(node_id);
+        registration.faults = faults.to_vec();
+        self.start(registration);
+    }
+
+    fn epoch(&self, node_id: NodeId) -> i64 {
+        self.image().broker(node_id).map_or(-1, |b| b.broker_epoch)
+    }
+
+    fn heartbeat(&self, node_id: NodeId) -> Heartbeat {
+        Heartbeat {
+            node_id,
+            broker_epoch: self.epoch(node_id),
+            applied_index: self.index,
+            wants_fence: false,
+            wants_shutdown: false,
+            is_stopping: false,
+            directories: DirectorySpace::unmeasured(self.image().broker_directories(node_id)),
+            leaderless: Vec::new(),
+        }
+    }
+
+    /// Returns `is_fenced` and `should_shut_down`.
+    fn beat(&mut self, node_id: NodeId, edit: impl FnOnce(&mut Heartbeat)) -> (bool, bool) {
+        let mut heartbeat = self.heartbeat(node_id);
+        edit(&mut heartbeat);
+        match self.send(ClusterRequest::Heartbeat(heartbeat)) {
+            ClusterReply::Heartbeat {
+                is_fenced,
+                should_shut_down,
+            } => (is_fenced, should_shut_down),
+            reply => panic!("{reply:?}"),
+        }
+    }
+
+    fn report(&mut self, node_id: NodeId, of: TopicIdPartition, end: Option<(i32, Offset)>) {
+        let report = LogEndReport {
+            partition: of,
+            leader_epoch: self.state(of).leader_epoch,
+            end,
+        };
+        self.beat(node_id, |heartbeat| heartbeat.leaderless.push(report));
+    }
+
+    /// Ticks once a second, while only the `live` brokers send heartbeats.
+    fn run(&mut self, seconds: u64, live: &[NodeId]) {
+        for _ in 0..seconds {
+            self.now = self.now + Duration::from_secs(1);
+            for &id in live {
+                self.beat(id, |_| ());
+            }
+            self.send(ClusterRequest::Tick);
+        }
+    }
+
+    fn kill(&mut self, node_id: NodeId) {
+        let broker_epoch = self.epoch(node_id);
+        self.send(ClusterRequest::Unreachable {
+            node_id,
+            broker_epoch,
+        });
+    }
+
+    fn fail(&mut self, node_id: NodeId, of: TopicIdPartition, fault: ReplicaFault) -> bool {
+        let reply = self.send(ClusterRequest::ReplicasFailed {
+            node_id,
+            broker_epoch: self.epoch(node_id),
+            replicas: vec![(of, fault)],
+        });
+        reply == ClusterReply::Released(vec![of])
+    }
+
+    fn create(&mut self, name: &str, edit: impl FnOnce(&mut NewTopic)) -> CreateTopicResult {
+        let mut topic = NewTopic::with_defaults(name, TopicId(self.next_id()));
+        edit(&mut topic);
+        let request = ControllerRequest::CreateTopics(CreateTopics {
+            topics: vec![topic],
+            validate_only: false,
+        });
+        match self.send(ClusterRequest::Base(request)) {
+            ClusterReply::Base(ControllerReply::CreateTopics(mut results)) => results.remove(0),
+            reply => panic!("{reply:?}"),
+        }
+    }
+
+    /// Creates the topic `t` with one partition.
+    fn partition_on(&mut self, replicas: &[NodeId]) -> TopicIdPartition {
+        let result = self.create("t", |topic| {
+            topic.assignments.push(ManualAssignment {
+                partition: 0,
+                broker_ids: replicas.to_vec(),
+            });
+        });
+        assert_eq!(result.message, None);
+        TopicIdPartition {
+            topic_id: result.topic_id,
+            partition: 0,
+        }
+    }
+
+    fn delete(&mut self, name: &str) {
+        let topics = vec![TopicReference {
+            name: Some(name.to_owned()),
+            topic_id: TopicId::ZERO,
+        }];
+        let request = ControllerRequest::DeleteTopics(DeleteTopics { topics });
+        self.send(ClusterRequest::Base(request));
+    }
+
+    fn configure(&mut self, resource: (i8, &str), key: &str, value: &str) -> ErrorCode {
+        let request = ControllerRequest::AlterConfigs(AlterConfigs {
+            resources: vec![AlterResource {
+                resource_type: resource.0,
+                name: resource.1.to_owned(),
+                change: ConfigChange::Each(vec![ConfigOperation {
+                    name: key.to_owned(),
+                    operation: 0,
+                    value: Some(value.to_owned()),
+                }]),
+            }],
+            validate_only: false,
+        });
+        match self.send(ClusterRequest::Base(request)) {
+            ClusterReply::Base(ControllerReply::AlterConfigs(results)) => results[0].error,
+            reply => panic!("{reply:?}"),
+        }
+    }
+
+    /// Proposes an ISR as the leader, with current epochs unless `edit` changes them.
+    fn propose(&mut self, of: TopicIdPartition, isr: &[NodeId], edit: impl FnOnce(&mut IsrChange)) {
+        let state = self.state(of).clone();
+        let added = isr.iter().filter(|id| !state.isr.contains(id));
+        let mut change = IsrChange {
+            partition: of,
+            leader_epoch: state.leader_epoch,
+            partition_epoch: state.partition_epoch,
+            isr: isr.to_vec(),
+            added: added.map(|&id| (id, self.epoch(id))).collect(),
+        };
+        edit(&mut change);
+        self.send(ClusterRequest::AlterIsr {
+            node_id: state.leader,
+            broker_epoch: self.epoch(state.leader),
+            changes: vec![change],
+        });
+    }
+
+    fn set_isr(&mut self, of: TopicIdPartition, isr: &[NodeId]) {
+        self.propose(of, isr, |_| ());
+    }
+
+    fn elect(&mut self, is_unclean: bool) -> i16 {
+        let reply = self.send(ClusterRequest::ElectLeaders {
+            is_unclean,
+            partitions: Some(vec![("t".to_owned(), vec![0])]),
+        });
+        only_result(reply).0
+    }
+
+    fn reassign(&mut self, target: Option<&[NodeId]>) -> (i16, String) {
+        only_result(self.send(ClusterRequest::AlterReassignments {
+            allows_factor_change: true,
+            partitions: vec![("t".to_owned(), 0, target.map(<[NodeId]>::to_vec))],
+        }))
+    }
+
+    fn state(&self, of: TopicIdPartition) -> &PartitionImage {
+        self.image().partition(of).expect("the partition exists")
+    }
+
+    /// Describes a partition, omitting empty lists other than the ISR.
+    fn show(&self, of: TopicIdPartition) -> String {
+        let (state, extra) = (self.state(of), self.image().partition_extra(of));
+        let mut text = format!("leader {} isr {:?}", state.leader, state.isr);
+        for (name, list) in [
+            ("elr", &extra.elr),
+            ("last", &extra.last_known_elr),
+            ("adding", &extra.adding),
+            ("removing", &extra.removing),
+        ] {
+            if !list.is_empty() {
+                text += &format!(" {name} {list:?}");
+            }
+        }
+        if extra.has_unclean_history {
+            text += " unclean";
+        }
+        text
+    }
+}
+
+fn min_isr(image: &MetadataImage, of: TopicIdPartition) -> usize {
+    let replicas = &image.partition(of).expect("exists").replicas;
+    let original = replicas.len() - image.partition_extra(of).adding.len();
+    image
+        .configured_min_isr(of.topic_id, replicas)
+        .min(original)
+}
+
+/// Includes `ValidControllerIsrAndElr` of the specification of KIP-966.
+fn check_invariants(before: &MetadataImage, image: &MetadataImage) {
+    for (of, state) in all_partitions(image) {
+        let extra = image.partition_extra(of);
+        let context = (state, extra);
+        let members = [&state.isr[..], &extra.elr[..], &extra.last_known_elr[..]].concat();
+        for list in [&state.replicas, &members, &extra.adding, &extra.removing] {
+            for (index, id) in list.iter().enumerate() {
+                assert!(state.replicas.contains(id), "{context:?}");
+                assert!(!list[..index].contains(id), "{context:?}");
+            }
+        }
+        assert!(
+            state.isr.iter().all(|id| image.is_active(*id)),
+            "{context:?}"
+        );
+        if state.isr.is_empty() {
+            assert_eq!(state.leader, -1);
+            assert!(
+                !extra.elr.iter().any(|id| image.is_active(*id)),
+                "{context:?}"
+            );
+        } else {
+            assert!(state.isr.contains(&state.leader), "{context:?}");
+        }
+        if state.isr.len() >= min_isr(image, of) {
+            assert_eq!(members, state.isr, "{context:?}");
+        }
+        if let Some(old) = before.partition(of) {
+            let is_changed = old != state || before.partition_extra(of) != extra;
+            assert_eq!(
+                state.partition_epoch,
+                old.partition_epoch + i32::from(is_changed)
+            );
+            let rise = state.leader_epoch - old.leader_epoch;
+            assert!(
+                rise == 1 || (rise == 0 && old.leader == state.leader),
+                "{context:?}"
+            );
+        }
+    }
+}
