@@ -107,7 +107,7 @@ impl Controller {
             ClusterRequest::ElectLeaders {
                 is_unclean,
                 partitions,
-            } => return Ok(self.elect_leaders(draft, is_unclean, partitions)),
+            } => return self.elect_leaders(draft, is_unclean, partitions),
             ClusterRequest::AlterReassignments {
                 allows_factor_change,
                 partitions,

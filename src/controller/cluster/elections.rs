@@ -20,6 +20,9 @@ use crate::types::{
 /// The most automatic preferred elections in one entry, as in Kafka. The next tick continues.
 const REBALANCE_ELECTIONS_MAX: usize = 1000;
 
+/// The most bytes of topic names in an ElectLeaders response, which repeats them per partition.
+const RESULT_NAMES_SIZE_MAX: usize = 16 << 20;
+
 /// A replica, the epoch of its last record, and its log end offset.
 type LogEnd = (NodeId, LeaderEpoch, Offset);
 
@@ -46,7 +49,7 @@ impl Controller {
         }
     }
 
-    /// Retries the partitions with reports: a setting or the set of active brokers may have changed.
+    /// Retries the partitions with reports, because settings or broker states may have changed.
     pub(super) fn recover_all(&mut self, draft: &mut Draft) {
         let is_leaderless = |state: &PartitionImage| state.leader == NO_LEADER;
         let reports = &mut self.soft.reports;
@@ -137,7 +140,7 @@ impl Controller {
         draft: &mut Draft,
         is_unclean: bool,
         partitions: Option<Vec<(String, Vec<PartitionIndex>)>>,
-    ) -> ClusterReply {
+    ) -> Result<ClusterReply, Rejection> {
         let mut results = Vec::new();
         let Some(partitions) = partitions else {
             for topic in self.image.topics() {
@@ -148,15 +151,22 @@ impl Controller {
                     }
                 }
             }
-            return ClusterReply::Partitions(results);
+            return Ok(ClusterReply::Partitions(results));
         };
+        let sizes = partitions
+            .iter()
+            .map(|(name, indexes)| name.len().saturating_mul(indexes.len()));
+        if sizes.fold(0, usize::saturating_add) > RESULT_NAMES_SIZE_MAX {
+            let message = "The request names too many partitions. Split it into smaller ones.";
+            return Err(Rejection::of(ErrorCode::PolicyViolation, message));
+        }
         for (topic, indexes) in partitions {
             for index in indexes {
                 let outcome = self.elect_leader(draft, &topic, index, is_unclean);
                 results.push(PartitionResult::new(&topic, index, outcome));
             }
         }
-        ClusterReply::Partitions(results)
+        Ok(ClusterReply::Partitions(results))
     }
 
     fn elect_leader(

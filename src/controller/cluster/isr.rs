@@ -83,7 +83,7 @@ impl Controller {
         Ok(ClusterReply::Released(released))
     }
 
-    /// Records the directories of a broker's replicas. Unknown replicas and directories are ignored.
+    /// Records the directories of a broker's replicas, ignoring unknown replicas and directories.
     pub(super) fn move_replicas(
         &self,
         draft: &mut Draft,

@@ -19,7 +19,7 @@ impl Controller {
         encode_entry(&records)
     }
 
-    /// Replaces all state with a snapshot. An empty one means no metadata. An error changes nothing.
+    /// Replaces all state with a snapshot; an empty one has no metadata. An error changes nothing.
     pub(crate) fn restore(&mut self, snapshot: &Bytes) -> Result<(), String> {
         let mut restored = Controller::new(Arc::clone(&self.config));
         restored.cluster = self.cluster;

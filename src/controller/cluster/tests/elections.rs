@@ -224,3 +224,39 @@ fn automatic_preferred_elections_run_at_the_configured_interval() {
         assert_eq!(cluster.state(of).leader, leader);
     }
 }
+
+#[test]
+fn an_election_request_with_an_oversized_response_is_rejected() {
+    let reply = Cluster::of(1).send(ClusterRequest::ElectLeaders {
+        is_unclean: false,
+        partitions: Some(vec![("t".repeat(30_000), vec![0; 1000])]),
+    });
+    assert_eq!(rejection_code(reply), ErrorCode::PolicyViolation.code());
+}
+
+#[test]
+fn automatic_preferred_elections_continue_at_the_next_tick() {
+    let mut cluster = Cluster::with(2, &["leader.imbalance.check.interval.seconds=5"]);
+    cluster.create("t", |topic| {
+        (topic.partition_count, topic.replication_factor) = (3000, 2);
+    });
+    cluster.restart(1, &[]);
+    let changes = all_partitions(cluster.image()).map(|(of, state)| IsrChange {
+        partition: of,
+        leader_epoch: state.leader_epoch,
+        partition_epoch: state.partition_epoch,
+        isr: vec![1, 2],
+        added: vec![(1, cluster.epoch(1))],
+    });
+    let request = ClusterRequest::AlterIsr {
+        node_id: 2,
+        broker_epoch: cluster.epoch(2),
+        changes: changes.collect(),
+    };
+    cluster.send(request);
+    for (seconds, expected) in [(5, 1000), (1, 1500)] {
+        cluster.run(seconds, &[1, 2]);
+        let led = all_partitions(cluster.image()).filter(|(_, state)| state.leader == 1);
+        assert_eq!(led.count(), expected);
+    }
+}
