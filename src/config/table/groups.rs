@@ -84,7 +84,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(1))
         .doc(
             "The replication factor with which `__consumer_offsets` is created. Unlike in Kafka, \
-             it is capped at the number of brokers.",
+             it is capped at the number of brokers, unless it is set explicitly in a cluster.",
         ),
     positive("offsets.topic.segment.bytes", "104857600").doc(
         "The `segment.bytes` with which `__consumer_offsets` is created. Values below 1 MiB are \
