@@ -55,12 +55,11 @@ const fn absent(key: i16, name: &'static str, versions: &'static str, why: &'sta
     }
 }
 
-const ONE_NODE: &str = "Used only between nodes; Ringlog runs as a single node";
+const INTERNAL: &str = "Used only between Kafka's nodes; Ringlog's quorum has its own protocol";
 const TRANSACTIONS: &str = "Transactions are not supported";
 const SECURITY: &str = "Authentication and authorization are not supported";
 const QUOTAS: &str = "Quotas are not supported";
 const SHARE: &str = "Share groups are not supported";
-const REPLICAS: &str = "Every partition has one replica, on this node";
 const TELEMETRY: &str = "Ringlog has no client telemetry receiver";
 
 /// Kafka 4.1's APIs besides the table's.
@@ -85,43 +84,36 @@ const ABSENT: &[Absent] = &[
     absent(39, "RenewDelegationToken", "1-2", SECURITY),
     absent(40, "ExpireDelegationToken", "1-2", SECURITY),
     absent(41, "DescribeDelegationToken", "1-3", SECURITY),
-    absent(43, "ElectLeaders", "0-2", REPLICAS),
-    absent(45, "AlterPartitionReassignments", "0-1", REPLICAS),
-    absent(46, "ListPartitionReassignments", "0", REPLICAS),
     absent(48, "DescribeClientQuotas", "0-1", QUOTAS),
     absent(49, "AlterClientQuotas", "0-1", QUOTAS),
     absent(50, "DescribeUserScramCredentials", "0", SECURITY),
     absent(51, "AlterUserScramCredentials", "0", SECURITY),
-    absent(52, "Vote", "0-2", ONE_NODE),
-    absent(53, "BeginQuorumEpoch", "0-1", ONE_NODE),
-    absent(54, "EndQuorumEpoch", "0-1", ONE_NODE),
-    absent(55, "DescribeQuorum", "0-2", "A single node has no quorum"),
-    absent(56, "AlterPartition", "2-3", ONE_NODE),
+    absent(52, "Vote", "0-2", INTERNAL),
+    absent(53, "BeginQuorumEpoch", "0-1", INTERNAL),
+    absent(54, "EndQuorumEpoch", "0-1", INTERNAL),
+    absent(56, "AlterPartition", "2-3", INTERNAL),
     absent(
         57,
         "UpdateFeatures",
         "0-2",
         "Feature levels are fixed by the release",
     ),
-    absent(58, "Envelope", "0", ONE_NODE),
-    absent(59, "FetchSnapshot", "0-1", ONE_NODE),
-    absent(62, "BrokerRegistration", "0-4", ONE_NODE),
-    absent(63, "BrokerHeartbeat", "0-1", ONE_NODE),
-    absent(64, "UnregisterBroker", "0", ONE_NODE),
+    absent(58, "Envelope", "0", INTERNAL),
+    absent(59, "FetchSnapshot", "0-1", INTERNAL),
+    absent(62, "BrokerRegistration", "0-4", INTERNAL),
+    absent(63, "BrokerHeartbeat", "0-1", INTERNAL),
     absent(65, "DescribeTransactions", "0", TRANSACTIONS),
     absent(66, "ListTransactions", "0-2", TRANSACTIONS),
-    absent(67, "AllocateProducerIds", "0", ONE_NODE),
-    absent(70, "ControllerRegistration", "0", ONE_NODE),
+    absent(67, "AllocateProducerIds", "0", INTERNAL),
+    absent(70, "ControllerRegistration", "0", INTERNAL),
     absent(71, "GetTelemetrySubscriptions", "0", TELEMETRY),
     absent(72, "PushTelemetry", "0", TELEMETRY),
-    absent(73, "AssignReplicasToDirs", "0", ONE_NODE),
+    absent(73, "AssignReplicasToDirs", "0", INTERNAL),
     absent(76, "ShareGroupHeartbeat", "1", SHARE),
     absent(77, "ShareGroupDescribe", "1", SHARE),
     absent(78, "ShareFetch", "1", SHARE),
     absent(79, "ShareAcknowledge", "1", SHARE),
-    absent(80, "AddRaftVoter", "0", ONE_NODE),
-    absent(81, "RemoveRaftVoter", "0", ONE_NODE),
-    absent(82, "UpdateRaftVoter", "0", ONE_NODE),
+    absent(82, "UpdateRaftVoter", "0", INTERNAL),
     absent(83, "InitializeShareGroupState", "0", SHARE),
     absent(84, "ReadShareGroupState", "0", SHARE),
     absent(85, "WriteShareGroupState", "0", SHARE),

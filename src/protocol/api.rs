@@ -128,13 +128,22 @@ apis! {
     CreatePartitions = 37: 0..=3, 2, OnReply, Finish,
         CREATE_PARTITIONS_REQUEST, CREATE_PARTITIONS_RESPONSE;
     DeleteGroups = 42: 0..=2, 2, OnReply, Finish, DELETE_GROUPS_REQUEST, DELETE_GROUPS_RESPONSE;
+    ElectLeaders = 43: 0..=2, 2, OnReply, Finish, ELECT_LEADERS_REQUEST, ELECT_LEADERS_RESPONSE;
     IncrementalAlterConfigs = 44: 0..=1, 1, OnReply, Finish,
         INCREMENTAL_ALTER_CONFIGS_REQUEST, INCREMENTAL_ALTER_CONFIGS_RESPONSE;
+    AlterPartitionReassignments = 45: 0..=1, 0, OnReply, Finish,
+        ALTER_PARTITION_REASSIGNMENTS_REQUEST, ALTER_PARTITION_REASSIGNMENTS_RESPONSE;
+    ListPartitionReassignments = 46: 0..=0, 0, OnDispatch, Finish,
+        LIST_PARTITION_REASSIGNMENTS_REQUEST, LIST_PARTITION_REASSIGNMENTS_RESPONSE;
     OffsetDelete = 47: 0..=0, NEVER, OnReply, Finish, OFFSET_DELETE_REQUEST, OFFSET_DELETE_RESPONSE;
+    DescribeQuorum = 55: 0..=2, 0, OnDispatch, Cancel,
+        DESCRIBE_QUORUM_REQUEST, DESCRIBE_QUORUM_RESPONSE;
     DescribeCluster = 60: 0..=2, 0, OnDispatch, Finish,
         DESCRIBE_CLUSTER_REQUEST, DESCRIBE_CLUSTER_RESPONSE;
     DescribeProducers = 61: 0..=0, 0, OnDispatch, Finish,
         DESCRIBE_PRODUCERS_REQUEST, DESCRIBE_PRODUCERS_RESPONSE;
+    UnregisterBroker = 64: 0..=0, 0, OnReply, Finish,
+        UNREGISTER_BROKER_REQUEST, UNREGISTER_BROKER_RESPONSE;
     ConsumerGroupHeartbeat = 68: 0..=1, 0, OnReply, Finish,
         CONSUMER_GROUP_HEARTBEAT_REQUEST, CONSUMER_GROUP_HEARTBEAT_RESPONSE;
     ConsumerGroupDescribe = 69: 0..=1, 0, OnDispatch, Finish,
@@ -143,6 +152,9 @@ apis! {
         LIST_CONFIG_RESOURCES_REQUEST, LIST_CONFIG_RESOURCES_RESPONSE;
     DescribeTopicPartitions = 75: 0..=0, 0, OnDispatch, Finish,
         DESCRIBE_TOPIC_PARTITIONS_REQUEST, DESCRIBE_TOPIC_PARTITIONS_RESPONSE;
+    AddRaftVoter = 80: 0..=0, 0, OnReply, Finish, ADD_RAFT_VOTER_REQUEST, ADD_RAFT_VOTER_RESPONSE;
+    RemoveRaftVoter = 81: 0..=0, 0, OnReply, Finish,
+        REMOVE_RAFT_VOTER_REQUEST, REMOVE_RAFT_VOTER_RESPONSE;
 }
 
 /// librdkafka needs Produce to be advertised from version 0 (KAFKA-18659).

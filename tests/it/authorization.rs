@@ -1,5 +1,6 @@
 //! Every API checks Kafka's operation on Kafka's resource, and responds to a denial as Kafka does.
 
+mod cluster_probes;
 mod group_probes;
 mod probes;
 
@@ -43,6 +44,7 @@ const TRANSACTION_DENIED: i32 = 53;
 #[rustfmt::skip]
 const CASES: &[(ApiKey, Rules, Probe, i32)] = {
     use ApiKey as A;
+    use cluster_probes as c;
     use group_probes as g;
     use probes as p;
     &[
@@ -109,6 +111,13 @@ const CASES: &[(ApiKey, Rules, Probe, i32)] = {
     (A::ConsumerGroupHeartbeat, &[(Describe, TOPIC)], g::consumer_heartbeat, TOPIC_DENIED),
     (A::ConsumerGroupDescribe, &[(Describe, ACTIVE)], g::describe_consumer_group, GROUP_DENIED),
     (A::ConsumerGroupDescribe, &[(Describe, TOPIC)], g::describe_consumer_group, TOPIC_DENIED),
+    (A::ElectLeaders, &[(Alter, Cluster)], c::elect_leaders, CLUSTER_DENIED),
+    (A::AlterPartitionReassignments, &[(Alter, Cluster)], c::alter_reassignments, CLUSTER_DENIED),
+    (A::ListPartitionReassignments, &[(Describe, Cluster)], c::list_reassignments, CLUSTER_DENIED),
+    (A::DescribeQuorum, &[(Describe, Cluster)], c::quorum, CLUSTER_DENIED),
+    (A::UnregisterBroker, &[(Alter, Cluster)], c::unregister, CLUSTER_DENIED),
+    (A::AddRaftVoter, &[(Alter, Cluster)], c::add_voter, CLUSTER_DENIED),
+    (A::RemoveRaftVoter, &[(Alter, Cluster)], c::remove_voter, CLUSTER_DENIED),
     ]
 };
 

@@ -16,7 +16,9 @@ from typing import Any
 
 # One line for each API. Its versions and ordering are in src/protocol/api.rs.
 APIS = [
+    "AddRaftVoter",
     "AlterConfigs",
+    "AlterPartitionReassignments",
     "ApiVersions",
     "ConsumerGroupDescribe",
     "ConsumerGroupHeartbeat",
@@ -30,7 +32,9 @@ APIS = [
     "DescribeGroups",
     "DescribeLogDirs",
     "DescribeProducers",
+    "DescribeQuorum",
     "DescribeTopicPartitions",
+    "ElectLeaders",
     "Fetch",
     "FindCoordinator",
     "Heartbeat",
@@ -41,13 +45,16 @@ APIS = [
     "ListConfigResources",
     "ListGroups",
     "ListOffsets",
+    "ListPartitionReassignments",
     "Metadata",
     "OffsetCommit",
     "OffsetDelete",
     "OffsetFetch",
     "OffsetForLeaderEpoch",
     "Produce",
+    "RemoveRaftVoter",
     "SyncGroup",
+    "UnregisterBroker",
 ]
 
 # Nested structs that are exported, because they are encoded on their own.

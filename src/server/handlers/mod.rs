@@ -6,6 +6,14 @@
 //! and yields the response.
 
 mod alter_configs;
+mod cluster_access;
+mod elect_leaders;
+mod alter_partition_reassignments;
+mod list_partition_reassignments;
+mod describe_quorum;
+mod unregister_broker;
+mod add_raft_voter;
+mod remove_raft_voter;
 mod api_versions;
 mod config_access;
 mod consumer_group_describe;

@@ -9,7 +9,7 @@ use super::{
     describe_topic_partitions, fetch, find_coordinator, heartbeat, incremental_alter_configs,
     init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
     metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch, produce,
-    sync_group,
+    sync_group, elect_leaders, alter_partition_reassignments, list_partition_reassignments, describe_quorum, unregister_broker, add_raft_voter, remove_raft_voter,
 };
 use crate::metrics::Stage;
 use crate::protocol::{Api, CheckedBody};
@@ -55,6 +55,13 @@ pub(in crate::server) async fn handle(
         Api::OffsetDelete => offset_delete::handle(call, body),
         Api::ConsumerGroupHeartbeat => consumer_group_heartbeat::handle(call, body),
         Api::ConsumerGroupDescribe => consumer_group_describe::handle(call, body),
+        Api::ElectLeaders => elect_leaders::handle(call, body),
+        Api::AlterPartitionReassignments => alter_partition_reassignments::handle(call, body),
+        Api::ListPartitionReassignments => list_partition_reassignments::handle(call, body),
+        Api::DescribeQuorum => describe_quorum::handle(call, body),
+        Api::UnregisterBroker => unregister_broker::handle(call, body),
+        Api::AddRaftVoter => add_raft_voter::handle(call, body),
+        Api::RemoveRaftVoter => remove_raft_voter::handle(call, body),
     }
 }
 

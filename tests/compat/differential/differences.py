@@ -156,6 +156,13 @@ PURPOSE = (
         r"[024]\..*(Epoch|GenerationId)$|[567]\.",
         "docs/decisions/0014-where-administration-differs.md: every migration rebalances",
     ),
+    Difference(
+        "DescribeQuorum: .*", r"0\.Topics\..*\.(HighWatermark|LeaderEpoch|LogEndOffset)$",
+        "the metadata logs have different records and elections",
+    ),
+    Difference(
+        "DescribeQuorum: .*", r"0\.Nodes", "a single node has no controller listener",
+    ),
 )
 # Nothing is to be mended.
 OPEN = ()

@@ -27,6 +27,7 @@ SOURCE_TOPIC = 1
 MASKED = {
     "FinalizedFeaturesEpoch", "ThrottleTimeMs", "ClusterId", "Host", "Port", "Rack", "LogDir", "TotalBytes", "UsableBytes",
     "LogAppendTimeMs", "LastTimestamp",
+    "LastFetchTimestamp", "LastCaughtUpTimestamp", "ReplicaDirectoryId",
 }
 # Numbers of which only the kind is compared: the value of none, or "some".
 SOME = {"ProducerId": -1, "SessionId": 0}

@@ -1,0 +1,45 @@
+//! AddRaftVoter (80), version 0: makes a running controller a voter of the metadata quorum
+//! (KIP-853).
+//!
+//! The request must give the node's address on the controller listener. Any broker forwards it to
+//! the quorum's leader. A single node rejects it.
+
+use super::cluster_access::Rejection;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
+use crate::quorum::QuorumRequest;
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+/// The longest DNS name, in bytes.
+const HOST_SIZE_MAX: usize = 253;
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: AddRaftVoterRequest = call.decode(body)?;
+    Ok(Box::pin(async move {
+        let mut response = AddRaftVoterResponse::default().with_error_message(None);
+        if let Err(rejection) = call.ask_quorum(addition(&call, &request)).await? {
+            (response.error_code, response.error_message) = (rejection.code, rejection.message);
+        }
+        call.finish(&response)
+    }))
+}
+
+fn addition(call: &Call, request: &AddRaftVoterRequest) -> Result<QuorumRequest, Rejection> {
+    let (cluster_id, node_id) = (request.cluster_id.as_deref(), request.voter_id);
+    let directory_id = call.check_voter_change(cluster_id, node_id, request.voter_directory_id)?;
+    let name = call.node.config.cluster().controller_listener_name;
+    let listener = request.listeners.iter().find(|listener| {
+        listener.name.eq_ignore_ascii_case(&name)
+            && (1..=HOST_SIZE_MAX).contains(&listener.host.len())
+            && listener.port != 0
+    });
+    let listener = listener.ok_or_else(|| {
+        Rejection::invalid(format!("A voter needs a host and port on the listener {name}."))
+    })?;
+    Ok(QuorumRequest::AddVoter {
+        node_id,
+        directory_id,
+        host: listener.host.to_string(),
+        port: listener.port,
+    })
+}

@@ -1,0 +1,85 @@
+//! AlterPartitionReassignments (45), versions 0-1: starts or cancels moves of partitions to other
+//! brokers (KIP-455).
+//!
+//! The response is sent once the reassignment is recorded. It completes when the new replicas have
+//! joined the ISR. A null replica list cancels it. From v1, a request can forbid a change of the
+//! replication factor (KIP-860). The timeout and the size limit are those of ElectLeaders.
+
+use super::cluster_access::{Rejection, bounded, by_topic};
+use crate::controller::ClusterRequest;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use crate::protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: AlterPartitionReassignmentsRequest = call.decode(body)?;
+    Ok(Box::pin(async move {
+        let results = match call.ask_controller(reassignments(&call, &request)).await? {
+            Ok(results) => results,
+            Err(rejection) => return call.finish(&rejected(&request, rejection)),
+        };
+        let topics = by_topic(request.topics.iter().map(|topic| &topic.name), results);
+        let topics = topics.map(|(name, results)| {
+            let partitions = results.into_iter().map(|result| {
+                ReassignablePartitionResponse::default()
+                    .with_partition_index(result.partition)
+                    .with_error_code(call.counted(result.code))
+                    .with_error_message(result.message.map(bounded))
+            });
+            ReassignableTopicResponse::default()
+                .with_name(name)
+                .with_partitions(partitions.collect())
+        });
+        let response = AlterPartitionReassignmentsResponse::default()
+            .with_allow_replication_factor_change(request.allow_replication_factor_change)
+            .with_error_message(None)
+            .with_responses(topics.collect());
+        call.finish(&response)
+    }))
+}
+
+fn reassignments(
+    call: &Call,
+    request: &AlterPartitionReassignmentsRequest,
+) -> Result<ClusterRequest, Rejection> {
+    let topics = request.topics.iter();
+    let counts = topics.map(|topic| (&topic.name, topic.partitions.len()));
+    call.check_partition_changes(request.timeout_ms, counts)?;
+    let partitions = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| {
+            let replicas = partition.replicas.as_ref();
+            let replicas = replicas.map(|ids| ids.iter().map(|id| id.0).collect());
+            (topic.name.to_string(), partition.partition_index, replicas)
+        })
+    });
+    Ok(ClusterRequest::AlterReassignments {
+        allows_factor_change: request.allow_replication_factor_change,
+        partitions: partitions.collect(),
+    })
+}
+
+fn rejected(
+    request: &AlterPartitionReassignmentsRequest,
+    rejection: Rejection,
+) -> AlterPartitionReassignmentsResponse {
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| {
+            ReassignablePartitionResponse::default()
+                .with_partition_index(partition.partition_index)
+                .with_error_code(rejection.code)
+                .with_error_message(rejection.message.clone())
+        });
+        ReassignableTopicResponse::default()
+            .with_name(topic.name.clone())
+            .with_partitions(partitions.collect())
+    });
+    AlterPartitionReassignmentsResponse::default()
+        .with_responses(topics.collect())
+        .with_error_code(rejection.code)
+        .with_error_message(rejection.message)
+}

@@ -1,0 +1,169 @@
+//! What the handlers of cluster administration share: authorization, limits, and the calls to the
+//! controller and the metadata quorum.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::ResponseError;
+use uuid::Uuid;
+
+use crate::controller::{ClusterReply, ClusterRequest, PartitionResult};
+use crate::protocol::StrBytes;
+use crate::protocol::messages::TopicName;
+use crate::quorum::{QuorumReply, QuorumRequest};
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::{Call, CloseReason};
+use crate::types::{DirectoryId, ErrorCode, NodeId};
+
+/// Bytes of the per-partition results of one request. Each result repeats its topic's name.
+const RESULTS_SIZE_MAX: usize = 8 << 20;
+
+/// Bytes of a result without that name.
+const RESULT_SIZE: usize = 64;
+
+/// Messages quote the request, and must fit a protocol string.
+const MESSAGE_SIZE_MAX: usize = 4096;
+
+/// An error of a whole request.
+pub(super) struct Rejection {
+    pub(super) code: i16,
+    pub(super) message: Option<StrBytes>,
+}
+
+impl Rejection {
+    pub(super) fn new(code: i16, message: impl Into<String>) -> Rejection {
+        Rejection {
+            code,
+            message: Some(bounded(message.into())),
+        }
+    }
+
+    pub(super) fn invalid(message: impl Into<String>) -> Rejection {
+        Rejection::new(ErrorCode::InvalidRequest.code(), message)
+    }
+
+    fn unexpected_reply() -> Rejection {
+        let message = "The controller's reply does not match the request.";
+        Rejection::new(ErrorCode::UnknownServerError.code(), message)
+    }
+}
+
+impl From<ErrorCode> for Rejection {
+    fn from(error: ErrorCode) -> Rejection {
+        Rejection {
+            code: error.code(),
+            message: None,
+        }
+    }
+}
+
+/// The outer error closes the connection; the inner one is returned to the client.
+pub(super) type Outcome<T> = Result<Result<T, Rejection>, CloseReason>;
+
+pub(super) fn bounded(mut message: String) -> StrBytes {
+    message.truncate(message.floor_char_boundary(MESSAGE_SIZE_MAX));
+    StrBytes::from_string(message)
+}
+
+/// Groups results by topic. Every requested topic has an entry, also one without partitions.
+pub(super) fn by_topic<'a>(
+    requested: impl Iterator<Item = &'a TopicName>,
+    results: Vec<PartitionResult>,
+) -> impl Iterator<Item = (TopicName, Vec<PartitionResult>)> {
+    let mut topics: BTreeMap<String, Vec<PartitionResult>> = requested
+        .map(|name| (name.to_string(), Vec::new()))
+        .collect();
+    for mut result in results {
+        let name = std::mem::take(&mut result.topic);
+        topics.entry(name).or_default().push(result);
+    }
+    let topics = topics.into_iter();
+    topics.map(|(name, results)| (TopicName(StrBytes::from_string(name)), results))
+}
+
+impl Call {
+    pub(super) fn authorize_on_cluster(&self, operation: Operation) -> Result<(), Rejection> {
+        match self.is_authorized(operation, Resource::Cluster) {
+            true => Ok(()),
+            false => Err(ErrorCode::ClusterAuthorizationFailed.into()),
+        }
+    }
+
+    /// Checks a request to change partitions, given each topic's name and partition count.
+    pub(super) fn check_partition_changes<'a>(
+        &self,
+        timeout_ms: i32,
+        topics: impl Iterator<Item = (&'a TopicName, usize)>,
+    ) -> Result<(), Rejection> {
+        self.authorize_on_cluster(Operation::Alter)?;
+        if timeout_ms <= 0 {
+            return Err(ErrorCode::RequestTimedOut.into());
+        }
+        let sizes = topics.map(|(name, count)| (name.len() + RESULT_SIZE) * count);
+        if sizes.sum::<usize>() > RESULTS_SIZE_MAX {
+            return Err(ErrorCode::PolicyViolation.into());
+        }
+        Ok(())
+    }
+
+    /// Checks a request to add or remove a voter, and returns the voter's directory ID.
+    pub(super) fn check_voter_change(
+        &self,
+        cluster_id: Option<&str>,
+        voter_id: NodeId,
+        directory_id: Uuid,
+    ) -> Result<DirectoryId, Rejection> {
+        self.authorize_on_cluster(Operation::Alter)?;
+        let own = &*self.node.cluster_id;
+        if let Some(other) = cluster_id.filter(|id| *id != own) {
+            let message = format!("This is cluster {own}, but the request is for \"{other}\".");
+            let error = ResponseError::InconsistentClusterId;
+            return Err(Rejection::new(error.code(), message));
+        }
+        if voter_id < 0 || directory_id.is_nil() {
+            let message = "A voter needs a node ID of at least 0 and a directory ID.";
+            return Err(Rejection::invalid(message));
+        }
+        Ok(DirectoryId(directory_id.into_bytes()))
+    }
+
+    /// Sends a request to the active controller. Returns its per-partition results, if it has any.
+    pub(super) async fn ask_controller(
+        &self,
+        request: Result<ClusterRequest, Rejection>,
+    ) -> Outcome<Vec<PartitionResult>> {
+        let reply = match request {
+            Ok(request) => self.node.shard.control_cluster(request).await,
+            Err(rejection) => return Ok(Err(self.count_rejection(rejection))),
+        };
+        let rejection = match reply.ok_or(CloseReason::Stopping)? {
+            Ok(ClusterReply::Done) => return Ok(Ok(Vec::new())),
+            Ok(ClusterReply::Partitions(results)) => return Ok(Ok(results)),
+            Ok(ClusterReply::Rejected { code, message }) => Rejection::new(code, message),
+            Ok(_) => Rejection::unexpected_reply(),
+            Err(error) => error.into(),
+        };
+        Ok(Err(self.count_rejection(rejection)))
+    }
+
+    /// Sends a request to the quorum's leader.
+    pub(super) async fn ask_quorum(
+        &self,
+        request: Result<QuorumRequest, Rejection>,
+    ) -> Outcome<QuorumReply> {
+        let reply = match request {
+            Ok(request) => self.node.shard.quorum_admin(request).await,
+            Err(rejection) => return Ok(Err(self.count_rejection(rejection))),
+        };
+        let rejection = match reply.ok_or(CloseReason::Stopping)? {
+            Ok(QuorumReply::Rejected { code, message }) => Rejection::new(code, message),
+            Ok(reply) => return Ok(Ok(reply)),
+            Err(error) => error.into(),
+        };
+        Ok(Err(self.count_rejection(rejection)))
+    }
+
+    fn count_rejection(&self, rejection: Rejection) -> Rejection {
+        self.counted(rejection.code);
+        rejection
+    }
+}

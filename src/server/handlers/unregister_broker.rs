@@ -1,0 +1,25 @@
+//! UnregisterBroker (64), version 0: removes the registration of a broker that has left the
+//! cluster for good.
+//!
+//! It does not move the broker's replicas; `ringlog cluster decommission` does both. An unknown
+//! broker gets BROKER_ID_NOT_REGISTERED. A single node does not unregister itself.
+
+use crate::controller::ClusterRequest;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use crate::server::authorization::Operation;
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: UnregisterBrokerRequest = call.decode(body)?;
+    Ok(Box::pin(async move {
+        let node_id = request.broker_id.0;
+        let authorized = call.authorize_on_cluster(Operation::Alter);
+        let removal = authorized.map(|()| ClusterRequest::UnregisterBroker { node_id });
+        let mut response = UnregisterBrokerResponse::default().with_error_message(None);
+        if let Err(rejection) = call.ask_controller(removal).await? {
+            (response.error_code, response.error_message) = (rejection.code, rejection.message);
+        }
+        call.finish(&response)
+    }))
+}
