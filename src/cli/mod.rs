@@ -33,6 +33,7 @@ mod session;
 mod signals;
 mod sim;
 mod start;
+mod text;
 mod time_options;
 mod topic;
 mod topic_sizes;

@@ -398,8 +398,8 @@ impl Admin {
         }
     }
 
-    /// Makes a call that changes nothing, and repeats it while that may help. Not when nobody has
-    /// the broker's id: a user may have made it up.
+    /// Makes a call that is safe to repeat, and repeats it while that may help. An unknown broker
+    /// ID ends it, because a user may have mistyped the ID.
     pub(super) async fn read<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         call: impl Fn() -> F,

@@ -11,7 +11,7 @@
 //! | [`Fetcher`] | batches of assigned partitions, by long poll |
 //! | [`Consumer`] | records of assigned or subscribed partitions; groups and commits |
 //! | [`Serializer`], [`Deserializer`] | typed keys and values, with [`TypedProducer`] |
-//! | [`Admin`] | topics, settings, offsets, groups, the cluster |
+//! | [`Admin`] | topics, settings, offsets, groups, brokers, the quorum, reassignments |
 //! | [`ClientProperties`] | options from Kafka's client properties |
 //!
 //! # Non-obvious
@@ -23,7 +23,9 @@
 //!   [`Producer`] and each [`Fetcher`] opens its own, one a broker.
 
 mod admin;
+mod admin_cluster;
 mod admin_producers;
+mod admin_replicas;
 mod admin_topics;
 mod backoff;
 mod cluster_view;
@@ -44,7 +46,9 @@ pub(crate) mod tests;
 mod throttle;
 
 pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
+pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};
 pub use admin_producers::ProducerView;
+pub use admin_replicas::{Election, PartitionChanges, Reassignment};
 pub use admin_topics::{LogDirView, ReplicaView};
 pub use backoff::Backoff;
 pub use cluster_view::{BrokerAddress, ClusterView, PartitionView, TopicView};

@@ -38,6 +38,8 @@ mod bad_bodies;
 mod bad_frames;
 mod client_properties;
 mod cluster;
+mod cluster_admin;
+mod cluster_commands;
 mod cluster_format;
 mod compaction;
 mod config_changes;

@@ -3,7 +3,10 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
+use super::decommission::{self, DecommissionArgs};
 use super::local::{self, LocalArgs};
+use super::rebalance::{self, RebalanceArgs};
+use super::status::{self, StatusArgs};
 use crate::cli::format::random_cluster_id;
 
 #[derive(Args, Debug)]
@@ -14,6 +17,12 @@ pub(in crate::cli) struct ClusterArgs {
 
 #[derive(Subcommand, Debug)]
 enum ClusterCommand {
+    /// Show the quorum, the brokers, and the partitions that lack replicas or a leader
+    Status(StatusArgs),
+    /// Spread replicas and leaders evenly over the brokers and racks
+    Rebalance(RebalanceArgs),
+    /// Move a node's replicas to other brokers and remove it from the cluster
+    Decommission(DecommissionArgs),
     /// Run a cluster of separate processes on loopback until Ctrl-C
     Local(LocalArgs),
     /// Print a new cluster ID for `ringlog format --cluster-id`
@@ -22,6 +31,9 @@ enum ClusterCommand {
 
 pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
     match &args.command {
+        ClusterCommand::Status(args) => status::run(args),
+        ClusterCommand::Rebalance(args) => rebalance::run(args),
+        ClusterCommand::Decommission(args) => decommission::run(args),
         ClusterCommand::Local(args) => local::run(args),
         ClusterCommand::RandomUuid => {
             println!("{}", random_cluster_id()?);

@@ -1,9 +1,17 @@
 //! `ringlog cluster`: runs and administers a cluster.
 
 mod command;
+mod confirm;
+mod decommission;
+mod layout;
 mod local;
 mod local_files;
 mod local_nodes;
+mod mover;
+mod planner;
+mod rebalance;
+mod status;
+mod throttles;
 
 pub(super) use command::{ClusterArgs, run};
 pub use local_files::LocalOptions;

@@ -9,11 +9,11 @@ use serde_json::json;
 use super::describe::{self, DescribeArgs};
 use super::partitions::{self, Selection};
 use super::reset::{self, ResetArgs};
-use super::text::{Failures, write_json};
 use crate::cli::client_properties::WithProperties;
 use crate::cli::escapes::escape_control;
 use crate::cli::output::Output;
 use crate::cli::session::{self, ServerArgs, Session};
+use crate::cli::text::{Failures, write_json};
 use crate::client::{Admin, ClientRole};
 
 const STATES: [&str; 6] = [

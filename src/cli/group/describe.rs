@@ -8,9 +8,9 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::text::{Failures, or_dash, write_json, write_table};
 use crate::cli::escapes::escape_control;
 use crate::cli::output::Output;
+use crate::cli::text::{Failures, or_dash, write_json, write_table};
 use crate::client::{
     Admin, ConfigTarget, GroupDescription, GroupError, GroupMember, PartitionLag, TopicView,
 };

@@ -4,6 +4,5 @@ mod command;
 mod describe;
 mod partitions;
 mod reset;
-mod text;
 
 pub(super) use command::{GroupArgs, run};

@@ -9,9 +9,9 @@ use clap::{ArgGroup, Args};
 use serde_json::json;
 
 use super::partitions::{self, Selection};
-use super::text::{Failures, or_dash, write_json, write_table};
 use crate::cli::escapes::escape_control;
 use crate::cli::output::Output;
+use crate::cli::text::{Failures, or_dash, write_json, write_table};
 use crate::cli::time_options::PointInTime;
 use crate::client::{Admin, GroupError, GroupOffset, OffsetSpec, PartitionResults};
 use crate::types::{Offset, Timestamp, TopicPartition, parse_duration};

@@ -34,7 +34,9 @@ fn addition(call: &Call, request: &AddRaftVoterRequest) -> Result<QuorumRequest,
             && listener.port != 0
     });
     let listener = listener.ok_or_else(|| {
-        Rejection::invalid(format!("A voter needs a host and port on the listener {name}."))
+        Rejection::invalid(format!(
+            "A voter needs a host and port on the listener {name}."
+        ))
     })?;
     Ok(QuorumRequest::AddVoter {
         node_id,

@@ -42,7 +42,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 .with_topic(name)
                 .with_partition_result(partitions.collect())
         });
-        call.finish(&ElectLeadersResponse::default().with_replica_election_results(topics.collect()))
+        call.finish(
+            &ElectLeadersResponse::default().with_replica_election_results(topics.collect()),
+        )
     }))
 }
 

@@ -28,9 +28,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move {
         let image = call.node.shard.image();
         let Some(requested) = &request.topics else {
-            let topics = image.topics().filter_map(|topic| {
-                ongoing(&image, topic, (0..).take(topic.partitions.len()))
-            });
+            let topics = image
+                .topics()
+                .filter_map(|topic| ongoing(&image, topic, (0..).take(topic.partitions.len())));
             return call.finish(&response.with_topics(topics.collect()));
         };
         let mut indexes: BTreeMap<&str, BTreeSet<PartitionIndex>> = BTreeMap::new();

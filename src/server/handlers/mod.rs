@@ -5,16 +5,11 @@
 //! shards, follows the order of the connection's requests. It returns a future that does the rest
 //! and yields the response.
 
-mod alter_configs;
-mod cluster_access;
-mod elect_leaders;
-mod alter_partition_reassignments;
-mod list_partition_reassignments;
-mod describe_quorum;
-mod unregister_broker;
 mod add_raft_voter;
-mod remove_raft_voter;
+mod alter_configs;
+mod alter_partition_reassignments;
 mod api_versions;
+mod cluster_access;
 mod config_access;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -28,7 +23,9 @@ mod describe_configs;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
+mod describe_quorum;
 mod describe_topic_partitions;
+mod elect_leaders;
 mod fetch;
 mod find_coordinator;
 mod group_access;
@@ -40,14 +37,17 @@ mod leave_group;
 mod list_config_resources;
 mod list_groups;
 mod list_offsets;
+mod list_partition_reassignments;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
+mod remove_raft_voter;
 mod route;
 mod sync_group;
 mod topology;
+mod unregister_broker;
 
 pub(super) use route::handle;

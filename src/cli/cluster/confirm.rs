@@ -1,0 +1,164 @@
+//! Shows a plan and asks whether to carry it out.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::os::fd::AsFd;
+
+use anyhow::{Result, bail};
+use clap::Args;
+use nix::poll::{PollFd, PollFlags, poll};
+
+use super::layout::{Layout, Move, id_list};
+use crate::cli::log_output::LogOutput;
+use crate::cli::output::Output;
+use crate::cli::session::Session;
+use crate::cli::text::{or_dash, write_table};
+use crate::cli::topic_sizes::Sizes;
+use crate::types::NodeId;
+
+/// The moves that a plan lists before a change. A dry run lists all.
+const ROWS_MAX: usize = 40;
+
+/// How often the prompt checks for a signal.
+const PROMPT_POLL_MS: u16 = 100;
+
+#[derive(Args, Clone, Debug)]
+pub(super) struct ConfirmArgs {
+    /// Carry out the plan without asking
+    #[arg(short, long)]
+    yes: bool,
+    /// Only print the plan, with every move
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+}
+
+impl ConfirmArgs {
+    /// Prints the moves, their effect on each broker and the remaining steps. Returns false for a
+    /// dry run, and an error if the user declines.
+    pub(super) fn confirm(&self, session: &Session, plan: &Plan) -> Result<bool> {
+        let mut out = Output::new();
+        plan.write(&mut out, if self.dry_run { usize::MAX } else { ROWS_MAX })?;
+        out.flush()?;
+        if self.dry_run || self.yes {
+            return Ok(self.yes);
+        }
+        let _ = LogOutput.write_all(b"Proceed? [y/N] ");
+        // A blocking read would outlast Ctrl-C, because the signal handler only sets a flag.
+        let stdin = std::io::stdin();
+        loop {
+            if let Some(stopped) = session.signal.stopped("nothing was changed".to_owned()) {
+                return Err(stopped.into());
+            }
+            match poll(
+                &mut [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)],
+                PROMPT_POLL_MS,
+            ) {
+                Ok(0) | Err(nix::errno::Errno::EINTR) => {}
+                _ => break,
+            }
+        }
+        let mut answer = [0; 16];
+        let size = nix::unistd::read(&stdin, &mut answer).unwrap_or(0);
+        match answer[..size].trim_ascii().to_ascii_lowercase().as_slice() {
+            b"y" | b"yes" => Ok(true),
+            _ => bail!("not confirmed, so nothing was changed; answer y or pass --yes"),
+        }
+    }
+}
+
+pub(super) struct Plan<'a> {
+    pub(super) layout: &'a Layout,
+    pub(super) moves: &'a [Move],
+    pub(super) sizes: Sizes,
+    /// What the command will do, in order.
+    pub(super) steps: Vec<String>,
+}
+
+impl Plan<'_> {
+    fn write(&self, out: &mut impl Write, rows_max: usize) -> std::io::Result<()> {
+        if !self.moves.is_empty() {
+            let rows = self.moves.iter().take(rows_max).map(|one| {
+                let size = one.adding().next().map(|_| copy_size(&self.sizes, one));
+                let note = if one.is_running { "in progress" } else { "" };
+                [
+                    one.key.to_string(),
+                    id_list(&one.from),
+                    id_list(&one.to),
+                    or_dash(size.map(size_text)),
+                    note.to_owned(),
+                ]
+            });
+            write_table(out, ["PARTITION", "FROM", "TO", "COPY", ""], rows)?;
+            if self.moves.len() > rows_max {
+                let more = self.moves.len() - rows_max;
+                writeln!(out, "and {more} more; --dry-run lists all")?;
+            }
+            writeln!(out)?;
+            self.write_brokers(out)?;
+            writeln!(out)?;
+        }
+        writeln!(out, "Plan:")?;
+        for (number, step) in (1..).zip(&self.steps) {
+            writeln!(out, "  {number}. {step}")?;
+        }
+        Ok(())
+    }
+
+    fn write_brokers(&self, out: &mut impl Write) -> std::io::Result<()> {
+        // For each broker, before and after: its replicas and its preferred leaders.
+        let brokers = self.layout.brokers.iter();
+        let mut counts: BTreeMap<NodeId, [(usize, usize); 2]> =
+            brokers.map(|it| (it.node_id, Default::default())).collect();
+        let moves: BTreeMap<_, _> = self.moves.iter().map(|one| (&one.key, one)).collect();
+        for key in self.layout.partitions.keys() {
+            let replicas = match moves.get(key) {
+                Some(one) => [one.from.clone(), one.to.clone()],
+                None => [self.layout.target(key), self.layout.target(key)],
+            };
+            for (side, replicas) in replicas.iter().enumerate() {
+                for (position, &id) in replicas.iter().enumerate() {
+                    let (replicas, leaders) = &mut counts.entry(id).or_default()[side];
+                    *replicas += 1;
+                    *leaders += usize::from(position == 0);
+                }
+            }
+        }
+        let rows = counts.into_iter().map(|(id, [before, after])| {
+            [
+                id.to_string(),
+                or_dash(self.layout.broker(id).and_then(|it| it.rack.as_ref())),
+                format!("{} -> {}", before.0, after.0),
+                format!("{} -> {}", before.1, after.1),
+            ]
+        });
+        write_table(
+            out,
+            ["BROKER", "RACK", "REPLICAS", "PREFERRED-LEADERS"],
+            rows,
+        )
+    }
+}
+
+/// Returns the size of a partition's largest current replica, in bytes.
+pub(super) fn partition_size(sizes: &Sizes, one: &Move) -> u64 {
+    let replicas = one.from.iter().filter_map(|&id| sizes.of(&one.key, id));
+    replicas.map(|replica| replica.size).max().unwrap_or(0)
+}
+
+/// Returns the bytes that a move copies.
+pub(super) fn copy_size(sizes: &Sizes, one: &Move) -> u64 {
+    partition_size(sizes, one) * one.adding().count() as u64
+}
+
+pub(super) fn size_text(size: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|(_, shift)| size >> shift > 0) {
+        Some((unit, shift)) => format!("{:.1} {unit}", size as f64 / (1_u64 << shift) as f64),
+        None => format!("{size} B"),
+    }
+}
+
+/// Formats a count with its noun, such as `1 partition` or `2 partitions`.
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,279 @@
+//! `ringlog cluster status`: the quorum, the brokers, and the partitions that need attention.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::layout::{Layout, id_list};
+use crate::cli::client_properties::PropertyArgs;
+use crate::cli::escapes::escape_control;
+use crate::cli::output::Output;
+use crate::cli::session::{self, ServerArgs, Session};
+use crate::cli::text::{or_dash, write_json, write_table};
+use crate::client::{Admin, ClientRole, PartitionView, QuorumMember, QuorumView};
+use crate::types::{NodeId, Offset, Timestamp, TopicPartition};
+
+/// Without a quorum leader, the rest of the status is still printed after this time.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The rows of each list of partitions. JSON has all of them.
+const ROWS_MAX: usize = 20;
+
+#[derive(Args, Clone, Debug)]
+pub(super) struct StatusArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+    /// Print one JSON object, with all affected partitions
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(args: &StatusArgs) -> Result<()> {
+    let properties = args.server.load(&PropertyArgs::default(), &[])?;
+    let is_json = args.json;
+    session::run(&properties, ClientRole::Admin, move |session| async move {
+        let status = Status::read(&session).await?;
+        let mut out = Output::new();
+        match is_json {
+            true => write_json(&mut out, &status.json())?,
+            false => status.write(&mut out)?,
+        }
+        out.flush()?;
+        status.quorum.map(drop).map_err(|error| anyhow!(error))
+    })
+}
+
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    leaders: usize,
+    replicas: usize,
+}
+
+struct Status {
+    cluster_id: Option<String>,
+    layout: Layout,
+    counts: BTreeMap<NodeId, Counts>,
+    quorum: Result<QuorumView, String>,
+    now: Timestamp,
+}
+
+type Listed<'a> = Vec<(&'a TopicPartition, &'a PartitionView)>;
+
+impl Status {
+    async fn read(session: &Session) -> Result<Status> {
+        let admin = Admin::new(&session.client);
+        let layout = Layout::read(&admin).await?;
+        let mut counts: BTreeMap<NodeId, Counts> = BTreeMap::new();
+        for partition in layout.partitions.values() {
+            for &id in &partition.replicas {
+                let counts = counts.entry(id).or_default();
+                counts.replicas += 1;
+                counts.leaders += usize::from(partition.leader == Some(id));
+            }
+        }
+        let quorum = session
+            .reactor
+            .timeout(QUORUM_TIMEOUT, admin.describe_quorum());
+        let quorum = match quorum.await {
+            Some(quorum) => quorum.map_err(|error| error.to_string()),
+            None => Err(
+                "the metadata quorum has no reachable leader; check that a majority of \
+                         its voters is running"
+                    .to_owned(),
+            ),
+        };
+        Ok(Status {
+            cluster_id: session.client.view().cluster_id.clone(),
+            layout,
+            counts,
+            quorum,
+            now: session.reactor.wall_clock(),
+        })
+    }
+
+    fn counts(&self, id: NodeId) -> Counts {
+        self.counts.get(&id).copied().unwrap_or_default()
+    }
+
+    /// As in Kafka, replicas that a reassignment is adding do not count as missing.
+    fn under_replicated(&self) -> Listed<'_> {
+        let partitions = self.layout.partitions.iter();
+        let partitions = partitions.filter(|(key, partition)| {
+            partition.leader.is_some() && partition.isr.len() < self.layout.original(key).len()
+        });
+        partitions.collect()
+    }
+
+    fn offline(&self) -> Listed<'_> {
+        let partitions = self.layout.partitions.iter();
+        partitions.filter(|(_, it)| it.leader.is_none()).collect()
+    }
+
+    fn write(&self, out: &mut impl Write) -> std::io::Result<()> {
+        let cluster_id = escape_control(&or_dash(self.cluster_id.as_ref()));
+        writeln!(out, "Cluster {cluster_id}\n")?;
+        match &self.quorum {
+            Ok(quorum) => self.write_quorum(out, quorum)?,
+            Err(_) => writeln!(out, "Quorum: unavailable")?,
+        }
+        writeln!(out)?;
+        let brokers = self.layout.brokers.iter().map(|broker| {
+            let counts = self.counts(broker.node_id);
+            [
+                broker.node_id.to_string(),
+                broker.address.to_string(),
+                or_dash(broker.rack.as_ref()),
+                if broker.is_fenced { "fenced" } else { "live" }.to_owned(),
+                counts.leaders.to_string(),
+                counts.replicas.to_string(),
+            ]
+        });
+        let titles = ["BROKER", "ADDRESS", "RACK", "STATE", "LEADERS", "REPLICAS"];
+        write_table(out, titles, brokers)?;
+        let (under_replicated, offline) = (self.under_replicated(), self.offline());
+        let reassignments = &self.layout.reassignments;
+        writeln!(
+            out,
+            "\nPartitions: {}, under-replicated: {}, offline: {}, reassigning: {}",
+            self.layout.partitions.len(),
+            under_replicated.len(),
+            offline.len(),
+            reassignments.len(),
+        )?;
+        for (title, listed) in [("OFFLINE", offline), ("UNDER-REPLICATED", under_replicated)] {
+            let rows = listed.iter().map(|(key, it)| {
+                let (replicas, isr) = (id_list(&it.replicas), id_list(&it.isr));
+                [key.to_string(), or_dash(it.leader), replicas, isr]
+            });
+            write_some(out, [title, "LEADER", "REPLICAS", "ISR"], rows)?;
+        }
+        let rows = reassignments.iter().map(|(key, it)| {
+            let (adding, removing) = (id_list(&it.adding), id_list(&it.removing));
+            [key.to_string(), id_list(&it.replicas), adding, removing]
+        });
+        write_some(out, ["REASSIGNING", "REPLICAS", "ADDING", "REMOVING"], rows)
+    }
+
+    fn write_quorum(&self, out: &mut impl Write, quorum: &QuorumView) -> std::io::Result<()> {
+        writeln!(
+            out,
+            "Quorum: leader {}, epoch {}, high watermark {}",
+            quorum.leader_id, quorum.leader_epoch, quorum.high_watermark
+        )?;
+        let voters = quorum.voters.iter().map(|voter| {
+            let is_leader = voter.node_id == quorum.leader_id;
+            (if is_leader { "leader" } else { "follower" }, voter)
+        });
+        let observers = quorum.observers.iter().map(|it| ("observer", it));
+        let rows = voters.chain(observers).map(|(role, member)| {
+            let silence_s = member
+                .last_fetch
+                .map(|at| self.now.saturating_sub(at).max(0) / 1000);
+            [
+                member.node_id.to_string(),
+                role.to_owned(),
+                or_dash(member.address.as_ref()),
+                member.directory_id.to_string(),
+                or_dash(lag(quorum, member)),
+                or_dash(silence_s.map(|seconds| format!("{seconds} s ago"))),
+            ]
+        });
+        let titles = ["NODE", "ROLE", "ADDRESS", "DIRECTORY", "LAG", "LAST-SEEN"];
+        write_table(out, titles, rows)
+    }
+
+    fn json(&self) -> Value {
+        let brokers = self.layout.brokers.iter().map(|broker| {
+            let counts = self.counts(broker.node_id);
+            json!({
+                "node_id": broker.node_id,
+                "address": broker.address.to_string(),
+                "rack": broker.rack,
+                "is_fenced": broker.is_fenced,
+                "leader_count": counts.leaders,
+                "replica_count": counts.replicas,
+            })
+        });
+        let reassignments = self.layout.reassignments.iter().map(|(key, it)| {
+            json!({
+                "topic": &*key.topic,
+                "partition": key.partition,
+                "replicas": it.replicas,
+                "adding": it.adding,
+                "removing": it.removing,
+            })
+        });
+        json!({
+            "cluster_id": self.cluster_id,
+            "quorum": self.quorum.as_ref().ok().map(quorum_json),
+            "brokers": brokers.collect::<Value>(),
+            "partition_count": self.layout.partitions.len(),
+            "under_replicated": partitions_json(self.under_replicated()),
+            "offline": partitions_json(self.offline()),
+            "reassignments": reassignments.collect::<Value>(),
+        })
+    }
+}
+
+/// Returns the number of committed entries that a member lacks.
+fn lag(quorum: &QuorumView, member: &QuorumMember) -> Option<Offset> {
+    Some(
+        quorum
+            .high_watermark
+            .saturating_sub(member.log_end_offset?)
+            .max(0),
+    )
+}
+
+fn write_some(
+    out: &mut impl Write,
+    titles: [&str; 4],
+    rows: impl ExactSizeIterator<Item = [String; 4]>,
+) -> std::io::Result<()> {
+    let count = rows.len();
+    if count > 0 {
+        writeln!(out)?;
+        write_table(out, titles, rows.take(ROWS_MAX))?;
+    }
+    if count > ROWS_MAX {
+        writeln!(out, "and {} more; --json lists all", count - ROWS_MAX)?;
+    }
+    Ok(())
+}
+
+fn quorum_json(quorum: &QuorumView) -> Value {
+    let member = |member: &QuorumMember| {
+        json!({
+            "node_id": member.node_id,
+            "directory_id": member.directory_id.to_string(),
+            "address": member.address.as_ref().map(ToString::to_string),
+            "log_end_offset": member.log_end_offset,
+            "lag": lag(quorum, member),
+            "last_fetch_ms": member.last_fetch,
+        })
+    };
+    json!({
+        "leader_id": quorum.leader_id,
+        "leader_epoch": quorum.leader_epoch,
+        "high_watermark": quorum.high_watermark,
+        "voters": quorum.voters.iter().map(member).collect::<Value>(),
+        "observers": quorum.observers.iter().map(member).collect::<Value>(),
+    })
+}
+
+fn partitions_json(listed: Listed<'_>) -> Value {
+    let partitions = listed.into_iter().map(|(key, partition)| {
+        json!({
+            "topic": &*key.topic,
+            "partition": key.partition,
+            "leader": partition.leader,
+            "replicas": partition.replicas,
+            "isr": partition.isr,
+        })
+    });
+    partitions.collect()
+}
