@@ -101,6 +101,9 @@ metrics! {
         CleanerReadBytes, "cleaner_read_bytes", Bytes, "Bytes read by the log cleaner.";
         CleanerWrittenBytes, "cleaner_written_bytes", Bytes, "Bytes written by the log cleaner.";
         CleanerRemovedRecords, "cleaner_removed_records", Count, "Records removed by compaction.";
+        ReplicatedBytes, "replicated_bytes", Bytes, "Batch bytes copied from leaders.";
+        IsrShrinks, "isr_shrinks", Count, "Changes that removed replicas from an ISR led here.";
+        IsrExpansions, "isr_expansions", Count, "Changes that added replicas to an ISR led here.";
     }
 }
 

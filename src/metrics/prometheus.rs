@@ -275,6 +275,12 @@ impl Text {
                 self.histogram(&STAGE_TIME, &labels, histogram);
             }
         }
+        for ((api_key, stage), histogram) in &all.extra_stages {
+            if let Some(name) = (broker.api_name)(*api_key) {
+                let labels = [("api", name), ("stage", stage.name())];
+                self.histogram(&STAGE_TIME, &labels, histogram);
+            }
+        }
         self.head(&REQUEST_ERRORS, "counter");
         let errors_name = full_name(&REQUEST_ERRORS, true);
         for (name, api) in named() {

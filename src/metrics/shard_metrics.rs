@@ -12,7 +12,7 @@ use crate::types::ErrorCode;
 use super::histogram::ShardHistogram;
 use super::names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge};
 use super::snapshot::{ApiSnapshot, HistogramSnapshot, Snapshot};
-use super::stage::Stage;
+use super::stage::{ExtraStage, Stage};
 
 const COUNTERS: usize = Counter::ALL.len();
 const EXTRA_COUNTERS: usize = ExtraCounter::ALL.len();
@@ -36,6 +36,8 @@ struct Inner {
     extra_gauges: [Cell<i64>; EXTRA_GAUGES],
     distributions: [Slot; DISTRIBUTIONS],
     apis: [RefCell<Option<Box<Api>>>; APIS],
+    /// By API key and stage.
+    extra_stages: RefCell<BTreeMap<(i16, ExtraStage), ShardHistogram>>,
 }
 
 /// A histogram that is made when it is first used.
@@ -70,6 +72,7 @@ impl ShardMetrics {
             extra_gauges: array::from_fn(|_| Cell::new(0)),
             distributions: array::from_fn(|_| RefCell::new(None)),
             apis: array::from_fn(|_| RefCell::new(None)),
+            extra_stages: RefCell::default(),
         }))
     }
 
@@ -117,6 +120,14 @@ impl ShardMetrics {
         });
     }
 
+    pub(super) fn record_extra_stage(&self, api_key: i16, stage: ExtraStage, time: Duration) {
+        let mut stages = self.0.extra_stages.borrow_mut();
+        let histogram = stages.entry((api_key, stage));
+        histogram
+            .or_insert_with(ShardHistogram::new)
+            .record(nanoseconds(time));
+    }
+
     /// A whole request took this long.
     pub fn record_request(&self, api_key: i16, time: Duration) {
         self.with_api(api_key, |api| record(&api.request_time, nanoseconds(time)));
@@ -146,6 +157,7 @@ impl ShardMetrics {
         let gauges = Gauge::ALL.iter().zip(&inner.gauges);
         let extra_gauges = ExtraGauge::ALL.iter().zip(&inner.extra_gauges);
         let apis = (0i16..).zip(&inner.apis);
+        let extra_stages = inner.extra_stages.borrow();
         Snapshot {
             counters: counters
                 .map(|(&counter, cell)| (counter, cell.get()))
@@ -158,6 +170,10 @@ impl ShardMetrics {
                 .map(|(&gauge, cell)| (gauge, cell.get()))
                 .collect(),
             distributions: used(Distribution::ALL, &inner.distributions),
+            extra_stages: extra_stages
+                .iter()
+                .map(|(&key, histogram)| (key, histogram.snapshot()))
+                .collect(),
             apis: apis
                 .filter_map(|(api_key, api)| Some((api_key, api.borrow().as_ref()?.snapshot())))
                 .collect(),

@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 
 use super::histogram::{Summary, empty};
 use super::names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge};
-use super::stage::Stage;
+use super::stage::{ExtraStage, Stage};
 
 /// The metrics of a shard, or the sum over several, at one moment.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -17,6 +17,7 @@ pub struct Snapshot {
     pub(super) gauges: BTreeMap<Gauge, i64>,
     pub(super) extra_gauges: BTreeMap<ExtraGauge, i64>,
     pub(super) distributions: BTreeMap<Distribution, HistogramSnapshot>,
+    pub(super) extra_stages: BTreeMap<(i16, ExtraStage), HistogramSnapshot>,
     /// By API key; only those that were used.
     pub apis: BTreeMap<i16, ApiSnapshot>,
 }
@@ -150,6 +151,11 @@ impl Snapshot {
         self.apis.get(&api_key)?.stages.get(&stage)
     }
 
+    /// As [`Snapshot::stage`], for an [`ExtraStage`].
+    pub fn extra_stage(&self, api_key: i16, stage: ExtraStage) -> Option<&HistogramSnapshot> {
+        self.extra_stages.get(&(api_key, stage))
+    }
+
     /// All shards together.
     pub fn sum_of(shards: &[Snapshot]) -> Snapshot {
         let mut sum = Snapshot::default();
@@ -174,6 +180,7 @@ impl Snapshot {
             *self.extra_gauges.entry(gauge).or_default() += value;
         }
         merge_all(&mut self.distributions, &other.distributions);
+        merge_all(&mut self.extra_stages, &other.extra_stages);
         for (&api_key, api) in &other.apis {
             let sum = self.apis.entry(api_key).or_default();
             for (&code, count) in &api.errors {
@@ -206,6 +213,7 @@ impl Snapshot {
             gauges: self.gauges.clone(),
             extra_gauges: self.extra_gauges.clone(),
             distributions: histograms_since(&self.distributions, &earlier.distributions),
+            extra_stages: histograms_since(&self.extra_stages, &earlier.extra_stages),
             apis: self.apis.iter().map(api).collect(),
         }
     }

@@ -10,16 +10,16 @@ use crate::types::Monotonic;
 use super::shard_metrics::ShardMetrics;
 
 macro_rules! stages {
-    ($($variant:ident, $name:literal, $doc:literal;)*) => {
-        /// A part of a request's time.
+    ($(#[$meta:meta])* $kind:ident { $($variant:ident, $name:literal, $doc:literal;)* }) => {
+        $(#[$meta])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-        pub enum Stage {
+        pub enum $kind {
             $(#[doc = $doc] $variant,)*
         }
 
-        impl Stage {
+        impl $kind {
             /// In the order of the path.
-            pub const ALL: &[Stage] = &[$(Stage::$variant,)*];
+            pub const ALL: &[$kind] = &[$($kind::$variant,)*];
 
             /// As in histograms, pages and reports.
             pub fn name(self) -> &'static str {
@@ -31,35 +31,48 @@ macro_rules! stages {
                 [$($doc,)*][self as usize]
             }
         }
+
+        impl fmt::Display for $kind {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                write!(f, "{}", self.name())
+            }
+        }
     };
 }
 
 stages! {
-    ReadFrame, "read_frame", "Reading the request frame, from its first byte to its last.";
-    Admit, "admit", "Waiting for memory to decode the request.";
-    Decode, "decode", "Checking field lengths and decoding the request.";
-    Validate, "validate",
-        "Produce: authorizing, validating batches and grouping them by owner shard.";
-    Session, "session",
-        "Fetch: resolving the session's partitions and grouping them by owner shard.";
-    Enqueue, "enqueue", "Waiting for the owner shard to start on the request.";
-    Append, "append",
-        "Produce: checking the sequence, assigning offsets and copying to the write buffer.";
-    Write, "write", "Produce: waiting for the batch to be written.";
-    Flush, "flush", "Produce: waiting for the batch to be flushed.";
-    WaitHighWatermark, "wait_high_watermark",
-        "Produce: waiting for the high watermark to pass the batch.";
-    ReadMemory, "read_memory", "Fetch: finding and slicing batches in the tail cache.";
-    ReadDisk, "read_disk", "Fetch: reading batches from disk.";
-    WaitRecords, "wait_records", "Fetch: waiting for the minimum bytes or the maximum wait time.";
-    Handle, "handle", "Other APIs: handling the request.";
-    ReplyQueue, "reply_queue", "Waiting for earlier responses on the same connection.";
-    Send, "send", "Encoding the response and writing it to the socket.";
+    /// A part of a request's time.
+    Stage {
+        ReadFrame, "read_frame", "Reading the request frame, from its first byte to its last.";
+        Admit, "admit", "Waiting for memory to decode the request.";
+        Decode, "decode", "Checking field lengths and decoding the request.";
+        Validate, "validate",
+            "Produce: authorizing, validating batches and grouping them by owner shard.";
+        Session, "session",
+            "Fetch: resolving the session's partitions and grouping them by owner shard.";
+        Enqueue, "enqueue", "Waiting for the owner shard to start on the request.";
+        Append, "append",
+            "Produce: checking the sequence, assigning offsets and copying to the write buffer.";
+        Write, "write", "Produce: waiting for the batch to be written.";
+        Flush, "flush", "Produce: waiting for the batch to be flushed.";
+        WaitHighWatermark, "wait_high_watermark",
+            "Produce: waiting for the high watermark to pass the batch.";
+        ReadMemory, "read_memory", "Fetch: finding and slicing batches in the tail cache.";
+        ReadDisk, "read_disk", "Fetch: reading batches from disk.";
+        WaitRecords, "wait_records",
+            "Fetch: waiting for the minimum bytes or the maximum wait time.";
+        Handle, "handle", "Other APIs: handling the request.";
+        ReplyQueue, "reply_queue", "Waiting for earlier responses on the same connection.";
+        Send, "send", "Encoding the response and writing it to the socket.";
+    }
 }
 
-impl fmt::Display for Stage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.name())
+stages! {
+    /// More stages. New ones go here, because [`Stage`] is exhaustive and cannot grow.
+    #[non_exhaustive]
+    ExtraStage {
+        Replicate, "replicate",
+            "Produce with acks=all: waiting for the followers after the leader's own flush.";
     }
 }
 
@@ -87,6 +100,12 @@ impl StageClock {
     /// The stage has ended: records the time since the last one did.
     pub fn lap(&mut self, metrics: &ShardMetrics, stage: Stage, now: Monotonic) {
         metrics.record_stage(self.api_key, stage, now.since(self.last));
+        self.last = now;
+    }
+
+    /// As [`StageClock::lap`], for an [`ExtraStage`].
+    pub(crate) fn lap_extra(&mut self, metrics: &ShardMetrics, stage: ExtraStage, now: Monotonic) {
+        metrics.record_extra_stage(self.api_key, stage, now.since(self.last));
         self.last = now;
     }
 

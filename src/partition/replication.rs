@@ -91,6 +91,10 @@ impl Leader {
         self.isr.followers()
     }
 
+    pub(crate) fn isr_count(&self) -> usize {
+        self.isr.count()
+    }
+
     pub(crate) fn is_under_min_isr(&self) -> bool {
         self.isr.count() < self.isr.required(self.policy.min_insync_replicas)
     }

@@ -14,7 +14,6 @@ use super::authorization::Session;
 use super::connection_memory::RequestCharge;
 use super::handlers;
 use super::node::Node;
-use crate::metadata::Endpoint;
 use crate::metrics::{Stage, StageClock};
 use crate::protocol::{
     Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
@@ -127,12 +126,6 @@ impl Call {
         }
         let permit = self.node.memory_to_decode(&self.header).try_acquire(size);
         permit.map(|permit| self.charge.add(permit)).is_some()
-    }
-
-    /// Where this client reaches the broker: the advertised address of the listener that it came
-    /// by, if it has one.
-    pub(super) fn endpoint(&self) -> Option<&Endpoint> {
-        self.node.endpoints[self.session.listener].as_ref()
     }
 
     /// A stage of this request has ended.

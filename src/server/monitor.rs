@@ -87,9 +87,11 @@ impl Monitor {
         match request.path.as_str() {
             "/metrics" => {
                 let groups = self.shard.scrape_groups().await;
+                let replication = self.shard.scrape_replication().await;
+                let replication = replication.map(|it| it.text()).unwrap_or_default();
                 Response::ok(
                     CONTENT_TYPE,
-                    self.metrics(&shards, &log_dirs) + &groups.text(),
+                    self.metrics(&shards, &log_dirs) + &replication + &groups.text(),
                 )
             }
             _ => Response::ok("application/json", self.status(&shards, &log_dirs)),

@@ -9,7 +9,6 @@ use super::request_memory::{RequestMemory, RequestPermit};
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
 use crate::io::{Reactor, Semaphore};
-use crate::metadata::Endpoint;
 use crate::metrics::Counter;
 use crate::shard::Shard;
 
@@ -19,8 +18,6 @@ pub(super) struct Node {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) shard: Shard,
     pub(super) cluster_id: Arc<str>,
-    /// What clients are told, for each listener; `None` for one that is not advertised.
-    pub(super) endpoints: Arc<[Option<Endpoint>]>,
     /// Bytes of requests that may be read and not yet answered.
     pub(super) request_memory: RequestMemory,
     /// Bytes that it may take to decode and answer requests, beyond their size.

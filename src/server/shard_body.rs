@@ -298,7 +298,6 @@ fn serve_connections(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard, start:
         config: Arc::clone(&plan.config),
         shard: shard.clone(),
         cluster_id: start.cluster_id,
-        endpoints: start.endpoints,
         request_memory: request_memory(&plan.config, reactor.shard_count()),
         decoded_memory: RequestMemory::new(plan.config.shard_request_memory_bytes, 0),
         follower_memory: shard.is_cluster().then(FollowerMemory::default),

@@ -41,6 +41,7 @@ mod cluster;
 mod cluster_admin;
 mod cluster_commands;
 mod cluster_format;
+mod cluster_metrics;
 mod compaction;
 mod config_changes;
 mod config_commands;

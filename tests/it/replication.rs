@@ -207,7 +207,9 @@ fn a_replaced_disk_is_filled_again_and_its_node_votes_again() {
     wait_for_copy(&cluster, 1, &topic, &["a"]);
     wait_for("a change of voters", || {
         let text = "voters of the metadata quorum are now [1, 2, 3]";
-        (cluster.log(2) + &cluster.log(3)).contains(text).then_some(())
+        (cluster.log(2) + &cluster.log(3))
+            .contains(text)
+            .then_some(())
     });
     cluster.kill(2);
     cluster.produce(&topic, 0, &batch(&["b"]));

@@ -35,6 +35,7 @@ use std::time::Duration;
 
 use futures_lite::future;
 
+use super::topology::LeaderHints;
 use crate::fetch_session::{FetchContext, PartitionAnswer};
 use crate::io::Permit;
 use crate::log::COLD_READ_SIZE;
@@ -499,7 +500,7 @@ fn name_leaders(call: &Call, parts: &mut FetchResponseParts) {
     if call.header.api_version < CURRENT_LEADER_VERSION_MIN {
         return;
     }
-    let mut is_named = false;
+    let mut hints = LeaderHints::default();
     for topic in &mut parts.topics {
         let (topic_id, partitions) = (topic.topic_id, &mut topic.partitions);
         for partition in partitions {
@@ -511,21 +512,21 @@ fn name_leaders(call: &Call, parts: &mut FetchResponseParts) {
                 topic_id,
                 partition: data.partition_index,
             };
-            if is_moved && let Some((leader, epoch)) = call.node.shard.leader_of(key) {
+            if is_moved && let Some((leader, epoch)) = hints.leader_of(call, key) {
                 data.current_leader = LeaderIdAndEpoch::default()
-                    .with_leader_id(leader.into())
+                    .with_leader_id(leader)
                     .with_leader_epoch(epoch);
-                is_named |= leader == call.node.config.node_id;
             }
         }
     }
-    if is_named && let Some(endpoint) = call.endpoint() {
-        let endpoint = NodeEndpoint::default()
-            .with_node_id(call.node.config.node_id.into())
-            .with_host(StrBytes::from_string(endpoint.host.to_string()))
-            .with_port(i32::from(endpoint.port));
-        parts.node_endpoints.push(endpoint);
-    }
+    let endpoints = hints.endpoints(call).into_iter().map(|broker| {
+        NodeEndpoint::default()
+            .with_node_id(broker.id)
+            .with_host(broker.host)
+            .with_port(broker.port)
+            .with_rack(broker.rack)
+    });
+    parts.node_endpoints = endpoints.collect();
 }
 
 fn partition_data(

@@ -76,7 +76,10 @@ async fn delete_metadata_log(disk: &Disk, path: &Path) -> std::io::Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
-    for entry in entries.iter().filter(|it| !it.is_dir && it.name != QUORUM_FILE) {
+    for entry in entries
+        .iter()
+        .filter(|it| !it.is_dir && it.name != QUORUM_FILE)
+    {
         disk.remove_file(&path.join(&entry.name)).await?;
     }
     Ok(())

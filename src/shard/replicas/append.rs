@@ -65,6 +65,14 @@ pub(in crate::shard) trait Completion {
     /// A batch has been written.
     fn written(&self, _core: &Core) {}
 
+    /// Returns whether it measures the wait for followers, and so needs [`Completion::flushed`].
+    fn waits_for_followers(&self) -> bool {
+        false
+    }
+
+    /// A batch is flushed on the leader, or written if its topic is kill-safe.
+    fn flushed(&self, _core: &Core) {}
+
     /// The batch appended with `slot` is acknowledged or has failed.
     fn complete(&self, core: &Core, slot: usize, outcome: ProduceOutcome);
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::append::{Append, Completion, Origin};
 use super::replica::{ProduceOutcome, Replica};
-use crate::metrics::{Distribution, Stage, StageClock};
+use crate::metrics::{Distribution, ExtraStage, Stage, StageClock};
 use crate::partition::{Acks, Event};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{ProduceItem, Reply, Request};
@@ -29,16 +29,24 @@ struct ProduceCall {
     to: RefCell<Option<ReplyTo>>,
     unanswered: Cell<usize>,
     unwritten: Cell<usize>,
+    unflushed: Cell<usize>,
+    /// It has acks=all, in a cluster.
+    waits_for_followers: bool,
+    /// The `flush` stage has ended, and only the followers are missing.
+    is_replicating: Cell<bool>,
     outcomes: RefCell<Vec<Option<ProduceOutcome>>>,
     clock: Cell<StageClock>,
 }
 
 impl ProduceCall {
-    fn new(to: ReplyTo, count: usize, clock: StageClock) -> ProduceCall {
+    fn new(to: ReplyTo, count: usize, clock: StageClock, waits_for_followers: bool) -> ProduceCall {
         ProduceCall {
             to: RefCell::new(Some(to)),
             unanswered: Cell::new(count),
             unwritten: Cell::new(0),
+            unflushed: Cell::new(0),
+            waits_for_followers,
+            is_replicating: Cell::new(false),
             outcomes: RefCell::new(vec![None; count]),
             clock: Cell::new(clock),
         }
@@ -54,12 +62,25 @@ impl ProduceCall {
 impl Completion for ProduceCall {
     fn appended(&self) {
         self.unwritten.set(self.unwritten.get() + 1);
+        self.unflushed.set(self.unflushed.get() + 1);
     }
 
     fn written(&self, core: &Core) {
         self.unwritten.set(self.unwritten.get() - 1);
         if self.unwritten.get() == 0 && self.unanswered.get() > 0 {
             self.lap(core, Stage::Write);
+        }
+    }
+
+    fn waits_for_followers(&self) -> bool {
+        self.waits_for_followers
+    }
+
+    fn flushed(&self, core: &Core) {
+        self.unflushed.set(self.unflushed.get() - 1);
+        if self.unflushed.get() == 0 && self.unanswered.get() > 0 {
+            self.lap(core, Stage::Flush);
+            self.is_replicating.set(true);
         }
     }
 
@@ -70,8 +91,13 @@ impl Completion for ProduceCall {
         if self.unanswered.get() > 0 {
             return;
         }
-        // With one replica the flush is all that the high watermark waits for.
-        self.lap(core, Stage::Flush);
+        if self.is_replicating.get() {
+            let mut clock = self.clock.get();
+            clock.lap_extra(&core.metrics, ExtraStage::Replicate, core.reactor.now());
+            self.clock.set(clock);
+        } else {
+            self.lap(core, Stage::Flush);
+        }
         let outcomes = std::mem::take(&mut *self.outcomes.borrow_mut());
         let outcomes = outcomes
             .into_iter()
@@ -158,7 +184,13 @@ pub(in crate::shard) fn start(
     clock: StageClock,
 ) {
     assert!(!items.is_empty(), "an owner is asked only for what it owns");
-    let call = Rc::new(ProduceCall::new(to, items.len(), clock));
+    let waits_for_followers = core.is_cluster() && Acks::from_wire(acks) == Ok(Acks::All);
+    let call = Rc::new(ProduceCall::new(
+        to,
+        items.len(),
+        clock,
+        waits_for_followers,
+    ));
     call.lap(core, Stage::Enqueue);
     let deadline = core.reactor.now() + timeout.max(OWN_DISK_TIME_MIN);
     for (slot, item) in items.into_iter().enumerate() {

@@ -8,7 +8,7 @@ use super::append::{Append, Completion, Origin};
 use super::refused_producers::RefusedProducers;
 use super::role::Role;
 use crate::batch::{Producer, TimestampType, ValidatedBatch};
-use crate::config::TopicConfig;
+use crate::config::{AckClass, TopicConfig};
 use crate::io::Notify;
 use crate::log::{AppendPlan, BatchToAppend, Log, LogError, LogProgress};
 use crate::log_state::{LogState, ProducerBatch};
@@ -42,7 +42,9 @@ pub(in crate::shard) struct Replica {
     /// Who is told of which ticket's outcome.
     waiting: RefCell<BTreeMap<Ticket, Waiter>>,
     /// Appended and not yet written: where the batch ends, and whose it is.
-    pub(super) unwritten: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
+    unwritten: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
+    /// Only in a cluster: the same for batches that are written and not yet flushed.
+    unflushed: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
     pub(in crate::shard) refused_producers: RefusedProducers,
     /// When the machine wants [`Event::Timer`].
     timer: Cell<Option<Monotonic>>,
@@ -72,6 +74,7 @@ impl Replica {
             changed: Notify::new(),
             waiting: RefCell::new(BTreeMap::new()),
             unwritten: RefCell::new(VecDeque::new()),
+            unflushed: RefCell::new(VecDeque::new()),
             refused_producers: RefusedProducers::default(),
             timer: Cell::new(None),
             is_noted: Cell::new(false),
@@ -180,6 +183,7 @@ impl Replica {
             None => {
                 let written_before = self.leader().read_bound(Isolation::LogEnd);
                 self.tell_written(core, progress.written_end);
+                self.tell_flushed(core, &progress);
                 self.step(core, Event::Progress(ends(&progress)));
                 if progress.written_end > written_before {
                     // Followers copy the records while the leader flushes them.
@@ -190,8 +194,24 @@ impl Replica {
             Some(LogError::Full { .. }) => Event::LogFull,
             Some(_) => Event::LogFailed,
         };
-        self.unwritten.borrow_mut().clear();
+        self.forget_pending_writes();
         self.step(core, event);
+    }
+
+    pub(super) fn forget_pending_writes(&self) {
+        self.unwritten.borrow_mut().clear();
+        self.unflushed.borrow_mut().clear();
+    }
+
+    fn tell_flushed(&self, core: &Core, progress: &LogProgress) {
+        let flushed_end = match self.role.policy.get().ack_class {
+            AckClass::PowerSafe => progress.durable_end,
+            AckClass::KillSafe => progress.written_end,
+        };
+        let mut unflushed = self.unflushed.borrow_mut();
+        while let Some((_, call)) = unflushed.pop_front_if(|(end, _)| *end <= flushed_end) {
+            call.flushed(core);
+        }
     }
 
     fn tell_written(&self, core: &Core, written_end: Offset) {
@@ -200,8 +220,11 @@ impl Replica {
             .front()
             .is_some_and(|(end, _)| *end <= written_end)
         {
-            let (_, call) = unwritten.pop_front().expect("there is a front");
+            let (end, call) = unwritten.pop_front().expect("there is a front");
             call.written(core);
+            if call.waits_for_followers() {
+                self.unflushed.borrow_mut().push_back((end, call));
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use super::replica::{Replica, ends};
 use crate::config::{AckClass, Throttled, TopicConfig};
 use crate::log::Log;
 use crate::metadata::{MetadataImage, PartitionImage};
+use crate::metrics::ExtraCounter;
 use crate::partition::{Assignment, Event, Follower, FollowerFetch, Leader, LeaderPolicy};
 use crate::shard::core::Core;
 use crate::shard::replication::BrokenReplication;
@@ -179,6 +180,13 @@ impl Replica {
             replication_factor: state.replicas.len() - extra.adding.len(),
             has_eligible_leaders: !extra.elr.is_empty(),
         };
+        if follower.is_none() {
+            let (before, after) = (self.leader().isr_count(), state.isr.len());
+            core.metrics
+                .add_extra(ExtraCounter::IsrShrinks, (after < before).into());
+            core.metrics
+                .add_extra(ExtraCounter::IsrExpansions, (after > before).into());
+        }
         let is_new_epoch = state.leader_epoch != self.leader().leader_epoch();
         self.with_leader(core, |leader, now, log, effects| {
             leader.assign(now, state.leader_epoch, assignment, log, effects);
@@ -196,7 +204,7 @@ impl Replica {
         if self.is_leader() {
             core.unload_coordinator(&self.partition());
             self.step(core, Event::Resign);
-            self.unwritten.borrow_mut().clear();
+            self.forget_pending_writes();
             let follower = Follower::new(self.high_watermark());
             self.role.follower.set(Some(follower));
             self.role.led_since.set(None);

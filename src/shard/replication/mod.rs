@@ -4,6 +4,7 @@
 //! partitions. The leader serves it as it serves consumers, through the mesh.
 
 mod fetcher;
+mod gauges;
 mod isr_changes;
 pub(super) mod placement;
 mod repair;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::fetcher::Followed;
 use super::session::Position;
+use crate::metrics::ExtraCounter;
 use crate::partition::truncation_point;
 use crate::protocol::messages::fetch_response::PartitionData;
 use crate::shard::core::Core;
@@ -106,7 +107,11 @@ async fn append(
     let appended = log.append_replicated(records, core.reactor.wall_clock(), is_wanted);
     match appended.await.map_err(|error| error.to_string())? {
         0 if is_wanted() => Err("the leader's response has no new batch".to_owned()),
-        _ => Ok(()),
+        size => {
+            core.metrics
+                .add_extra(ExtraCounter::ReplicatedBytes, size as u64);
+            Ok(())
+        }
     }
 }
 

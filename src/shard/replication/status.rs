@@ -11,7 +11,6 @@ use crate::types::{NodeId, Offset, TopicIdPartition};
 pub(crate) struct ReplicaStatus {
     pub(crate) partition: TopicIdPartition,
     pub(crate) is_leader: bool,
-    pub(crate) high_watermark: Offset,
     pub(crate) log_end_offset: Offset,
     pub(crate) is_under_min_isr: bool,
     /// On a leader: each follower and its log end offset, if it has fetched.
@@ -41,7 +40,6 @@ impl Core {
             ReplicaStatus {
                 partition: replica.partition(),
                 is_leader,
-                high_watermark: replica.high_watermark(),
                 log_end_offset: replica.log().state().log_end_offset,
                 is_under_min_isr: is_leader && leader.is_under_min_isr(),
                 followers: followers.map(|it| (it.node_id, it.end)).collect(),

@@ -1,0 +1,67 @@
+//! The gauges of replication and of the cluster. A single node does not export them.
+
+use std::collections::BTreeMap;
+
+use super::names::{Metric, Unit};
+use super::prometheus::{Text, full_name};
+use crate::types::NodeId;
+
+macro_rules! gauges {
+    ($($field:ident, $doc:literal;)*) => {
+        /// The values of one scrape. Each field has the name of its metric.
+        #[derive(Default, Debug)]
+        pub(crate) struct ReplicationScrape {
+            $(#[doc = $doc] pub(crate) $field: i64,)*
+            /// The offsets that each follower lacks of the partitions that this broker leads.
+            pub(crate) follower_lags: BTreeMap<NodeId, i64>,
+        }
+
+        impl ReplicationScrape {
+            fn gauges(&self) -> impl Iterator<Item = (Metric, i64)> {
+                [$((gauge(stringify!($field), $doc), self.$field),)*].into_iter()
+            }
+        }
+    };
+}
+
+gauges! {
+    leader_partitions, "Partitions that this broker leads.";
+    under_replicated_partitions, "Partitions led here that have replicas outside the ISR.";
+    under_min_isr_partitions, "Partitions led here whose ISR is smaller than min.insync.replicas.";
+    reassigning_partitions, "Partitions led here that are being reassigned.";
+    replica_lag_max, "The most offsets that one replica on this broker is behind its leader.";
+    active_controller, "1 on the node that is the active controller, otherwise 0.";
+    cluster_offline_partitions, "Partitions of the whole cluster that have no leader.";
+    cluster_active_brokers, "Registered brokers that are not fenced.";
+    cluster_fenced_brokers, "Registered brokers that are fenced.";
+}
+
+const FOLLOWER_LAG: Metric = gauge(
+    "follower_lag",
+    "Offsets that a follower lacks, summed over the partitions that this broker leads.",
+);
+
+const fn gauge(name: &'static str, doc: &'static str) -> Metric {
+    Metric {
+        name,
+        unit: Unit::Count,
+        doc,
+    }
+}
+
+impl ReplicationScrape {
+    /// Returns the text to append to [`prometheus_text`](super::prometheus_text).
+    pub(crate) fn text(&self) -> String {
+        let mut text = Text::default();
+        for (metric, value) in self.gauges() {
+            text.head(&metric, "gauge");
+            text.sample(&full_name(&metric, false), &[], value);
+        }
+        text.head(&FOLLOWER_LAG, "gauge");
+        let name = full_name(&FOLLOWER_LAG, false);
+        for (follower, lag) in &self.follower_lags {
+            text.sample(&name, &[("follower", &follower.to_string())], lag);
+        }
+        text.out
+    }
+}
