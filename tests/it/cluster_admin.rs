@@ -158,7 +158,8 @@ fn every_broker_describes_the_cluster_and_omits_a_fenced_broker() {
     let mut cluster = TestCluster::new(&[1, 2, 3].map(|id| (id, Roles::Combined)), &[]);
     cluster.configure(2, "broker.rack=east");
     cluster.format_and_start(&[1, 2, 3]);
-    let topic = cluster.create_topic("t", &[&[2, 1, 3], &[3]], &[]);
+    let topic = cluster.create_topic("t", &[&[2, 1, 3]], &[]);
+    cluster.create_topic("u", &[&[3]], &[]);
     for id in 1..=3 {
         cluster.wait_for_brokers(id, &[1, 2, 3]);
         let metadata = cluster.metadata(id);
@@ -193,36 +194,26 @@ fn every_broker_describes_the_cluster_and_omits_a_fenced_broker() {
     cluster.wait_for_brokers(1, &[1, 2]);
     assert_eq!(brokers(wire, false), [(1, false), (2, false)]);
     assert_eq!(brokers(wire, true), [(1, false), (2, false), (3, true)]);
-    let topics = cluster.metadata(1).topics;
-    let partitions = &topics
-        .iter()
-        .find(|it| it.topic_id == topic.id)
-        .unwrap()
-        .partitions;
-    assert_eq!(
-        (
-            partitions[0].error_code,
-            ids(&partitions[0].offline_replicas)
-        ),
-        (0, vec![3])
-    );
+    let partition = |version, name| {
+        let wanted =
+            metadata_request::MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+        let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
+        let mut topics = cluster.connect(1).call(version, &request).topics;
+        topics.remove(0).partitions.remove(0)
+    };
+    let (led, leaderless, old) = (partition(12, "t"), partition(12, "u"), partition(0, "t"));
+    assert_eq!((led.error_code, ids(&led.offline_replicas)), (0, vec![3]));
     let unavailable = ResponseError::LeaderNotAvailable.code();
     assert_eq!(
-        (partitions[1].error_code, partitions[1].leader_id.0),
+        (leaderless.error_code, leaderless.leader_id.0),
         (unavailable, -1)
     );
-    let topics = wire.call(0, &MetadataRequest::default()).topics;
-    let old = &topics
-        .iter()
-        .find(|it| it.name == Some(topic_name("t")))
-        .unwrap()
-        .partitions[0];
     let expected = (ResponseError::ReplicaNotAvailable.code(), vec![2, 1]);
     assert_eq!((old.error_code, ids(&old.replica_nodes)), expected);
     let wanted = describe_topic_partitions_request::TopicRequest::default();
     let request = DescribeTopicPartitionsRequest::default()
-        .with_topics(vec![wanted.with_name(topic_name("t"))]);
-    let offline = &wire.call(0, &request).topics[0].partitions[1];
+        .with_topics(vec![wanted.with_name(topic_name("u"))]);
+    let offline = &wire.call(0, &request).topics[0].partitions[0];
     assert_eq!(offline.eligible_leader_replicas, Some(vec![BrokerId(3)]));
     assert_eq!(
         (offline.leader_id.0, ids(&offline.offline_replicas)),

@@ -158,7 +158,12 @@ fn rebalance_grows_topics_only_after_confirmation_and_status_shows_failures() {
         "broker 3 has replicas but is fenced",
     );
     cluster.kill(2);
-    expect(address, "status", 1, "Quorum: unavailable");
+    let output = wait_for("the quorum to lose its leader", || {
+        let output = spawn(address, "status", "").wait_with_output().unwrap();
+        (output.status.code() == Some(1)).then_some(output.stdout)
+    });
+    let output = String::from_utf8(output).unwrap();
+    assert!(output.contains("Quorum: unavailable") && output.contains("UNDER-REPLICATED"));
 }
 
 #[test]

@@ -56,6 +56,13 @@ pub(in crate::cli::cluster) fn plan(
             leaders::balance(&mut planner.replicas, &topics, planner.nodes.len());
         }
         Goal::Drain(id) => {
+            // An early choice may have taken the only good broker of a later partition.
+            planner.sweep(Sweep {
+                source_above: 0,
+                destination_below: usize::MAX,
+                is_for_new: true,
+                is_for_topic: false,
+            });
             let led = |index: usize| partitions[index].replicas.first() == Some(&id);
             let can_lead: Vec<bool> = planner.nodes.iter().map(|it| it.is_destination).collect();
             leaders::replace(&mut planner.replicas, led, &can_lead);
@@ -222,18 +229,22 @@ impl Planner {
         let bounds = [(high, low), (high, high), (low, low), (0, usize::MAX)];
         for (source_above, destination_below) in bounds {
             for (is_for_new, is_for_topic) in [(true, false), (false, true), (false, false)] {
-                let sweep = Sweep {
+                self.sweep(Sweep {
                     source_above,
                     destination_below,
                     is_for_new,
                     is_for_topic,
-                };
-                // Every move lowers the sum of the squared counts, so this ends.
-                let mut has_moved = true;
-                while std::mem::take(&mut has_moved) {
-                    self.visit(|planner, partition| has_moved |= planner.shift(partition, sweep));
-                }
+                });
             }
+        }
+    }
+
+    /// Repeats a sweep until it moves nothing. Every move lowers the sum of the squared counts, so
+    /// this ends.
+    fn sweep(&mut self, sweep: Sweep) {
+        let mut has_moved = true;
+        while std::mem::take(&mut has_moved) {
+            self.visit(|planner, partition| has_moved |= planner.shift(partition, sweep));
         }
     }
 

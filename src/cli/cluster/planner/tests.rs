@@ -172,3 +172,10 @@ fn replicas_leave_unregistered_brokers_and_avoid_fenced_ones() {
     let expected = "t0-0 needs 3 brokers for its replicas, but only 2 can take them";
     assert_eq!(error.to_string(), expected);
 }
+
+#[test]
+fn a_drain_revises_a_choice_that_leaves_the_brokers_uneven() {
+    let before = partitions(&[vec![2, 3], vec![3, 0], vec![1, 2]], 3);
+    let after = plan(&brokers(&[None; 4]), &before, Goal::Drain(2)).unwrap();
+    assert_eq!(replica_counts(&after, 4), [2, 2, 0, 2]);
+}
