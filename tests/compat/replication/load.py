@@ -32,7 +32,7 @@ LIBRDKAFKA = {
 }
 PRODUCERS = {
     "java": (java_command(f"{TOOLS}/java/*:{TOOLS}/java-member", "Stream"), JAVA),
-    "librdkafka": ([PYTHON, HERE / "confluent" / "stream.py"], LIBRDKAFKA),
+    "librdkafka": ([PYTHON, HERE / "confluent" / "stream.py"], LIBRDKAFKA | {"linger.ms": "0"}),
     "franz-go": ([TOOLS / "franz", "stream"], {}),
 }
 CONSUMERS = {
