@@ -1,5 +1,6 @@
 //! `ringlog sim`: the whole broker in a simulated world, one seed or many.
 
+mod cluster;
 mod shrink;
 
 use std::io::Write;
@@ -21,9 +22,12 @@ pub(super) struct SimArgs {
     /// Number of consecutive seeds to run
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     seeds: u64,
-    /// Client operations per seed
-    #[arg(long, value_name = "M", default_value_t = SeedOptions::STEPS_DEFAULT)]
-    steps: u64,
+    /// Simulate a cluster of three or five nodes instead of a single broker
+    #[arg(long, conflicts_with = "without")]
+    cluster: bool,
+    /// Client operations per seed (default: 600), or faults per seed with --cluster (default: 20)
+    #[arg(long, value_name = "M")]
+    steps: Option<u64>,
     /// Fault classes to disable, separated by commas
     #[arg(long, value_name = "FAULT", value_delimiter = ',')]
     without: Vec<Fault>,
@@ -38,7 +42,7 @@ pub(super) struct SimArgs {
 impl SimArgs {
     fn options(&self, seed: u64) -> SeedOptions {
         SeedOptions {
-            steps: self.steps,
+            steps: self.steps.unwrap_or(SeedOptions::STEPS_DEFAULT),
             keep_trace: self.trace.is_some(),
             without: self.without.iter().copied().collect(),
             ..SeedOptions::new(seed)
@@ -50,6 +54,9 @@ impl SimArgs {
 pub(super) fn run(args: &SimArgs) -> Result<()> {
     if args.trace.is_some() && args.seeds != 1 {
         bail!("--trace requires a single seed; remove --seeds");
+    }
+    if args.cluster {
+        return cluster::run(args);
     }
     let mut tally = Tally::new();
     let mut last = None;

@@ -27,8 +27,8 @@ use crate::log::{BrokenCleaning, Landmarks};
 use crate::metadata::Endpoint;
 use crate::metrics::Gauge;
 use crate::shard::{
-    Broken, BrokenReplication, Opened, ServerEvent, ServerStart, Shard, ShardError, ShardPlan,
-    Sockets,
+    Broken, BrokenReplication, ImageLog, Opened, ServerEvent, ServerStart, Shard, ShardError,
+    ShardPlan, Sockets,
 };
 use crate::types::{Monotonic, ShardId};
 
@@ -92,6 +92,14 @@ impl BrokerPlan {
     pub(crate) fn with_broken_replication(self, broken: Option<BrokenReplication>) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.with_broken_replication(broken),
+            ..self
+        }
+    }
+
+    /// For simulations only: records every metadata image that a shard applies.
+    pub(crate) fn with_image_log(self, log: ImageLog) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_image_log(log),
             ..self
         }
     }

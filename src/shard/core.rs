@@ -12,6 +12,7 @@ use super::directories::Directories;
 use super::fetch::state::Fetches;
 use super::fetch::{partition_reads, ranges, sessions};
 use super::gauges::Probe;
+use super::image_log::ImageLog;
 use super::message::{self, Command, Incoming, Message, Reply, Request, ServerEvent};
 use super::metadata::state::MetadataState;
 use super::peers::{Peers, ReturnAddress};
@@ -42,6 +43,7 @@ pub(super) struct Core {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) broken: Broken,
     pub(super) landmarks: Landmarks,
+    pub(super) image_log: Option<ImageLog>,
     pub(super) peers: Peers,
     pub(super) metrics: ShardMetrics,
     pub(super) directories: RefCell<Directories>,
@@ -81,6 +83,7 @@ impl Shard {
                 reactor: reactor.clone(),
                 broken: plan.broken,
                 landmarks: plan.landmarks,
+                image_log: plan.image_log,
                 peers: Peers::new(mesh, metrics.clone()),
                 metrics,
                 directories: RefCell::default(),

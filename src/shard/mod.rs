@@ -23,6 +23,7 @@ mod error;
 mod fetch;
 mod gauges;
 mod hanging_disk;
+mod image_log;
 mod message;
 mod metadata;
 mod owners;
@@ -41,6 +42,7 @@ pub(crate) use fetch::query::{
     DeferredRecords, DiskPath, FetchQuery, FetchReader, GenerationRange, PartitionRead, RangeQuery,
 };
 pub use fetch::wait::FetchWait;
+pub(crate) use image_log::ImageLog;
 pub use message::{
     DeleteRecordsItem, EpochEndItem, FetchItem, FetchLimits, FetchOutcome, Incoming,
     ListOffsetsItem, ListedOffset, ProduceItem, RangeItem, RangeRead, RecordsRange, ServerEvent,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Broken;
+use super::image_log::ImageLog;
 use super::message::Message;
 use super::metadata::published::Published;
 use super::replication::BrokenReplication;
@@ -25,6 +26,7 @@ pub struct ShardPlan {
     pub(super) broken_replication: Option<BrokenReplication>,
     pub(super) throttles: Throttles,
     pub(super) landmarks: Landmarks,
+    pub(super) image_log: Option<ImageLog>,
     pub(super) published: Published,
     pub(super) locks: DirectoryLocks,
 }
@@ -42,6 +44,7 @@ impl ShardPlan {
             broken_replication: None,
             throttles: Throttles::default(),
             landmarks: Landmarks::default(),
+            image_log: None,
             locks: DirectoryLocks::default(),
         }
     }
@@ -55,6 +58,12 @@ impl ShardPlan {
     /// For simulations only: breaks a rule of replication.
     pub(crate) fn with_broken_replication(mut self, broken: Option<BrokenReplication>) -> Self {
         self.broken_replication = broken;
+        self
+    }
+
+    /// For simulations only: records every metadata image that a shard applies.
+    pub(crate) fn with_image_log(mut self, log: ImageLog) -> ShardPlan {
+        self.image_log = Some(log);
         self
     }
 

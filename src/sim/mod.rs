@@ -16,6 +16,7 @@
 //! | `damage`, `small_files` | a disk that rots and lies |
 //! | `clients/` | who sends and reads what |
 //! | `compaction/` | a compacted topic with its own client and checks |
+//! | `cluster/` | a separate simulation of several nodes: [`run_cluster_seed`] |
 //! | `wire` | frames made by hand |
 //! | `checker/` | the invariants |
 //! | `ledger` | what clients and driver share |
@@ -32,6 +33,7 @@
 
 mod checker;
 mod clients;
+mod cluster;
 mod compaction;
 mod damage;
 mod group_plan;
@@ -45,6 +47,7 @@ mod tally;
 mod wire;
 
 pub use checker::{Invariant, Violation};
+pub use cluster::{ClusterOptions, ClusterOutcome, run_cluster_seed};
 pub use run::{Outcome, SeedOptions, faults_of, run_seed};
 pub use swarm::{Fault, FaultSet};
 pub use tally::Tally;

@@ -9,6 +9,7 @@
 
 mod break_flags;
 mod broker;
+mod cluster;
 mod config_changes;
 mod connections;
 mod corruption;

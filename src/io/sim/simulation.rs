@@ -238,11 +238,22 @@ impl Simulation {
             );
         }
         let on_panic = SeedOnPanic(self);
+        // Tells the log lines of different machines apart. Nothing is evaluated without a log.
+        let _span = tracing::error_span!(
+            "sim",
+            at = %format_args!("{:.6}", self.now().0 as f64 / 1e9),
+            machine = %self.address_of(owner.process),
+        )
+        .entered();
         let has_ended = self.executor.poll(key);
         std::mem::forget(on_panic);
         if has_ended && owner.is_body {
             self.end_shard(owner.process, owner.shard);
         }
+    }
+
+    fn address_of(&self, process: ProcessId) -> std::net::IpAddr {
+        self.world.lock().process(process).machine.address()
     }
 
     fn end_shard(&self, process: ProcessId, shard: ShardId) {
@@ -486,6 +497,17 @@ impl Simulation {
         self.world.lock().machine(machine).disk.file_names(path)
     }
 
+    /// The names of the directories in a directory.
+    pub(crate) fn directories(&self, machine: MachineId, path: &Path) -> Vec<String> {
+        let mut world = self.world.lock();
+        world.machine(machine).disk.directory_names(path)
+    }
+
+    /// Removes a directory tree, if it exists. Every name on the disk is durable afterwards.
+    pub(crate) fn remove_directory(&self, machine: MachineId, path: &Path) {
+        self.world.lock().machine(machine).disk.remove_tree(path);
+    }
+
     /// A file's contents as a process would read them; `None` if there is none.
     pub fn file_contents(&self, machine: MachineId, path: &Path) -> Option<Vec<u8>> {
         self.world.lock().machine(machine).disk.contents(path)
@@ -553,6 +575,11 @@ impl Simulation {
     /// Holds back everything from one machine to another.
     pub fn partition_one_way(&self, from: MachineId, to: MachineId) {
         self.world.lock().network.set_blocked(from, to, true);
+    }
+
+    /// Ends a partition in one direction.
+    pub(crate) fn heal_one_way(&self, from: MachineId, to: MachineId) {
+        self.world.lock().network.set_blocked(from, to, false);
     }
 
     /// Ends a partition of two machines; what was held back comes.

@@ -62,10 +62,17 @@ impl Core {
             partition_count: mine.len(),
             ahead: self.logs_ahead(&image),
         };
-        *self.metadata.image.borrow_mut() = image;
+        self.set_image(image);
         self.assign_roles(mine);
         self.load_coordinators();
         Ok(opened)
+    }
+
+    fn set_image(&self, image: Arc<MetadataImage>) {
+        if let Some(log) = &self.image_log {
+            log.push(self.config.node_id, self.reactor.shard(), &image);
+        }
+        *self.metadata.image.borrow_mut() = image;
     }
 
     fn logs_ahead(&self, image: &MetadataImage) -> LogsAhead {
@@ -114,7 +121,7 @@ impl Core {
         };
         let outcome = self.unless_it_hangs(opening).await.unwrap_or(Ok(()));
         // From here on requests see the new image.
-        *self.metadata.image.borrow_mut() = image;
+        self.set_image(image);
         self.assign_roles(delta.partitions_changed.iter().copied());
         self.update_coordinators(delta);
         outcome

@@ -26,6 +26,20 @@ impl DiskState {
         files.map(|(name, _)| name.to_owned()).collect()
     }
 
+    pub(in crate::io::sim) fn directory_names(&self, path: &Path) -> Vec<String> {
+        let entries = self.names.list(path).into_iter().flatten();
+        let directories = entries.filter(|(_, node)| matches!(node, Node::Directory(_)));
+        directories.map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// Durably removes a directory and everything below it, if it exists.
+    pub(in crate::io::sim) fn remove_tree(&mut self, path: &Path) {
+        let sequence = self.tick();
+        if self.names.remove_dir_all(path, sequence, u64::MAX).is_ok() {
+            self.names.sync_everything();
+        }
+    }
+
     /// Puts a durable file there, with the directories above it.
     pub(in crate::io::sim) fn put_file(&mut self, path: &Path, contents: &[u8]) -> Result<()> {
         if let Some(parent) = path.parent() {

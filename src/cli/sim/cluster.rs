@@ -1,0 +1,63 @@
+//! `ringlog sim --cluster`: runs seeds of the cluster simulation.
+
+use std::io::Write;
+
+use anyhow::{Context, Result, bail};
+
+use super::SimArgs;
+use crate::cli::output::Output;
+use crate::sim::{ClusterOptions, ClusterOutcome, Tally, run_cluster_seed};
+
+/// Runs the seeds until one fails.
+pub(super) fn run(args: &SimArgs) -> Result<()> {
+    let mut tally = Tally::default();
+    let seeds = args.seed..args.seed.saturating_add(args.seeds);
+    for seed in seeds.clone() {
+        let mut options = ClusterOptions::new(seed);
+        options.steps = args.steps.unwrap_or(options.steps);
+        options.keep_trace = args.trace.is_some();
+        std::panic::set_hook(Box::new(move |panic| {
+            eprintln!("{panic}");
+            report_failure(&options, "a broker assertion failed");
+            std::process::exit(1);
+        }));
+        let outcome = run_cluster_seed(&options);
+        tally.merge(&outcome.tally);
+        if let (Some(path), Some(trace)) = (&args.trace, &outcome.trace) {
+            std::fs::write(path, trace)
+                .with_context(|| format!("cannot write the trace to {}", path.display()))?;
+        }
+        if let Some(violation) = &outcome.violation {
+            // The failure matters more than a closed standard output.
+            let _ = print(&tally, args, &outcome);
+            report_failure(&options, violation);
+            bail!("seed {seed} failed");
+        }
+        if seed + 1 == seeds.end {
+            return Ok(print(&tally, args, &outcome)?);
+        }
+    }
+    bail!("--seeds must be at least 1")
+}
+
+fn report_failure(options: &ClusterOptions, violation: &str) {
+    eprintln!("ringlog: seed {}: {violation}", options.seed);
+    let command = options.command();
+    eprintln!("ringlog: to reproduce with the nodes' log, run: RINGLOG_LOG=debug {command}");
+}
+
+fn print(tally: &Tally, args: &SimArgs, last: &ClusterOutcome) -> std::io::Result<()> {
+    let mut output = Output::new();
+    write!(output, "{tally}")?;
+    if args.seeds == 1 {
+        writeln!(
+            output,
+            "seed {}: {:.1} s of simulated time, {} simulator steps",
+            args.seed,
+            last.simulated_nanos as f64 / 1e9,
+            last.simulator_steps
+        )?;
+        writeln!(output, "trace hash {:016x}", last.trace_hash)?;
+    }
+    output.flush()
+}

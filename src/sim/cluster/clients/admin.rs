@@ -1,0 +1,252 @@
+//! The administrator: topics, reassignments, elections and DeleteRecords.
+
+use kafka_protocol::ResponseError;
+
+use super::link::{Link, TIMEOUT_MS, text, topic_name};
+use crate::metadata::CLUSTER_METADATA_TOPIC;
+use crate::protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use crate::protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use crate::protocol::messages::delete_topics_request::DeleteTopicState;
+use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use crate::protocol::messages::elect_leaders_request::TopicPartitions;
+use crate::protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest,
+    DeleteTopicsRequest, DescribeQuorumRequest, ElectLeadersRequest,
+};
+use crate::protocol::to_uuid;
+use crate::sim::cluster::event::Event;
+use crate::sim::cluster::plan::{Cleanup, TopicPlan};
+use crate::types::{DirectoryId, NodeId, Offset, PartitionIndex};
+
+/// Runs random operations until the fault phase ends, and then completes a cluster's growth.
+pub(super) async fn run(mut link: Link) {
+    let reassigns = link.shared.plan.starts_as_single_node || !link.shared.one_in(3);
+    while !link.shared.is_healed.get() {
+        link.sleep_up_to(600).await;
+        let topic = link.shared.pick(link.shared.plan.topics());
+        let is_clustered = link.shared.is_clustered.get();
+        match (link.shared.below(4), topic.cleanup) {
+            (0 | 1, Cleanup::DeleteRecords) => _ = delete_records(&mut link, &topic).await,
+            (0, Cleanup::DeleteTopic) => _ = recreate_topic(&mut link, &topic).await,
+            (3, _) => _ = elect(&mut link, None).await,
+            _ if reassigns && is_clustered => _ = reassign_any(&mut link).await,
+            _ => {}
+        }
+    }
+    while let Some((topic, index)) = underreplicated(&link) {
+        move_replicas(&mut link, &topic, index).await;
+        link.back_off().await;
+    }
+}
+
+/// Retries until the topic exists.
+pub(super) async fn create_topic(link: &mut Link, topic: &TopicPlan) {
+    let configs = topic.configs(&mut link.shared.random());
+    let configs = configs.iter().map(|(key, value)| {
+        CreatableTopicConfig::default()
+            .with_name(text(key))
+            .with_value(Some(text(value)))
+    });
+    let mut creatable = CreatableTopic::default()
+        .with_name(topic_name(topic.name))
+        .with_num_partitions(topic.partition_count)
+        .with_configs(configs.collect());
+    loop {
+        creatable.replication_factor = match link.shared.is_clustered.get() {
+            true => topic.replication_factor as i16,
+            false => 1,
+        };
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![creatable.clone()])
+            .with_timeout_ms(TIMEOUT_MS);
+        if let Some(response) = link.call_any(7, request).await {
+            let code = response.topics[0].error_code;
+            let exists = ResponseError::TopicAlreadyExists;
+            let expected = [exists, ResponseError::InvalidReplicationFactor];
+            if link.succeeded("CreateTopics", code, &expected) || code == exists.code() {
+                return link.shared.count(Event::TopicCreated);
+            }
+        }
+        link.back_off().await;
+    }
+}
+
+async fn recreate_topic(link: &mut Link, topic: &TopicPlan) -> Option<()> {
+    let topic_id = link.route(topic.name, 0).await?.partition.topic_id;
+    link.shared.metadata().deleted.insert(topic_id);
+    let state = DeleteTopicState::default()
+        .with_name(None)
+        .with_topic_id(to_uuid(topic_id));
+    let request = DeleteTopicsRequest::default()
+        .with_topics(vec![state])
+        .with_timeout_ms(TIMEOUT_MS);
+    loop {
+        if let Some(response) = link.call_any(6, request.clone()).await {
+            let code = response.responses[0].error_code;
+            // A broker that lags may not know the topic yet.
+            let is_gone = code == ResponseError::UnknownTopicId.code()
+                && link.shared.metadata().is_removed(topic_id);
+            if link.succeeded("DeleteTopics", code, &[]) || is_gone {
+                break;
+            }
+        }
+        link.back_off().await;
+    }
+    link.shared.count(Event::TopicDeleted);
+    create_topic(link, topic).await;
+    Some(())
+}
+
+async fn delete_records(link: &mut Link, topic: &TopicPlan) -> Option<()> {
+    let route = link.route(topic.name, 0).await?;
+    let offset = {
+        let mut records = link.shared.records.borrow_mut();
+        let records = records.entry(route.partition).or_default();
+        let offset = (records.committed_end - link.shared.below(30) as Offset).max(0);
+        records.deletable_end = records.deletable_end.max(offset);
+        offset
+    };
+    let deleted = DeleteRecordsTopic::default()
+        .with_name(topic_name(topic.name))
+        .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
+    let request = DeleteRecordsRequest::default()
+        .with_topics(vec![deleted])
+        .with_timeout_ms(TIMEOUT_MS);
+    let response = link.call(route.leader, 2, request).await?;
+    let code = response.topics[0].partitions[0].error_code;
+    if link.succeeded("DeleteRecords", code, &[ResponseError::OffsetOutOfRange]) {
+        link.shared.count(Event::RecordsDeleted);
+        let mut records = link.shared.records.borrow_mut();
+        let records = records.entry(route.partition).or_default();
+        records.deleted_end = records.deleted_end.max(offset);
+    }
+    Some(())
+}
+
+/// A partition that has fewer replicas than planned, because a single node created it.
+fn underreplicated(link: &Link) -> Option<(TopicPlan, PartitionIndex)> {
+    let metadata = link.shared.metadata();
+    let mut partitions = metadata.live();
+    let found = partitions.find(|(_, it)| it.latest.replicas.len() < it.topic.replication_factor);
+    found.map(|(of, history)| (history.topic.clone(), of.partition))
+}
+
+async fn reassign_any(link: &mut Link) -> Option<()> {
+    let (topic, index) = underreplicated(link).unwrap_or_else(|| {
+        let metadata = link.shared.metadata();
+        let all = metadata
+            .live()
+            .map(|(of, it)| (it.topic.clone(), of.partition));
+        link.shared.pick(&all.collect::<Vec<_>>())
+    });
+    move_replicas(link, &topic, index).await?;
+    if link.shared.one_in(3) {
+        link.sleep_up_to(link.shared.pick(&[2, 20, 500])).await;
+        reassign(link, &topic, index, None).await?;
+        link.shared.count(Event::ReassignmentCancelled);
+    }
+    Some(())
+}
+
+async fn move_replicas(link: &mut Link, topic: &TopicPlan, index: PartitionIndex) -> Option<()> {
+    let brokers = link.shared.shuffled(link.shared.plan.brokers());
+    let target = brokers.into_iter().take(topic.replication_factor);
+    reassign(link, topic, index, Some(target.map(BrokerId).collect())).await?;
+    link.shared.count(Event::ReassignmentStarted);
+    Some(())
+}
+
+/// Cancels the partition's reassignment if there is no `target`.
+async fn reassign(
+    link: &mut Link,
+    topic: &TopicPlan,
+    index: PartitionIndex,
+    target: Option<Vec<BrokerId>>,
+) -> Option<()> {
+    tracing::debug!("reassigning {}-{index} to {target:?}", topic.name);
+    let partition = ReassignablePartition::default()
+        .with_partition_index(index)
+        .with_replicas(target);
+    let topic = ReassignableTopic::default()
+        .with_name(topic_name(topic.name))
+        .with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_topics(vec![topic]);
+    let response = link.call_any(0, request).await?;
+    let code = match response.error_code {
+        0 => response.responses[0].partitions[0].error_code,
+        code => code,
+    };
+    let expected = [
+        ResponseError::NoReassignmentInProgress,
+        // A broker has not registered yet, or a cancellation would need an unclean election.
+        ResponseError::InvalidReplicaAssignment,
+    ];
+    link.succeeded("AlterPartitionReassignments", code, &expected)
+        .then_some(())
+}
+
+/// Elects a leader uncleanly for one partition, or else the preferred leaders of all partitions.
+async fn elect(link: &mut Link, unclean: Option<(&str, PartitionIndex)>) -> Option<()> {
+    let partitions = unclean.map(|(topic, index)| {
+        let partitions = TopicPartitions::default()
+            .with_topic(topic_name(topic))
+            .with_partitions(vec![index]);
+        vec![partitions]
+    });
+    let request = ElectLeadersRequest::default()
+        .with_election_type(unclean.is_some().into())
+        .with_topic_partitions(partitions)
+        .with_timeout_ms(TIMEOUT_MS);
+    let response = link.call_any(2, request).await?;
+    link.succeeded("ElectLeaders", response.error_code, &[]);
+    let topics = response.replica_election_results.iter();
+    for result in topics.flat_map(|topic| &topic.partition_result) {
+        if link.succeeded("ElectLeaders", result.error_code, &[]) {
+            link.shared.count(match unclean {
+                Some(_) => Event::UncleanElectionRequested,
+                None => Event::PreferredElection,
+            });
+        }
+    }
+    Some(())
+}
+
+pub(in crate::sim::cluster) async fn elect_unclean(
+    mut link: Link,
+    topic: &'static str,
+    index: PartitionIndex,
+) {
+    elect(&mut link, Some((topic, index))).await;
+}
+
+/// Returns the voters in order, if all of them have the whole committed metadata log.
+pub(in crate::sim::cluster) async fn describe_voters(
+    mut link: Link,
+) -> Option<Vec<(NodeId, DirectoryId)>> {
+    let topic = TopicData::default()
+        .with_topic_name(topic_name(CLUSTER_METADATA_TOPIC))
+        .with_partitions(vec![PartitionData::default()]);
+    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+    let response = link.call_any(2, request).await?;
+    let quorum = response.topics.first()?.partitions.first()?;
+    if !link.succeeded("DescribeQuorum", quorum.error_code, &[]) {
+        return None;
+    }
+    let mut voters = Vec::new();
+    for voter in &quorum.current_voters {
+        if voter.log_end_offset < quorum.high_watermark {
+            return None;
+        }
+        let directory_id = DirectoryId(voter.replica_directory_id.into_bytes());
+        voters.push((voter.replica_id.0, directory_id));
+    }
+    voters.sort();
+    Some(voters)
+}

@@ -1,0 +1,147 @@
+//! A client's connections to the brokers.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::Request;
+
+use crate::io::Reactor;
+use crate::protocol::messages::metadata_request::MetadataRequestTopic;
+use crate::protocol::messages::{MetadataRequest, TopicName};
+use crate::protocol::{StrBytes, from_uuid};
+use crate::sim::cluster::shared::Shared;
+use crate::sim::wire::Wire;
+use crate::types::{LeaderEpoch, NodeId, PartitionIndex, TopicIdPartition};
+
+/// The timeout in requests. It is shorter than the wait for their responses.
+pub(super) const TIMEOUT_MS: i32 = 1_000;
+
+/// A partition as one broker described it.
+#[derive(Clone, Debug)]
+pub(super) struct Route {
+    pub(super) partition: TopicIdPartition,
+    pub(super) leader: NodeId,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) replicas: Vec<NodeId>,
+}
+
+pub(in crate::sim::cluster) struct Link {
+    pub(super) reactor: Reactor,
+    pub(super) shared: Rc<Shared>,
+    wires: BTreeMap<NodeId, Wire>,
+}
+
+impl Link {
+    pub(in crate::sim::cluster) fn new(reactor: &Reactor, shared: &Rc<Shared>) -> Link {
+        Link {
+            reactor: reactor.clone(),
+            shared: Rc::clone(shared),
+            wires: BTreeMap::new(),
+        }
+    }
+
+    /// Pipelines the requests. Returns fewer responses if the connection fails or times out.
+    pub(super) async fn call_all<R: Request>(
+        &mut self,
+        node: NodeId,
+        version: i16,
+        requests: &[R],
+    ) -> Vec<R::Response> {
+        let mut responses = Vec::new();
+        let wire = match self.wires.remove(&node) {
+            Some(wire) => Ok(wire),
+            None => Wire::connect(&self.reactor, self.shared.plan.address(node)).await,
+        };
+        let Ok(mut wire) = wire else {
+            return responses;
+        };
+        for request in requests {
+            if wire.send(version, request).await.is_err() {
+                return responses;
+            }
+        }
+        for _ in requests {
+            match wire.receive::<R>(version).await {
+                Ok(Ok(response)) => responses.push(response),
+                Ok(Err(_)) => return responses,
+                Err(violation) => {
+                    self.shared.fail(violation.to_string());
+                    return responses;
+                }
+            }
+        }
+        self.wires.insert(node, wire);
+        responses
+    }
+
+    pub(super) async fn call<R: Request>(
+        &mut self,
+        node: NodeId,
+        version: i16,
+        request: R,
+    ) -> Option<R::Response> {
+        self.call_all(node, version, &[request]).await.pop()
+    }
+
+    pub(super) async fn call_any<R: Request>(
+        &mut self,
+        version: i16,
+        request: R,
+    ) -> Option<R::Response> {
+        let node = match self.shared.is_clustered.get() {
+            true => self.shared.pick(&self.shared.plan.brokers()),
+            false => 1,
+        };
+        self.call(node, version, request).await
+    }
+
+    /// Asks a random broker. Returns `None` unless it names a leader.
+    pub(super) async fn route(&mut self, topic: &str, index: PartitionIndex) -> Option<Route> {
+        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+        let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+        let topic = self.call_any(12, request).await?.topics.pop()?;
+        let mut partitions = topic.partitions.iter();
+        let found = partitions.find(|it| it.partition_index == index && it.leader_id.0 >= 0)?;
+        Some(Route {
+            partition: TopicIdPartition {
+                topic_id: from_uuid(topic.topic_id),
+                partition: index,
+            },
+            leader: found.leader_id.0,
+            leader_epoch: found.leader_epoch,
+            replicas: found.replica_nodes.iter().map(|id| id.0).collect(),
+        })
+    }
+
+    /// Returns whether `code` is success. An error must be retriable or one of `expected`.
+    pub(super) fn succeeded(&self, api: &str, code: i16, expected: &[ResponseError]) -> bool {
+        let Some(error) = ResponseError::try_from_code(code) else {
+            return true;
+        };
+        tracing::trace!("{api} failed with {error:?}");
+        if !error.is_retriable() && !expected.contains(&error) {
+            let text = format!("a valid {api} request failed with {error:?}");
+            self.shared.fail(text);
+        }
+        false
+    }
+
+    pub(super) async fn sleep_up_to(&self, ms: u64) {
+        let duration = Duration::from_micros(self.shared.below(ms * 1_000));
+        self.reactor.sleep(duration).await;
+    }
+
+    pub(super) async fn back_off(&self) {
+        self.sleep_up_to(200).await;
+    }
+}
+
+pub(super) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+pub(super) fn topic_name(name: &str) -> TopicName {
+    TopicName(text(name))
+}

@@ -1,0 +1,15 @@
+//! The workload. Clients send their own requests, so that they can choose any replica and see every
+//! error.
+
+mod admin;
+mod committer;
+mod consumer;
+mod link;
+mod producer;
+mod record;
+mod workload;
+
+pub(super) use admin::{describe_voters, elect_unclean};
+pub(super) use consumer::read_everything;
+pub(super) use link::Link;
+pub(super) use workload::run_workload;

@@ -1,0 +1,293 @@
+//! The fault phase. Faults overlap, except that data is destroyed only in a recovered cluster.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::checker::DataLoss;
+use super::event::Event;
+use super::nodes::{Cluster, Corruption, Ending};
+use super::plan::{LOG_DIRECTORY, replica_directory};
+use super::recovery::RECOVERY_TIME_MAX;
+use super::segments::Replica;
+use crate::batch::HEADER_SIZE;
+use crate::types::{NodeId, TopicIdPartition};
+
+/// How long a fault waits for the cluster to recover before it is skipped.
+const RECOVERY_WAIT: Duration = Duration::from_secs(4);
+
+/// Longer than a killed process's writes stay in flight, even on a slow disk.
+const LATE_WRITE_WAIT: Duration = Duration::from_millis(1_100);
+
+const STOP_TIME_MAX: Duration = Duration::from_secs(120);
+const ENDINGS: [Ending; 3] = [Ending::Stop, Ending::Kill, Ending::PowerLoss];
+
+impl Cluster {
+    /// Lets the workload run for a while, and then injects one of the seed's faults.
+    pub(super) fn inject_next_fault(&mut self) {
+        self.run_for(self.up_to(&[20, 400, 1_200]));
+        if self.shared.one_in(2) {
+            // The moment after an acknowledgement is the most likely one to lose it.
+            let count = self.shared.count_of(Event::Acknowledged);
+            let is_due = |it: &Cluster| it.shared.count_of(Event::Acknowledged) > count;
+            self.run_until(Duration::from_millis(300), is_due);
+        }
+        self.check_candidates();
+        // This also resets the rules for permissible loss.
+        let _ = self.check_in_sync();
+        let fault = self.shared.pick(&self.shared.plan.faults);
+        if !self.shared.has_failed() && self.inject(fault).is_some() {
+            self.shared.count(fault);
+        }
+        self.check_candidates();
+    }
+
+    /// A random duration below one of some limits in milliseconds.
+    fn up_to(&self, limits_ms: &[u64]) -> Duration {
+        Duration::from_micros(self.shared.below(self.shared.pick(limits_ms) * 1_000))
+    }
+
+    fn outage(&self) -> Duration {
+        self.up_to(&[50, 1_000, 3_000])
+    }
+
+    /// Returns `None` if the fault is not possible now.
+    fn inject(&mut self, fault: Event) -> Option<()> {
+        let id = self.shared.pick(&self.shared.plan.ids());
+        let session_timeout = self.shared.plan.session_timeout;
+        match fault {
+            Event::Kill => self.restart(id, Ending::Kill),
+            Event::Stop => self.restart(id, Ending::Stop),
+            Event::PowerLoss => self.restart(id, Ending::PowerLoss),
+            Event::KillAll => self.restart_all(Ending::Kill),
+            Event::PowerLossAll => self.restart_all(Ending::PowerLoss),
+            Event::RollingRestart => self.roll()?,
+            Event::InterruptedStart => {
+                let has_power_loss = self.shared.plan.faults.contains(&Event::PowerLoss);
+                let endings = &ENDINGS[..2 + usize::from(has_power_loss)];
+                self.end_and_wait(id, self.shared.pick(&endings[1..]));
+                self.interrupt_start(id, self.shared.pick(endings));
+                self.restart_after(id, self.outage());
+            }
+            Event::Pause => self.pause(id, self.up_to(&[500])),
+            Event::LongPause => self.pause(id, session_timeout + self.outage()),
+            Event::Partition | Event::OneWayPartition | Event::BridgingPartition => {
+                self.partition(fault);
+            }
+            Event::ConnectionReset => {
+                let process = self.nodes[&id].process.as_ref()?.id;
+                self.log(format_args!("resetting node {id}'s connections"));
+                match self.shared.one_in(3) {
+                    true => self.sim.forget_a_connection(process),
+                    false => self.sim.reset_connections(process),
+                }
+            }
+            Event::SlowDisk => self.slow_disk(id, 4 << self.shared.below(7), self.up_to(&[4_000])),
+            Event::ClockStep => {
+                let step_ms = self.shared.below(120_000) as i64 - 60_000;
+                self.log(format_args!("stepping node {id}'s clock by {step_ms} ms"));
+                self.sim.jump_wall_clock(self.machine(id), step_ms);
+            }
+            Event::DiskReplaced => self.replace_disk(id)?,
+            Event::ReplicaRemoved => self.remove_replica()?,
+            Event::ReplicaCorrupted => self.corrupt_replica()?,
+            other => unreachable!("{other:?} is not a fault"),
+        }
+        Some(())
+    }
+
+    fn restart(&mut self, id: NodeId, ending: Ending) {
+        let outage = self.outage();
+        self.end(id, ending);
+        self.restart_after(id, outage);
+        if ending == Ending::PowerLoss && self.shared.one_in(2) {
+            // A machine that is off does not refuse connections.
+            for other in self.shared.plan.ids().into_iter().filter(|it| *it != id) {
+                self.block(self.machine(id), self.machine(other), outage);
+            }
+        }
+    }
+
+    fn restart_all(&mut self, ending: Ending) {
+        for id in self.shared.plan.ids() {
+            self.restart(id, ending);
+        }
+    }
+
+    pub(super) fn end_and_wait(&mut self, id: NodeId, ending: Ending) {
+        self.node(id).restart_at = None;
+        self.end(id, ending);
+        if !self.run_until(STOP_TIME_MAX, |cluster| !cluster.is_running(id)) {
+            self.shared.fail(format!("node {id} did not stop"));
+        }
+    }
+
+    /// Starts a node, and ends it at a random step of its startup or soon after.
+    fn interrupt_start(&mut self, id: NodeId, ending: Ending) {
+        if self.shared.has_failed() {
+            return;
+        }
+        self.start(id);
+        let count = self.shared.below(self.shared.pick(&[400, 1_500, 5_000]));
+        self.sim.run_steps(count);
+        self.end(id, ending);
+    }
+
+    fn roll(&mut self) -> Option<()> {
+        for id in self.shared.shuffled(self.shared.plan.ids()) {
+            let all_serve = |it: &Cluster| it.nodes.keys().all(|id| it.is_serving(*id));
+            self.run_until(RECOVERY_WAIT, all_serve).then_some(())?;
+            self.end(id, Ending::Stop);
+            self.restart_after(id, Duration::ZERO);
+        }
+        Some(())
+    }
+
+    fn partition(&mut self, kind: Event) {
+        let nodes = self.shared.plan.nodes.iter().map(|node| node.machine);
+        let mut far = self.shared.shuffled(nodes.collect());
+        let near_count = 1 + self.shared.below(far.len() as u64 / 2) as usize;
+        let near: Vec<_> = far.drain(..near_count).collect();
+        if kind == Event::BridgingPartition {
+            // This node still reaches both sides.
+            far.pop();
+        } else if self.shared.one_in(4) {
+            far.push(self.client_machine);
+        }
+        let (duration, is_outbound) = (self.up_to(&[1_000, 4_000]), self.shared.one_in(2));
+        for &a in &near {
+            for &b in &far {
+                if kind != Event::OneWayPartition || is_outbound {
+                    self.block(a, b, duration);
+                }
+                if kind != Event::OneWayPartition || !is_outbound {
+                    self.block(b, a, duration);
+                }
+            }
+        }
+    }
+
+    /// Runs node 1 alone, and then turns it into the first member of the cluster.
+    pub(super) fn grow_from_single_node(&mut self) {
+        self.format(1);
+        for _ in 0..=self.shared.below(2) {
+            self.start(1);
+            self.run_for(self.up_to(&[500, 2_000]));
+            self.end_and_wait(1, self.shared.pick(&ENDINGS));
+        }
+        self.shared.is_clustered.set(true);
+        for _ in 0..self.shared.below(4) {
+            self.interrupt_start(1, self.shared.pick(&ENDINGS));
+            self.end_and_wait(1, Ending::Stop);
+            self.shared.count(Event::InterruptedConversion);
+        }
+        self.restart_after(1, Duration::ZERO);
+        // The others must not run for long without node 1, or they would form their own quorum.
+        for id in self.shared.plan.ids().split_off(1) {
+            self.format(id);
+            self.restart_after(id, self.outage());
+        }
+        if !self.run_until(RECOVERY_TIME_MAX, |cluster| cluster.is_serving(1)) {
+            self.shared
+                .fail("the converted node did not start".to_owned());
+        }
+    }
+
+    /// Waits until the cluster can afford to lose any one node's data.
+    fn wait_for_redundancy(&mut self) -> Option<()> {
+        let deadline = self.sim.now() + RECOVERY_WAIT;
+        while self.sim.now() < deadline && !self.shared.has_failed() {
+            if self.check_in_sync().is_ok()
+                && self.check_quorum().is_ok()
+                && self.check_in_sync().is_ok()
+            {
+                let metadata = self.shared.metadata();
+                let is_replicated = metadata.live().all(|(_, it)| it.latest.isr.len() > 1);
+                return is_replicated.then_some(());
+            }
+            self.run_for(Duration::from_millis(100));
+        }
+        None
+    }
+
+    /// Ends a node in order to remove a partition's replica from it, or else all of its replicas.
+    fn end_for_removal(&mut self, id: NodeId, partition: Option<TopicIdPartition>) {
+        let ending = self.shared.pick(&ENDINGS);
+        let loss = match ending {
+            Ending::Stop => DataLoss::Delayed,
+            _ => DataLoss::Immediate,
+        };
+        self.is_rebuilding = true;
+        self.node(id).restart_at = None;
+        self.end_and_wait(id, ending);
+        for (of, history) in &mut self.shared.metadata().partitions {
+            if partition.is_none_or(|partition| partition == *of) {
+                history.loss.lost(id, loss);
+            }
+        }
+        if ending == Ending::Kill {
+            self.run_for(LATE_WRITE_WAIT);
+        }
+    }
+
+    fn replace_disk(&mut self, id: NodeId) -> Option<()> {
+        if self.shared.plan.controllers() == [id] {
+            return None;
+        }
+        self.wait_for_redundancy()?;
+        self.end_for_removal(id, None);
+        self.log(format_args!("replacing node {id}'s disk"));
+        self.sim
+            .remove_directory(self.machine(id), Path::new(LOG_DIRECTORY));
+        self.format(id);
+        self.restart_after(id, self.outage());
+        Some(())
+    }
+
+    fn pick_replica(&mut self) -> Option<(TopicIdPartition, &'static str, NodeId)> {
+        self.wait_for_redundancy()?;
+        let metadata = self.shared.metadata();
+        let replicas = metadata.live().flat_map(|(of, history)| {
+            let nodes = history.latest.replicas.iter();
+            nodes.map(move |id| (of, history.topic.name, *id))
+        });
+        self.shared.shuffled(replicas.collect()).pop()
+    }
+
+    fn remove_replica(&mut self) -> Option<()> {
+        let (of, topic, id) = self.pick_replica()?;
+        self.end_for_removal(id, Some(of));
+        let directory = replica_directory(topic, of.partition);
+        self.log(format_args!("removing {directory:?} on node {id}"));
+        self.sim.remove_directory(self.machine(id), &directory);
+        self.restart_after(id, self.outage());
+        Some(())
+    }
+
+    /// Corrupts a record in a sealed segment. Near the log's end, recovery could not tell that from
+    /// a torn write.
+    fn corrupt_replica(&mut self) -> Option<()> {
+        let (of, topic, node) = self.pick_replica()?;
+        // After an unclean election, only an operator may discard a corrupt replica.
+        if self.shared.plan.topic(topic)?.allows_unclean_election {
+            return None;
+        }
+        let (machine, directory) = (self.machine(node), replica_directory(topic, of.partition));
+        let mut segments = Replica::read(&self.sim, machine, &directory, usize::MAX).segments;
+        segments.truncate(segments.len().checked_sub(2)?);
+        let segment = self.shared.shuffled(segments).pop()?;
+        let first = segment.batches().next()?;
+        let size = (first.size_in_bytes() - HEADER_SIZE) as u64;
+        let position = HEADER_SIZE as u64 + self.shared.below(size.checked_sub(1)? + 1);
+        let path = segment.path.clone();
+        self.log(format_args!("corrupting {path:?} on node {node}"));
+        self.sim.corrupt(machine, &path, position).then_some(())?;
+        let mut prefix = self.sim.file_contents(machine, &path)?;
+        prefix.truncate(position as usize + 1);
+        self.corruption = Some(Corruption { node, path, prefix });
+        self.is_rebuilding = true;
+        let mut metadata = self.shared.metadata();
+        let history = metadata.partitions.get_mut(&of)?;
+        history.loss.lost(node, DataLoss::Delayed);
+        Some(())
+    }
+}

@@ -1,0 +1,37 @@
+//! A cluster of three or five real nodes on simulated machines, with clients and invariant checks.
+//!
+//! [`run_cluster_seed`] runs one seed: a fault phase, then a healed phase in which the cluster must
+//! recover completely.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `run` | The phases of a seed |
+//! | `plan` | The nodes, settings, topics and faults that a seed selects |
+//! | `nodes` | The nodes' processes and the network between them |
+//! | `faults` | The fault phase |
+//! | `recovery` | The conditions that a healed cluster must meet |
+//! | `segments` | Reads replicas directly from the simulated disks |
+//! | `clients/` | Producers, consumers, offset commits and an administrator |
+//! | `checker/` | Invariants of records and metadata, and the rules for permissible loss |
+//! | `shared`, `event` | State shared by the driver and the clients; the tally's counters |
+//!
+//! # Non-obvious
+//! - Clients see only the Kafka protocol. The checks also see every metadata image that a shard
+//!   applies, before the shard acts on it.
+//! - A deposed leader may serve stale reads, as in Kafka. Checks for monotonic reads therefore
+//!   apply only if the responding node led the partition from the request until the response.
+
+mod checker;
+mod clients;
+mod event;
+mod faults;
+mod nodes;
+mod plan;
+mod recovery;
+mod run;
+mod segments;
+mod shared;
+#[cfg(test)]
+mod tests;
+
+pub use run::{ClusterOptions, ClusterOutcome, run_cluster_seed};

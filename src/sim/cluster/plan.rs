@@ -1,0 +1,341 @@
+//! What a seed selects before it starts: nodes, settings, topics and faults.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::event::Event;
+use crate::config::BrokerConfig;
+use crate::io::sim::{FaultPlan, MachineId, Random, Simulation};
+use crate::metadata::GROUP_METADATA_TOPIC;
+use crate::types::{NodeId, PartitionIndex};
+
+pub(super) const LOG_DIRECTORY: &str = "/data/ringlog";
+const CLUSTER_ID: &str = "c2ltdWxhdGVkLWNsdXN0ZQ";
+const BROKER_PORT: u16 = 9092;
+const CONTROLLER_PORT: u16 = 9093;
+
+/// Each seed enables about half of these.
+const FAULTS: [Event; 18] = [
+    Event::Kill,
+    Event::KillAll,
+    Event::Stop,
+    Event::RollingRestart,
+    Event::InterruptedStart,
+    Event::Pause,
+    Event::LongPause,
+    Event::Partition,
+    Event::OneWayPartition,
+    Event::BridgingPartition,
+    Event::ConnectionReset,
+    Event::SlowDisk,
+    Event::PowerLoss,
+    Event::PowerLossAll,
+    Event::DiskReplaced,
+    Event::ReplicaRemoved,
+    Event::ReplicaCorrupted,
+    Event::ClockStep,
+];
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NodePlan {
+    pub(super) id: NodeId,
+    pub(super) machine: MachineId,
+    pub(super) is_broker: bool,
+    pub(super) is_controller: bool,
+}
+
+/// How records leave a topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Cleanup {
+    Never,
+    DeleteRecords,
+    Retention,
+    Compaction,
+    /// The topic is deleted and created again.
+    DeleteTopic,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct TopicPlan {
+    pub(super) name: &'static str,
+    pub(super) cleanup: Cleanup,
+    pub(super) partition_count: i32,
+    pub(super) replication_factor: usize,
+    pub(super) min_isr: usize,
+    pub(super) is_power_safe: bool,
+    pub(super) allows_unclean_election: bool,
+}
+
+impl TopicPlan {
+    pub(super) fn configs(&self, random: &mut Random) -> Vec<(&'static str, String)> {
+        let unclean = self.allows_unclean_election.to_string();
+        let mut configs = vec![
+            ("flush.before.ack", self.is_power_safe.to_string()),
+            ("min.insync.replicas", self.min_isr.to_string()),
+            ("unclean.leader.election.enable", unclean),
+        ];
+        match self.cleanup {
+            Cleanup::Retention if random.coin() => {
+                configs.push(("retention.ms", random.between(300, 3_000).to_string()));
+            }
+            Cleanup::Retention => {
+                configs.push(("retention.bytes", random.between(1, 20_000).to_string()));
+            }
+            Cleanup::Compaction => {
+                let ratio = format!("0.{}", random.below(5));
+                configs.push(("cleanup.policy", "compact".to_owned()));
+                configs.push(("min.cleanable.dirty.ratio", ratio));
+            }
+            _ => {}
+        }
+        configs
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// Node IDs start at 1 and follow this order.
+    pub(super) nodes: Vec<NodePlan>,
+    /// Node 1 first runs alone, and is then converted.
+    pub(super) starts_as_single_node: bool,
+    /// The first is never deleted. The last is `__consumer_offsets`.
+    topics: Vec<TopicPlan>,
+    pub(super) faults: Vec<Event>,
+    pub(super) background_faults: FaultPlan,
+    pub(super) session_timeout: Duration,
+    segment_size: u64,
+    settings: Vec<String>,
+}
+
+impl Plan {
+    /// Also adds the nodes' machines to the simulation.
+    pub(super) fn draw(sim: &Simulation) -> Plan {
+        let random = &mut sim.random("cluster plan");
+        let starts_as_single_node = random.below(6) == 0;
+        let roles = match random.below(10) {
+            _ if starts_as_single_node => "***",
+            0..=4 => "***",
+            5 => "*****",
+            6 | 7 => "***bb",
+            8 => "cc*bb",
+            _ => "cbbbb",
+        };
+        // `*` is a combined node, `b` a broker and `c` a controller.
+        let nodes = (1..).zip(roles.chars()).map(|(id, role)| NodePlan {
+            id,
+            machine: match id {
+                1 => MachineId::FIRST,
+                _ => sim.add_machine(),
+            },
+            is_broker: role != 'c',
+            is_controller: role != 'b',
+        });
+        let mut faults = FAULTS.to_vec();
+        faults.retain(|_| random.coin());
+        if faults.is_empty() {
+            faults.push(Event::Kill);
+        }
+        let mut plan = Plan {
+            nodes: nodes.collect(),
+            starts_as_single_node,
+            topics: draw_topics(random),
+            faults,
+            background_faults: draw_background_faults(random),
+            session_timeout: Duration::from_millis(random.between(600, 1_500)),
+            segment_size: random.between(8 << 10, 24 << 10),
+            settings: Vec::new(),
+        };
+        plan.settings = plan.draw_settings(random);
+        plan
+    }
+
+    fn draw_settings(&self, random: &mut Random) -> Vec<String> {
+        let offsets = self.offsets_topic();
+        let session_ms = self.session_timeout.as_millis() as u64;
+        let verify_ms = match self.faults.contains(&Event::ReplicaCorrupted) {
+            true => 1_000,
+            false => 600_000,
+        };
+        let mut draw = |low, high| random.between(low, high);
+        let numbers = [
+            ("controller.quorum.election.timeout.ms", draw(200, 500)),
+            ("broker.session.timeout.ms", session_ms),
+            ("broker.heartbeat.interval.ms", session_ms / draw(4, 6)),
+            ("replica.lag.time.max.ms", draw(500, 2_000)),
+            ("replica.fetch.wait.max.ms", draw(100, 400)),
+            ("replica.fetch.backoff.ms", draw(20, 100)),
+            ("replica.socket.timeout.ms", draw(1_000, 3_000)),
+            ("replica.fetch.max.bytes", 1 << draw(10, 18)),
+            (
+                "replica.high.watermark.checkpoint.interval.ms",
+                draw(300, 5_000),
+            ),
+            (
+                "metadata.log.max.record.bytes.between.snapshots",
+                1 << draw(10, 16),
+            ),
+            ("leader.imbalance.check.interval.seconds", draw(1, 5)),
+            (
+                "offsets.topic.num.partitions",
+                offsets.partition_count as u64,
+            ),
+            ("offsets.commit.timeout.ms", 1_000),
+            ("min.insync.replicas", offsets.min_isr as u64),
+            ("shard.tail.cache.bytes", 1 << draw(10, 20)),
+            ("log.retention.check.interval.ms", draw(200, 1_000)),
+            ("log.segment.delete.delay.ms", draw(0, 500)),
+            ("log.cleaner.backoff.ms", draw(200, 1_000)),
+            ("log.cleaner.dedupe.buffer.size", 1 << 20),
+            ("log.verify.interval.ms", verify_ms),
+            ("log.index.interval.bytes", 64 << draw(0, 5)),
+            ("log.index.size.max.bytes", draw(100, 600)),
+            ("message.max.bytes", 8 << 10),
+        ];
+        let switches = [
+            ("log.flush.before.ack", offsets.is_power_safe),
+            ("auto.leader.rebalance.enable", random.coin()),
+            ("controlled.shutdown.enable", random.below(5) > 0),
+            ("auto.create.topics.enable", false),
+        ];
+        let path = ["auto", "sendfile", "splice", "direct"][random.below(4) as usize];
+        let mut settings = vec![
+            format!("cluster.id={CLUSTER_ID}"),
+            format!("log.dirs={LOG_DIRECTORY}"),
+            format!("fetch.path={path}"),
+        ];
+        settings.extend(numbers.map(|(key, value)| format!("{key}={value}")));
+        settings.extend(switches.map(|(key, value)| format!("{key}={value}")));
+        settings
+    }
+
+    /// The configuration of a node, as a member of the cluster or on its own.
+    pub(super) fn config(&self, id: NodeId, is_clustered: bool) -> BrokerConfig {
+        let node = self.node(id);
+        let ip = node.machine.address();
+        let mut settings = self.settings.clone();
+        let (mut roles, mut listeners) = (Vec::new(), Vec::new());
+        if node.is_broker {
+            roles.push("broker");
+            listeners.push(format!("PLAINTEXT://{ip}:{BROKER_PORT}"));
+        }
+        if is_clustered && node.is_controller {
+            roles.push("controller");
+            listeners.push(format!("CONTROLLER://{ip}:{CONTROLLER_PORT}"));
+        }
+        if is_clustered {
+            let voters = self.controllers().into_iter().map(|id| {
+                let ip = self.node(id).machine.address();
+                format!("{id}@{ip}:{CONTROLLER_PORT}")
+            });
+            let voters = voters.collect::<Vec<_>>().join(",");
+            settings.push(format!("process.roles={}", roles.join(",")));
+            settings.push(format!("controller.quorum.voters={voters}"));
+            settings.push("controller.listener.names=CONTROLLER".to_owned());
+        }
+        settings.push(format!("node.id={id}"));
+        settings.push(format!("listeners={}", listeners.join(",")));
+        let mut config = BrokerConfig::load(None, &settings).expect("valid settings");
+        config.log_segment_size_limit = self.segment_size;
+        config
+    }
+
+    pub(super) fn node(&self, id: NodeId) -> &NodePlan {
+        &self.nodes[id as usize - 1]
+    }
+
+    pub(super) fn address(&self, id: NodeId) -> SocketAddr {
+        SocketAddr::new(self.node(id).machine.address(), BROKER_PORT)
+    }
+
+    pub(super) fn ids(&self) -> Vec<NodeId> {
+        self.nodes.iter().map(|node| node.id).collect()
+    }
+
+    pub(super) fn brokers(&self) -> Vec<NodeId> {
+        let brokers = self.nodes.iter().filter(|node| node.is_broker);
+        brokers.map(|node| node.id).collect()
+    }
+
+    pub(super) fn controllers(&self) -> Vec<NodeId> {
+        let controllers = self.nodes.iter().filter(|node| node.is_controller);
+        controllers.map(|node| node.id).collect()
+    }
+
+    /// The topics that clients create and write.
+    pub(super) fn topics(&self) -> &[TopicPlan] {
+        &self.topics[..self.topics.len() - 1]
+    }
+
+    pub(super) fn offsets_topic(&self) -> &TopicPlan {
+        &self.topics[self.topics.len() - 1]
+    }
+
+    pub(super) fn topic(&self, name: &str) -> Option<&TopicPlan> {
+        self.topics.iter().find(|topic| topic.name == name)
+    }
+}
+
+pub(super) fn replica_directory(topic: &str, partition: PartitionIndex) -> PathBuf {
+    Path::new(LOG_DIRECTORY).join(format!("{topic}-{partition}"))
+}
+
+fn draw_topics(random: &mut Random) -> Vec<TopicPlan> {
+    let has_unclean_elections = random.below(8) == 0;
+    let mut topics = Vec::new();
+    for (name, cleanup) in [
+        ("plain", Cleanup::Never),
+        ("trimmed", Cleanup::DeleteRecords),
+        ("expiring", Cleanup::Retention),
+        ("compacted", Cleanup::Compaction),
+        ("recreated", Cleanup::DeleteTopic),
+    ] {
+        if cleanup != Cleanup::Never && random.coin() {
+            continue;
+        }
+        let (replication_factor, min_isr) = match random.below(10) {
+            0 => (2, 1),
+            1 => (2, 2),
+            2 => (3, 1),
+            3 => (3, 3),
+            _ => (3, 2),
+        };
+        topics.push(TopicPlan {
+            name,
+            cleanup,
+            partition_count: match cleanup {
+                Cleanup::Never => random.between(1, 3) as i32,
+                _ => 1,
+            },
+            replication_factor,
+            min_isr,
+            is_power_safe: random.below(3) > 0,
+            allows_unclean_election: has_unclean_elections,
+        });
+    }
+    topics.push(TopicPlan {
+        name: GROUP_METADATA_TOPIC,
+        cleanup: Cleanup::Compaction,
+        partition_count: random.between(1, 2) as i32,
+        replication_factor: 3,
+        min_isr: 2,
+        is_power_safe: random.below(4) > 0,
+        allows_unclean_election: false,
+    });
+    topics
+}
+
+fn draw_background_faults(random: &mut Random) -> FaultPlan {
+    let mut draw = |probability: f64| match random.below(4) {
+        0 => probability,
+        _ => 0.0,
+    };
+    FaultPlan {
+        slow_disk: draw(0.02),
+        connection_reset: draw(0.003),
+        connection_refused: draw(0.05),
+        packet_delay: draw(0.001),
+        half_open: draw(0.5),
+        ..FaultPlan::none()
+    }
+}

@@ -1,0 +1,182 @@
+//! Checks of the nodes and their disks, and the conditions that a healed cluster must meet.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::checker::{PartitionHistory, Verdict};
+use super::clients::{describe_voters, elect_unclean};
+use super::event::Event;
+use super::nodes::Cluster;
+use super::plan::{Cleanup, LOG_DIRECTORY, replica_directory};
+use super::segments::Replica;
+use crate::log_state::MetaProperties;
+use crate::types::{DirectoryId, NodeId, TopicIdPartition};
+
+/// How long the healed cluster may take to meet one condition.
+pub(super) const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(3);
+
+impl Cluster {
+    /// Every ISR and ELR member can become leader, so its disk must have every committed offset.
+    pub(super) fn check_candidates(&self) {
+        let (metadata, records) = (self.shared.metadata(), self.shared.records.borrow());
+        for (of, history) in metadata.live() {
+            let committed_end = records.get(&of).map_or(0, |it| it.committed_end);
+            let latest = &history.latest;
+            let candidates = latest.isr.iter().chain(&latest.elr);
+            for &id in candidates.filter(|id| history.loss.must_be_complete(**id)) {
+                let end = self.replica(id, of, history, 1).end_offset();
+                self.shared.count(Event::CandidateChecked);
+                if end < committed_end {
+                    self.shared.fail(format!(
+                        "{}: node {id} can become leader, but its log ends at {end} and offsets \
+                         below {committed_end} are committed: {latest:?}",
+                        history.name
+                    ));
+                }
+            }
+        }
+    }
+
+    fn replica(
+        &self,
+        id: NodeId,
+        of: TopicIdPartition,
+        history: &PartitionHistory,
+        segment_count_max: usize,
+    ) -> Replica {
+        let directory = replica_directory(history.topic.name, of.partition);
+        Replica::read(&self.sim, self.machine(id), &directory, segment_count_max)
+    }
+
+    /// Succeeds if all nodes serve, and all replicas are intact and in sync.
+    pub(super) fn check_in_sync(&mut self) -> Verdict {
+        if let Some(id) = self.nodes.keys().find(|id| !self.is_serving(**id)) {
+            return Err(format!("node {id} is not serving"));
+        }
+        self.shared.metadata().check_in_sync()?;
+        if let Some(corruption) = &self.corruption {
+            let (node, path) = (corruption.node, &corruption.path);
+            let contents = self.sim.file_contents(self.machine(node), path);
+            if contents.is_some_and(|contents| contents.starts_with(&corruption.prefix)) {
+                return Err(format!("{} on node {node} is corrupt", path.display()));
+            }
+        }
+        self.corruption = None;
+        self.shared.metadata().all_in_sync();
+        if std::mem::take(&mut self.is_rebuilding) {
+            self.shared.count(Event::Rebuilt);
+        }
+        Ok(())
+    }
+
+    /// Succeeds if exactly the controllers, with their current disks, are voters and caught up.
+    pub(super) fn check_quorum(&mut self) -> Verdict {
+        let voters = self.run_client(REQUEST_TIME_MAX, describe_voters).flatten();
+        let controllers = self.shared.plan.controllers().into_iter();
+        let expected = controllers.map(|id| Some((id, self.directory_id(id)?)));
+        let expected: Option<Vec<_>> = expected.collect();
+        match voters.is_some() && voters == expected {
+            true => Ok(()),
+            false => Err(format!("the voters are {voters:?}, not {expected:?}")),
+        }
+    }
+
+    fn directory_id(&self, id: NodeId) -> Option<DirectoryId> {
+        let path = Path::new(LOG_DIRECTORY).join("meta.properties");
+        let text = String::from_utf8(self.sim.file_contents(self.machine(id), &path)?).ok()?;
+        Some(MetaProperties::decode(&text).ok()?.directory_id)
+    }
+
+    /// Does what an operator must do for a partition that has lost its last eligible replica.
+    pub(super) fn elect_where_necessary(&mut self) {
+        if !self.nodes.keys().all(|id| self.is_serving(*id)) {
+            return;
+        }
+        let leaderless: Vec<_> = (self.shared.metadata().live())
+            .filter(|(_, it)| it.latest.leader < 0 && it.loss.may_need_unclean_election)
+            .map(|(of, history)| (history.topic.name, of.partition))
+            .collect();
+        for (topic, index) in leaderless {
+            self.run_client(REQUEST_TIME_MAX, |link| elect_unclean(link, topic, index));
+        }
+    }
+
+    /// Runs until `check` succeeds. Its last error is a violation if that takes too long.
+    pub(super) fn eventually(&mut self, check: impl Fn(&mut Cluster) -> Verdict) {
+        let deadline = self.sim.now() + RECOVERY_TIME_MAX;
+        while !self.shared.has_failed() {
+            match check(self) {
+                Ok(()) => return,
+                Err(text) if self.sim.now() >= deadline => {
+                    let text = format!("{RECOVERY_TIME_MAX:?} after the last fault, {text}");
+                    self.shared.fail(text);
+                }
+                Err(_) => self.run_for(CHECK_INTERVAL),
+            }
+        }
+    }
+
+    /// Succeeds if each partition's replicas are identical, and no other copies are left.
+    pub(super) fn check_disks(&self) -> Verdict {
+        let metadata = self.shared.metadata();
+        metadata.check_deletions()?;
+        for id in self.shared.plan.ids() {
+            for name in self
+                .sim
+                .directories(self.machine(id), Path::new(LOG_DIRECTORY))
+            {
+                let mut assigned = metadata.live();
+                let is_expected = assigned.any(|(_, it)| {
+                    // After an unclean election, a copy in quarantine is left to the operator.
+                    let is_kept =
+                        name.starts_with(&format!("{}.", it.name)) && it.was_ever_unclean();
+                    is_kept || (it.name == name && it.latest.replicas.contains(&id))
+                });
+                if !is_expected && !name.starts_with("__cluster_metadata") {
+                    return Err(format!("node {id} still has the directory {name}"));
+                }
+            }
+        }
+        for (of, history) in metadata.live() {
+            self.compare_replicas(of, history)
+                .map_err(|text| format!("{}: {text}", history.name))?;
+        }
+        Ok(())
+    }
+
+    fn compare_replicas(&self, of: TopicIdPartition, history: &PartitionHistory) -> Verdict {
+        let leader_id = history.latest.leader;
+        if leader_id < 0 {
+            return Err("there is no leader".to_owned());
+        }
+        let leader = self.replica(leader_id, of, history, usize::MAX);
+        for &id in history
+            .latest
+            .replicas
+            .iter()
+            .filter(|it| **it != leader_id)
+        {
+            let follower = self.replica(id, of, history, usize::MAX);
+            let start = leader.start_offset().max(follower.start_offset());
+            let may_start_later = matches!(
+                history.topic.cleanup,
+                Cleanup::DeleteRecords | Cleanup::Retention
+            );
+            let is_equal = match history.topic.cleanup {
+                Cleanup::Compaction => leader.latest_values() == follower.latest_values(),
+                _ => leader.batches_from(start) == follower.batches_from(start),
+            };
+            let [ours, theirs] = [&follower, &leader].map(|it| it.start_offset()..it.end_offset());
+            if !is_equal || ours.end != theirs.end || (start > 0 && !may_start_later) {
+                return Err(format!(
+                    "offsets {ours:?} on node {id} differ from {theirs:?} on leader {leader_id}"
+                ));
+            }
+            self.shared.count(Event::ReplicasCompared);
+        }
+        Ok(())
+    }
+}

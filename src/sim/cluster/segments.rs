@@ -1,0 +1,83 @@
+//! Reads replicas directly from a simulated disk.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use crate::batch::{BatchIter, BatchView, CrcCheck, RecordIter};
+use crate::io::sim::{MachineId, Simulation};
+use crate::types::Offset;
+
+pub(super) struct Segment {
+    pub(super) path: PathBuf,
+    pub(super) base_offset: Offset,
+    bytes: Vec<u8>,
+}
+
+impl Segment {
+    /// The valid batches. A recycled file has older batches after them.
+    pub(super) fn batches(&self) -> impl Iterator<Item = BatchView<'_>> {
+        let batches = BatchIter::new(&self.bytes, CrcCheck::Verify);
+        batches.take_while(|batch| batch.header().last_offset() >= self.base_offset)
+    }
+
+    fn end_offset(&self) -> Offset {
+        let last = self.batches().last();
+        last.map_or(self.base_offset, |batch| batch.header().next_offset())
+    }
+}
+
+/// The segments of one replica, oldest first.
+pub(super) struct Replica {
+    pub(super) segments: Vec<Segment>,
+}
+
+impl Replica {
+    /// Reads at most the `count_max` newest segments.
+    pub(super) fn read(
+        sim: &Simulation,
+        machine: MachineId,
+        directory: &Path,
+        count_max: usize,
+    ) -> Replica {
+        let names = sim.files(machine, directory);
+        let segments = names.iter().rev().filter_map(|name| {
+            let base_offset = name.strip_suffix(".log")?.parse().ok()?;
+            let path = directory.join(name);
+            let bytes = sim.file_contents(machine, &path)?;
+            Some(Segment {
+                path,
+                base_offset,
+                bytes,
+            })
+        });
+        let mut segments: Vec<_> = segments.take(count_max).collect();
+        segments.reverse();
+        Replica { segments }
+    }
+
+    pub(super) fn start_offset(&self) -> Offset {
+        self.segments.first().map_or(0, |first| first.base_offset)
+    }
+
+    pub(super) fn end_offset(&self) -> Offset {
+        self.segments.last().map_or(0, Segment::end_offset)
+    }
+
+    /// The batches that start at or after an offset.
+    pub(super) fn batches_from(&self, start: Offset) -> Vec<&[u8]> {
+        let batches = self.segments.iter().flat_map(Segment::batches);
+        let batches = batches.filter(|batch| batch.header().base_offset >= start);
+        batches.map(|batch| batch.bytes()).collect()
+    }
+
+    /// The offset and value of each key's latest record.
+    pub(super) fn latest_values(&self) -> BTreeMap<Option<&[u8]>, (Offset, Option<&[u8]>)> {
+        let mut values = BTreeMap::new();
+        for batch in self.segments.iter().flat_map(Segment::batches) {
+            for record in RecordIter::new(batch.header(), batch.payload()).flatten() {
+                values.insert(record.key, (record.offset, record.value));
+            }
+        }
+        values
+    }
+}

@@ -1,0 +1,130 @@
+//! State that the driver and the clients of a seed share.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::BTreeSet;
+
+use super::checker::{MetadataChecker, RecordChecker, Verdict};
+use super::event::Event;
+use super::plan::Plan;
+use crate::io::sim::Random;
+use crate::shard::ImageLog;
+use crate::sim::Tally;
+use crate::types::TopicIdPartition;
+
+pub(super) struct Shared {
+    pub(super) plan: Plan,
+    pub(super) images: ImageLog,
+    /// The fault phase is over. Clients finish after their next success.
+    pub(super) is_healed: Cell<bool>,
+    /// Whether the nodes are configured as a cluster yet.
+    pub(super) is_clustered: Cell<bool>,
+    /// The clients that have not finished.
+    pub(super) clients: RefCell<BTreeSet<String>>,
+    pub(super) records: RefCell<RecordChecker>,
+    metadata: RefCell<MetadataChecker>,
+    random: RefCell<Random>,
+    counts: Vec<Cell<u64>>,
+    violation: RefCell<Option<String>>,
+}
+
+impl Shared {
+    pub(super) fn new(plan: Plan, random: Random) -> Shared {
+        Shared {
+            is_clustered: Cell::new(!plan.starts_as_single_node),
+            plan,
+            images: ImageLog::default(),
+            is_healed: Cell::new(false),
+            clients: RefCell::default(),
+            records: RefCell::default(),
+            metadata: RefCell::default(),
+            random: RefCell::new(random),
+            counts: vec![Cell::new(0); Event::ALL.len()],
+            violation: RefCell::default(),
+        }
+    }
+
+    /// Returns the metadata checker after it has seen every image that any shard has applied.
+    pub(super) fn metadata(&self) -> RefMut<'_, MetadataChecker> {
+        let mut metadata = self.metadata.borrow_mut();
+        for (node, shard, image) in self.images.take() {
+            let count = &|event| self.count(event);
+            self.check(metadata.observe(&self.plan, (node, shard), image, count));
+        }
+        metadata
+    }
+
+    /// Whether faults have exceeded what the partition's settings guarantee to survive.
+    pub(super) fn may_lose(&self, partition: TopicIdPartition) -> bool {
+        let metadata = self.metadata();
+        metadata.partitions[&partition].loss.is_permitted
+    }
+
+    /// A partition's directory name, for messages.
+    pub(super) fn name(&self, partition: TopicIdPartition) -> String {
+        self.metadata().partitions[&partition].name.clone()
+    }
+
+    /// Keeps the first violation, which ends the seed.
+    pub(super) fn fail(&self, violation: String) {
+        tracing::error!("{violation}");
+        self.violation.borrow_mut().get_or_insert(violation);
+    }
+
+    pub(super) fn check(&self, verdict: Verdict) {
+        if let Err(violation) = verdict {
+            self.fail(violation);
+        }
+    }
+
+    pub(super) fn check_partition(&self, partition: TopicIdPartition, verdict: Verdict) {
+        self.check(verdict.map_err(|text| format!("{}: {text}", self.name(partition))));
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.violation.borrow().is_some()
+    }
+
+    pub(super) fn violation(&self) -> Option<String> {
+        self.violation.borrow().clone()
+    }
+
+    pub(super) fn count(&self, event: Event) {
+        self.counts[event as usize].update(|count| count + 1);
+    }
+
+    pub(super) fn count_of(&self, event: Event) -> u64 {
+        self.counts[event as usize].get()
+    }
+
+    pub(super) fn tally(&self) -> Tally {
+        let mut tally = Tally::default();
+        for &event in Event::ALL {
+            tally.add(event.name(), self.count_of(event));
+        }
+        tally
+    }
+
+    pub(super) fn random(&self) -> RefMut<'_, Random> {
+        self.random.borrow_mut()
+    }
+
+    pub(super) fn below(&self, bound: u64) -> u64 {
+        self.random().below(bound)
+    }
+
+    pub(super) fn one_in(&self, count: u64) -> bool {
+        self.below(count) == 0
+    }
+
+    /// `items` must not be empty.
+    pub(super) fn pick<T: Clone>(&self, items: &[T]) -> T {
+        items[self.below(items.len() as u64) as usize].clone()
+    }
+
+    pub(super) fn shuffled<T>(&self, mut items: Vec<T>) -> Vec<T> {
+        for index in 1..items.len() {
+            items.swap(index, self.below(index as u64 + 1) as usize);
+        }
+        items
+    }
+}

@@ -1,0 +1,79 @@
+//! Shows that the checks fail when replication is broken.
+
+use super::checker::{PartitionRecords, SentRecord};
+use super::{ClusterOptions, run_cluster_seed};
+use crate::shard::BrokenReplication;
+
+const SEED_COUNT_MAX: u64 = 60;
+
+/// Requires a seed that fails with the broken rule and passes without it.
+fn assert_caught(broken: BrokenReplication) {
+    let found = (0..SEED_COUNT_MAX).find_map(|seed| {
+        let mut options = ClusterOptions::new(seed);
+        options.broken = Some(broken);
+        Some((seed, run_cluster_seed(&options).violation?))
+    });
+    let (seed, violation) = found.expect("no seed noticed the broken rule");
+    let is_about_records = ["committed", "went back", "differ"].map(|it| violation.contains(it));
+    assert!(is_about_records.contains(&true), "seed {seed}: {violation}");
+    let control = run_cluster_seed(&ClusterOptions::new(seed));
+    assert_eq!(control.violation, None, "seed {seed}");
+}
+
+#[test]
+fn truncating_to_the_high_watermark_is_caught() {
+    assert_caught(BrokenReplication::TruncatesToHighWatermark);
+}
+
+#[test]
+fn acknowledging_before_the_isr_is_caught() {
+    assert_caught(BrokenReplication::AcknowledgesBeforeIsr);
+}
+
+#[test]
+fn reporting_before_the_flush_is_caught() {
+    assert_caught(BrokenReplication::ReportsBeforeFlush);
+}
+
+/// Records 0 to 2 of one producer, with the keys 0, 1 and 0. Record 1 is committed at offset 5.
+fn three_records() -> PartitionRecords {
+    let mut records = PartitionRecords::default();
+    for key in [0, 1, 0] {
+        records.send(SentRecord {
+            producer: Some(7),
+            key,
+            is_tombstone: false,
+        });
+    }
+    records.commit(5, 1).unwrap();
+    records
+}
+
+#[test]
+fn changed_duplicated_and_reordered_records_are_caught() {
+    for (offset, id, expected) in [
+        (5, 2, "replaced"),
+        (6, 1, "duplicated"),
+        (4, 2, "reordered"),
+        (6, 0, "reordered"),
+    ] {
+        let violation = three_records().commit(offset, id).unwrap_err();
+        assert!(violation.contains(expected), "{violation}");
+    }
+}
+
+#[test]
+fn compaction_may_remove_only_replaced_records() {
+    let mut records = three_records();
+    records.commit(4, 0).unwrap();
+    assert_eq!(records.compacted(0..5), Ok(()));
+    assert!(records.compacted(0..6).is_err());
+}
+
+#[test]
+fn an_epoch_and_an_offset_identify_one_record() {
+    let mut records = three_records();
+    records.written_in(3, 5, 1).unwrap();
+    assert_eq!(records.written_in(4, 5, 2), Ok(()));
+    assert!(records.written_in(3, 5, 2).is_err());
+}
