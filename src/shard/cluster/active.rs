@@ -9,7 +9,9 @@ use super::forward::{NodeReply, NodeRequest};
 use super::loader::Queued;
 use super::node::ClusterNode;
 use super::watch::Watches;
-use crate::controller::{ClusterDecision, ClusterReply, ClusterRequest, ControllerRequest};
+use crate::controller::{
+    ClusterDecision, ClusterReply, ClusterRequest, ControllerRequest, Registration,
+};
 use crate::metadata::{AnyRecord, MetadataRecord, encode_entry};
 use crate::quorum::QuorumError;
 use crate::shard::core::Core;
@@ -86,26 +88,43 @@ async fn execute(
     term: u64,
     request: NodeRequest,
 ) -> Result<NodeReply, QuorumError> {
-    let reply = match request {
+    let respond = |reply| {
+        let index = node.quorum.applied_index();
+        Ok(NodeReply { index, reply })
+    };
+    let request = match request {
+        NodeRequest::Control(request) => request,
         NodeRequest::Sync => {
             node.quorum.propose(term, encode_entry(&[])).await?;
-            ClusterReply::Done
+            return respond(ClusterReply::Done);
         }
-        NodeRequest::Control(request) => {
-            let decision = decide(core, node, request);
-            if !decision.records.is_empty() {
-                node.quorum
-                    .propose(term, encode_entry(&decision.records))
-                    .await?;
-            }
-            for notice in decision.notices {
-                tracing::warn!("{notice}");
-            }
-            decision.reply
+        NodeRequest::Register {
+            registration,
+            known_epoch,
+        } if is_outdated(node, &registration, known_epoch) => {
+            return respond(ClusterReply::Rejected {
+                code: ErrorCode::InvalidRequest.code(),
+                message: "Another process has just registered with this node.id.".to_owned(),
+            });
         }
+        NodeRequest::Register { registration, .. } => ClusterRequest::Register(*registration),
     };
-    let index = node.quorum.applied_index();
-    Ok(NodeReply { index, reply })
+    let decision = decide(core, node, request);
+    if !decision.records.is_empty() {
+        let entry = encode_entry(&decision.records);
+        node.quorum.propose(term, entry).await?;
+    }
+    for notice in decision.notices {
+        tracing::warn!("{notice}");
+    }
+    respond(decision.reply)
+}
+
+fn is_outdated(node: &ClusterNode, registration: &Registration, known_epoch: i64) -> bool {
+    let (image, broker) = (node.loader.image(), &registration.broker);
+    image.broker(broker.node_id).is_some_and(|current| {
+        current.broker_epoch > known_epoch && current.incarnation_id != broker.incarnation_id
+    })
 }
 
 fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDecision {

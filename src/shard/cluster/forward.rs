@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::node::ClusterNode;
-use crate::controller::{ClusterReply, ClusterRequest, ControllerRequest};
+use crate::controller::{ClusterReply, ClusterRequest, ControllerRequest, Registration};
 use crate::quorum::{QuorumDescription, QuorumError, QuorumReply, QuorumRequest, ReplicaState};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
@@ -30,6 +30,12 @@ pub(super) enum NodeRequest {
     /// Commits an empty entry. A node that has applied it has seen every earlier change.
     Sync,
     Control(ClusterRequest),
+    /// Rejected if another process has registered after `known_epoch`. A delayed request of a dead
+    /// process would otherwise replace its successor.
+    Register {
+        registration: Box<Registration>,
+        known_epoch: i64,
+    },
 }
 
 #[derive(Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::forward::NodeRequest;
 use super::start::Starting;
 use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicConfig};
 use crate::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
@@ -166,7 +167,12 @@ async fn submit(starting: &Starting<'_>, registration: Registration) -> Result<i
     let (reactor, config) = (&starting.core.reactor, &starting.core.replication.config);
     let mut rejected_since = None;
     loop {
-        let reply = starting.control(ClusterRequest::Register(registration.clone()));
+        let image = starting.node.loader.image();
+        let known = image.broker(registration.broker.node_id);
+        let reply = starting.call(NodeRequest::Register {
+            registration: Box::new(registration.clone()),
+            known_epoch: known.map_or(-1, |it| it.broker_epoch),
+        });
         let message = match reply.await? {
             ClusterReply::Registered { broker_epoch } => return Ok(broker_epoch),
             ClusterReply::Rejected { message, .. } => message,

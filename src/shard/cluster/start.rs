@@ -68,7 +68,7 @@ impl Starting<'_> {
     }
 
     /// Repeats a request until the controller has decided it and this node has replayed the result.
-    async fn call(&self, request: NodeRequest) -> Result<ClusterReply, ShardError> {
+    pub(super) async fn call(&self, request: NodeRequest) -> Result<ClusterReply, ShardError> {
         self.wait(async {
             loop {
                 if let Ok(reply) = self.node.call(&request, CALL_TIME_MAX).await {
