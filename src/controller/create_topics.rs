@@ -152,9 +152,18 @@ impl Controller {
         let is_set = settings
             .get(KEY)
             .is_some_and(|s| s.source != Source::Default);
-        let limit = match is_set && self.cluster.is_some() {
-            true => i64::MAX,
-            false => self.image.brokers().count().max(1) as i64,
+        let registered = self.image.brokers().count().max(1) as i64;
+        let limit = match self.cluster {
+            None => registered,
+            Some(_) if is_set => i64::MAX,
+            // A group that starts before all brokers must not get fewer replicas for good.
+            Some(_) => {
+                let cluster = self.config.cluster();
+                let voters = cluster.voters.len() as i64 * i64::from(cluster.is_broker);
+                registered
+                    .max(voters)
+                    .max(settings.number("default.replication.factor"))
+            }
         };
         settings.number(KEY).min(limit) as i16
     }

@@ -84,7 +84,8 @@ pub(in crate::config) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(1))
         .doc(
             "The replication factor with which `__consumer_offsets` is created. Unlike in Kafka, \
-             it is capped at the number of brokers, unless it is set explicitly in a cluster.",
+             it is capped at the number of brokers, unless it is set explicitly in a cluster. \
+             A cluster counts at least its combined voters and `default.replication.factor`.",
         ),
     positive("offsets.topic.segment.bytes", "104857600").doc(
         "The `segment.bytes` with which `__consumer_offsets` is created. Values below 1 MiB are \

@@ -148,7 +148,13 @@ fn directories_fill_in_proportion_to_their_free_space() {
 #[test]
 fn only_the_default_factor_of_the_offsets_topic_is_capped() {
     let explicit = ["offsets.topic.replication.factor=3"];
-    for (brokers, settings, factor) in [(2, &[][..], 2), (5, &[], 3), (2, &explicit, -1)] {
+    let expects_three = ["default.replication.factor=3"];
+    for (brokers, settings, factor) in [
+        (2, &[][..], 2),
+        (5, &[], 3),
+        (2, &explicit, -1),
+        (2, &expects_three, -1),
+    ] {
         let mut cluster = Cluster::with(brokers, settings);
         let topics = vec![(GROUP_METADATA_TOPIC.to_owned(), TopicId([7; 16]))];
         let request = ClusterRequest::Base(ControllerRequest::AutoCreateTopics(topics));
