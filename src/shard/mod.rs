@@ -52,7 +52,6 @@ pub use plan::ShardPlan;
 pub use replicas::describe::{DescribedLogDir, LogSize};
 pub use replicas::leader_epochs::EpochEnd;
 pub use replicas::replica::ProduceOutcome;
-pub(crate) use replication::status::ReplicaStatus;
 pub(crate) use replication::{BrokenReplication, REPLICA_CLIENT_ID};
 pub(crate) use startup::format::FormatMode;
 pub use startup::lifecycle::{Formatted, Opened, ServerStart};

@@ -47,7 +47,7 @@ use crate::protocol::messages::fetch_response::{
     EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use crate::protocol::{
-    CheckedBody, FetchResponseParts, FetchTopicParts, FetchedPartition, StrBytes, from_uuid,
+    CheckedBody, FetchResponseParts, FetchTopicParts, FetchedPartition, from_uuid,
 };
 use crate::purgatory::{DelayedFetch, FetchStep};
 use crate::server::answer::{Answer, WINDOW_SIZE_MAX, grant};
