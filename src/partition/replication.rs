@@ -99,9 +99,10 @@ impl Leader {
         self.isr.count() < self.isr.required(self.policy.min_insync_replicas)
     }
 
-    /// Returns whether all in-sync followers have deleted the records below `offset`.
+    /// Returns whether every follower that can become leader has deleted the records below
+    /// `offset`. Below the minimum ISR, that includes eligible replicas that are out of reach.
     pub(crate) fn have_followers_deleted(&self, offset: Offset) -> bool {
-        self.isr.maximal().all(|it| it.log_start_offset >= offset)
+        !self.is_under_min_isr() && self.isr.maximal().all(|it| it.log_start_offset >= offset)
     }
 
     /// Returns whether the high watermark is new to a follower, which is then taken to know it.

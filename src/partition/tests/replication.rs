@@ -228,6 +228,22 @@ fn nothing_is_committed_below_the_minimum_or_while_others_can_be_elected() {
 }
 
 #[test]
+fn a_deletion_is_not_confirmed_below_the_minimum_isr() {
+    let mut driven = Driven::replicated(2, &[7, 8]);
+    driven.store(5);
+    let deleted = FollowerFetch {
+        log_start_offset: 3,
+        ..fetch(8, 5)
+    };
+    driven.fetched(0, deleted);
+    assert!(driven.leader.have_followers_deleted(3));
+    assert!(!driven.leader.have_followers_deleted(4));
+    // Broker 8 stays eligible, and its election would bring offset 3 back.
+    driven.assign(0, assignment(1, &[7]));
+    assert!(!driven.leader.have_followers_deleted(4));
+}
+
+#[test]
 fn a_follower_truncates_to_the_earlier_end_of_the_shared_epoch() {
     let mut log = LogState::default();
     for (epoch, start) in [(1, 0), (3, 10), (5, 20)] {

@@ -5,7 +5,8 @@
 //! Kafka.
 //!
 //! In a cluster the response waits up to `timeout_ms` until the in-sync followers have deleted the
-//! records too.
+//! records too. Unlike in Kafka, it also waits while the ISR is below `min.insync.replicas`,
+//! because the election of an eligible leader replica would bring the records back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -102,7 +102,7 @@ async fn delete(
     Ok(start)
 }
 
-/// Waits until no election among the in-sync replicas can bring the records below `start` back.
+/// Waits until no clean election can bring the records below `start` back.
 async fn wait_for_followers(
     core: &Core,
     replica: &Replica,
