@@ -289,6 +289,11 @@ fn a_topic_that_was_recreated_while_a_broker_was_away_starts_empty_there() {
     cluster.produce(&new, 0, &batch(&["new"]));
     wait_for_copy(&cluster, 2, &new, &["new"]);
     wait_for_copy(&cluster, 3, &new, &["new"]);
+    cluster.wait_for_log(2, "deleting a replica of a deleted topic");
+    for entry in fs::read_dir(cluster.data(2)).unwrap() {
+        let name = entry.unwrap().file_name();
+        assert!(!name.to_string_lossy().ends_with("-stray"), "{name:?}");
+    }
 }
 
 #[test]

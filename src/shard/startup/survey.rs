@@ -133,6 +133,16 @@ impl Survey {
     }
 }
 
+async fn delete_replica(
+    directory: &LogDirectory,
+    (topic, index): (&str, PartitionIndex),
+) -> Result<(), Trouble> {
+    let partition = TopicPartition::new(topic, index);
+    tracing::info!(%partition, "deleting a replica of a deleted topic");
+    let deleted = directory.delete_unopened(&partition).await;
+    deleted.map_err(Trouble::Disk)
+}
+
 /// The partitions of which a node has a replica, and where the metadata has that.
 fn own_partitions(
     image: &MetadataImage,
@@ -244,6 +254,10 @@ impl Core {
                     survey.unknown.push(below);
                     continue;
                 }
+                Some(Identity::Stray(topic_id)) if self.missed_deletion(known, topic_id, &text) => {
+                    delete_replica(directory, name).await?;
+                    continue;
+                }
                 Some(Identity::Stray(topic_id) | Identity::Unknown(topic_id)) => topic_id,
             };
             let set_aside = self.put_aside(directory, &entry.name, topic_id, known.image);
@@ -255,6 +269,14 @@ impl Core {
             synced.map_err(|error| Trouble::Disk(LogError::Flush { path, error }))?;
         }
         Ok(())
+    }
+
+    /// Returns whether `text` names exactly a deleted topic, on a broker in a cluster. Such a broker
+    /// misses every deletion while it is down.
+    fn missed_deletion(&self, known: &KnownTopics<'_>, topic_id: TopicId, text: &[u8]) -> bool {
+        self.cluster_node().is_some()
+            && known.deleted.contains(&topic_id)
+            && text == encode_partition_metadata(topic_id).as_bytes()
     }
 
     /// Renames a directory that does not hold the partition it is named after. Returns whether the
