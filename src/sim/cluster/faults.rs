@@ -26,10 +26,7 @@ impl Cluster {
     pub(super) fn inject_next_fault(&mut self) {
         self.run_for(self.up_to(&[20, 400, 1_200]));
         if self.shared.one_in(2) {
-            // The moment after an acknowledgement is the most likely one to lose it.
-            let count = self.shared.count_of(Event::Acknowledged);
-            let is_due = |it: &Cluster| it.shared.count_of(Event::Acknowledged) > count;
-            self.run_until(Duration::from_millis(300), is_due);
+            self.run_until_acknowledgement();
         }
         self.check_candidates();
         // This also resets the rules for permissible loss.
@@ -39,6 +36,22 @@ impl Cluster {
             self.shared.count(fault);
         }
         self.check_candidates();
+    }
+
+    /// The moment after an acknowledgement is the most likely one to lose it.
+    fn run_until_acknowledgement(&mut self) {
+        let count = self.shared.count_of(Event::Acknowledged);
+        let is_due = |it: &Cluster| it.shared.count_of(Event::Acknowledged) > count;
+        self.run_until(Duration::from_millis(300), is_due);
+    }
+
+    /// Usually lets a power loss come while a node's flushes trail an acknowledgement.
+    fn delay_flushes(&mut self, id: NodeId) {
+        if !self.shared.one_in(3) {
+            self.slow_disk(id, 64, Duration::from_millis(500));
+            self.run_for(Duration::from_millis(50));
+            self.run_until_acknowledgement();
+        }
     }
 
     /// A random duration below one of some limits in milliseconds.
@@ -57,9 +70,15 @@ impl Cluster {
         match fault {
             Event::Kill => self.restart(id, Ending::Kill),
             Event::Stop => self.restart(id, Ending::Stop),
-            Event::PowerLoss => self.restart(id, Ending::PowerLoss),
+            Event::PowerLoss => {
+                self.delay_flushes(id);
+                self.restart(id, Ending::PowerLoss);
+            }
             Event::KillAll => self.restart_all(Ending::Kill),
-            Event::PowerLossAll => self.restart_all(Ending::PowerLoss),
+            Event::PowerLossAll => {
+                self.delay_flushes(id);
+                self.restart_all(Ending::PowerLoss);
+            }
             Event::RollingRestart => self.roll()?,
             Event::InterruptedStart => {
                 let has_power_loss = self.shared.plan.faults.contains(&Event::PowerLoss);

@@ -32,7 +32,7 @@ pub(super) async fn run(mut link: Link) {
         let is_clustered = link.shared.is_clustered.get();
         match (link.shared.below(4), topic.cleanup) {
             (0 | 1, Cleanup::DeleteRecords) => _ = delete_records(&mut link, &topic).await,
-            (0, Cleanup::DeleteTopic) => _ = recreate_topic(&mut link, &topic).await,
+            (0 | 1, Cleanup::DeleteTopic) => _ = recreate_topic(&mut link, &topic).await,
             (3, _) => _ = elect(&mut link, None).await,
             _ if reassigns && is_clustered => _ = reassign_any(&mut link).await,
             _ => {}
