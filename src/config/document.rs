@@ -77,8 +77,9 @@ tables below, `delete.topic.enable`, `listeners`, `listener.security.protocol.ma
 For example, `log.rentention.hours` and the topic key `retention.ms` both
 prevent startup. The values of unused keys are never logged.
 
-An invalid value of a [cluster key](#cluster) is an error on a cluster node and a warning on a single
-node. A file with `zookeeper.connect` starts a single node and logs the lines that form a cluster.
+An invalid value of a [cluster key](#cluster) is an error on a cluster node and a warning on a
+single node. A file with `zookeeper.connect` starts a single node and logs the lines that form a
+cluster.
 
 ## Changing settings at run time
 

@@ -34,9 +34,8 @@ mod tests;
 
 pub use brokers::bootstrap_records;
 pub(crate) use cluster::{
-    BROKER_ID_NOT_REGISTERED, ClusterDecision, ClusterReply, ClusterRequest,
-    DUPLICATE_BROKER_REGISTRATION, Heartbeat, IsrChange, LogEndReport, PartitionResult,
-    Registration, ReplicaFault, STALE_BROKER_EPOCH,
+    ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange, LogEndReport,
+    PartitionResult, Registration, ReplicaFault,
 };
 pub use create_topics::RECORDS_PER_REQUEST_MAX;
 pub use directories::DirectorySpace;

@@ -95,7 +95,10 @@ impl Acceptor {
     }
 
     async fn place_free(&self) {
-        while !self.is_for_brokers {
+        if self.is_for_brokers {
+            return;
+        }
+        loop {
             let total = self.limit("max.connections");
             if self.counts.total() < total {
                 break;

@@ -165,10 +165,7 @@ fn a_cluster_node_reports_cause_and_remedy() {
             "listener.security.protocol.map=CONTROLLER:SSL",
             "only PLAINTEXT",
         ),
-        (
-            "replica.lag.time.max.ms=100",
-            "greater than `replica.lag.time.max.ms`",
-        ),
+        ("replica.lag.time.max.ms=100", "greater than `replica.lag"),
         (
             "broker.session.timeout.ms=2000",
             "not less than `broker.session",

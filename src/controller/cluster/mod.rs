@@ -29,8 +29,7 @@ mod soft_state;
 mod tests;
 
 pub(crate) use request::{
-    BROKER_ID_NOT_REGISTERED, ClusterDecision, ClusterReply, ClusterRequest,
-    DUPLICATE_BROKER_REGISTRATION, Heartbeat, IsrChange, LogEndReport, PartitionResult,
-    Registration, ReplicaFault, STALE_BROKER_EPOCH,
+    ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange, LogEndReport,
+    PartitionResult, Registration, ReplicaFault,
 };
 pub(super) use soft_state::{ClusterSettings, SoftState};

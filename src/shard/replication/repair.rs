@@ -327,7 +327,8 @@ async fn release_quarantine(core: &Core, partition: TopicIdPartition) {
     {
         tracing::warn!(partition = %name, %error, "failed to delete a copy in quarantine");
     } else {
-        tracing::info!(partition = %name, "the rebuilt replica is in sync; deleted the corrupt copy");
+        tracing::info!(partition = %name,
+            "the rebuilt replica is in sync; deleted the corrupt copy");
     }
     rebuilding.borrow_mut().remove(&partition);
 }

@@ -7,6 +7,9 @@ use crate::batch::{BatchIter, BatchView, CrcCheck, RecordIter};
 use crate::io::sim::{MachineId, Simulation};
 use crate::types::Offset;
 
+/// A record's key or value.
+type Field<'a> = Option<&'a [u8]>;
+
 pub(super) struct Segment {
     pub(super) path: PathBuf,
     pub(super) base_offset: Offset,
@@ -71,7 +74,7 @@ impl Replica {
     }
 
     /// The offset and value of each key's latest record.
-    pub(super) fn latest_values(&self) -> BTreeMap<Option<&[u8]>, (Offset, Option<&[u8]>)> {
+    pub(super) fn latest_values(&self) -> BTreeMap<Field<'_>, (Offset, Field<'_>)> {
         let mut values = BTreeMap::new();
         for batch in self.segments.iter().flat_map(Segment::batches) {
             for record in RecordIter::new(batch.header(), batch.payload()).flatten() {

@@ -1,6 +1,9 @@
 //! Registration, sessions, fencing and controlled shutdown.
 
 use super::*;
+use crate::controller::cluster::request::{
+    BROKER_ID_NOT_REGISTERED, DUPLICATE_BROKER_REGISTRATION, STALE_BROKER_EPOCH,
+};
 
 #[test]
 fn a_broker_is_unfenced_after_it_has_applied_its_registration() {
