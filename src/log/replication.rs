@@ -55,6 +55,7 @@ pub(super) struct ReplicationState {
     pub(super) high_watermark: Cell<Option<Offset>>,
     pub(super) checkpointed_high_watermark: Cell<Offset>,
     pub(super) has_corruption: Cell<bool>,
+    pub(super) caches_tail: Cell<bool>,
 }
 
 impl Default for ReplicationState {
@@ -64,6 +65,7 @@ impl Default for ReplicationState {
             high_watermark: Cell::new(None),
             checkpointed_high_watermark: Cell::new(0),
             has_corruption: Cell::new(false),
+            caches_tail: Cell::new(true),
         }
     }
 }
@@ -209,6 +211,11 @@ impl Log {
         let has_records = state.log_start_offset < state.log_end_offset;
         let epoch = state.epochs.epoch_for_offset(state.log_end_offset - 1);
         epoch.filter(|_| has_records)
+    }
+
+    /// Sets whether batches stay in the tail cache after they are written.
+    pub(crate) fn set_caches_tail(&self, caches: bool) {
+        self.inner.replication.caches_tail.set(caches);
     }
 
     /// Returns whether a read, the cleaner or verification has found a corrupt batch.

@@ -135,6 +135,12 @@ impl Tail {
         self.batches.drain(..count);
     }
 
+    /// Like [`Tail::forget_before`], if the last `count` of those batches were never charged.
+    pub(super) fn discard_before(&mut self, end: Offset, count: usize) {
+        self.forget_before(end);
+        self.forgotten_count -= count;
+    }
+
     /// Whether the batch that contains `offset`, an offset of the log, is here.
     pub(super) fn contains(&self, offset: Offset) -> bool {
         self.batches

@@ -342,7 +342,11 @@ fn completed(
         core.unflushed.push(Rc::clone(segment));
     }
     let before = core.written_bytes;
-    let charges = advance_written(&mut core);
+    let mut charges = advance_written(&mut core);
+    if !log.replication.caches_tail.get() {
+        let (end, count) = (core.written_end, std::mem::take(&mut charges).len());
+        core.tail.discard_before(end, count);
+    }
     let written = core.written_bytes - before;
     log.directory.unwritten().written(written);
     log.directory.space().settle(written);

@@ -131,6 +131,9 @@ impl Replica {
             follower.assign(source, state.leader_epoch)
         });
         if has_changed == Some(true) {
+            // Otherwise consumers read from leaders, which can use the whole cache.
+            self.log()
+                .set_caches_tail(core.replication.config.fetches_by_rack);
             core.change_source(self, before, source);
             self.role_changed(core);
         }
@@ -170,6 +173,7 @@ impl Replica {
                 leader.ignore_followers();
             }
             *self.leader.borrow_mut() = leader;
+            self.log().set_caches_tail(true);
             self.role.led_since.set(Some(core.reactor.now()));
         }
         let extra = image.partition_extra(self.partition());

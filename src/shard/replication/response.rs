@@ -101,8 +101,10 @@ async fn append(
     if !log.takes_batches() || !log.admit(records.len()) {
         return Err("its log directory is full or has failed".to_owned());
     }
-    // The tail cache may keep the response, as it keeps a Produce request.
-    core.tail_budget.request_received(records.len());
+    if core.replication.config.fetches_by_rack {
+        // The tail cache keeps the response, as it keeps a Produce request.
+        core.tail_budget.request_received(records.len());
+    }
     let is_wanted = || replica.role.follows_in(position.leader_epoch);
     let appended = log.append_replicated(records, core.reactor.wall_clock(), is_wanted);
     match appended.await.map_err(|error| error.to_string())? {
