@@ -32,6 +32,12 @@ const PAUSE_MIN: Duration = Duration::from_micros(600);
 /// How often a delayed removal checks whether disk space is low, which ends the delay.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
+/// How much longer a file stays for a response that has yet to send part of it.
+const SEND_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// How often such a file is looked at.
+const SEND_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Files whose names go in one go: those of a few segments.
 const REMOVED_TOGETHER_MAX: usize = 16;
 
@@ -63,6 +69,19 @@ struct Removal {
     target: Target,
     /// What may still be read: a file that somebody reads is not shrunk.
     segments: Vec<Rc<Segment>>,
+    /// From then on, responses that still need its files fail.
+    deadline: Monotonic,
+}
+
+impl Removal {
+    fn is_being_sent(&self) -> bool {
+        let own = match &self.target {
+            Target::Segment { segment, .. } => Some(segment),
+            _ => None,
+        };
+        let mut segments = self.segments.iter().chain(own);
+        segments.any(|segment| zero_copy::is_being_sent(segment))
+    }
 }
 
 /// What a directory has to remove, by when.
@@ -75,9 +94,17 @@ pub(super) struct Removals {
 
 impl Removals {
     pub(super) fn add(&self, at: Monotonic, target: Target, segments: Vec<Rc<Segment>>) {
+        let removal = Removal {
+            target,
+            segments,
+            deadline: at + SEND_WAIT_MAX,
+        };
+        self.schedule(at, removal);
+    }
+
+    fn schedule(&self, at: Monotonic, removal: Removal) {
         let number = self.next_number.get();
         self.next_number.set(number + 1);
-        let removal = Removal { target, segments };
         self.due.borrow_mut().insert((at, number), removal);
         self.changed.notify_all();
     }
@@ -119,7 +146,11 @@ pub(super) async fn run(directory: LogDirectory) {
             Some(_) => {
                 let next = removals.due.borrow_mut().pop_first();
                 let (_, removal) = next.expect("something is due");
-                remove(&directory, removal).await;
+                let may_wait = now < removal.deadline && !directory.is_low_on_space();
+                match may_wait && removal.is_being_sent() {
+                    true => removals.schedule(now + SEND_CHECK_INTERVAL, removal),
+                    false => remove(&directory, removal).await,
+                }
             }
         }
     }

@@ -28,8 +28,8 @@ use crate::log_files::log;
 use crate::process::BrokerProcess;
 use crate::records::now;
 use crate::topics::{
-    FETCH_VERSION, FetchOptions, Topic, create, end_offset, fetch_in, list_offset_in, produce,
-    start_offset, text, topic_name, works,
+    FETCH_VERSION, FetchOptions, Topic, create, end_offset, fetch_in, fetch_request,
+    list_offset_in, partitions_of, produce, start_offset, text, topic_name, works,
 };
 use crate::wire::Wire;
 use crate::zero_copy::FETCH_PATHS;
@@ -255,6 +255,55 @@ fn tombstones_expire_and_the_command_line_reads_to_the_end_of_an_emptied_log() {
     }
 }
 
+/// Each response is larger than the socket buffers, so most of it is sent after the swap.
+#[test]
+fn a_response_in_progress_outlives_the_compaction_of_its_records() {
+    const PARTITION_COUNT: i32 = 16;
+    let batch = |index: i64| {
+        let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
+        let value = vec![index as u8; 450_000];
+        builder.append(TIME + index * 1000, Some(b"key"), Some(&value), &[]);
+        builder.close()
+    };
+    for path in ["fetch.path=auto", "shard.tail.cache.bytes=0"] {
+        let broker = TestBroker::start(&[EAGER, path]);
+        let mut wire = broker.connect();
+        let topic = create(&mut wire, "t", PARTITION_COUNT, &COMPACTED[1..]);
+        let partitions: Vec<_> = (0..PARTITION_COUNT).map(|it| (it, 0)).collect();
+        for (partition, index) in partitions
+            .iter()
+            .flat_map(|it| [0, 1, 2].map(|n| (it.0, n)))
+        {
+            produce(&mut wire, &topic, partition, &batch(index));
+        }
+        let options = FetchOptions {
+            max_bytes: i32::MAX,
+            ..FetchOptions::default()
+        };
+        let mut slow = broker.connect();
+        let request = fetch_request(FETCH_VERSION, &topic, &partitions, options);
+        let sent = slow.send(FETCH_VERSION, &request);
+        eventually("the response begins", || slow.has_answer().then_some(()));
+        set(
+            &mut wire,
+            (TOPIC_RESOURCE, "t"),
+            "cleanup.policy",
+            "compact",
+        );
+        eventually("each first record is removed", || {
+            let removed = broker
+                .snapshot()
+                .extra_counter(ExtraCounter::CleanerRemovedRecords);
+            (removed == PARTITION_COUNT as u64).then_some(())
+        });
+        for data in partitions_of(slow.receive(sent)) {
+            let records = data.records.unwrap_or_default();
+            let first = BatchIter::new(&records, CrcCheck::Verify).next().unwrap();
+            assert!(first.bytes()[16..] == batch(0)[16..], "{path}");
+        }
+    }
+}
+
 #[test]
 fn a_corrupt_partition_is_reported_and_the_others_are_cleaned() {
     let mut broker = TestBroker::start(&["log.cleaner.enable=false", EAGER]);
@@ -359,7 +408,9 @@ fn a_topic_that_kafka_compacted_is_cleaned_further() {
 }
 
 fn fill_sample(directory: &Path, last_signal: Signal) {
-    let settings = [SETTINGS[0], EAGER, "log.segment.delete.delay.ms=0"];
+    // Without a delay, replaced files wait only briefly for a zero-copy response.
+    let (no_delay, direct) = ("log.segment.delete.delay.ms=0", "fetch.path=direct");
+    let settings = [SETTINGS[0], EAGER, no_delay, direct];
     let mut broker = BrokerProcess::start(directory, &settings);
     let mut wire = broker.connect();
     let forever = [("delete.retention.ms", "3153600000000")];

@@ -28,6 +28,7 @@ mod key_map;
 mod output;
 mod pass;
 mod plan;
+mod replaced;
 mod resources;
 mod state;
 mod swap;

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use super::super::Log;
 use super::super::log::LogInner;
+use super::replaced::Replaced;
 use crate::io::{Permit, Semaphore};
 use crate::types::{Offset, Timestamp};
 
@@ -18,8 +19,15 @@ pub(in crate::log) struct CleanerState {
     pub(super) wanted_end: Cell<Offset>,
     /// A dirty offset and the timestamp of its batch, so that each round need not read it.
     pub(super) oldest_dirty: Cell<Option<(Offset, Timestamp)>>,
-    /// The generation that each recent swap ended, and the offsets that it replaced.
-    swaps: RefCell<VecDeque<(u64, Range<Offset>)>>,
+    swaps: RefCell<VecDeque<Swap>>,
+}
+
+/// A recent swap.
+struct Swap {
+    /// The generation that it ended.
+    generation: u64,
+    offsets: Range<Offset>,
+    inputs: Vec<Replaced>,
 }
 
 impl Default for CleanerState {
@@ -47,14 +55,32 @@ impl CleanerState {
     }
 }
 
-/// Starts a new generation in which only the batches in `replaced` differ.
-pub(super) fn next_generation(log: &LogInner, replaced: Range<Offset>) {
+/// Starts a new generation in which only the batches in `offsets` differ.
+pub(super) fn next_generation(log: &LogInner, offsets: Range<Offset>, inputs: Vec<Replaced>) {
     let mut swaps = log.cleaner.swaps.borrow_mut();
     if swaps.len() == SWAP_COUNT_MAX {
         swaps.pop_front();
     }
-    swaps.push_back((log.generation.get(), replaced));
+    for swap in swaps.iter_mut() {
+        swap.inputs.retain(|input| !input.is_removed());
+    }
+    swaps.push_back(Swap {
+        generation: log.generation.get(),
+        offsets,
+        inputs,
+    });
     log.generation.update(|generation| generation + 1);
+}
+
+/// Returns the replaced segment that held `offset` in `generation`, unless the log was truncated.
+pub(super) fn replaced_since(log: &LogInner, generation: u64, offset: Offset) -> Option<Replaced> {
+    let swaps = log.cleaner.swaps.borrow();
+    let mut later = swaps.iter().filter(|swap| swap.generation >= generation);
+    if log.generation.get().checked_sub(generation)? != later.clone().count() as u64 {
+        return None;
+    }
+    let first = later.find(|swap| swap.offsets.contains(&offset))?;
+    first.inputs.iter().find(|it| it.contains(offset)).cloned()
 }
 
 impl Log {
@@ -65,9 +91,10 @@ impl Log {
         let later = swaps
             .iter()
             .rev()
-            .take_while(|(ended, _)| *ended >= generation);
+            .take_while(|swap| swap.generation >= generation)
+            .map(|swap| &swap.offsets);
         let harmless =
-            later.filter(|(_, range)| range.end <= offsets.start || offsets.end <= range.start);
+            later.filter(|range| range.end <= offsets.start || offsets.end <= range.start);
         // Truncations also raise the generation, and are never harmless.
         self.generation().checked_sub(generation) == Some(harmless.count() as u64)
     }

@@ -22,6 +22,7 @@ use super::super::{LogDirectory, LogError, retention};
 use super::input::check_in_use;
 use super::job::Job;
 use super::output::{self, Cleaned};
+use super::replaced::Replaced;
 use super::state;
 use crate::types::Offset;
 
@@ -48,7 +49,7 @@ pub(super) async fn swap(job: &Job<'_>, cleaned: Cleaned) -> Result<(), LogError
     let bases: Vec<_> = cleaned.inputs.iter().map(|it| it.base_offset).collect();
     let completed = complete(&log.directory, &log.path, &bases).await;
     let retired = completed.inspect_err(|error| log.directory.fail(error))?;
-    let inputs = install(log, cleaned);
+    let inputs = install(log, cleaned, &retired);
     // The removal waits for reads and revokes zero-copy slices. It neither recycles these files
     // nor, as their size is given as 0, shrinks them.
     let files = Target::Files(retired.into_iter().map(|path| (path, 0)).collect());
@@ -154,7 +155,7 @@ pub(super) async fn sync(directory: &LogDirectory, log_path: &Path) -> Result<()
 }
 
 /// Puts the cleaned segment in place of its inputs in memory, and returns them.
-fn install(log: &Rc<LogInner>, cleaned: Cleaned) -> Vec<Rc<Segment>> {
+fn install(log: &Rc<LogInner>, cleaned: Cleaned, retired: &[PathBuf]) -> Vec<Rc<Segment>> {
     let (inputs, manifest) = (cleaned.inputs, cleaned.manifest);
     let (base_offset, end_offset) = (manifest.base_offset, manifest.end_offset);
     let modified_at = inputs.iter().map(|input| input.modified_at.get()).max();
@@ -178,7 +179,10 @@ fn install(log: &Rc<LogInner>, cleaned: Cleaned) -> Vec<Rc<Segment>> {
     core.tail.forget_before(end_offset);
     drop(core);
     log.checkpoint.cleaned_to(end_offset);
-    state::next_generation(log, base_offset..end_offset);
+    let replaced = inputs
+        .iter()
+        .filter_map(|it| Replaced::of(log, it, retired));
+    state::next_generation(log, base_offset..end_offset, replaced.collect());
     log.directory.want_checkpoint(log);
     inputs
 }

@@ -160,6 +160,12 @@ pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Option<Rc<Cac
     Some(cached)
 }
 
+/// Returns whether a response has a slice of the segment that it has not sent yet.
+pub(in crate::log) fn is_being_sent(segment: &Segment) -> bool {
+    let cached = segment.cached.borrow();
+    cached.as_ref().is_some_and(|it| it.file.has_slices())
+}
+
 /// Ends zero-copy reads of a segment that is out of use and that no read leases any more.
 /// Responses that have not sent their part of it yet fail.
 pub(in crate::log) async fn revoke(segment: &Segment) {

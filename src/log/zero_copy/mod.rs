@@ -21,5 +21,5 @@ mod read;
 mod runs;
 mod scan;
 
-pub(super) use files::{CachedFiles, CachedSegment, revoke};
+pub(super) use files::{CachedFiles, CachedSegment, is_being_sent, revoke};
 pub(crate) use read::FileRecords;

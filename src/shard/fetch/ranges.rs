@@ -37,7 +37,7 @@ impl Shard {
         self.query_ranges(items.into_iter().map(query).collect())
     }
 
-    /// As [`Shard::read_ranges`]. A range that changed since its generation is an error too.
+    /// As [`Shard::read_ranges`]. It returns the batches of each query's generation, or an error.
     pub(crate) fn query_ranges(
         &self,
         queries: Vec<RangeQuery>,
@@ -108,21 +108,31 @@ async fn read(
         end_bound: range.end_offset,
     };
     let failed = |error: crate::log::LogError| error.error_code();
-    let offsets = || range.offset..range.end_offset;
-    let take = |batches| match query.generation {
-        Some(generation) if !log.is_unchanged_since(generation, offsets()) => {
-            Err(ErrorCode::OffsetOutOfRange)
-        }
-        _ => taken(&core, batches, &range, size_max),
+    let changed_since = || {
+        let offsets = range.offset..range.end_offset;
+        let generation = query.generation;
+        generation.filter(|&generation| !log.is_unchanged_since(generation, offsets))
     };
-    match log.read(request).map_err(failed)? {
-        ReadOutcome::Batches(batches) => take(batches),
-        ReadOutcome::Cold => {
+    let take = |batches| match changed_since() {
+        Some(generation) => Err(generation),
+        None => Ok(taken(&core, batches, &range, size_max)),
+    };
+    let current = match (changed_since(), log.read(request).map_err(failed)?) {
+        (Some(generation), _) => Err(generation),
+        (None, ReadOutcome::Batches(batches)) => take(batches),
+        (None, ReadOutcome::Cold) => {
             let turn = log.cold_turn(&request).await;
             let read = read_in_turn(&log, request, turn, take).await;
             read.map_err(failed)?
         }
-    }
+    };
+    let generation = match current {
+        Ok(read) => return read,
+        Err(generation) => generation,
+    };
+    let earlier = log.read_as_of(generation, request).await.map_err(failed)?;
+    let (batches, _permit) = earlier.ok_or(ErrorCode::OffsetOutOfRange)?;
+    taken(&core, batches, &range, size_max)
 }
 
 /// What is given of batches that were read from the beginning of a range on.

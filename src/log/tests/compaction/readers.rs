@@ -204,3 +204,61 @@ fn an_imported_segment_before_a_huge_gap_is_cleaned() {
         assert_eq!((corruption_count(&directory), log.dirty_size()), (0, 0));
     });
 }
+
+#[test]
+fn batches_measured_before_a_swap_stay_readable_until_their_files_are_removed() {
+    run(&formatted(6), |reactor| async move {
+        let config = LogConfig {
+            file_delete_delay: Duration::from_secs(60),
+            ..small()
+        };
+        let (_directory, log) = open(&reactor, config).await;
+        put_segments(&log, 4).await;
+        let (generation, before) = (log.generation(), read_all(&log).await.unwrap());
+        for _ in 0..2 {
+            clean(&log).await.unwrap();
+            put_segments(&log, 1).await;
+        }
+        let read = async |offset| {
+            let request = ReadRequest {
+                offset,
+                size_max: 400,
+                end_bound: 40,
+            };
+            let read = log.read_as_of(generation, request).await.unwrap();
+            read.map(|(batches, _)| batches)
+        };
+        let (mut offset, mut bytes) = (0, Vec::new());
+        while offset < 40 {
+            let batches = read(offset).await.unwrap();
+            bytes.extend(batches.pieces.concat());
+            offset = batches.next_offset;
+        }
+        assert_eq!(bytes, before);
+        reactor.sleep(Duration::from_secs(61)).await;
+        assert!(read(0).await.is_none());
+    });
+}
+
+#[test]
+fn a_replaced_file_waits_briefly_for_a_response_even_without_a_delay() {
+    run(&formatted(7), |reactor| async move {
+        let (_directory, log) = open(&reactor, small()).await;
+        put_segments(&log, 1).await;
+        let request = ReadRequest {
+            offset: 0,
+            size_max: 1,
+            end_bound: 10,
+        };
+        let mut lent = None;
+        for _ in 0..10 {
+            lent = lent.or(log.read_through_cache(&request).await);
+        }
+        assert!(lent.is_some());
+        clean(&log).await.unwrap();
+        reactor.sleep(Duration::from_secs(4)).await;
+        assert_ne!(files(&reactor, ".deleted").await, [""; 0]);
+        reactor.sleep(Duration::from_secs(2)).await;
+        assert_eq!(files(&reactor, ".deleted").await, [""; 0]);
+    });
+}
