@@ -73,12 +73,6 @@ const ABSENT: &[Absent] = &[
     absent(29, "DescribeAcls", "1-3", SECURITY),
     absent(30, "CreateAcls", "1-3", SECURITY),
     absent(31, "DeleteAcls", "1-3", SECURITY),
-    absent(
-        34,
-        "AlterReplicaLogDirs",
-        "1-2",
-        "Move a partition while the broker is stopped; startup finds it in its new directory",
-    ),
     absent(36, "SaslAuthenticate", "0-2", SECURITY),
     absent(38, "CreateDelegationToken", "1-3", SECURITY),
     absent(39, "RenewDelegationToken", "1-2", SECURITY),

@@ -21,7 +21,7 @@ const LOG_STARTS: &str = "log-start-offset-checkpoint";
 
 /// Directories that hold no live partition, by how their names end: deleted, put aside, and
 /// Kafka's moves between directories that are not complete.
-const OUT_OF_USE_SUFFIXES: [&str; 3] = ["-delete", "-stray", "-future"];
+const OUT_OF_USE_SUFFIXES: [&str; 5] = ["-delete", "-stray", "-future", "-moved", "-corrupt"];
 
 /// Reads a whole log directory and reports what is not as it should be. An error is one of reading
 /// the directory itself.

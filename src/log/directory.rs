@@ -124,7 +124,8 @@ struct DirectoryInner {
     /// When the flush file was made, or could not be.
     flush_file_made_at: Cell<Monotonic>,
     committer: Committer,
-    logs: RefCell<BTreeMap<TopicPartition, Weak<LogInner>>>,
+    /// By name and path: the copy of a moving log shares its name.
+    logs: RefCell<BTreeMap<(TopicPartition, PathBuf), Weak<LogInner>>>,
     /// What the cleanly stopped logs have left to say.
     stopped: RefCell<Vec<CheckpointEntry>>,
     /// Logs that may have something to submit.
@@ -324,7 +325,8 @@ impl LogDirectory {
     /// shards' and calls [`LogDirectory::write_checkpoints`].
     pub fn checkpoint_entries(&self) -> Vec<CheckpointEntry> {
         let mut entries = self.inner.stopped.borrow().clone();
-        entries.extend(self.logs().iter().map(|log| checkpoint_entry(&log.inner)));
+        let logs = self.logs().into_iter().filter(|log| !log.inner.is_future());
+        entries.extend(logs.map(|log| checkpoint_entry(&log.inner)));
         entries
     }
 
@@ -357,7 +359,7 @@ impl LogDirectory {
 
     /// Whether the files that are out of use stay. Those of a directory that is only full go: that
     /// makes room.
-    pub(super) fn removes_nothing(&self) -> bool {
+    pub(crate) fn removes_nothing(&self) -> bool {
         self.inner.is_stopped.get() || self.is_lost()
     }
 
@@ -458,13 +460,14 @@ impl LogDirectory {
     }
 
     pub(super) fn register(&self, log: &Rc<LogInner>) {
-        self.high_watermark_file().opened(log);
-        self.forget_stopped(&log.partition);
-        let before = self
-            .inner
-            .logs
-            .borrow_mut()
-            .insert(log.partition.clone(), Rc::downgrade(log));
+        if !log.is_future() {
+            self.high_watermark_file().opened(log);
+            self.forget_stopped(&log.partition);
+        }
+        let before = self.inner.logs.borrow_mut().insert(
+            (log.partition.clone(), log.path.clone()),
+            Rc::downgrade(log),
+        );
         let is_open = before.is_some_and(|before| before.strong_count() > 0);
         assert!(!is_open, "{} is opened once", log.partition);
     }
@@ -476,7 +479,8 @@ impl LogDirectory {
     }
 
     pub(super) fn forget(&self, log: &LogInner) {
-        self.inner.logs.borrow_mut().remove(&log.partition);
+        let key = (log.partition.clone(), log.path.clone());
+        self.inner.logs.borrow_mut().remove(&key);
     }
 
     /// A write or flush has failed: nothing is written here any more, by no shard (rule 10).

@@ -1,6 +1,7 @@
 //! Entries that tools and storage systems leave in a log directory.
 
 use super::DELETED_SUFFIX;
+use super::future::{FUTURE_SUFFIX, MOVED_SUFFIX};
 use super::quarantine::QUARANTINE_SUFFIX;
 
 /// Names without a leading dot.
@@ -49,7 +50,13 @@ pub(crate) fn is_foreign_entry(name: &str) -> bool {
         return true;
     }
     let is_partition = name.rsplit_once('-').is_some_and(|(_, end)| is_number(end));
-    let suffixes = [DELETED_SUFFIX, QUARANTINE_SUFFIX, "-stray", "-future"];
+    let suffixes = [
+        DELETED_SUFFIX,
+        QUARANTINE_SUFFIX,
+        FUTURE_SUFFIX,
+        MOVED_SUFFIX,
+        "-stray",
+    ];
     !is_partition && !suffixes.iter().any(|suffix| name.ends_with(suffix))
 }
 

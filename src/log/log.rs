@@ -223,6 +223,12 @@ impl LogInner {
         })
     }
 
+    /// Returns whether this is the copy of a log that is moving here.
+    pub(super) fn is_future(&self) -> bool {
+        let name = self.path.as_os_str().as_encoded_bytes();
+        name.ends_with(super::future::FUTURE_SUFFIX.as_bytes())
+    }
+
     /// Class P.
     pub(super) fn flushes_before_ack(&self) -> bool {
         let config = self.config.borrow();

@@ -22,6 +22,7 @@
 //! | what if Kafka wrote it? | `adoption` |
 //! | how is its end taken back? | `truncation` (7), `cut_search`, `restart` |
 //! | how does a follower use it? | `replication`, `high_watermarks`, `quarantine` |
+//! | how does it move to another directory? | `future` |
 //! | a torn end, or corruption? | `remainder`, `judgement` (8) |
 //! | is what is read what was written? | `continuity`, `corruption`, `verification` |
 //! | what does the disk owe? | `unwritten`, `cold_reads` |
@@ -48,6 +49,7 @@ mod fault;
 mod flush_file;
 mod foreign;
 mod format;
+mod future;
 mod hardening;
 mod high_watermarks;
 mod index_files;
@@ -112,6 +114,7 @@ pub use error::{LogError, may_be_of_flush};
 pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
 pub use fault::{DirectoryFault, DirectoryState, FlushFault};
 pub(crate) use foreign::is_foreign_entry;
+pub(crate) use future::{FutureLog, is_future_name, parse_moved_name};
 pub(crate) use high_watermarks::ReplicationOffsets;
 pub use judgement::Judgement;
 pub use landmark::{DamageReport, Landmark, Landmarks};

@@ -4,7 +4,7 @@
 //! Its name alone identifies it, because any file in it may be corrupt.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
@@ -26,22 +26,27 @@ fn key(name: &TopicPartition, topic_id: TopicId) -> TopicIdPartition {
     }
 }
 
-fn copy_name(name: &TopicPartition, topic_id: TopicId, number: u32) -> String {
+/// Returns `TOPIC-PARTITION.TOPIC_ID` and `suffix`, with the topic shortened to fit a file name.
+pub(super) fn identified_name(name: &TopicPartition, topic_id: TopicId, suffix: &str) -> String {
     let (partition, id) = (name.partition, u128::from_be_bytes(topic_id.0));
-    let added = format!("-{partition}.{id:032x}.{number}{QUARANTINE_SUFFIX}");
+    let added = format!("-{partition}.{id:032x}{suffix}");
     let topic = &name.topic;
     let kept = topic.floor_char_boundary(FILE_NAME_SIZE_MAX - added.len());
     format!("{}{added}", &topic[..kept])
 }
 
-fn parse_copy_name(name: &str) -> Option<(TopicIdPartition, u32)> {
-    let (rest, number) = name.strip_suffix(QUARANTINE_SUFFIX)?.rsplit_once('.')?;
-    let (rest, id) = rest.rsplit_once('.').filter(|(_, id)| id.len() == 32)?;
-    let partition = TopicIdPartition {
+/// Parses such a name without its suffix.
+pub(super) fn parse_identified_name(name: &str) -> Option<TopicIdPartition> {
+    let (rest, id) = name.rsplit_once('.').filter(|(_, id)| id.len() == 32)?;
+    Some(TopicIdPartition {
         topic_id: TopicId(u128::from_str_radix(id, 16).ok()?.to_be_bytes()),
         partition: rest.rsplit_once('-')?.1.parse().ok()?,
-    };
-    Some((partition, number.parse().ok()?))
+    })
+}
+
+fn parse_copy_name(name: &str) -> Option<(TopicIdPartition, u32)> {
+    let (rest, number) = name.strip_suffix(QUARANTINE_SUFFIX)?.rsplit_once('.')?;
+    Some((parse_identified_name(rest)?, number.parse().ok()?))
 }
 
 impl LogDirectory {
@@ -74,7 +79,7 @@ impl LogDirectory {
         }
         let number = (0..).find(|number| copies.range(number..).next().is_none());
         let number = number.unwrap_or(0);
-        let copy = copy_name(name, topic_id, number);
+        let copy = identified_name(name, topic_id, &format!(".{number}{QUARANTINE_SUFFIX}"));
         let (from, to) = (self.path().join(name.to_string()), self.path().join(&copy));
         let disk = self.disk();
         match self.space_wait().retry(|| disk.rename(&from, &to)).await {
@@ -120,9 +125,16 @@ impl LogDirectory {
         quarantines.contains_key(&key(name, topic_id))
     }
 
-    /// Returns the partitions that have copies, including those of other shards.
-    pub(crate) fn quarantined(&self) -> Vec<TopicIdPartition> {
-        self.quarantines().borrow().keys().copied().collect()
+    /// Deletes the copies of topics that were deleted while the broker was down.
+    pub(crate) async fn release_quarantines_of(
+        &self,
+        topics: &BTreeSet<TopicId>,
+    ) -> Result<(), LogError> {
+        let all: Vec<_> = self.quarantines().borrow().keys().copied().collect();
+        for partition in all.into_iter().filter(|it| topics.contains(&it.topic_id)) {
+            self.release_quarantine_of(partition).await?;
+        }
+        Ok(())
     }
 
     /// Durably renames a directory out of use, and removes it in the background.
@@ -143,7 +155,7 @@ impl LogDirectory {
     }
 
     /// Makes the names in this directory durable. A failure is final.
-    pub(super) async fn sync_names(&self) -> Result<(), LogError> {
+    pub(crate) async fn sync_names(&self) -> Result<(), LogError> {
         let synced = self.disk().sync_dir(self.path()).await;
         let synced = synced.map_err(|error| LogError::flush(self.path(), error));
         synced.inspect_err(|error| self.fail_if_flush(error))

@@ -61,7 +61,17 @@ pub(super) async fn open(
     directory: &LogDirectory,
     options: OpenLog,
 ) -> Result<(Log, RecoveryReport), OpenError> {
-    let mut opening = Opening::new(directory, &options);
+    let path = directory.path().join(options.partition.to_string());
+    open_at(directory, options, path).await
+}
+
+/// Opens the log in `path`, which is in `directory`.
+pub(super) async fn open_at(
+    directory: &LogDirectory,
+    options: OpenLog,
+    path: PathBuf,
+) -> Result<(Log, RecoveryReport), OpenError> {
+    let mut opening = Opening::new(directory, &options, path);
     directory.check_takes(&opening.path).await?;
     let (file, newest) = match opening.lock_and_list().await? {
         Some((file, newest)) => (Some(file), newest),
@@ -158,10 +168,10 @@ async fn settle(
 }
 
 impl<'a> Opening<'a> {
-    fn new(directory: &'a LogDirectory, options: &'a OpenLog) -> Opening<'a> {
+    fn new(directory: &'a LogDirectory, options: &'a OpenLog, path: PathBuf) -> Opening<'a> {
         Opening {
             directory,
-            path: directory.path().join(options.partition.to_string()),
+            path,
             options,
             report: RecoveryReport::default(),
             files: BTreeMap::new(),

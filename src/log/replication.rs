@@ -56,6 +56,10 @@ pub(super) struct ReplicationState {
     pub(super) checkpointed_high_watermark: Cell<Offset>,
     pub(super) has_corruption: Cell<bool>,
     pub(super) caches_tail: Cell<bool>,
+    /// The log is being copied to another log directory.
+    pub(super) is_copied: Cell<bool>,
+    /// The lowest end offset after a truncation that the copy has yet to follow.
+    pub(super) lowest_cut: Cell<Option<Offset>>,
 }
 
 impl Default for ReplicationState {
@@ -66,13 +70,17 @@ impl Default for ReplicationState {
             checkpointed_high_watermark: Cell::new(0),
             has_corruption: Cell::new(false),
             caches_tail: Cell::new(true),
+            is_copied: Cell::new(false),
+            lowest_cut: Cell::new(None),
         }
     }
 }
 
 impl ReplicationState {
-    /// Lowers the high watermarks to the log's new end.
+    /// Notes the log's new end.
     pub(super) fn truncated_to(&self, end: Offset) {
+        self.lowest_cut
+            .update(|it| Some(it.map_or(end, |it| it.min(end))));
         self.high_watermark.update(|it| it.map(|it| it.min(end)));
         self.checkpointed_high_watermark.update(|it| it.min(end));
     }

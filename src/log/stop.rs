@@ -33,7 +33,9 @@ pub(super) async fn stop(log: &Rc<LogInner>) -> Result<(), LogError> {
     drop(sealing);
     write_state_files(log).await?;
     checkpoint::make(log).await?;
-    log.directory.keep_entry(log);
+    if !log.is_future() {
+        log.directory.keep_entry(log);
+    }
     close(log).await;
     Ok(())
 }
@@ -108,6 +110,17 @@ pub(super) async fn delete(log: &Rc<LogInner>) -> Result<(), LogError> {
     close(log).await;
     let segments = log.core.borrow().segments.values().cloned().collect();
     put_aside(&log.directory, &log.partition, segments).await
+}
+
+/// Closes a log whose contents no longer matter.
+pub(super) async fn abandon(log: &Rc<LogInner>) {
+    let was_closed = log.is_closed.replace(true);
+    if log.directory.is_lost() || (was_closed && log.directory.is_stopped()) {
+        return;
+    }
+    // An error means that the directory has failed, and nothing more is written to it.
+    let _ = end_work(log).await;
+    close(log).await;
 }
 
 async fn end_work(log: &Rc<LogInner>) -> Result<(), LogError> {

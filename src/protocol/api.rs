@@ -123,6 +123,8 @@ apis! {
     DescribeConfigs = 32: 1..=4, 4, OnDispatch, Finish,
         DESCRIBE_CONFIGS_REQUEST, DESCRIBE_CONFIGS_RESPONSE;
     AlterConfigs = 33: 0..=2, 2, OnReply, Finish, ALTER_CONFIGS_REQUEST, ALTER_CONFIGS_RESPONSE;
+    AlterReplicaLogDirs = 34: 1..=2, 2, OnReply, Finish,
+        ALTER_REPLICA_LOG_DIRS_REQUEST, ALTER_REPLICA_LOG_DIRS_RESPONSE;
     DescribeLogDirs = 35: 1..=4, 2, OnDispatch, Finish,
         DESCRIBE_LOG_DIRS_REQUEST, DESCRIBE_LOG_DIRS_RESPONSE;
     CreatePartitions = 37: 0..=3, 2, OnReply, Finish,

@@ -20,7 +20,7 @@ use super::plan::ShardPlan;
 use super::replicas::cleaner::Cleaner;
 use super::replicas::state::Replicas;
 use super::replicas::{
-    delete_records, describe, leader_epochs, list_offsets, produce, producer_expiry,
+    delete_records, describe, leader_epochs, list_offsets, moves, produce, producer_expiry,
 };
 use super::replication::state::Replication;
 use super::startup::lifecycle;
@@ -243,6 +243,8 @@ fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
         Request::LogSizes { asked } => describe::log_sizes(core, to, asked.as_deref()),
         Request::Producers { partitions } => describe::producers(core, to, &partitions),
         Request::DeleteRecords { items } => delete_records::start(core, to, items),
+        Request::MoveReplicas { items } => moves::start(core, to, items),
+        Request::Moves => moves::describe(core, to),
         Request::EpochEnds { items } => leader_epochs::start(core, to, items),
         Request::Group(partition, request) => groups::start(core, to, partition, *request),
         Request::LogEnds(partitions) => {

@@ -15,6 +15,7 @@ use super::metadata::controller_log::Job;
 use super::metadata::image::OpenedLogs;
 use super::replicas::describe::{LogSize, Producers};
 use super::replicas::leader_epochs::EpochEnd;
+use super::replicas::moves::{MoveProgress, MoveRequest};
 use super::replicas::replica::ProduceOutcome;
 use super::replication::status::ReplicaStatus;
 use super::startup::lifecycle::ServerStart;
@@ -90,6 +91,11 @@ pub(super) enum Request {
         /// Each with the time that followers have to delete the records too.
         items: Vec<(DeleteRecordsItem, Duration)>,
     },
+    MoveReplicas {
+        items: Vec<MoveRequest>,
+    },
+    /// The running moves between log directories.
+    Moves,
     EpochEnds {
         items: Vec<EpochEndItem>,
     },
@@ -160,6 +166,8 @@ pub(super) enum Reply {
     Producers(Vec<Producers>),
     /// Where each log starts now.
     RecordsDeleted(Vec<Result<Offset, ErrorCode>>),
+    ReplicasMoving(Vec<ErrorCode>),
+    Moves(Vec<(TopicIdPartition, MoveProgress)>),
     EpochEnds(Vec<Result<EpochEnd, ErrorCode>>),
     Controller(Result<ControllerReply, ErrorCode>),
     Cluster(Result<ClusterReply, ErrorCode>),

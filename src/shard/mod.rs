@@ -51,6 +51,7 @@ pub use metadata::state::TopicView;
 pub use plan::ShardPlan;
 pub use replicas::describe::{DescribedLogDir, LogSize};
 pub use replicas::leader_epochs::EpochEnd;
+pub(crate) use replicas::moves::MoveProgress;
 pub use replicas::replica::ProduceOutcome;
 pub(crate) use replication::{BrokenReplication, REPLICA_CLIENT_ID};
 pub(crate) use startup::format::FormatMode;

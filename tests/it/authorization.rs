@@ -85,6 +85,7 @@ const CASES: &[(ApiKey, Rules, Probe, i32)] = {
     (A::IncrementalAlterConfigs, &[(AlterConfigs, Cluster)], p::alter_one::<4>, CLUSTER_DENIED),
     (A::IncrementalAlterConfigs, &[(AlterConfigs, GROUP)], p::alter_one::<32>, GROUP_DENIED),
     (A::ListConfigResources, &[(DescribeConfigs, Cluster)], p::list_resources, CLUSTER_DENIED),
+    (A::AlterReplicaLogDirs, &[(Alter, Cluster)], p::move_replica, CLUSTER_DENIED),
     (A::DescribeLogDirs, &[(Describe, Cluster)], p::describe_log_dirs, CLUSTER_DENIED),
     (A::CreatePartitions, &[(Alter, TOPIC)], p::create_partitions, TOPIC_DENIED),
     (A::DescribeCluster, &[(Describe, Cluster)], p::cluster_operations, 0),

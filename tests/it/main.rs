@@ -80,6 +80,7 @@ mod kill;
 mod leader_epochs;
 mod list_offsets;
 mod listeners;
+mod log_dir_moves;
 mod log_files;
 mod log_output;
 mod metadata;

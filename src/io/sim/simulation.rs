@@ -498,7 +498,7 @@ impl Simulation {
     }
 
     /// The names of the directories in a directory.
-    pub(crate) fn directories(&self, machine: MachineId, path: &Path) -> Vec<String> {
+    pub fn directories(&self, machine: MachineId, path: &Path) -> Vec<String> {
         let mut world = self.world.lock();
         world.machine(machine).disk.directory_names(path)
     }

@@ -48,7 +48,8 @@ impl<'a> Job<'a> {
     /// Returns the current settings, or [`LogError::Closed`] if the pass is cancelled.
     pub(super) fn check(&self) -> Result<CleanerConfig, LogError> {
         self.log.check_open()?;
-        let settings = (self.request.settings)().filter(|_| !self.log.is_truncating.get());
+        let is_paused = self.log.is_truncating.get() || self.log.replication.is_copied.get();
+        let settings = (self.request.settings)().filter(|_| !is_paused);
         settings.ok_or(LogError::Closed)
     }
 

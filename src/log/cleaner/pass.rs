@@ -40,6 +40,9 @@ impl Log {
         request: &CleanRequest<'_>,
     ) -> Result<Option<CleanReport>, LogError> {
         let log = &self.inner;
+        if log.replication.is_copied.get() {
+            return Ok(None);
+        }
         let _running = log.cleaner.pause().await;
         match run(&Job::new(log, request)).await {
             // Retention overtook the pass.

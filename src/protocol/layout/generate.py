@@ -19,6 +19,7 @@ APIS = [
     "AddRaftVoter",
     "AlterConfigs",
     "AlterPartitionReassignments",
+    "AlterReplicaLogDirs",
     "ApiVersions",
     "ConsumerGroupDescribe",
     "ConsumerGroupHeartbeat",

@@ -8,6 +8,7 @@
 mod add_raft_voter;
 mod alter_configs;
 mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
 mod api_versions;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -52,6 +53,7 @@ pub use alter_configs::{ALTER_CONFIGS_REQUEST, ALTER_CONFIGS_RESPONSE};
 pub use alter_partition_reassignments::{
     ALTER_PARTITION_REASSIGNMENTS_REQUEST, ALTER_PARTITION_REASSIGNMENTS_RESPONSE,
 };
+pub use alter_replica_log_dirs::{ALTER_REPLICA_LOG_DIRS_REQUEST, ALTER_REPLICA_LOG_DIRS_RESPONSE};
 pub use api_versions::{API_VERSIONS_REQUEST, API_VERSIONS_RESPONSE};
 pub use consumer_group_describe::{
     CONSUMER_GROUP_DESCRIBE_REQUEST, CONSUMER_GROUP_DESCRIBE_RESPONSE,

@@ -30,6 +30,7 @@ macro_rules! for_request_type {
             23 => $function::<messages::OffsetForLeaderEpochRequest>$arguments,
             32 => $function::<messages::DescribeConfigsRequest>$arguments,
             33 => $function::<messages::AlterConfigsRequest>$arguments,
+            34 => $function::<messages::AlterReplicaLogDirsRequest>$arguments,
             35 => $function::<messages::DescribeLogDirsRequest>$arguments,
             37 => $function::<messages::CreatePartitionsRequest>$arguments,
             42 => $function::<messages::DeleteGroupsRequest>$arguments,

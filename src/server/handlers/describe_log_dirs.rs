@@ -5,8 +5,8 @@
 //! this broker are omitted, as in Kafka. An offline directory returns only KAFKA_STORAGE_ERROR. A
 //! partition's size counts its records, excluding indexes and preallocated space.
 //!
-//! Not supported: future logs (`is_future_key`), because logs never move between directories while
-//! the broker runs.
+//! The copy of a replica that is moving between directories is listed too, with `is_future_key` and
+//! its lag behind the current log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,7 +19,7 @@ use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse,
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::shard::{DescribedLogDir, LogSize};
+use crate::shard::{DescribedLogDir, LogSize, MoveProgress};
 use crate::types::{ErrorCode, TopicIdPartition};
 
 /// A size that is not known.
@@ -34,13 +34,20 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }
     Ok(Box::pin(async move {
         let asked = request.topics.as_deref().map(|topics| asked(&call, topics));
+        let mut moves = call.node.shard.moves().await.ok_or(CloseReason::Stopping)?;
+        moves.retain(|(of, _)| asked.as_ref().is_none_or(|asked| asked.contains(of)));
         let described = call.node.shard.describe_log_dirs(asked).await;
-        let described = described.ok_or(CloseReason::Stopping)?;
-        let results = described.into_iter().map(|described| {
-            let result = result(described);
-            call.count_error(ErrorCode::from_code(result.error_code));
-            result
-        });
+        let mut described = described.ok_or(CloseReason::Stopping)?;
+        let moves = moves.into_iter().map(|(_, progress)| progress).collect();
+        let futures = add_moves(&mut described, moves);
+        let results = described
+            .into_iter()
+            .zip(futures)
+            .map(|(described, futures)| {
+                let result = result(described, futures);
+                call.count_error(ErrorCode::from_code(result.error_code));
+                result
+            });
         call.finish(&DescribeLogDirsResponse::default().with_results(results.collect()))
     }))
 }
@@ -62,7 +69,27 @@ fn asked(call: &Call, topics: &[DescribableLogDirTopic]) -> BTreeSet<TopicIdPart
     asked
 }
 
-fn result(described: DescribedLogDir) -> DescribeLogDirsResult {
+/// Returns the future replicas of each directory. `moves` were listed before `described`, which
+/// lacks the replicas that are closed for their switch; their sources are added to it.
+fn add_moves(described: &mut [DescribedLogDir], moves: Vec<MoveProgress>) -> Vec<Vec<LogSize>> {
+    let mut futures = vec![Vec::new(); described.len()];
+    let logs = described.iter().flat_map(|it| &it.logs);
+    let logs = logs.filter(|_| !moves.is_empty());
+    let open: BTreeMap<_, _> = logs
+        .map(|it| (it.partition.clone(), it.directory))
+        .collect();
+    for MoveProgress { source, future } in moves {
+        match open.get(&source.partition) {
+            Some(&directory) if directory == future.directory => continue,
+            Some(_) => {}
+            None => described[source.directory].logs.push(source),
+        }
+        futures[future.directory].push(future);
+    }
+    futures
+}
+
+fn result(described: DescribedLogDir, futures: Vec<LogSize>) -> DescribeLogDirsResult {
     let state = described.state;
     let result = DescribeLogDirsResult::default().with_log_dir(absolute(&state.path));
     if state.offline.is_some() {
@@ -73,20 +100,23 @@ fn result(described: DescribedLogDir) -> DescribeLogDirsResult {
     }
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     result
-        .with_topics(topics(described.logs))
+        .with_topics(topics(described.logs, futures))
         .with_total_bytes(bytes(state.total_bytes))
         .with_usable_bytes(bytes(state.free_bytes))
 }
 
 /// By topic, in the order of their names and numbers.
-fn topics(mut logs: Vec<LogSize>) -> Vec<DescribeLogDirsTopic> {
-    logs.sort_by(|a, b| a.partition.cmp(&b.partition));
+fn topics(current: Vec<LogSize>, futures: Vec<LogSize>) -> Vec<DescribeLogDirsTopic> {
+    let mut logs: Vec<_> = current.into_iter().map(|log| (log, false)).collect();
+    logs.extend(futures.into_iter().map(|log| (log, true)));
+    logs.sort_by(|a, b| a.0.partition.cmp(&b.0.partition));
     let mut topics: BTreeMap<_, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for log in logs {
+    for (log, is_future) in logs {
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(log.partition.partition)
             .with_partition_size(i64::try_from(log.size).unwrap_or(i64::MAX))
-            .with_offset_lag(log.offset_lag);
+            .with_offset_lag(log.offset_lag)
+            .with_is_future_key(is_future);
         topics
             .entry(log.partition.topic)
             .or_default()
@@ -101,7 +131,7 @@ fn topics(mut logs: Vec<LogSize>) -> Vec<DescribeLogDirsTopic> {
 }
 
 /// `log.dirs` may have it relative to where the broker was started.
-fn absolute(path: &Path) -> StrBytes {
+pub(super) fn absolute(path: &Path) -> StrBytes {
     let absolute = std::path::absolute(path);
     let path = absolute.as_deref().unwrap_or(path);
     StrBytes::from_string(path.display().to_string())

@@ -3,10 +3,10 @@
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 
 use super::{
-    add_raft_voter, alter_configs, alter_partition_reassignments, api_versions,
-    consumer_group_describe, consumer_group_heartbeat, create_partitions, create_topics,
-    delete_groups, delete_records, delete_topics, describe_cluster, describe_configs,
-    describe_groups, describe_log_dirs, describe_producers, describe_quorum,
+    add_raft_voter, alter_configs, alter_partition_reassignments, alter_replica_log_dirs,
+    api_versions, consumer_group_describe, consumer_group_heartbeat, create_partitions,
+    create_topics, delete_groups, delete_records, delete_topics, describe_cluster,
+    describe_configs, describe_groups, describe_log_dirs, describe_producers, describe_quorum,
     describe_topic_partitions, elect_leaders, fetch, find_coordinator, heartbeat,
     incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources,
     list_groups, list_offsets, list_partition_reassignments, metadata, offset_commit,
@@ -40,6 +40,7 @@ pub(in crate::server) async fn handle(
         Api::AlterConfigs => alter_configs::handle(call, body),
         Api::IncrementalAlterConfigs => incremental_alter_configs::handle(call, body),
         Api::ListConfigResources => list_config_resources::handle(call, body),
+        Api::AlterReplicaLogDirs => alter_replica_log_dirs::handle(call, body),
         Api::DescribeLogDirs => describe_log_dirs::handle(call, body),
         Api::CreatePartitions => create_partitions::handle(call, body),
         Api::DescribeCluster => describe_cluster::handle(&call, body),

@@ -246,7 +246,7 @@ impl ControllerDriver {
         if is_forgotten {
             return done(Ok(outcome.reply));
         }
-        let made = partitions_made(&outcome.records);
+        let made = partitions_made(self.controller.image(), &outcome.records);
         if made as u64 > self.core.partitions_that_fit(&directories) {
             let message = "No log directory can hold the new partitions: each is offline or has \
                            too little free space. Free disk space, or check the broker's log.";
@@ -416,11 +416,17 @@ fn altered(reply: &ControllerReply) -> Vec<ConfigResource> {
     resources.collect()
 }
 
-/// Of the records that answer a request: whatever is asked here changes no partition.
-fn partitions_made(records: &[AnyRecord]) -> usize {
-    let is_partition = |record: &&MetadataRecord| matches!(record, MetadataRecord::Partition(_));
+/// Counts the partitions that `records` add to `image`.
+fn partitions_made(image: &MetadataImage, records: &[AnyRecord]) -> usize {
+    let is_new = |record: &&MetadataRecord| match record {
+        MetadataRecord::Partition(it) => {
+            let topic = image.topic(it.topic_id);
+            topic.is_none_or(|topic| it.partition as usize >= topic.partitions.len())
+        }
+        _ => false,
+    };
     let records = records.iter().filter_map(AnyRecord::as_base);
-    records.filter(is_partition).count()
+    records.filter(is_new).count()
 }
 
 impl Shard {

@@ -308,6 +308,11 @@ impl Core {
         self.metadata.opening.ended(&partition).await;
         self.metadata.held.ended(&partition).await;
         self.forget_repairs(&partition);
+        for (_, directory) in self.online_directories() {
+            if let Err(error) = directory.release_quarantine_of(partition).await {
+                tracing::warn!(%error, "failed to delete a copy in quarantine");
+            }
+        }
         let was_offline = self.replicas.forget_offline(&partition);
         let replica = self.replicas.remove(&partition);
         self.unload_coordinator(&partition);

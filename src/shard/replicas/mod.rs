@@ -7,6 +7,8 @@ pub(super) mod describe;
 pub(super) mod high_watermark_file;
 pub(super) mod leader_epochs;
 pub(super) mod list_offsets;
+mod mover;
+pub(super) mod moves;
 pub(super) mod produce;
 pub(super) mod producer_expiry;
 mod refused_producers;

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use super::moves::Moves;
 use super::replica::Replica;
 use crate::io::Notify;
 use crate::shard::core::Core;
@@ -17,6 +18,7 @@ pub(in crate::shard) struct Replicas {
     /// Partitions whose log has progressed since their leader last stepped.
     pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
     pub(super) progress: Notify,
+    pub(super) moves: Moves,
     next_ticket: Cell<u64>,
 }
 

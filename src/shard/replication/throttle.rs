@@ -11,6 +11,8 @@ const TRANSFERS_PER_SECOND: u64 = 4;
 pub(in crate::shard) struct Throttles {
     pub(in crate::shard) leader: Throttle,
     pub(in crate::shard) follower: Throttle,
+    /// For moves between log directories.
+    pub(in crate::shard) log_dirs: Throttle,
 }
 
 /// A token bucket that holds one second of its rate. Transfers are charged afterwards, so it can

@@ -11,10 +11,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::identity::{Identity, KnownTopics};
+use super::interrupted_moves::MovedSource;
 use crate::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
 use crate::log::{
     DELETED_SUFFIX, FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension,
-    is_foreign_entry, move_by_entry, parse_segment_name,
+    is_foreign_entry, is_future_name, move_by_entry, parse_moved_name, parse_segment_name,
 };
 use crate::log_state::{decode_partition_metadata, encode_partition_metadata};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
@@ -38,6 +39,7 @@ pub(in crate::shard) struct Survey {
     unclear: Vec<(TopicIdPartition, (DirectoryId, PathBuf))>,
     /// Directories with records of partitions that the metadata does not know.
     unknown: Vec<PathBuf>,
+    moved_sources: Vec<MovedSource>,
 }
 
 /// What ends the survey of a directory.
@@ -184,6 +186,9 @@ impl Core {
                         return Err(storage(error));
                     }
                     survey.found.retain(|_, (found, _)| *found != directory_id);
+                    survey
+                        .moved_sources
+                        .retain(|it| it.directory_id != directory_id);
                     survey.unclear.retain(|(_, (at, _))| *at != directory_id);
                     let path = directory.path();
                     survey.unknown.retain(|below| !below.starts_with(path));
@@ -197,6 +202,16 @@ impl Core {
         // what is wrong, and nothing is made in its place.
         for (partition, place) in std::mem::take(&mut survey.unclear) {
             survey.found.entry(partition).or_insert(place);
+        }
+        for source in std::mem::take(&mut survey.moved_sources) {
+            let found_in = survey.found.get(&source.partition).map(|(id, _)| *id);
+            let settled = source.settle(self, known, found_in).await;
+            if let Some(name) = settled.map_err(storage)? {
+                let path = source.directory.path().join(name.to_string());
+                survey
+                    .found
+                    .insert(source.partition, (source.directory_id, path));
+            }
         }
         Ok(survey)
     }
@@ -212,17 +227,14 @@ impl Core {
         let fail = |error: std::io::Error| failed(path, error);
         let disk = self.reactor.disk();
         let mut renamed = false;
+        let released = directory.release_quarantines_of(known.deleted).await;
+        released.map_err(Trouble::Disk)?;
         for entry in disk.list_dir(path).await.map_err(fail)? {
             let below = path.join(&entry.name);
             if is_old_note(&entry, directory) {
                 disk.remove_file(&below).await.map_err(fail)?;
             }
-            if !entry.is_dir || entry.name.ends_with(STRAY_SUFFIX) {
-                continue;
-            }
-            if entry.name.ends_with(DELETED_SUFFIX) {
-                self.landmarks.reached(Landmark::DeletionFinishedAtStart);
-                directory.remove_leftover(below);
+            if !entry.is_dir || self.is_unused((directory_id, directory), &entry.name, survey) {
                 continue;
             }
             let Some(name) = parse_partition(&entry.name) else {
@@ -277,6 +289,38 @@ impl Core {
         self.cluster_node().is_some()
             && known.deleted.contains(&topic_id)
             && text == encode_partition_metadata(topic_id).as_bytes()
+    }
+
+    /// Returns whether a directory's name marks it as out of use, and removes it if it is obsolete.
+    fn is_unused(
+        &self,
+        (directory_id, directory): (DirectoryId, &LogDirectory),
+        name: &str,
+        survey: &mut Survey,
+    ) -> bool {
+        if name.ends_with(DELETED_SUFFIX) {
+            self.landmarks.reached(Landmark::DeletionFinishedAtStart);
+            directory.remove_leftover(directory.path().join(name));
+        } else if is_future_name(name) {
+            tracing::warn!(
+                directory = name,
+                "a restart interrupted this move between log directories; request it again"
+            );
+            // It may be all that is left of a partition on a failed disk.
+            if !self.misses_directories() {
+                directory.remove_leftover(directory.path().join(name));
+            }
+        } else if let Some(partition) = parse_moved_name(name) {
+            survey.moved_sources.push(MovedSource {
+                partition,
+                directory_id,
+                directory: directory.clone(),
+                name: name.to_owned(),
+            });
+        } else {
+            return name.ends_with(STRAY_SUFFIX);
+        }
+        true
     }
 
     /// Renames a directory that does not hold the partition it is named after. Returns whether the

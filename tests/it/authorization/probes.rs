@@ -240,6 +240,12 @@ pub(super) fn describe_log_dirs(wire: &mut Wire, _: &Topic) -> i32 {
     new.error_code.into()
 }
 
+pub(super) fn move_replica(wire: &mut Wire, _: &Topic) -> i32 {
+    let described = wire.call(4, &DescribeLogDirsRequest::default().with_topics(None));
+    let current = std::path::Path::new(described.results[0].log_dir.as_str());
+    crate::log_dir_moves::request_move(wire, ("t", 0), current).into()
+}
+
 pub(super) fn create_partitions(wire: &mut Wire, _: &Topic) -> i32 {
     let topic = CreatePartitionsTopic::default()
         .with_name(topic_name("t"))

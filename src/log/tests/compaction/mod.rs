@@ -3,6 +3,7 @@
 mod crashes;
 mod faults;
 mod fixture;
+mod moves;
 mod policy;
 mod readers;
 mod replicas;

@@ -1,0 +1,96 @@
+//! AlterReplicaLogDirs (34), versions 1-2: moves replicas between this broker's log directories
+//! (KIP-113).
+//!
+//! The response is sent when the moves have started; DescribeLogDirs shows their progress. Naming a
+//! replica's current directory cancels its move. If a request repeats a partition, the last
+//! directory counts. A replica that this broker does not have yet gets REPLICA_NOT_AVAILABLE.
+//!
+//! Differences from Kafka: the broker does not remember the directory for such a replica, but moves
+//! it when the request is repeated, as `kafka-reassign-partitions.sh` does. A restart cancels the
+//! moves that are still copying.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::describe_log_dirs::absolute;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use crate::protocol::messages::{
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
+};
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::{ErrorCode, PartitionIndex, TopicIdPartition};
+
+/// Kafka's code, which [`ErrorCode`] lacks.
+const LOG_DIR_NOT_FOUND: i16 = 57;
+
+/// The position in `log.dirs` of each partition's directory; `None` if it is not listed.
+type Wanted<'a> = BTreeMap<&'a TopicName, BTreeMap<PartitionIndex, Option<usize>>>;
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: AlterReplicaLogDirsRequest = call.decode(body)?;
+    let is_authorized = call.is_authorized(Operation::Alter, Resource::Cluster);
+    Ok(Box::pin(async move {
+        let (mut results, mut items, mut slots) = (Vec::new(), Vec::new(), Vec::new());
+        for (name, partitions) in wanted(&call, &request) {
+            let topic = call.node.shard.topic_by_name(name);
+            let mut result = AlterReplicaLogDirTopicResult::default().with_topic_name(name.clone());
+            for (partition, directory) in partitions {
+                let topic = topic.as_ref().filter(|it| it.has_partition(partition));
+                let code = match (directory, topic.map(|it| it.topic_id)) {
+                    _ if !is_authorized => ErrorCode::ClusterAuthorizationFailed.code(),
+                    (None, _) => LOG_DIR_NOT_FOUND,
+                    (_, None) => ErrorCode::UnknownTopicOrPartition.code(),
+                    (Some(directory), Some(topic_id)) => {
+                        let partition = TopicIdPartition {
+                            topic_id,
+                            partition,
+                        };
+                        items.push((partition, directory));
+                        slots.push((results.len(), result.partitions.len()));
+                        ErrorCode::None.code()
+                    }
+                };
+                let entry = AlterReplicaLogDirPartitionResult::default();
+                let entry = entry.with_partition_index(partition).with_error_code(code);
+                result.partitions.push(entry);
+            }
+            results.push(result);
+        }
+        let errors = call.node.shard.alter_replica_log_dirs(items).await;
+        for ((topic, at), error) in slots.into_iter().zip(errors.ok_or(CloseReason::Stopping)?) {
+            results[topic].partitions[at].error_code = error.code();
+        }
+        for entry in results.iter().flat_map(|result| &result.partitions) {
+            call.count_error(ErrorCode::from_code(entry.error_code));
+        }
+        call.finish(&AlterReplicaLogDirsResponse::default().with_results(results))
+    }))
+}
+
+fn wanted<'a>(call: &Call, request: &'a AlterReplicaLogDirsRequest) -> Wanted<'a> {
+    let known: Vec<_> = call
+        .node
+        .config
+        .log_dirs
+        .iter()
+        .map(|it| absolute(it))
+        .collect();
+    let mut wanted = Wanted::new();
+    for directory in &request.dirs {
+        let path = Path::new(directory.path.as_str());
+        let index = known.iter().position(|it| Path::new(it.as_str()) == path);
+        for topic in directory
+            .topics
+            .iter()
+            .filter(|it| !it.partitions.is_empty())
+        {
+            let partitions = topic.partitions.iter().map(|&partition| (partition, index));
+            wanted.entry(&topic.name).or_default().extend(partitions);
+        }
+    }
+    wanted
+}

@@ -1,0 +1,198 @@
+//! Moves replicas between this broker's log directories (KIP-113): requests and progress.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::describe::LogSize;
+use super::mover;
+use crate::io::{Notify, Semaphore};
+use crate::log::{FutureLog, Log, LogDirectory};
+use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::message::{Reply, Request};
+use crate::types::{DirectoryId, ErrorCode, TopicIdPartition};
+
+/// Moves of one shard that copy at the same time. The others wait with an empty copy.
+const COPYING_COUNT_MAX: usize = 4;
+
+/// How long a request waits for a move to start, or for the one that it replaces to end.
+const REQUEST_WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// A partition, and the position in `log.dirs` of the directory that it should be in.
+pub(crate) type MoveRequest = (TopicIdPartition, usize);
+
+/// The moves of one shard.
+pub(super) struct Moves {
+    pub(super) running: RefCell<BTreeMap<TopicIdPartition, Rc<Move>>>,
+    pub(super) copying: Semaphore,
+}
+
+impl Default for Moves {
+    fn default() -> Moves {
+        Moves {
+            running: RefCell::default(),
+            copying: Semaphore::new(COPYING_COUNT_MAX),
+        }
+    }
+}
+
+pub(super) struct Move {
+    pub(super) partition: TopicIdPartition,
+    pub(super) target_id: DirectoryId,
+    pub(super) target: LogDirectory,
+    /// Present once the copy exists.
+    pub(super) future: RefCell<Option<Rc<FutureLog>>>,
+    /// It has no effect once the switch has begun.
+    pub(super) is_cancelled: Cell<bool>,
+    pub(super) has_ended: Cell<bool>,
+    /// Notified when one of the last three fields changes.
+    pub(super) changed: Notify,
+}
+
+impl Move {
+    pub(super) async fn wait_until(&self, condition: impl Fn(&Move) -> bool) {
+        while !condition(self) {
+            self.changed.notified().await;
+        }
+    }
+}
+
+/// A running move, as DescribeLogDirs shows it.
+pub(crate) struct MoveProgress {
+    pub(crate) source: LogSize,
+    /// Its lag is the number of offsets that are still to be copied.
+    pub(crate) future: LogSize,
+}
+
+impl Shard {
+    /// Starts a move for each partition, or cancels its move if it is in that directory already.
+    /// Returns a result for each when the moves have started, or `None` when the broker stops.
+    pub(crate) fn alter_replica_log_dirs(
+        &self,
+        items: Vec<MoveRequest>,
+    ) -> impl Future<Output = Option<Vec<ErrorCode>>> + use<> {
+        self.core.ask_owners(
+            items,
+            |item| item.0,
+            |items| Request::MoveReplicas { items },
+            |reply| match reply {
+                Reply::ReplicasMoving(results) => Some(results),
+                _ => None,
+            },
+        )
+    }
+
+    /// Returns the moves of all shards. `None` when the broker stops.
+    pub(crate) async fn moves(&self) -> Option<Vec<(TopicIdPartition, MoveProgress)>> {
+        let ask = |shard| self.core.ask(shard, Request::Moves);
+        let mut moves = Vec::new();
+        for reply in self.core.shard_ids().map(ask).collect::<Vec<_>>() {
+            match reply.await? {
+                Reply::Moves(of_shard) => moves.extend(of_shard),
+                _ => return None,
+            }
+        }
+        Some(moves)
+    }
+}
+
+pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<MoveRequest>) {
+    let spawn = |item| {
+        let own = Rc::clone(core);
+        core.reactor.spawn(async move {
+            let altered = own.reactor.timeout(REQUEST_WAIT_MAX, alter(&own, item));
+            altered.await.unwrap_or(Err(ErrorCode::RequestTimedOut))
+        })
+    };
+    let altering: Vec<_> = items.into_iter().map(spawn).collect();
+    let answering = Rc::clone(core);
+    let finish = async move {
+        let mut results = Vec::with_capacity(altering.len());
+        for altered in altering {
+            results.push(altered.await.err().unwrap_or(ErrorCode::None));
+        }
+        answering.answer(to, Reply::ReplicasMoving(results));
+    };
+    core.reactor.spawn(finish).detach();
+}
+
+async fn alter(core: &Rc<Core>, (partition, index): MoveRequest) -> Result<(), ErrorCode> {
+    let path = core.config.log_dirs.get(index);
+    let mut online = core.online_directories().into_iter();
+    let found = online.find(|(_, it)| path.is_some_and(|path| it.path() == path));
+    let (target_id, target) = found.ok_or(ErrorCode::KafkaStorageError)?;
+    let moves = &core.replicas.moves;
+    let started = loop {
+        let running = moves.running.borrow().get(&partition).cloned();
+        match running {
+            Some(same) if same.target_id == target_id && !same.is_cancelled.get() => break same,
+            Some(other) => {
+                other.is_cancelled.set(true);
+                other.changed.notify_all();
+                other.wait_until(|it| it.has_ended.get()).await;
+                continue;
+            }
+            None => {}
+        }
+        let replica = core.serving(&partition).map_err(|error| match error {
+            // Kafka's reassignment tool repeats the request until the replica has been created.
+            ErrorCode::NotLeaderOrFollower => ErrorCode::ReplicaNotAvailable,
+            error => error,
+        })?;
+        if replica.log().directory() == target.path() {
+            return Ok(());
+        }
+        if replica.log().has_failed() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        let started = Rc::new(Move {
+            partition,
+            target_id,
+            target,
+            future: RefCell::default(),
+            is_cancelled: Cell::new(false),
+            has_ended: Cell::new(false),
+            changed: Notify::new(),
+        });
+        let mut running = moves.running.borrow_mut();
+        running.insert(partition, Rc::clone(&started));
+        let moving = mover::run(Rc::clone(core), Rc::clone(&started), replica.log().clone());
+        core.reactor.spawn(moving).detach();
+        break started;
+    };
+    let has_copy = |it: &Move| it.future.borrow().is_some();
+    started
+        .wait_until(|it| has_copy(it) || it.has_ended.get())
+        .await;
+    match has_copy(&started) {
+        true => Ok(()),
+        false => Err(ErrorCode::KafkaStorageError),
+    }
+}
+
+pub(in crate::shard) fn describe(core: &Core, to: ReplyTo) {
+    let size = |log: &Log, offset_lag| {
+        let mut paths = core.config.log_dirs.iter();
+        Some(LogSize {
+            partition: log.partition().clone(),
+            directory: paths.position(|path| path == log.directory())?,
+            size: log.size_in_bytes(),
+            offset_lag,
+        })
+    };
+    let describe = |it: &Rc<Move>| {
+        let future = it.future.borrow().clone()?;
+        let progress = MoveProgress {
+            source: size(future.source(), 0)?,
+            future: size(future.copy(), future.offset_lag())?,
+        };
+        Some((it.partition, progress))
+    };
+    let running = core.replicas.moves.running.borrow().clone();
+    core.answer(
+        to,
+        Reply::Moves(running.values().filter_map(describe).collect()),
+    );
+}
