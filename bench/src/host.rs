@@ -122,13 +122,13 @@ impl CpuTimes {
 }
 
 /// Where the broker's CPU time is read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BrokerCpu {
     /// In this process: threads `shard-N`, the threads that they start (which inherit the name),
     /// and the kernel's workers for their rings.
     Embedded,
-    /// A process of this machine.
-    Process(u32),
+    /// The sum over these processes of this machine.
+    Processes(Vec<u32>),
     Unknown,
 }
 
@@ -159,9 +159,14 @@ impl CpuMeter {
         self.sample_threads();
         let seconds = |ticks: u64| ticks as f64 / self.ticks_per_second;
         CpuTimes {
-            broker: match self.broker {
+            broker: match &self.broker {
                 BrokerCpu::Embedded => Some(seconds(self.broker_ticks)),
-                BrokerCpu::Process(pid) => ticks_of(&format!("/proc/{pid}/stat")).map(seconds),
+                BrokerCpu::Processes(pids) => {
+                    let ticks = pids
+                        .iter()
+                        .map(|pid| ticks_of(&format!("/proc/{pid}/stat")));
+                    ticks.sum::<Option<u64>>().map(seconds)
+                }
                 BrokerCpu::Unknown => None,
             },
             client: seconds(self.client_ticks),
@@ -243,7 +248,7 @@ mod tests {
         }
         drop(stop);
         worker.join().unwrap();
-        let mut other = CpuMeter::new(BrokerCpu::Process(std::process::id()));
+        let mut other = CpuMeter::new(BrokerCpu::Processes(vec![std::process::id()]));
         let (whole, threads) = (other.sample().broker.unwrap(), meter.sample());
         assert!(whole > 0.0 && threads.broker.unwrap() >= 0.03);
         assert_eq!(CpuMeter::new(BrokerCpu::Unknown).sample().broker, None);

@@ -10,6 +10,7 @@
 //! | `latency` | one record at a time |
 //! | `groups` | offset commits, group memory, offset loading, compaction |
 //! | `target`, `workspace`, `clients` | the broker, its directory, the client threads |
+//! | `local_cluster` | the broker processes of `--brokers` |
 //! | `appends`, `raw` | the disk limit for appends; other disk and network baselines |
 //! | `host`, `latency_log` | CPU times, histograms |
 //! | `report` | what is printed |
@@ -33,6 +34,7 @@ mod interrupt;
 mod latency;
 mod latency_log;
 mod load;
+mod local_cluster;
 mod options;
 mod payload;
 mod produce;
@@ -47,7 +49,7 @@ mod workspace;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use ringlog::cli::{escape_control, parse_arguments};
+use ringlog::cli::{LocalCluster, escape_control, parse_arguments};
 
 use options::{Cli, Command};
 
@@ -56,6 +58,10 @@ use options::{Cli, Command};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    // `--brokers` runs this program as its brokers, so that `ringlog` need not be installed.
+    if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {
+        return ringlog::cli::main();
+    }
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("warn"));
     tracing_subscriber::fmt()

@@ -120,7 +120,7 @@ const ACKS: [&str; 4] = ["0", "1", "all", "-1"];
 pub(crate) enum Verify {
     /// Read from the running broker
     Hot,
-    /// Restart the embedded broker first
+    /// Restart the embedded broker or the local cluster first
     Cold,
 }
 
@@ -134,6 +134,11 @@ pub(crate) struct ProduceArgs {
     /// exists, otherwise bench-data]
     #[arg(long, value_name = "DIR", conflicts_with = "bootstrap_server")]
     pub(crate) dir: Option<PathBuf>,
+    /// Start this many brokers as a local cluster, with replication factor 3 and
+    /// min.insync.replicas=2 if there are at least three. --shards and -o apply to each
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
+    #[arg(conflicts_with_all = ["bootstrap_server", "broker_pid", "keep"])]
+    pub(crate) brokers: Option<u8>,
     /// Keep the data, or the topic on an external cluster, for `bench consume`
     #[arg(long)]
     pub(crate) keep: bool,
@@ -198,7 +203,8 @@ pub(crate) struct ProduceArgs {
     /// Stop after this many records
     #[arg(long, value_name = "N")]
     pub(crate) records: Option<u64>,
-    /// Stop after this many bytes [default: 8 GiB, or half of the free space if that is less]
+    /// Stop after this many bytes [default: 8 GiB, or half of the free space if that is less,
+    /// divided by the replication factor]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_bytes: Option<u64>,
 }
@@ -380,6 +386,7 @@ mod tests {
         for bad in [
             "bench produce --record-size 27",
             "bench produce --acks 2",
+            "bench produce --brokers 3 --bootstrap-server h:1",
             "bench produce --shards 2 --bootstrap-server h:1",
             "bench produce --keys 4 --spread",
             "bench consume",

@@ -15,6 +15,7 @@ use crate::host::{self, CpuMeter};
 use crate::interrupt::Interrupt;
 use crate::latency_log::LatencyLog;
 use crate::load::{LoadPlan, LoadState, Watched, watch};
+use crate::local_cluster::{self, Cluster};
 use crate::options::{AckClass, ProduceArgs, ReadingArgs, Verify};
 use crate::producer::{self, ProducePlan, Produced};
 use crate::progress::Phase;
@@ -33,7 +34,8 @@ const PARTITIONS_PER_CORE: usize = 8;
 pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
     let properties = args.properties()?;
     let interrupt = Interrupt::install()?;
-    let report = match Target::external(&args.broker, args.dir.as_deref(), &properties)? {
+    let external = Target::external(&args.broker, args.dir.as_deref(), &properties)?;
+    let report = match external.filter(|_| args.brokers.is_none()) {
         Some(target) => run_external(args, target, &interrupt)?,
         None => run_embedded(args, &properties, &interrupt)?,
     };
@@ -78,18 +80,26 @@ fn run_embedded(
 ) -> Result<ProduceReport> {
     let base = Base::create(args.dir.as_deref())?;
     let free_size = base.free_size()?;
+    let factor = (args.brokers).map(|count| local_cluster::replication_factor(count, &args.broker));
+    let factor = factor.transpose()?;
+    let copies = factor.map_or(1, u64::from);
     let bytes_max = args
         .max_bytes
-        .unwrap_or(MAX_BYTES.min(free_size / FREE_SHARE));
+        .unwrap_or(MAX_BYTES.min(free_size / FREE_SHARE) / copies);
     let run = Run::new(args, properties, bytes_max)?;
     let probe_duration = args
         .report
         .baseline_duration()
         .filter(|_| !base.is_in_memory());
-    let needed = bytes_max.saturating_add(probe_duration.map_or(0, |_| raw::FILE_SIZE));
+    let probe_size = probe_duration.map_or(0, |_| raw::FILE_SIZE);
+    let needed = bytes_max.saturating_mul(copies).saturating_add(probe_size);
     let mut workspace = Workspace::create(base.path(), needed)?;
     let data = workspace.data();
-    let start = || Target::embedded(&args.broker, properties, &data, args.producers);
+    let start = || match args.brokers {
+        Some(count) => Cluster::start(count, &args.broker, properties, &data, interrupt)
+            .map(|cluster| Target::Cluster(Box::new(cluster))),
+        None => Target::embedded(&args.broker, properties, &data, args.producers),
+    };
 
     let mut target = start()?;
     let mut baselines = None;
@@ -108,6 +118,7 @@ fn run_embedded(
     let verified = run.verify(&target, &loaded, is_cold, interrupt)?;
     let written = loaded.written.clone();
     let mut report = run.report(&target, loaded);
+    report.replication_factor = factor;
     target.stop()?;
 
     if let Some(baselines) = baselines {

@@ -78,6 +78,9 @@ pub(crate) struct ProduceReport {
     /// `power-safe` or `kill-safe`; `None` for an external broker's default.
     pub(crate) mode: Option<&'static str>,
     pub(crate) settings: ProduceSettings,
+    /// Set with `--brokers`. The shares of the disk and of loopback count every copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) replication_factor: Option<u16>,
     pub(crate) rate: RateReport,
     /// From sending a batch to its acknowledgement, by batch, us.
     pub(crate) batch_us: LatencySummary,
@@ -208,8 +211,12 @@ impl Display for ProduceReport {
         self.rate.fmt_lines(f)?;
         if let Some((limit, share)) = self.raw.best_append_mb_per_s().zip(self.share_of_appends) {
             let percent = 100.0 * share;
-            let text =
-                format!("{limit:.0} MB/s of {mode} appends; this run reached {percent:.0} %");
+            let per_copy = self.replication_factor.map_or(String::new(), |copies| {
+                format!(", {:.0} MB/s for {copies} copies", limit / self.copies())
+            });
+            let text = format!(
+                "{limit:.0} MB/s of {mode} appends{per_copy}; this run reached {percent:.0} %"
+            );
             line(f, "disk limit", text)?;
         }
         if let Some(reason) = &self.ended_by {
@@ -241,9 +248,15 @@ impl Display for ProduceReport {
 }
 
 impl ProduceReport {
+    /// Returns how often each record crosses loopback and is written to the disk.
+    fn copies(&self) -> f64 {
+        self.replication_factor.map_or(1.0, f64::from)
+    }
+
     /// Computes the shares from the rate and the baselines.
     pub(crate) fn compare_with_baselines(&mut self) {
-        let share_of = |limit: f64| self.rate.mb_per_s / limit.max(1e-9);
+        let written = self.rate.mb_per_s * self.copies();
+        let share_of = |limit: f64| written / limit.max(1e-9);
         self.share_of_appends = self.raw.best_append_mb_per_s().map(share_of);
         self.share_of_disk = self.raw.best_overwrite_mb_per_s().map(share_of);
         self.share_of_limit = self.raw.limit_mb_per_s().map(share_of);
@@ -278,15 +291,16 @@ impl ProduceReport {
                 format_args!("128 KiB: p50 {p50:.0} us, p99 {p99:.0} us"),
             )?;
         }
-        loopback_line(f, self.raw.loopback_mb_per_s, &self.rate)
+        let sent = self.rate.mb_per_s * self.copies();
+        loopback_line(f, self.raw.loopback_mb_per_s, sent)
     }
 }
 
-fn loopback_line(f: &mut Formatter<'_>, limit: Option<f64>, rate: &RateReport) -> fmt::Result {
+fn loopback_line(f: &mut Formatter<'_>, limit: Option<f64>, mb_per_s: f64) -> fmt::Result {
     let Some(limit) = limit else {
         return Ok(());
     };
-    let percent = 100.0 * rate.mb_per_s / limit.max(1e-9);
+    let percent = 100.0 * mb_per_s / limit.max(1e-9);
     line(
         f,
         "loopback",
@@ -369,7 +383,7 @@ impl Display for ConsumeReport {
         if let Some(bytes) = self.fetch_path_bytes {
             line(f, "served from", bytes)?;
         }
-        loopback_line(f, self.loopback_mb_per_s, &self.rate)?;
+        loopback_line(f, self.loopback_mb_per_s, self.rate.mb_per_s)?;
         let faults = &self.faults;
         let count = thousands(self.rate.records);
         match (faults.count(), self.is_checked) {

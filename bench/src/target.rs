@@ -1,4 +1,4 @@
-//! The broker that a run loads: one in this process, or any Kafka.
+//! The broker that a run loads: one in this process, a local cluster, or any Kafka.
 
 use std::path::Path;
 
@@ -10,6 +10,7 @@ use ringlog::metrics::Snapshot;
 use ringlog::server::Broker;
 
 use crate::host::BrokerCpu;
+use crate::local_cluster::Cluster;
 use crate::options::{AckClass, BrokerArgs};
 
 /// A cache that fills during the warm-up. With the default size a short run would measure the
@@ -19,6 +20,7 @@ const SMALL_TAIL_CACHE: &str = "shard.tail.cache.bytes=67108864";
 /// A broker that can be connected to.
 pub(crate) enum Target {
     Embedded(Box<Embedded>),
+    Cluster(Box<Cluster>),
     External {
         properties: ClientProperties,
         cpu: BrokerCpu,
@@ -55,7 +57,7 @@ impl Target {
             Some(pid) if !Path::new(&format!("/proc/{pid}")).is_dir() => {
                 bail!("--broker-pid {pid}: no such process; specify the broker's process ID")
             }
-            Some(pid) => BrokerCpu::Process(pid),
+            Some(pid) => BrokerCpu::Processes(vec![pid]),
         };
         let properties = properties.clone();
         Ok(Some(Target::External { properties, cpu }))
@@ -76,6 +78,7 @@ impl Target {
     pub(crate) fn properties(&self) -> &ClientProperties {
         match self {
             Target::Embedded(embedded) => &embedded.properties,
+            Target::Cluster(cluster) => &cluster.properties,
             Target::External { properties, .. } => properties,
         }
     }
@@ -84,6 +87,7 @@ impl Target {
     pub(crate) fn class(&self, requested: Option<AckClass>) -> Option<AckClass> {
         match self {
             Target::Embedded(embedded) => requested.or(Some(embedded.class)),
+            Target::Cluster(cluster) => requested.or(Some(cluster.class)),
             Target::External { .. } => requested,
         }
     }
@@ -91,7 +95,8 @@ impl Target {
     pub(crate) fn cpu(&self) -> BrokerCpu {
         match self {
             Target::Embedded(_) => BrokerCpu::Embedded,
-            Target::External { cpu, .. } => *cpu,
+            Target::Cluster(cluster) => BrokerCpu::Processes(cluster.nodes.process_ids()),
+            Target::External { cpu, .. } => cpu.clone(),
         }
     }
 
@@ -105,6 +110,7 @@ impl Target {
                     .trim_end()
                     .to_owned()
             }
+            Target::Cluster(cluster) => cluster.description.clone(),
             Target::External { properties, .. } => {
                 let servers = properties.get("bootstrap.servers");
                 servers.unwrap_or_default().to_owned()
@@ -116,7 +122,7 @@ impl Target {
     pub(crate) fn snapshot(&self) -> Option<Snapshot> {
         match self {
             Target::Embedded(embedded) => embedded.broker.snapshot(),
-            Target::External { .. } => None,
+            Target::Cluster(_) | Target::External { .. } => None,
         }
     }
 
@@ -124,13 +130,14 @@ impl Target {
         matches!(self, Target::Embedded(_))
     }
 
-    /// Stops an embedded broker and waits for it.
+    /// Stops an embedded broker or a local cluster, and waits for it.
     pub(crate) fn stop(self) -> Result<()> {
         match self {
             Target::Embedded(embedded) => embedded
                 .broker
                 .stop()
                 .context("the embedded broker did not shut down cleanly"),
+            Target::Cluster(mut cluster) => cluster.nodes.stop(),
             Target::External { .. } => Ok(()),
         }
     }
@@ -149,11 +156,7 @@ impl Embedded {
             // Shards and clients share cores: a shard that polls keeps a client from running.
             config.push("shard.spin.before.park.us=0".to_owned());
         }
-        let sets_total = |setting: &String| setting.starts_with("memory.total.bytes");
-        if !args.overrides.iter().any(sets_total) {
-            config.push(SMALL_TAIL_CACHE.to_owned());
-        }
-        config.extend(args.overrides.iter().cloned());
+        config.extend(overrides_with_small_cache(args));
         let mut overrides = vec![
             "listeners=PLAINTEXT://127.0.0.1:0".to_owned(),
             "metrics.listener=".to_owned(),
@@ -163,17 +166,8 @@ impl Embedded {
             overrides.push(format!("shards={shard_count}"));
         }
         overrides.extend(config.iter().cloned());
-        let loaded = BrokerConfig::load(None, &overrides).map_err(|errors| {
-            let errors: Vec<String> = errors.0.iter().map(ToString::to_string).collect();
-            anyhow!(
-                "invalid configuration for the embedded broker: {}",
-                errors.join("; ")
-            )
-        })?;
-        let class = match loaded.topic_defaults.ack_class() {
-            config::AckClass::PowerSafe => AckClass::P,
-            config::AckClass::KillSafe => AckClass::K,
-        };
+        let loaded = load_config(&overrides)?;
+        let class = default_class(&loaded);
         let started = Broker::start(loaded, StopSignal::new());
         let broker = started.context("cannot start the embedded broker")?;
         properties.set(
@@ -187,5 +181,29 @@ impl Embedded {
             config,
             class,
         })
+    }
+}
+
+/// Returns the `-o` settings, after [`SMALL_TAIL_CACHE`] unless they set the memory total.
+pub(crate) fn overrides_with_small_cache(args: &BrokerArgs) -> Vec<String> {
+    let sets_total = |setting: &String| setting.starts_with("memory.total.bytes");
+    let cache = (!args.overrides.iter().any(sets_total)).then(|| SMALL_TAIL_CACHE.to_owned());
+    cache.into_iter().chain(args.overrides.clone()).collect()
+}
+
+pub(crate) fn load_config(overrides: &[String]) -> Result<BrokerConfig> {
+    BrokerConfig::load(None, overrides).map_err(|errors| {
+        let errors: Vec<String> = errors.0.iter().map(ToString::to_string).collect();
+        anyhow!(
+            "invalid configuration for the embedded broker: {}",
+            errors.join("; ")
+        )
+    })
+}
+
+pub(crate) fn default_class(config: &BrokerConfig) -> AckClass {
+    match config.topic_defaults.ack_class() {
+        config::AckClass::PowerSafe => AckClass::P,
+        config::AckClass::KillSafe => AckClass::K,
     }
 }

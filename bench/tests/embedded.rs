@@ -156,3 +156,15 @@ fn a_group_reads_every_record_once() {
     let error = String::from_utf8(repeated.unwrap().stderr).unwrap();
     assert!(error.contains("group `g` already has offsets"), "{error}");
 }
+
+#[test]
+fn three_brokers_store_three_copies_and_verify_after_a_restart() {
+    let directory = directory();
+    let arguments = format!("{SHORT_RUN} --acks all --brokers 3 --verify cold");
+    let replicated = report(&mut bench(directory.path(), &arguments));
+    assert_eq!(replicated["verified"]["rate"]["records"], 1000);
+    assert_eq!(replicated["replication_factor"], 3);
+    assert!(replicated["cpu"]["broker_ms_per_mb"].is_number());
+    let single = report(&mut bench(directory.path(), SHORT_RUN));
+    assert!(single.get("replication_factor").is_none());
+}

@@ -99,3 +99,17 @@ fn large_numbers_are_grouped() {
         assert_eq!(thousands(number), text);
     }
 }
+
+#[test]
+fn the_disk_limit_of_a_cluster_counts_every_copy() {
+    let mut report = ProduceReport {
+        replication_factor: Some(3),
+        rate: RateReport::new(1, 100_000_000, 1.0, &[]),
+        ..ProduceReport::default()
+    };
+    report.raw.append_mb_per_s = vec![600.0];
+    report.compare_with_baselines();
+    let text = report.to_string();
+    let expected = "200 MB/s for 3 copies; this run reached 50 %";
+    assert!(text.contains(expected), "{text}");
+}
