@@ -15,7 +15,7 @@ use super::interface::QuorumOptions;
 use super::membership::node_id_of;
 use super::store::Store;
 use crate::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
-use crate::types::DirectoryId;
+use crate::types::{DirectoryId, NodeId};
 
 const MAGIC: &[u8; 4] = b"RLQF";
 const VERSION: u32 = 1;
@@ -151,19 +151,8 @@ pub(super) async fn load(
 }
 
 fn parse(contents: &Bytes, options: &QuorumOptions) -> Result<(u64, Store), String> {
+    let (owner, store, torn_at) = decode(contents, &options.path)?;
     let path = options.path.display();
-    let corrupt = |position: usize| {
-        format!("the quorum file {path} is corrupt in the frame at byte {position}. {REMEDY}")
-    };
-    let mut first = frame_at(contents, 0).ok_or_else(|| corrupt(0))?;
-    if first.version != VERSION {
-        return Err(format!(
-            "the quorum file {path} has version {}, but this release reads version {VERSION}. \
-             Start the release that wrote it",
-            first.version
-        ));
-    }
-    let (owner, mut store) = parse_first(&mut first.payload).ok_or_else(|| corrupt(0))?;
     let node_id = node_id_of(owner.raft_id);
     if (&owner.cluster_id, node_id, owner.directory_id)
         != (&options.cluster_id, options.node_id, options.directory_id)
@@ -179,6 +168,53 @@ fn parse(contents: &Bytes, options: &QuorumOptions) -> Result<(u64, Store), Stri
             options.directory_id
         ));
     }
+    if let Some(position) = torn_at {
+        tracing::warn!("ignoring an incomplete write at byte {position} of {path}");
+    }
+    Ok((owner.raft_id, store))
+}
+
+/// What a valid quorum file contains.
+pub(crate) struct FileSummary {
+    pub(crate) cluster_id: String,
+    pub(crate) node_id: NodeId,
+    pub(crate) term: u64,
+    pub(crate) snapshot_index: u64,
+    pub(crate) commit_index: u64,
+    pub(crate) last_index: u64,
+    /// The position of an incomplete last write.
+    pub(crate) torn_at: Option<u64>,
+}
+
+/// Validates the contents of a quorum file as startup does, whichever node it belongs to.
+pub(crate) fn summarize_file(contents: &Bytes, path: &Path) -> Result<FileSummary, String> {
+    let (owner, store, torn_at) = decode(contents, path)?;
+    Ok(FileSummary {
+        cluster_id: owner.cluster_id,
+        node_id: node_id_of(owner.raft_id),
+        term: store.hard_state.term,
+        snapshot_index: store.snapshot_index(),
+        commit_index: store.hard_state.commit,
+        last_index: store.last(),
+        torn_at: torn_at.map(|position| position as u64),
+    })
+}
+
+/// Also returns the position of an incomplete last write.
+fn decode(contents: &Bytes, path: &Path) -> Result<(Owner, Store, Option<usize>), String> {
+    let path = path.display();
+    let corrupt = |position: usize| {
+        format!("the quorum file {path} is corrupt in the frame at byte {position}. {REMEDY}")
+    };
+    let mut first = frame_at(contents, 0).ok_or_else(|| corrupt(0))?;
+    if first.version != VERSION {
+        return Err(format!(
+            "the quorum file {path} has version {}, but this release reads version {VERSION}. \
+             Start the release that wrote it",
+            first.version
+        ));
+    }
+    let (owner, mut store) = parse_first(&mut first.payload).ok_or_else(|| corrupt(0))?;
     let own_frame = |at: usize| frame_at(contents, at).filter(|frame| frame.salt == first.salt);
     let mut position = first.end;
     while let Some(mut frame) = own_frame(position) {
@@ -189,10 +225,11 @@ fn parse(contents: &Bytes, options: &QuorumOptions) -> Result<(u64, Store), Stri
     if rest.any(|at| own_frame(at).is_some()) {
         return Err(corrupt(position));
     }
-    if position < contents.len() {
-        tracing::warn!("ignoring an incomplete write at byte {position} of {path}");
-    }
-    Ok((owner.raft_id, store))
+    Ok((
+        owner,
+        store,
+        (position < contents.len()).then_some(position),
+    ))
 }
 
 fn parse_first(payload: &mut Bytes) -> Option<(Owner, Store)> {

@@ -38,6 +38,7 @@ mod tests;
 mod voters;
 mod wire;
 
+pub(crate) use file::{FileSummary, summarize_file};
 pub(crate) use handle::Quorum;
 pub(crate) use interface::{
     Application, QuorumDescription, QuorumError, QuorumOptions, QuorumReply, QuorumRequest,

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::args::DumpArgs;
 use super::disk_files::DiskFiles;
 use super::line::{Line, Style, bytes_value};
+use super::quorum;
 use super::small_files;
 use crate::batch::{
     BatchHeader, BatchView, Codec, ControlRecord, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
@@ -78,6 +79,15 @@ impl Dump<'_> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if let Some(base_offset) = manifest_base_offset(&name) {
             return self.manifest(path, base_offset);
+        }
+        if name == quorum::FILE_NAME {
+            if self.style == Style::Text {
+                writeln!(self.out, "Dumping {}", path.display())?;
+            }
+            return match quorum::describe(path) {
+                Ok(line) => self.print(path, line),
+                Err(fault) => self.fault(path, None, &fault),
+            };
         }
         let Some(kind) = FileKind::of(&name) else {
             bail!(
@@ -251,7 +261,9 @@ impl Dump<'_> {
 }
 
 fn is_known(name: &str) -> bool {
-    FileKind::of(name).is_some() || manifest_base_offset(name).is_some()
+    FileKind::of(name).is_some()
+        || manifest_base_offset(name).is_some()
+        || name == quorum::FILE_NAME
 }
 
 fn batch_line(batch: &StoredBatch<'_>) -> Line {

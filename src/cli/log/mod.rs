@@ -4,6 +4,7 @@ mod args;
 mod disk_files;
 mod dump;
 mod line;
+mod quorum;
 mod small_files;
 mod verify;
 

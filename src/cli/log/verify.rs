@@ -11,6 +11,7 @@ use nix::libc;
 use super::args::VerifyArgs;
 use super::disk_files::DiskFiles;
 use super::line::{Line, Style};
+use super::quorum;
 use crate::cli::output::Output;
 use crate::inspect::{
     FileKind, Files, Finding, PartitionOptions, Report, Severity, Summary, read_small_file,
@@ -64,11 +65,16 @@ fn verify(directory: &Path, is_deep: bool, report: &mut Report<'_>) -> Result<()
     if !is_partition {
         let is_ours = |name: &str| name == "meta.properties" || name == LOCK_FILE;
         if !entries.iter().any(|entry| is_ours(&entry.name)) {
+            let _locked = lock_out_brokers(&directory.join(".."))?;
+            if quorum::verify(directory, report) {
+                return Ok(());
+            }
             bail!(
                 "not a log directory (no meta.properties) or a partition directory (no .log file)"
             );
         }
         let _locked = lock_out_brokers(directory)?;
+        quorum::verify(directory, report);
         return Ok(verify_log_directory(
             &DiskFiles, directory, is_deep, report,
         )?);
@@ -76,6 +82,7 @@ fn verify(directory: &Path, is_deep: bool, report: &mut Report<'_>) -> Result<()
     let whole = directory.canonicalize()?;
     let above = whole.parent().unwrap_or(&whole);
     let _locked = lock_out_brokers(above)?;
+    quorum::verify(directory, report);
     let options = PartitionOptions {
         was_stopped_cleanly: above.join(CLEAN_SHUTDOWN_MARKER).exists(),
         recovery_point: recovery_point(above, &whole),
