@@ -27,7 +27,12 @@ fn assert_refused(output: &Output, expected: &str) {
 /// Starts a node that must exit with 1, give `expected` as the cause, and change nothing.
 pub(crate) fn assert_start_refused(cluster: &mut TestCluster, id: i32, expected: &[&str]) {
     let data = cluster.data(id);
-    let files = || data.exists().then(|| contents(&data));
+    let files = || {
+        let mut files = data.exists().then(|| contents(&data))?;
+        // Like the lock file, it holds no data.
+        files.remove(&data.join(".ringlog-flush-0"));
+        Some(files)
+    };
     let before = files();
     cluster.spawn(id);
     assert_eq!(cluster.wait_for_exit(id).code(), Some(1));

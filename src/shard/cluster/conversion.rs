@@ -42,6 +42,11 @@ pub(super) async fn convert(
 }
 
 async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardError> {
+    // Opening the log recovers it, and a refused start must change nothing.
+    if has_metadata_segment(&core.reactor.disk(), options).await? {
+        let checked = Quorum::check_founding(&core.reactor, options).await;
+        checked.map_err(ShardError::cluster)?;
+    }
     let log = MetadataLog::open(&core.metadata_directory()).await?;
     let mut controller = Controller::new(Arc::clone(&core.config));
     log.replay_into(&mut controller).await?;
@@ -58,8 +63,6 @@ async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardE
              process.roles=broker,controller. To join an existing cluster, use an empty directory",
         ));
     }
-    let checked = Quorum::check_founding(&core.reactor, options).await;
-    checked.map_err(ShardError::cluster)?;
     let founded = Quorum::found(&core.reactor, options, index, controller.encode_snapshot());
     founded.await.map_err(ShardError::cluster)?;
     tracing::info!(
@@ -68,6 +71,16 @@ async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardE
          names other nodes; release 0.1.0 ignored those settings and can no longer open its data"
     );
     Ok(())
+}
+
+/// Returns whether a single node has written to its metadata log.
+async fn has_metadata_segment(disk: &Disk, options: &QuorumOptions) -> Result<bool, ShardError> {
+    let path = options.path.parent().unwrap_or(&options.path);
+    match disk.list_dir(path).await {
+        Ok(entries) => Ok((entries.iter()).any(|it| it.name.ends_with(".log") && it.size > 0)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(ShardError::directory(path, error)),
+    }
 }
 
 /// Deletes the files of the metadata log, but not the quorum file among them.
