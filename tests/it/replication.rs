@@ -161,6 +161,28 @@ fn an_eligible_replica_leads_and_the_old_leader_drops_its_uncommitted_records() 
 }
 
 #[test]
+fn a_replica_that_recovery_truncated_is_not_eligible() {
+    let mut cluster = with_own_controller(&NO_TIMEOUTS);
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[MIN_ISR_2]);
+    cluster.produce(&topic, 0, &batch(&["committed"]));
+    cluster.kill(2);
+    cluster.kill(1);
+    wait_until_leaderless(&cluster, &topic);
+    // This may as well be what corruption has left of another committed batch.
+    let mut bytes = fs::read(segment(&cluster, 1)).unwrap();
+    let end = bytes.windows(9).position(|it| it == b"committed").unwrap() + 10;
+    bytes[end..end + 100].fill(0x55);
+    fs::write(segment(&cluster, 1), bytes).unwrap();
+    cluster.start_nodes(&[1]);
+    cluster.wait_for_log(1, "recovery is truncating the log");
+    cluster.wait_for_brokers(3, &[1, 3]);
+    wait_until_leaderless(&cluster, &topic);
+    cluster.start_nodes(&[2]);
+    cluster.wait_for_isr(&topic, 0, &[1, 2]);
+    assert_eq!(cluster.wait_for_leader(&topic, 0), 2);
+}
+
+#[test]
 fn an_unclean_election_logs_the_offsets_that_it_loses() {
     let mut cluster = with_own_controller(&NO_TIMEOUTS);
     let unclean = ("unclean.leader.election.enable", "true");

@@ -136,9 +136,11 @@ impl Core {
             .is_some_and(|it| it.isr.contains(&node_id));
         let is_electable =
             is_in_sync || extra.elr.contains(&node_id) || extra.last_known_elr.contains(&node_id);
+        // Recovery cannot tell a torn write from corruption of acknowledged records.
+        let is_cut = report.dropped_bytes > 0;
         if is_electable && report.created && !self.is_running() {
             self.report_fault(partition, ReplicaFault::Lost);
-        } else if is_electable && (report.lost_checkpoint || report.missing.is_some()) {
+        } else if is_electable && (is_cut || report.lost_checkpoint || report.missing.is_some()) {
             self.report_fault(partition, ReplicaFault::MayLackTail);
         }
         // The fault must not reach the controller after the replica has rejoined the ISR.
