@@ -54,7 +54,6 @@ events! {
     ReassignmentStarted, "admin: reassignment started";
     ReassignmentCancelled, "admin: reassignment cancelled";
     PreferredElection, "admin: preferred leader elected";
-    UncleanElectionRequested, "admin: unclean election requested";
     LeaderChanged, "cluster: leader changed";
     IsrShrank, "cluster: ISR shrank";
     IsrExpanded, "cluster: ISR expanded";

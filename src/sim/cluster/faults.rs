@@ -282,8 +282,7 @@ impl Cluster {
         Some(())
     }
 
-    /// Corrupts a record in a sealed segment. Near the log's end, recovery could not tell that from
-    /// a torn write.
+    /// Corrupts a record in a sealed segment, where background verification finds it.
     fn corrupt_replica(&mut self) -> Option<()> {
         let (of, topic, node) = self.pick_replica()?;
         // After an unclean election, only an operator may discard a corrupt replica.

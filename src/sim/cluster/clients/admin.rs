@@ -208,11 +208,8 @@ async fn elect(link: &mut Link, unclean: Option<(&str, PartitionIndex)>) -> Opti
     link.succeeded("ElectLeaders", response.error_code, &[]);
     let topics = response.replica_election_results.iter();
     for result in topics.flat_map(|topic| &topic.partition_result) {
-        if link.succeeded("ElectLeaders", result.error_code, &[]) {
-            link.shared.count(match unclean {
-                Some(_) => Event::UncleanElectionRequested,
-                None => Event::PreferredElection,
-            });
+        if link.succeeded("ElectLeaders", result.error_code, &[]) && unclean.is_none() {
+            link.shared.count(Event::PreferredElection);
         }
     }
     Some(())

@@ -166,7 +166,9 @@ impl Session {
                     return false;
                 }
                 let route = link.route(topic.name, of.partition).await;
-                if let Some(route) = route.filter(|route| route.partition == of) {
+                // Like Kafka's clients, it never returns to a deposed leader.
+                let is_current = |it: &Route| it.leader_epoch >= self.route.leader_epoch;
+                if let Some(route) = route.filter(|it| it.partition == of && is_current(it)) {
                     self.route = route;
                 }
             }
