@@ -283,8 +283,8 @@ impl Core {
         Ok(())
     }
 
-    /// Returns whether `text` names exactly a deleted topic, on a broker in a cluster. Such a broker
-    /// misses every deletion while it is down.
+    /// Returns whether `text` names exactly a deleted topic, on a broker in a cluster. Such a
+    /// broker misses every deletion while it is down.
     fn missed_deletion(&self, known: &KnownTopics<'_>, topic_id: TopicId, text: &[u8]) -> bool {
         self.cluster_node().is_some()
             && known.deleted.contains(&topic_id)
