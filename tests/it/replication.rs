@@ -183,6 +183,23 @@ fn a_replica_that_recovery_truncated_is_not_eligible() {
 }
 
 #[test]
+fn a_broker_whose_recovery_was_interrupted_is_not_eligible() {
+    let mut cluster = with_own_controller(&NO_TIMEOUTS);
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[MIN_ISR_2]);
+    cluster.produce(&topic, 0, &batch(&["committed"]));
+    cluster.kill(2);
+    cluster.kill(1);
+    let marker = cluster.data(1).join(".ringlog-recovering");
+    fs::write(&marker, "").unwrap();
+    cluster.start_nodes(&[1]);
+    assert!(!marker.exists());
+    cluster.wait_for_brokers(3, &[1, 3]);
+    wait_until_leaderless(&cluster, &topic);
+    cluster.start_nodes(&[2]);
+    assert_eq!(all_values(&cluster, &topic), ["committed"]);
+}
+
+#[test]
 fn an_unclean_election_logs_the_offsets_that_it_loses() {
     let mut cluster = with_own_controller(&NO_TIMEOUTS);
     let unclean = ("unclean.leader.election.enable", "true");

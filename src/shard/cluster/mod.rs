@@ -11,6 +11,7 @@ mod heartbeat;
 mod loader;
 pub(super) mod node;
 mod publisher;
+mod recovery_marker;
 mod registration;
 pub(super) mod start;
 mod watch;

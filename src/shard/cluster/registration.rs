@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::forward::NodeRequest;
+use super::recovery_marker;
 use super::start::Starting;
 use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicConfig};
 use crate::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
@@ -38,8 +39,19 @@ pub(super) async fn register(
     let (node_id, mut image) = (core.config.node_id, node.loader.image());
     descriptors::check_start(core, &image)?;
     let mut survey = survey_by(core, &image).await?;
-    let request = registration(core, prepared, (&image, &survey), endpoints)?;
+    let mut request = registration(core, prepared, (&image, &survey), endpoints)?;
+    if recovery_marker::exists(core).await? {
+        tracing::warn!(
+            "the previous start ended during recovery; this broker's replicas must catch up before \
+             they are elected"
+        );
+        let doubtful = survey
+            .places()
+            .map(|(it, _)| (it, ReplicaFault::MayLackTail));
+        request.faults.extend(doubtful);
+    }
     let broker_epoch = submit(starting, request).await?;
+    recovery_marker::create(core).await?;
     if !core.misses_directories() {
         core.report_vanished(&survey, &image).await;
     }

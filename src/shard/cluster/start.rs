@@ -13,7 +13,7 @@ use super::forward::NodeRequest;
 use super::loader::Loader;
 use super::node::ClusterNode;
 use super::registration::{Registered, register};
-use super::{active, conversion, heartbeat, publisher};
+use super::{active, conversion, heartbeat, publisher, recovery_marker};
 use crate::controller::{ClusterReply, ClusterRequest};
 use crate::io::{Listener, StopSignal};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
@@ -135,6 +135,7 @@ impl Starting<'_> {
         )));
         // An unfenced broker can be elected, so the faults that recovery found go first.
         self.wait(core.all_faults_reported()).await?;
+        recovery_marker::remove(core).await?;
         node.heard_at.set(core.reactor.now());
         spawn(Box::pin(heartbeat::run(Rc::clone(core), Rc::clone(node))));
         let unfenced = async {
