@@ -122,6 +122,7 @@ fn replicate(
     };
     let is_in_sync = replica.follower_fetched(core, fetch);
     let mut bounds = replica.offsets(&replica.log().state());
+    tracing::trace!(partition = %replica.log().partition(), ?fetch, bounds.high_watermark, "fetch");
     // Consumers of a follower see records only when it has the high watermark.
     bounds.is_cut_short =
         core.replication.config.fetches_by_rack && replica.tell_high_watermark(node_id);

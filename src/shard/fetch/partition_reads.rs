@@ -203,11 +203,8 @@ impl<'a> Fetch<'a> {
         let high_watermark = target.bounds.high_watermark;
         let is_allowed = matches!(self.query.disk_path, DiskPath::PageCache { .. });
         let is_zero_copy = is_allowed && request.offset < high_watermark;
-        if is_zero_copy {
-            request.end_bound = request.end_bound.min(high_watermark);
-            if let Some(records) = log.read_resident(&request) {
-                return self.done(target, Records::File(records));
-            }
+        if is_zero_copy && let Some(records) = log.read_resident(&below(request, high_watermark)) {
+            return self.done(target, Records::File(records));
         }
         if !log.may_read_cold(HANGS_AFTER) {
             return Started::Done(target.bounds.into());
@@ -225,7 +222,7 @@ impl<'a> Fetch<'a> {
         Started::Cold(ColdFetch {
             target,
             log: log.clone(),
-            reading: self.spawn_read(log.clone(), request, is_loaded),
+            reading: self.spawn_read(log.clone(), request, is_loaded.then_some(high_watermark)),
         })
     }
 
@@ -249,11 +246,13 @@ impl<'a> Fetch<'a> {
         })
     }
 
+    /// Loads the records below `loaded_end` into the page cache. Reads directly without it, or if
+    /// that finds none: compaction may have left a follower's next batch above the high watermark.
     fn spawn_read(
         &mut self,
         log: Log,
         request: ReadRequest,
-        is_loaded: bool,
+        loaded_end: Option<Offset>,
     ) -> Task<Result<Records, ErrorCode>> {
         let (core, held_left) = (Rc::clone(self.core), Rc::clone(&self.held_left));
         let answered = self.answered.get_or_insert_default().notified();
@@ -269,7 +268,9 @@ impl<'a> Fetch<'a> {
             // After a cancellation no client sees the error.
             let turn = future::or(turn, unwanted).await;
             let turn = turn.ok_or(ErrorCode::RequestTimedOut)?;
-            if is_loaded && let Some(records) = log.read_through_cache(&request).await {
+            if let Some(end) = loaded_end
+                && let Some(records) = log.read_through_cache(&below(request, end)).await
+            {
                 return Ok(Records::File(records));
             }
             let hold = |batches| held_or_deferred(batches, request.offset, &held_left);
@@ -284,6 +285,13 @@ impl<'a> Fetch<'a> {
                 error.error_code()
             })
         })
+    }
+}
+
+fn below(request: ReadRequest, end: Offset) -> ReadRequest {
+    ReadRequest {
+        end_bound: request.end_bound.min(end),
+        ..request
     }
 }
 

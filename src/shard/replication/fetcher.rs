@@ -72,9 +72,11 @@ impl Followed {
         let count = self.failure_count.get().saturating_add(1);
         self.failure_count.set(count);
         self.retry_at.set(core.reactor.now() + backoff(core, count));
+        let partition = self.replica.log().partition();
         if count == LOGGED_FAILURE {
-            let partition = self.replica.log().partition();
             tracing::warn!(%partition, %reason, "cannot replicate the partition; retrying");
+        } else {
+            tracing::debug!(%partition, %reason, "cannot replicate the partition; retrying");
         }
     }
 }
