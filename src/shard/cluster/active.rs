@@ -109,8 +109,9 @@ async fn execute(
         }
         NodeRequest::Register { registration, .. } => ClusterRequest::Register(*registration),
     };
+    let needs_commit = is_administrative(&request);
     let decision = decide(core, node, request);
-    if !decision.records.is_empty() {
+    if needs_commit || !decision.records.is_empty() {
         let entry = encode_entry(&decision.records);
         node.quorum.propose(term, entry).await?;
     }
@@ -118,6 +119,20 @@ async fn execute(
         tracing::warn!("{notice}");
     }
     respond(decision.reply)
+}
+
+/// Returns whether a client relies on the response even if nothing changes. An empty entry then
+/// proves that this controller has not been deposed, and so knows every earlier change.
+fn is_administrative(request: &ClusterRequest) -> bool {
+    match request {
+        // Clients repeat it for as long as the topic is missing.
+        ClusterRequest::Base(ControllerRequest::AutoCreateTopics(_)) => false,
+        ClusterRequest::Base(_)
+        | ClusterRequest::ElectLeaders { .. }
+        | ClusterRequest::AlterReassignments { .. }
+        | ClusterRequest::UnregisterBroker { .. } => true,
+        _ => false,
+    }
 }
 
 fn is_outdated(node: &ClusterNode, registration: &Registration, known_epoch: i64) -> bool {
