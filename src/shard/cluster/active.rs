@@ -90,7 +90,7 @@ async fn execute(
 ) -> Result<NodeReply, QuorumError> {
     let respond = |reply| {
         let index = node.quorum.applied_index();
-        Ok(NodeReply { index, reply })
+        Ok(NodeReply { index, term, reply })
     };
     let request = match request {
         NodeRequest::Control(request) => request,

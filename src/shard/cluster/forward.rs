@@ -42,6 +42,8 @@ pub(super) enum NodeRequest {
 pub(super) struct NodeReply {
     /// The entry as of which the response holds.
     pub(super) index: u64,
+    /// The term of the controller that responded.
+    pub(super) term: u64,
     pub(super) reply: ClusterReply,
 }
 
@@ -69,7 +71,7 @@ impl ClusterNode {
         };
         let request = NodeRequest::Control(request);
         let deadline = core.reactor.now() + CONTROLLER_TIME_MAX;
-        let NodeReply { index, reply } = loop {
+        let NodeReply { index, reply, .. } = loop {
             match self
                 .call(&request, deadline.since(core.reactor.now()))
                 .await

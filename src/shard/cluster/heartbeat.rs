@@ -86,7 +86,7 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
 async fn send(core: &Core, node: &ClusterNode, heartbeat: Heartbeat) -> bool {
     let request = NodeRequest::Control(ClusterRequest::Heartbeat(heartbeat));
     let timeout = core.replication.config.session_timeout / 3;
-    let Ok(NodeReply { index, reply }) = node.call(&request, timeout).await else {
+    let Ok(NodeReply { index, reply, .. }) = node.call(&request, timeout).await else {
         return false;
     };
     let ClusterReply::Heartbeat {

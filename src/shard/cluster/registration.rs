@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::forward::NodeRequest;
+use super::forward::{NodeReply, NodeRequest};
 use super::recovery_marker;
 use super::start::Starting;
 use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicConfig};
@@ -185,15 +185,16 @@ async fn submit(starting: &Starting<'_>, registration: Registration) -> Result<i
             registration: Box::new(registration.clone()),
             known_epoch: known.map_or(-1, |it| it.broker_epoch),
         });
-        let message = match reply.await? {
+        let NodeReply { term, reply, .. } = reply.await?;
+        let message = match reply {
             ClusterReply::Registered { broker_epoch } => return Ok(broker_epoch),
             ClusterReply::Rejected { message, .. } => message,
             other => format!("unexpected response {other:?}"),
         };
-        let (now, leader) = (reactor.now(), starting.node.quorum.leader_id());
-        // A new controller grants every broker a new session.
+        let now = reactor.now();
+        // Each term grants every broker a new session.
         let since = rejected_since
-            .filter(|(_, of)| *of == leader)
+            .filter(|(_, of)| *of == term)
             .map(|(at, _)| at);
         if since.is_some_and(|at| now.since(at) > config.session_timeout * 3 / 2) {
             return Err(ShardError::cluster(format!(
@@ -204,7 +205,7 @@ async fn submit(starting: &Starting<'_>, registration: Registration) -> Result<i
         if rejected_since.is_none() {
             tracing::warn!("the registration was rejected; retrying for one session: {message}");
         }
-        rejected_since = Some((since.unwrap_or(now), leader));
+        rejected_since = Some((since.unwrap_or(now), term));
         starting
             .wait(reactor.sleep(config.heartbeat_interval / 8))
             .await?;

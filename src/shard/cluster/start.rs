@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_lite::future;
 
 use super::conversion::QUORUM_FILE;
-use super::forward::NodeRequest;
+use super::forward::{NodeReply, NodeRequest};
 use super::loader::Loader;
 use super::node::ClusterNode;
 use super::registration::{Registered, register};
@@ -68,12 +68,12 @@ impl Starting<'_> {
     }
 
     /// Repeats a request until the controller has decided it and this node has replayed the result.
-    pub(super) async fn call(&self, request: NodeRequest) -> Result<ClusterReply, ShardError> {
+    pub(super) async fn call(&self, request: NodeRequest) -> Result<NodeReply, ShardError> {
         self.wait(async {
             loop {
                 if let Ok(reply) = self.node.call(&request, CALL_TIME_MAX).await {
                     self.node.applied(reply.index).await;
-                    return reply.reply;
+                    return reply;
                 }
                 self.core.reactor.sleep(RETRY_PAUSE).await;
             }
@@ -85,7 +85,7 @@ impl Starting<'_> {
         &self,
         request: ClusterRequest,
     ) -> Result<ClusterReply, ShardError> {
-        self.call(NodeRequest::Control(request)).await
+        Ok(self.call(NodeRequest::Control(request)).await?.reply)
     }
 
     async fn catch_up_and_register(
