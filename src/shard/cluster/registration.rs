@@ -17,7 +17,7 @@ use crate::shard::metadata::descriptors;
 use crate::shard::startup::identity::KnownTopics;
 use crate::shard::startup::prepare::Prepared;
 use crate::shard::startup::survey::Survey;
-use crate::types::{DirectoryId, TopicIdPartition, TopicPartition};
+use crate::types::{DirectoryId, Monotonic, TopicIdPartition, TopicPartition};
 
 /// The metadata by which a node opens its logs.
 pub(super) struct Registered {
@@ -177,7 +177,8 @@ fn faults(
 /// Returns the broker epoch. An earlier process with this node ID has one session to expire.
 async fn submit(starting: &Starting<'_>, registration: Registration) -> Result<i64, ShardError> {
     let (reactor, config) = (&starting.core.reactor, &starting.core.replication.config);
-    let mut rejected_since = None;
+    // The term and time of the last rejection, and since when they have come without a pause.
+    let mut rejected: Option<(u64, Monotonic, Monotonic)> = None;
     loop {
         let image = starting.node.loader.image();
         let known = image.broker(registration.broker.node_id);
@@ -192,20 +193,21 @@ async fn submit(starting: &Starting<'_>, registration: Registration) -> Result<i
             other => format!("unexpected response {other:?}"),
         };
         let now = reactor.now();
-        // Each term grants every broker a new session.
-        let since = rejected_since
-            .filter(|(_, of)| *of == term)
-            .map(|(at, _)| at);
-        if since.is_some_and(|at| now.since(at) > config.session_timeout * 3 / 2) {
+        // A controller renews every session in a new term, and after it was paused.
+        let is_unbroken = |&(of, last, _): &(u64, Monotonic, Monotonic)| {
+            of == term && now.since(last) < config.session_timeout / 3
+        };
+        let since = rejected.filter(is_unbroken).map_or(now, |it| it.2);
+        if now.since(since) > config.session_timeout * 3 / 2 {
             return Err(ShardError::cluster(format!(
                 "cannot register as broker {}: {message}",
                 registration.broker.node_id
             )));
         }
-        if rejected_since.is_none() {
+        if rejected.is_none() {
             tracing::warn!("the registration was rejected; retrying for one session: {message}");
         }
-        rejected_since = Some((since.unwrap_or(now), term));
+        rejected = Some((term, now, since));
         starting
             .wait(reactor.sleep(config.heartbeat_interval / 8))
             .await?;

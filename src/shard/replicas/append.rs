@@ -34,6 +34,11 @@ const UNDER_MIN_ISR: Rejection = (
     "The partition has fewer in-sync replicas than min.insync.replicas requires.",
 );
 
+const NOT_LEADER: Rejection = (
+    ErrorCode::NotLeaderOrFollower,
+    "This broker does not lead the partition.",
+);
+
 const NEW_LEADER: Rejection = (
     ErrorCode::NotLeaderOrFollower,
     "This broker has just become the leader and has no earlier batch of this producer; retry.",
@@ -94,6 +99,10 @@ impl Core {
         replica: &Replica,
         append: Append,
     ) -> Result<(), Rejection> {
+        // Not even a roll may touch a follower's log, which may be in the middle of a truncation.
+        if !replica.is_leader() {
+            return Err(NOT_LEADER);
+        }
         if let Some(rejection) = self.refusal(replica, &append) {
             return Err(rejection);
         }
@@ -104,10 +113,6 @@ impl Core {
     /// Returns why a batch cannot be appended now, if it cannot.
     fn refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {
         let (log, batch) = (replica.log(), &append.batch);
-        if !replica.is_leader() {
-            // The state machine gives the error.
-            return None;
-        }
         // The leader rejects batches for a log that is closed or has failed.
         let rejection = if let Some(rejection) = self.cluster_refusal(replica, append) {
             Some(rejection)

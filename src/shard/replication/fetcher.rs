@@ -194,7 +194,13 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
         ErrorCode::None => link.session.responded(response.session_id),
         error => return Err(error.to_string()),
     }
+    let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    let has_diverged = partitions.any(|it| it.diverging_epoch.end_offset >= 0);
     let appended = apply(core, fetcher, &link.session, response);
+    if has_diverged {
+        // That partition ignored the leader's offsets, and the session would not repeat them.
+        link.session.restart();
+    }
     if !appended.is_empty() {
         core.reactor
             .timeout(STORE_WAIT_MAX, stored(core, &appended))
