@@ -95,6 +95,7 @@ mod produce_command;
 mod produce_errors;
 mod recreate;
 mod replication;
+mod replication_regressions;
 mod restart;
 mod retention;
 mod sim_command;

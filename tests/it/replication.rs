@@ -16,16 +16,16 @@ use crate::topics::{
     start_offset, text, topic_name, values,
 };
 
-const MIN_ISR_2: (&str, &str) = ("min.insync.replicas", "2");
+pub(crate) const MIN_ISR_2: (&str, &str) = ("min.insync.replicas", "2");
 
 /// Longer than any test, so that only a refused connection fences a broker.
-const NO_TIMEOUTS: [&str; 2] = [
+pub(crate) const NO_TIMEOUTS: [&str; 2] = [
     "broker.session.timeout.ms=3600000",
     "replica.lag.time.max.ms=3600000",
 ];
 
 /// One controller and the brokers 1 to 3, so that any number of brokers can be down.
-fn with_own_controller(settings: &[&str]) -> TestCluster {
+pub(crate) fn with_own_controller(settings: &[&str]) -> TestCluster {
     let mut nodes = vec![(9, Roles::Controller)];
     nodes.extend((1..=3).map(|id| (id, Roles::Broker)));
     let mut cluster = TestCluster::new(&nodes, settings);
