@@ -95,8 +95,16 @@ impl Cluster {
         if !self.nodes.keys().all(|id| self.is_serving(*id)) {
             return;
         }
+        // A replica that its broker had no time to create counts as lost (docs/limitations.md).
+        let is_new = |of: TopicIdPartition| {
+            let records = self.shared.records.borrow();
+            records.get(&of).is_none_or(|it| it.committed_end == 0)
+        };
         let leaderless: Vec<_> = (self.shared.metadata().live())
-            .filter(|(_, it)| it.latest.leader < 0 && it.loss.may_need_unclean_election)
+            .filter(|(of, it)| {
+                let was_never_created = it.topic.min_isr == 1 && is_new(*of);
+                it.latest.leader < 0 && (it.loss.may_need_unclean_election || was_never_created)
+            })
             .map(|(of, history)| (history.topic.name, of.partition))
             .collect();
         for (topic, index) in leaderless {
