@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, ListOffsetsRequest, ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
+use ringlog::batch::{BatchIter, CrcCheck};
 use ringlog::protocol::{Api, to_uuid};
 use ringlog::types::{ErrorCode, TopicId};
 use uuid::Uuid;
@@ -245,16 +246,18 @@ pub(crate) fn read_from(
         let options = FetchOptions::default();
         let data = fetch_in(wire, FETCH_VERSION, topic, (partition, offset), options);
         assert_eq!(data.error_code, 0, "{}-{partition} at {offset}", topic.name);
-        let records = records_of(&data);
-        let Some(last) = records.last() else {
+        // A compacted batch can end after its last record.
+        let bytes = data.records.as_deref().unwrap_or_default();
+        let Some(last) = BatchIter::new(bytes, CrcCheck::Skip).last() else {
             assert_eq!(
                 offset, data.high_watermark,
                 "the fetches end before the log"
             );
             return all;
         };
-        offset = last.offset + 1;
-        all.extend(records);
+        assert!(last.next_offset() > offset, "no progress at {offset}");
+        offset = last.next_offset();
+        all.extend(records_of(&data));
     }
 }
 
