@@ -162,8 +162,14 @@ pub(super) async fn read_cold(
         match found {
             Ok(Some(batches)) => return Ok(batches),
             // The segment was deleted or replaced since it was found: look again.
-            Ok(None) | Err(LogError::Io { .. } | LogError::Corrupt { .. })
-                if segment.is_dropped.get() =>
+            Ok(None) | Err(LogError::Io { .. }) if segment.is_dropped.get() => {
+                search_from = request.offset;
+                continue;
+            }
+            // Likewise. This would also hide a file that is recycled during a read.
+            Err(LogError::Corrupt { .. })
+                if segment.is_dropped.get()
+                    && !log.directory.breaks(super::BrokenRule::RecyclesWhileRead) =>
             {
                 search_from = request.offset;
                 continue;

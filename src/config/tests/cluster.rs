@@ -166,10 +166,7 @@ fn a_cluster_node_reports_cause_and_remedy() {
             "only PLAINTEXT",
         ),
         ("replica.lag.time.max.ms=100", "greater than `replica.lag"),
-        (
-            "broker.session.timeout.ms=2000",
-            "not less than `broker.session",
-        ),
+        ("broker.session.timeout.ms=2000", "not less than `broker.s"),
         (
             "replica.selector.class=my.Selector",
             "RackAwareReplicaSelector",
