@@ -1,5 +1,6 @@
-"""ElectLeaders (43), AlterPartitionReassignments (45), ListPartitionReassignments (46),
-DescribeQuorum (55), UnregisterBroker (64), AddRaftVoter (80), RemoveRaftVoter (81), on one node."""
+"""AlterReplicaLogDirs (34), ElectLeaders (43), AlterPartitionReassignments (45),
+ListPartitionReassignments (46), DescribeQuorum (55), UnregisterBroker (64), AddRaftVoter (80) and
+RemoveRaftVoter (81), on one node."""
 
 from typing import Any
 
@@ -9,6 +10,19 @@ from differential.world import LOCAL_NODE_ID, UNKNOWN_ID, World
 Body = dict[str, Any]
 ABSENT_NODE_ID = 7
 METADATA_TOPIC = "__cluster_metadata"
+
+# ---- AlterReplicaLogDirs ----
+
+moves = table("AlterReplicaLogDirs", 1, 2)
+
+
+def move(topic: str, path: str) -> Body:
+    return {"Dirs": [{"Path": path, "Topics": [{"Name": topic, "Partitions": [0]}]}]}
+
+
+moves("an unknown directory", lambda w: move(w.topic(), "/no/such/directory"))
+moves("a relative path", lambda w: move(w.topic(), "relative"))
+moves("no directories", lambda w: {"Dirs": []})
 
 # ---- ElectLeaders ----
 
