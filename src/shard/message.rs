@@ -118,6 +118,8 @@ pub(super) enum Command {
         /// Set in a cluster.
         broker_epoch: Option<i64>,
     },
+    /// In a cluster, before `ApplyImage`: delete the partitions of the deleted topics.
+    DeleteTopics(Arc<MetadataDelta>),
     /// Open what is new, and serve by this image.
     ApplyImage {
         image: Arc<MetadataImage>,

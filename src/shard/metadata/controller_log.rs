@@ -352,6 +352,13 @@ impl Core {
         delta: MetadataDelta,
     ) -> Settling {
         let delta = Arc::new(delta);
+        if self.is_cluster() && !delta.topics_deleted.is_empty() {
+            // One delta can delete a topic and create another with the same directory names, whose
+            // partitions belong to other shards.
+            for deleted in self.ask_all(|| Command::DeleteTopics(Arc::clone(&delta))) {
+                let _ = deleted.await;
+            }
+        }
         for reply in self.ask_all(|| Command::ApplyImage {
             image: Arc::clone(&image),
             delta: Arc::clone(&delta),

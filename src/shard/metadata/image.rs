@@ -97,10 +97,8 @@ impl Core {
         delta: &MetadataDelta,
     ) -> Result<(), ShardError> {
         if self.is_cluster() {
-            // One delta can delete a topic and create another with the same directory names.
-            let mut deleting = self.delete_topics(delta);
-            deleting.push(self.delete_reassigned(&image, delta));
-            self.unless_it_hangs(all_ended(deleting)).await;
+            let deleting = self.delete_reassigned(&image, delta);
+            self.unless_it_hangs(deleting).await;
         }
         if self.are_ours(&delta.configs_changed) {
             self.apply_broker_configs(&image);
@@ -125,6 +123,12 @@ impl Core {
         self.assign_roles(delta.partitions_changed.iter().copied());
         self.update_coordinators(delta);
         outcome
+    }
+
+    /// In a cluster, before any shard applies the image.
+    pub(in crate::shard) async fn delete_topics_first(self: &Rc<Core>, delta: &MetadataDelta) {
+        let deleting = self.delete_topics(delta);
+        self.unless_it_hangs(all_ended(deleting)).await;
     }
 
     fn is_unopened(&self, partition: &TopicIdPartition) -> bool {

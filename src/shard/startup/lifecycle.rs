@@ -444,6 +444,10 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 Reply::FaultsReported
             }
             Command::ReplicaStates => Reply::ReplicaStates(serving.replica_states()),
+            Command::DeleteTopics(delta) => {
+                serving.delete_topics_first(&delta).await;
+                Reply::Settled
+            }
             Command::ApplyImage { image, delta } => {
                 Reply::Applied(serving.apply_image(image, &delta).await)
             }
