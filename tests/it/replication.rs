@@ -38,7 +38,7 @@ fn all_values(cluster: &TestCluster, topic: &Topic) -> Vec<String> {
 }
 
 /// Waits until a follower serves exactly these values to a consumer.
-fn wait_for_copy(cluster: &TestCluster, id: i32, topic: &Topic, expected: &[&str]) {
+pub(crate) fn wait_for_copy(cluster: &TestCluster, id: i32, topic: &Topic, expected: &[&str]) {
     wait_for(&format!("{expected:?} on node {id}"), || {
         let options = FetchOptions::default();
         let data = fetch_in(

@@ -10,7 +10,7 @@ use ringlog::types::ErrorCode;
 
 use crate::cluster_harness::{TestCluster, wait_for};
 use crate::records::{batch, now};
-use crate::replication::{MIN_ISR_2, NO_TIMEOUTS, with_own_controller};
+use crate::replication::{MIN_ISR_2, NO_TIMEOUTS, wait_for_copy, with_own_controller};
 use crate::topics::{
     ACKS_ALL, code, delete_records_in, new_topic, produce_in, read_from, topic_name,
 };
@@ -18,8 +18,12 @@ use crate::topics::{
 const ROLLS_EACH_MINUTE: (&str, &str) = ("segment.ms", "60000");
 
 fn keyed(timestamp: i64) -> Bytes {
+    record(timestamp, "key", "value")
+}
+
+fn record(timestamp: i64, key: &str, value: &str) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
-    builder.append(timestamp, Some(b"key"), Some(b"value"), &[]);
+    builder.append(timestamp, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
     builder.close()
 }
 
@@ -119,4 +123,54 @@ fn a_deposed_controller_does_not_report_a_deleted_topic_as_existing() {
         [0, code(ErrorCode::RequestTimedOut)].contains(&error),
         "{error}"
     );
+}
+
+#[test]
+fn a_follower_recovers_the_values_that_it_compacted_before_an_unclean_election() {
+    let mut settings = vec!["log.cleaner.backoff.ms=10"];
+    settings.extend(NO_TIMEOUTS);
+    let mut cluster = with_own_controller(&settings);
+    let unclean = ("unclean.leader.election.enable", "true");
+    let configs = [unclean, ROLLS_EACH_MINUTE, ("cleanup.policy", "compact")];
+    let topic = cluster.create_topic("t", &[&[1, 2]], &configs);
+    let began = now() - 120_000;
+    cluster.produce(&topic, 0, &record(began, "a", "old"));
+    cluster.produce(&topic, 0, &record(began, "b", "kept"));
+    cluster.stop(2);
+    cluster.produce(&topic, 0, &record(began, "a", "lost"));
+    cluster.produce(&topic, 0, &record(now(), "c", "lost"));
+    wait_for("compaction", || {
+        let records = read_from(&mut cluster.connect(1), &topic, 0, 0);
+        (records[0].offset == 1).then_some(())
+    });
+    cluster.stop(1);
+    cluster.start_nodes(&[2]);
+    cluster.produce(&topic, 0, &record(began, "d", "new"));
+    cluster.start_nodes(&[1]);
+    wait_for_copy(&cluster, 1, &topic, &["old", "kept", "new"]);
+}
+
+#[test]
+fn a_broker_that_missed_a_topics_recreation_replicates_the_new_topic() {
+    let mut settings = vec!["shards=2"];
+    settings.extend(NO_TIMEOUTS);
+    let mut cluster = with_own_controller(&settings);
+    let replicas: [&[i32]; 8] = [&[1, 2]; 8];
+    let old = cluster.create_topic("t", &replicas, &[MIN_ISR_2]);
+    for index in 0..8 {
+        cluster.produce(&old, index, &batch(&["old"]));
+    }
+    cluster.pause(2);
+    let delete = DeleteTopicsRequest::default()
+        .with_topic_names(vec![topic_name("t")])
+        .with_timeout_ms(60_000);
+    let deleted = cluster.connect(1).call(5, &delete);
+    assert_eq!(deleted.responses[0].error_code, 0);
+    let new = cluster.create_topic("t", &replicas, &[MIN_ISR_2]);
+    cluster.resume(2);
+    for index in 0..8 {
+        assert_eq!(cluster.produce(&new, index, &batch(&["new"])), 0);
+        cluster.wait_for_isr(&new, index, &[1, 2]);
+    }
+    wait_for_copy(&cluster, 2, &new, &["new"]);
 }

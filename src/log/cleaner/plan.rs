@@ -60,6 +60,15 @@ fn total_size(segments: &[Rc<Segment>]) -> u64 {
     segments.iter().map(|segment| segment.size.get()).sum()
 }
 
+impl Log {
+    /// Whether compaction may have removed a record because of one at or after `offset`.
+    pub(crate) fn is_compacted_beyond(&self, offset: Offset) -> bool {
+        let core = self.inner.core.borrow();
+        let mut manifests = core.segments.values().filter_map(|it| it.manifest.get());
+        manifests.any(|manifest| manifest.clean_end > offset)
+    }
+}
+
 /// Returns the sealed segments from the log start offset up to `end`.
 fn sealed_segments(log: &LogInner, end: Offset) -> Vec<Rc<Segment>> {
     let (start, core) = (log.state.borrow().log_start_offset, log.core.borrow());

@@ -150,8 +150,10 @@ async fn truncate(replica: &Replica, end: Offset) -> Result<(), String> {
             "committed records are lost: the leader does not have these offsets, after an unclean \
              election or a loss on every in-sync replica");
     }
-    if end < log.state().log_start_offset {
-        return restart(replica, end).await;
+    let start = log.state().log_start_offset;
+    // Compaction may have removed values that are the latest ones in the leader's log.
+    if end < start || log.is_compacted_beyond(end) {
+        return restart(replica, start.min(end)).await;
     }
     let lower = |end| {
         replica.role.update(|it| it.truncated(end));
