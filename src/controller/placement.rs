@@ -16,6 +16,18 @@ pub(super) struct Refusal(pub(super) ErrorCode, pub(super) String);
 /// Replicas of each of some partitions, in their order.
 pub(super) type Placement = Vec<Vec<NodeId>>;
 
+/// Checks a replication factor against the number of registered brokers.
+pub(super) fn replica_count(replication_factor: i16, broker_count: usize) -> Result<usize, String> {
+    let count = usize::try_from(replication_factor).unwrap_or(0);
+    if count == 0 || count > broker_count {
+        return Err(format!(
+            "The target replication factor of {replication_factor} cannot be reached because \
+             only {broker_count} broker(s) are registered."
+        ));
+    }
+    Ok(count)
+}
+
 impl Controller {
     /// Places these partitions of a topic on the registered brokers.
     pub(super) fn spread(
@@ -28,14 +40,7 @@ impl Controller {
             return self.spread_over_racks(topic_id, partitions, replication_factor);
         }
         let brokers: Vec<NodeId> = self.image.brokers().map(|broker| broker.node_id).collect();
-        let replica_count = usize::try_from(replication_factor).unwrap_or(0);
-        if replica_count == 0 || replica_count > brokers.len() {
-            return Err(format!(
-                "The target replication factor of {replication_factor} cannot be reached because \
-                 only {} broker(s) are registered.",
-                brokers.len()
-            ));
-        }
+        let replica_count = replica_count(replication_factor, brokers.len())?;
         // Round robin, starting where the topic's random id says, so that topics with few
         // partitions spread too.
         let first = usize::from(topic_id.0[0]);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::controller::directories::DirectoryPlacer;
-use crate::controller::placement::Placement;
+use crate::controller::placement::{Placement, replica_count};
 use crate::controller::{Controller, DirectorySpace};
 use crate::metadata::BrokerState;
 use crate::types::{NodeId, TopicId};
@@ -50,14 +50,7 @@ impl Controller {
         if brokers.iter().all(|b| b.fitness == Fitness::Fenced) {
             return Err("All brokers are currently fenced.".to_owned());
         }
-        let replica_count = usize::try_from(replication_factor).unwrap_or(0);
-        if replica_count == 0 || replica_count > brokers.len() {
-            return Err(format!(
-                "The target replication factor of {replication_factor} cannot be reached because \
-                 only {} broker(s) are registered.",
-                brokers.len()
-            ));
-        }
+        let replica_count = replica_count(replication_factor, brokers.len())?;
         let id = u128::from_be_bytes(topic_id.0);
         let mut placer = Placer {
             seed: mix(mix((id >> 64) as u64) ^ id as u64),
