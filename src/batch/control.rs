@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes};
 use super::builder::{BatchBuilder, BatchOptions};
 use super::error::BatchError;
 use super::record::Record;
-use crate::types::{NodeId, Timestamp};
+use crate::types::{NodeId, ProducerEpoch, ProducerId, Timestamp};
 
 const KEY_VERSION: i16 = 0;
 const END_TRANSACTION_VERSION: i16 = 0;
@@ -29,6 +29,16 @@ pub enum ControlRecord {
     LeaderChange(LeaderChange),
     /// A type that this version does not read: snapshot headers and footers, KRaft's voters.
     Other(i16),
+}
+
+/// Ends a producer's transaction on a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct TransactionMarker {
+    pub(crate) producer_id: ProducerId,
+    pub(crate) producer_epoch: ProducerEpoch,
+    /// The leader epoch of the coordinator's partition, or -1 from an administrator.
+    pub(crate) coordinator_epoch: i32,
+    pub(crate) is_commit: bool,
 }
 
 /// A quorum's leader and how it came to be (Kafka's LeaderChangeMessage; of version 1 the

@@ -51,6 +51,7 @@ mod walk;
 
 pub use builder::{BatchBuilder, BatchOptions, with_log_append_time};
 pub use compression::{Codec, Compression, DECOMPRESSED_SIZE_MAX, Decompressor};
+pub(crate) use control::TransactionMarker;
 pub use control::{ControlRecord, LeaderChange, control_batch};
 pub use error::BatchError;
 pub use header::{

@@ -64,6 +64,7 @@ pub(crate) struct Output<R> {
     /// Ascending indexes into `records` at which a new batch may begin.
     pub(super) split_points: Vec<usize>,
     pub(super) responses: Vec<(Token, Result<R, Failure>)>,
+    pub(super) effects: Vec<R>,
 }
 
 impl<R> Default for Output<R> {
@@ -72,6 +73,7 @@ impl<R> Default for Output<R> {
             records: Vec::new(),
             split_points: Vec::new(),
             responses: Vec::new(),
+            effects: Vec::new(),
         }
     }
 }
@@ -88,6 +90,12 @@ impl<R> Output<R> {
 
     pub(crate) fn respond(&mut self, token: Token, response: Result<R, Failure>) {
         self.responses.push((token, response));
+    }
+
+    /// Gives the driver work to do after the records of this step are committed. Unlike a
+    /// response, an effect never times out.
+    pub(crate) fn after_commit(&mut self, effect: R) {
+        self.effects.push(effect);
     }
 }
 

@@ -17,6 +17,7 @@ mod machine;
 mod memory;
 mod replay;
 mod runtime;
+mod wire;
 
 pub(crate) use machine::{Failure, Loader, Now, StateMachine, Token};
 pub(crate) use memory::MemoryBudget;

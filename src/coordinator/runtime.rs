@@ -50,6 +50,8 @@ pub(crate) struct Runtime<M: StateMachine> {
     committed: BatchNumber,
     waiting: VecDeque<Waiting<M>>,
     ready: VecDeque<(Token, Outcome<M>)>,
+    /// Each with the batch that must be committed first.
+    effects: VecDeque<(BatchNumber, M::Response)>,
 }
 
 impl<M: StateMachine> Runtime<M> {
@@ -73,6 +75,7 @@ impl<M: StateMachine> Runtime<M> {
             committed: 0,
             waiting: VecDeque::new(),
             ready: VecDeque::new(),
+            effects: VecDeque::new(),
         };
         runtime.take_output(now);
         runtime
@@ -88,6 +91,16 @@ impl<M: StateMachine> Runtime<M> {
             return self.ready.push_back((token, Err(unavailable())));
         }
         self.machine.handle(now, token, request, &mut self.output);
+        self.take_output(now);
+    }
+
+    /// Changes the state for the driver. Unlike a request, this is never rejected.
+    pub(crate) fn update(
+        &mut self,
+        now: Now,
+        update: impl FnOnce(&mut M, &mut Output<M::Response>),
+    ) {
+        update(&mut self.machine, &mut self.output);
         self.take_output(now);
     }
 
@@ -156,6 +169,18 @@ impl<M: StateMachine> Runtime<M> {
         self.ready.pop_front()
     }
 
+    pub(crate) fn has_effect(&self) -> bool {
+        let next = self.effects.front();
+        next.is_some_and(|(batch, _)| *batch <= self.committed)
+    }
+
+    /// Returns an effect whose records are committed.
+    pub(crate) fn next_effect(&mut self) -> Option<M::Response> {
+        let committed = self.committed;
+        let next = self.effects.pop_front_if(|(batch, _)| *batch <= committed);
+        next.map(|(_, effect)| effect)
+    }
+
     /// Whether a batch has waited for its commit longer than the timeout.
     fn is_stalled(&self, now: Now) -> bool {
         let oldest = self.uncommitted.front();
@@ -176,6 +201,8 @@ impl<M: StateMachine> Runtime<M> {
         }
         self.write_atomically(now, &records[start..]);
         let batch = self.committed + self.uncommitted.len();
+        let effects = self.output.effects.drain(..);
+        self.effects.extend(effects.map(|effect| (batch, effect)));
         for (token, outcome) in self.output.responses.drain(..) {
             match self.uncommitted.is_empty() {
                 true => self.ready.push_back((token, outcome)),

@@ -10,20 +10,13 @@ use super::request::GroupResponse;
 use crate::config::{GroupSettings, Overrides};
 use crate::coordinator::machine::{Failure, Now, Output, Record, Token};
 use crate::coordinator::memory::MemoryShare;
+pub(super) use crate::coordinator::wire::own;
 use crate::metadata::MetadataImage;
 use crate::protocol::StrBytes;
 use crate::types::{Monotonic, TopicId};
 
 /// The shortest time between two warnings about the memory limit.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Copies a string out of its request or batch.
-pub(super) fn own(text: &str) -> StrBytes {
-    match text.is_empty() {
-        true => StrBytes::new(),
-        false => StrBytes::from_string(text.to_owned()),
-    }
-}
 
 /// The state that the groups of one coordinator share.
 pub(super) struct Shared {

@@ -12,8 +12,7 @@ pub(super) const COMMIT_SIZE_MAX: usize = 8 << 20;
 /// The bytes of a compiled regular expression, which bound the time to match one topic name.
 pub(super) const REGEX_SIZE_MAX: usize = 64 << 10;
 
-/// The bytes of a string in a record, which has a 16-bit length.
-pub(super) const STRING_SIZE_MAX: usize = i16::MAX as usize;
+pub(super) use crate::coordinator::wire::STRING_SIZE_MAX;
 
 /// The estimated memory of a group, without its members and offsets.
 pub(super) const GROUP_SIZE: usize = 2048;

@@ -28,26 +28,27 @@ enum Phase<M: StateMachine> {
 }
 
 /// A request without a response yet.
-pub(super) struct Caller {
-    pub(super) to: ReplyTo,
+pub(in crate::shard) struct Caller {
+    pub(in crate::shard) to: ReplyTo,
     /// It can wait for other clients, which a shutdown must not do.
-    pub(super) waits_for_clients: bool,
+    pub(in crate::shard) waits_for_clients: bool,
 }
 
-pub(super) struct Host<M: StateMachine> {
-    pub(super) replica: Rc<Replica>,
+pub(in crate::shard) struct Host<M: StateMachine> {
+    pub(in crate::shard) replica: Rc<Replica>,
     phase: RefCell<Phase<M>>,
     /// Bounded by the requests that connections have admitted, plus one or two for each member.
     callers: RefCell<BTreeMap<Token, Caller>>,
     next_token: Cell<Token>,
     reply: fn(Result<M::Response, Failure>) -> Reply,
     has_batch: Notify,
+    has_effect: Notify,
     /// When the timer task will wake.
     timer_at: Cell<Monotonic>,
     timer_moved: Notify,
 }
 
-pub(super) fn now(core: &Core) -> Now {
+pub(in crate::shard) fn now(core: &Core) -> Now {
     Now {
         monotonic: core.reactor.now(),
         wall: core.reactor.wall_clock(),
@@ -56,7 +57,7 @@ pub(super) fn now(core: &Core) -> Now {
 
 impl<M: StateMachine + 'static> Host<M> {
     /// A coordinator that is loading. `reply` wraps its responses for the mesh.
-    pub(super) fn new(
+    pub(in crate::shard) fn new(
         replica: Rc<Replica>,
         reply: fn(Result<M::Response, Failure>) -> Reply,
     ) -> Self {
@@ -67,16 +68,17 @@ impl<M: StateMachine + 'static> Host<M> {
             next_token: Cell::new(0),
             reply,
             has_batch: Notify::new(),
+            has_effect: Notify::new(),
             timer_at: Cell::new(Monotonic::MAX),
             timer_moved: Notify::new(),
         }
     }
 
-    pub(super) fn is_unloaded(&self) -> bool {
+    pub(in crate::shard) fn is_unloaded(&self) -> bool {
         matches!(*self.phase.borrow(), Phase::Unloaded)
     }
 
-    pub(super) fn activate(self: &Rc<Self>, core: &Rc<Core>, runtime: Runtime<M>) {
+    pub(in crate::shard) fn activate(self: &Rc<Self>, core: &Rc<Core>, runtime: Runtime<M>) {
         assert!(matches!(*self.phase.borrow(), Phase::Loading));
         *self.phase.borrow_mut() = Phase::Active(Box::new(runtime));
         let reactor = &core.reactor;
@@ -89,15 +91,20 @@ impl<M: StateMachine + 'static> Host<M> {
     }
 
     /// Drops the state and fails all waiting requests.
-    pub(super) fn unload(&self, core: &Core) {
+    pub(in crate::shard) fn unload(&self, core: &Core) {
         *self.phase.borrow_mut() = Phase::Unloaded;
         self.reject_callers(core, |_| true);
         self.has_batch.notify_all();
+        self.has_effect.notify_all();
         self.timer_moved.notify_all();
     }
 
     /// Responds NOT_COORDINATOR to some callers. Their later responses are dropped.
-    pub(super) fn reject_callers(&self, core: &Core, is_rejected: impl Fn(&Caller) -> bool) {
+    pub(in crate::shard) fn reject_callers(
+        &self,
+        core: &Core,
+        is_rejected: impl Fn(&Caller) -> bool,
+    ) {
         let mut callers = self.callers.borrow_mut();
         for (_, caller) in callers.extract_if(.., |_, caller| is_rejected(caller)) {
             core.answer(
@@ -107,7 +114,7 @@ impl<M: StateMachine + 'static> Host<M> {
         }
     }
 
-    pub(super) fn handle(&self, core: &Core, caller: Caller, request: M::Request) {
+    pub(in crate::shard) fn handle(&self, core: &Core, caller: Caller, request: M::Request) {
         let error = match *self.phase.borrow() {
             Phase::Loading => Some(ResponseError::CoordinatorLoadInProgress),
             Phase::Unloaded => Some(ResponseError::NotCoordinator),
@@ -121,14 +128,24 @@ impl<M: StateMachine + 'static> Host<M> {
         self.step(core, |runtime| runtime.handle(now(core), token, request));
     }
 
-    pub(super) fn on_metadata(&self, core: &Core, delta: &MetadataDelta) {
+    pub(in crate::shard) fn on_metadata(&self, core: &Core, delta: &MetadataDelta) {
         self.step(core, |runtime| {
             runtime.on_metadata(now(core), core.image(), delta)
         });
     }
 
+    /// Waits for the state machine's next effect. Returns `None` unless the host is active.
+    pub(in crate::shard) async fn next_effect(&self, core: &Core) -> Option<M::Response> {
+        loop {
+            if let Some(effect) = self.step(core, Runtime::next_effect)? {
+                return Some(effect);
+            }
+            self.has_effect.notified().await;
+        }
+    }
+
     /// Reads the state machine, if it is loaded.
-    pub(super) fn inspect<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
+    pub(in crate::shard) fn inspect<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
         match &*self.phase.borrow() {
             Phase::Active(runtime) => Some(read(runtime.machine())),
             Phase::Loading | Phase::Unloaded => None,
@@ -136,7 +153,11 @@ impl<M: StateMachine + 'static> Host<M> {
     }
 
     /// Steps the runtime if it is loaded, then sends its responses and wakes the tasks it needs.
-    fn step<T>(&self, core: &Core, step: impl FnOnce(&mut Runtime<M>) -> T) -> Option<T> {
+    pub(in crate::shard) fn step<T>(
+        &self,
+        core: &Core,
+        step: impl FnOnce(&mut Runtime<M>) -> T,
+    ) -> Option<T> {
         let Phase::Active(runtime) = &mut *self.phase.borrow_mut() else {
             return None;
         };
@@ -148,6 +169,9 @@ impl<M: StateMachine + 'static> Host<M> {
         }
         if runtime.has_batch() {
             self.has_batch.notify_all();
+        }
+        if runtime.has_effect() {
+            self.has_effect.notify_all();
         }
         if runtime.next_deadline() < self.timer_at.get() {
             self.timer_moved.notify_all();

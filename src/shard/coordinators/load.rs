@@ -21,11 +21,11 @@ const READ_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const RECORDS_PER_TURN: u64 = 1024;
 
 #[derive(Clone)]
-pub(super) struct LoadOptions {
+pub(in crate::shard) struct LoadOptions {
     /// Limits the loads, and so the read buffers, of one shard.
-    pub(super) turns: Semaphore,
-    pub(super) read_size: usize,
-    pub(super) commit_timeout: Duration,
+    pub(in crate::shard) turns: Semaphore,
+    pub(in crate::shard) read_size: usize,
+    pub(in crate::shard) commit_timeout: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +40,7 @@ enum LoadError {
 
 /// Activates the host, or unloads it if its log cannot be read: a coordinator with part of its
 /// state would give consumers old offsets.
-pub(super) async fn load<L: Loader<Machine: 'static>>(
+pub(in crate::shard) async fn load<L: Loader<Machine: 'static>>(
     core: Rc<Core>,
     host: Rc<Host<L::Machine>>,
     loader: L,
@@ -60,7 +60,7 @@ pub(super) async fn load<L: Loader<Machine: 'static>>(
     }
     if let Err(error) = outcome {
         tracing::error!(%partition, %error,
-            "failed to load the coordinator; its groups are unavailable until the partition is \
+            "failed to load the coordinator; it is unavailable until the partition is \
              repaired and the broker restarted");
         return host.unload(&core);
     }

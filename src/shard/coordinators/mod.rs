@@ -2,5 +2,5 @@
 
 pub(super) mod group_metrics;
 pub(super) mod groups;
-mod host;
-mod load;
+pub(super) mod host;
+pub(super) mod load;

@@ -1,9 +1,9 @@
 //! GroupMetadataValue, versions 0-4: a classic group with all its members.
 
 use super::key::Subject;
-use super::wire::{Reader, Writer};
 use crate::coordinator::groups::classic::{ClassicGroup, ClassicMember, Protocol, State};
 use crate::coordinator::machine::{Record, Unreadable};
+use crate::coordinator::wire::{Reader, Writer};
 
 const LATEST: i16 = 4;
 const WRITTEN: i16 = 3;

@@ -1,12 +1,12 @@
 //! The records of KIP-848 groups. Each value has one version, which is flexible.
 
 use super::key::Subject;
-use super::wire::{Reader, Writer};
 use crate::coordinator::groups::classic::Protocol;
 use crate::coordinator::groups::consumer::{
     ClassicMetadata, Current, MemberMetadata, MemberState, Partitions,
 };
 use crate::coordinator::machine::{Record, Unreadable};
+use crate::coordinator::wire::{Reader, Writer};
 use crate::protocol::StrBytes;
 use crate::types::{Timestamp, TopicId};
 

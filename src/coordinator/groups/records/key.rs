@@ -1,7 +1,7 @@
 //! The keys of group records.
 
-use super::wire::{Reader, Writer};
 use crate::coordinator::machine::{Record, Unreadable};
+use crate::coordinator::wire::{Reader, Writer};
 
 /// What a record of a group describes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

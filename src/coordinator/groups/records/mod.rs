@@ -7,7 +7,6 @@ pub(super) mod classic;
 pub(super) mod consumer;
 mod key;
 pub(super) mod offset;
-mod wire;
 
 pub(super) use key::{Key, Subject};
 

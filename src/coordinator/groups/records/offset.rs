@@ -1,9 +1,9 @@
 //! OffsetCommitValue, versions 0-4.
 
 use super::key::Subject;
-use super::wire::{Reader, Writer};
 use crate::coordinator::groups::offsets::Committed;
 use crate::coordinator::machine::{Record, Unreadable};
+use crate::coordinator::wire::{Reader, Writer};
 use crate::types::TopicId;
 
 const LATEST: i16 = 4;

@@ -2,12 +2,21 @@
 
 use bytes::Bytes;
 
-use crate::coordinator::groups::context::own;
-use crate::coordinator::groups::limits::STRING_SIZE_MAX;
-use crate::coordinator::machine::Unreadable;
+use super::machine::Unreadable;
 use crate::protocol::StrBytes;
 
 const TRUNCATED: Unreadable = Unreadable("the record is truncated");
+
+/// The bytes of a string in a record, which has a 16-bit length.
+pub(super) const STRING_SIZE_MAX: usize = i16::MAX as usize;
+
+/// Copies a string out of its request or batch.
+pub(super) fn own(text: &str) -> StrBytes {
+    match text.is_empty() {
+        true => StrBytes::new(),
+        false => StrBytes::from_string(text.to_owned()),
+    }
+}
 
 pub(super) struct Writer {
     bytes: Vec<u8>,
