@@ -56,7 +56,6 @@ const fn absent(key: i16, name: &'static str, versions: &'static str, why: &'sta
 }
 
 const INTERNAL: &str = "Used only between Kafka's nodes; Ringlog's quorum has its own protocol";
-const TRANSACTIONS: &str = "Transactions are not supported";
 const SECURITY: &str = "Authentication and authorization are not supported";
 const QUOTAS: &str = "Quotas are not supported";
 const SHARE: &str = "Share groups are not supported";
@@ -65,11 +64,6 @@ const TELEMETRY: &str = "Ringlog has no client telemetry receiver";
 /// Kafka 4.1's APIs besides the table's.
 const ABSENT: &[Absent] = &[
     absent(17, "SaslHandshake", "0-1", SECURITY),
-    absent(24, "AddPartitionsToTxn", "0-5", TRANSACTIONS),
-    absent(25, "AddOffsetsToTxn", "0-4", TRANSACTIONS),
-    absent(26, "EndTxn", "0-5", TRANSACTIONS),
-    absent(27, "WriteTxnMarkers", "1", TRANSACTIONS),
-    absent(28, "TxnOffsetCommit", "0-5", TRANSACTIONS),
     absent(29, "DescribeAcls", "1-3", SECURITY),
     absent(30, "CreateAcls", "1-3", SECURITY),
     absent(31, "DeleteAcls", "1-3", SECURITY),
@@ -96,8 +90,6 @@ const ABSENT: &[Absent] = &[
     absent(59, "FetchSnapshot", "0-1", INTERNAL),
     absent(62, "BrokerRegistration", "0-4", INTERNAL),
     absent(63, "BrokerHeartbeat", "0-1", INTERNAL),
-    absent(65, "DescribeTransactions", "0", TRANSACTIONS),
-    absent(66, "ListTransactions", "0-2", TRANSACTIONS),
     absent(67, "AllocateProducerIds", "0", INTERNAL),
     absent(70, "ControllerRegistration", "0", INTERNAL),
     absent(71, "GetTelemetrySubscriptions", "0", TELEMETRY),

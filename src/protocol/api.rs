@@ -120,6 +120,17 @@ apis! {
         INIT_PRODUCER_ID_REQUEST, INIT_PRODUCER_ID_RESPONSE;
     OffsetForLeaderEpoch = 23: 2..=4, 4, OnDispatch, Finish,
         OFFSET_FOR_LEADER_EPOCH_REQUEST, OFFSET_FOR_LEADER_EPOCH_RESPONSE;
+    AddPartitionsToTxn = 24: 0..=5, 3, OnReply, Finish,
+        ADD_PARTITIONS_TO_TXN_REQUEST, ADD_PARTITIONS_TO_TXN_RESPONSE;
+    AddOffsetsToTxn = 25: 0..=4, 3, OnReply, Finish,
+        ADD_OFFSETS_TO_TXN_REQUEST, ADD_OFFSETS_TO_TXN_RESPONSE;
+    EndTxn = 26: 0..=5, 3, OnReply, Finish, END_TXN_REQUEST, END_TXN_RESPONSE;
+    // OnDispatch, like Produce: markers reach their partitions in request order.
+    WriteTxnMarkers = 27: 1..=1, 1, OnDispatch, Finish,
+        WRITE_TXN_MARKERS_REQUEST, WRITE_TXN_MARKERS_RESPONSE;
+    // OnReply, because it calls the transaction coordinator before the group coordinator.
+    TxnOffsetCommit = 28: 0..=5, 3, OnReply, Finish,
+        TXN_OFFSET_COMMIT_REQUEST, TXN_OFFSET_COMMIT_RESPONSE;
     DescribeConfigs = 32: 1..=4, 4, OnDispatch, Finish,
         DESCRIBE_CONFIGS_REQUEST, DESCRIBE_CONFIGS_RESPONSE;
     AlterConfigs = 33: 0..=2, 2, OnReply, Finish, ALTER_CONFIGS_REQUEST, ALTER_CONFIGS_RESPONSE;
@@ -146,6 +157,10 @@ apis! {
         DESCRIBE_PRODUCERS_REQUEST, DESCRIBE_PRODUCERS_RESPONSE;
     UnregisterBroker = 64: 0..=0, 0, OnReply, Finish,
         UNREGISTER_BROKER_REQUEST, UNREGISTER_BROKER_RESPONSE;
+    DescribeTransactions = 65: 0..=0, 0, OnDispatch, Finish,
+        DESCRIBE_TRANSACTIONS_REQUEST, DESCRIBE_TRANSACTIONS_RESPONSE;
+    ListTransactions = 66: 0..=2, 0, OnDispatch, Finish,
+        LIST_TRANSACTIONS_REQUEST, LIST_TRANSACTIONS_RESPONSE;
     ConsumerGroupHeartbeat = 68: 0..=1, 0, OnReply, Finish,
         CONSUMER_GROUP_HEARTBEAT_REQUEST, CONSUMER_GROUP_HEARTBEAT_RESPONSE;
     ConsumerGroupDescribe = 69: 0..=1, 0, OnDispatch, Finish,

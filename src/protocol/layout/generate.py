@@ -16,6 +16,8 @@ from typing import Any
 
 # One line for each API. Its versions and ordering are in src/protocol/api.rs.
 APIS = [
+    "AddOffsetsToTxn",
+    "AddPartitionsToTxn",
     "AddRaftVoter",
     "AlterConfigs",
     "AlterPartitionReassignments",
@@ -35,7 +37,9 @@ APIS = [
     "DescribeProducers",
     "DescribeQuorum",
     "DescribeTopicPartitions",
+    "DescribeTransactions",
     "ElectLeaders",
+    "EndTxn",
     "Fetch",
     "FindCoordinator",
     "Heartbeat",
@@ -47,6 +51,7 @@ APIS = [
     "ListGroups",
     "ListOffsets",
     "ListPartitionReassignments",
+    "ListTransactions",
     "Metadata",
     "OffsetCommit",
     "OffsetDelete",
@@ -55,7 +60,9 @@ APIS = [
     "Produce",
     "RemoveRaftVoter",
     "SyncGroup",
+    "TxnOffsetCommit",
     "UnregisterBroker",
+    "WriteTxnMarkers",
 ]
 
 # Nested structs that are exported, because they are encoded on their own.

@@ -65,6 +65,16 @@ pub(in crate::server) async fn handle(
         Api::UnregisterBroker => unregister_broker::handle(call, body),
         Api::AddRaftVoter => add_raft_voter::handle(call, body),
         Api::RemoveRaftVoter => remove_raft_voter::handle(call, body),
+        api @ (Api::AddPartitionsToTxn
+        | Api::AddOffsetsToTxn
+        | Api::EndTxn
+        | Api::WriteTxnMarkers
+        | Api::TxnOffsetCommit
+        | Api::DescribeTransactions
+        | Api::ListTransactions) => Err(CloseReason::UnsupportedVersion {
+            api,
+            version: call.header.api_version,
+        }),
     }
 }
 
