@@ -93,9 +93,4 @@ pub(super) static KEYS: &[Key] = &[
         1,
     ),
     at_least("remote.log.reader.threads", Kind::Int, "10", 1),
-    any(
-        "transaction.partition.verification.enable",
-        Kind::Boolean,
-        "true",
-    ),
 ];

@@ -54,6 +54,7 @@ pub mod table;
 mod tests;
 mod together;
 mod topic;
+mod transactions;
 mod unknown;
 mod value;
 mod zookeeper;
@@ -77,4 +78,5 @@ pub(crate) use replication::{ReplicationRates, Throttled, allows_unclean_electio
 pub use settings::{Setting, Settings, Source};
 pub(crate) use shard_cpus::ShardCpus;
 pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType, TopicConfig};
+pub(crate) use transactions::TransactionSettings;
 pub use value::{Secret, VALUE_SIZE_MAX, Value};

@@ -3,6 +3,7 @@ mod dynamic;
 mod groups;
 mod kafka_files;
 mod sources;
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -139,12 +140,14 @@ fn every_key_that_is_honoured_reaches_a_field() {
     let default = BrokerConfig::default();
     for key in table::keys() {
         let honoured = key.support == Support::Full && !CHECKED_ELSEWHERE.contains(&key.name);
-        // The coordinator and the controller read the group keys from the settings.
-        let is_of_groups = key.name.starts_with("group.") || key.name.starts_with("offset");
+        // The coordinators and the controller read these keys from the settings.
+        let prefixes = ["group.", "offset", "transaction"];
+        let is_of_coordinators = prefixes.iter().any(|it| key.name.starts_with(it));
         // `tests/cluster.rs` checks these.
         let is_of_clusters =
             table::is_cluster_key(key.name) || key.name.ends_with(".throttled.replicas");
-        if !honoured || is_of_groups || is_of_clusters || COMPACTION_KEYS.contains(&key.name) {
+        if !honoured || is_of_coordinators || is_of_clusters || COMPACTION_KEYS.contains(&key.name)
+        {
             continue;
         }
         let value = another_value(key);

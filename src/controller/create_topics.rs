@@ -17,10 +17,6 @@ use crate::types::{ErrorCode, TopicId};
 /// `MAX_RECORDS_PER_USER_OP`): a request for more partitions is refused before it reserves memory.
 pub const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
-/// Kafka's defaults of `transaction.state.log.num.partitions` and `.segment.bytes`.
-const TRANSACTION_TOPIC_PARTITION_COUNT: i64 = 50;
-const TRANSACTION_TOPIC_SEGMENT_SIZE: i64 = 100 << 20;
-
 /// The smallest valid `segment.bytes`.
 const SEGMENT_SIZE_MIN: i64 = 1 << 20;
 
@@ -116,47 +112,48 @@ impl Controller {
     fn auto_created(&self, name: String, topic_id: TopicId) -> NewTopic {
         let mut topic = NewTopic::with_defaults(name, topic_id);
         let settings = &self.config.settings;
-        let (partition_count, segment_size) = match topic.name.as_str() {
-            GROUP_METADATA_TOPIC => {
-                topic.replication_factor = self.offsets_replication_factor();
-                (
-                    settings.number("offsets.topic.num.partitions"),
-                    settings.number("offsets.topic.segment.bytes"),
-                )
-            }
-            TRANSACTION_STATE_TOPIC => (
-                TRANSACTION_TOPIC_PARTITION_COUNT,
-                TRANSACTION_TOPIC_SEGMENT_SIZE,
-            ),
+        let prefix = match topic.name.as_str() {
+            GROUP_METADATA_TOPIC => "offsets.topic",
+            TRANSACTION_STATE_TOPIC => "transaction.state.log",
             _ => return topic,
         };
-        topic.partition_count = partition_count as i32;
-        let configs = [
+        let number = |suffix| settings.number(&format!("{prefix}.{suffix}"));
+        let factor = self.internal_replication_factor(&format!("{prefix}.replication.factor"));
+        topic.replication_factor = factor;
+        topic.partition_count = number("num.partitions") as i32;
+        let segment_size = number("segment.bytes").max(SEGMENT_SIZE_MIN);
+        let mut configs = vec![
             ("cleanup.policy", "compact".to_owned()),
-            ("compression.type", "producer".to_owned()),
-            (
-                "segment.bytes",
-                segment_size.max(SEGMENT_SIZE_MIN).to_string(),
-            ),
+            ("segment.bytes", segment_size.to_string()),
         ];
+        if topic.name == TRANSACTION_STATE_TOPIC {
+            let min_isr = number("min.isr").min(factor.into());
+            configs.extend([
+                ("compression.type", "uncompressed".to_owned()),
+                ("min.insync.replicas", min_isr.to_string()),
+                ("unclean.leader.election.enable", "false".to_owned()),
+            ]);
+        } else {
+            configs.push(("compression.type", "producer".to_owned()));
+        }
         topic.configs = configs
+            .into_iter()
             .map(|(key, value)| (key.to_owned(), Some(value)))
-            .into();
+            .collect();
         topic
     }
 
     /// The number of brokers caps the factor, unless a cluster's configuration sets it explicitly.
-    fn offsets_replication_factor(&self) -> i16 {
-        const KEY: &str = "offsets.topic.replication.factor";
+    fn internal_replication_factor(&self, key: &str) -> i16 {
         let settings = &self.config.settings;
         let is_set = settings
-            .get(KEY)
+            .get(key)
             .is_some_and(|s| s.source != Source::Default);
         let registered = self.image.brokers().count().max(1) as i64;
         let limit = match self.cluster {
             None => registered,
             Some(_) if is_set => i64::MAX,
-            // A group that starts before all brokers must not get fewer replicas for good.
+            // A client that starts before all brokers must not get fewer replicas for good.
             Some(_) => {
                 let cluster = self.config.cluster();
                 let voters = cluster.voters.len() as i64 * i64::from(cluster.is_broker);
@@ -165,7 +162,7 @@ impl Controller {
                     .max(settings.number("default.replication.factor"))
             }
         };
-        settings.number(KEY).min(limit) as i16
+        settings.number(key).min(limit) as i16
     }
 
     fn too_many_partitions(&self, topics: &[NewTopic]) -> bool {

@@ -22,6 +22,11 @@ pub fn is_internal_topic(name: &str) -> bool {
     )
 }
 
+/// Whether a coordinator keeps its state in this topic.
+pub(crate) fn is_coordinator_topic(name: &str) -> bool {
+    matches!(name, GROUP_METADATA_TOPIC | TRANSACTION_STATE_TOPIC)
+}
+
 /// Checks a name for a new topic; the error is the sentence that the client gets with
 /// `INVALID_TOPIC_EXCEPTION`.
 pub fn validate_topic_name(name: &str) -> Result<(), String> {

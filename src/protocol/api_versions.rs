@@ -40,6 +40,12 @@ pub const FEATURES: &[Feature] = &[
         level_max: 27,
         finalized_level: 27,
     },
+    Feature {
+        name: "transaction.version",
+        level_min: 0,
+        level_max: 2,
+        finalized_level: 2,
+    },
 ];
 
 /// The first version whose clients bear a supported feature with minimum 0: the admin client of

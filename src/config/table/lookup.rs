@@ -1,7 +1,9 @@
 //! Finding rows.
 
 use super::super::key::{Key, Scope};
-use super::{cluster, compaction, fetch, groups, log, network, node, retention, shard, topics};
+use super::{
+    cluster, compaction, fetch, groups, log, network, node, retention, shard, topics, transactions,
+};
 
 /// In the order in which documents show them.
 static THEMES: &[Theme] = &[
@@ -14,6 +16,7 @@ static THEMES: &[Theme] = &[
     theme("Compaction and tiered storage", compaction::KEYS),
     theme("Fetching", fetch::KEYS),
     theme("Consumer groups", groups::KEYS),
+    theme("Transactions", transactions::KEYS),
     theme("Cores and memory", shard::KEYS),
 ];
 

@@ -11,7 +11,9 @@ mod node;
 mod retention;
 mod shard;
 mod topics;
+mod transactions;
 
 pub(super) use cluster::{KEYS as CLUSTER_KEYS, is_cluster_key};
 pub(super) use groups::KEYS as GROUP_KEYS;
 pub use lookup::{Theme, broker_key, keys, themes, topic_key};
+pub(super) use transactions::KEYS as TRANSACTION_KEYS;

@@ -78,9 +78,14 @@ fn features_with_minimum_zero_are_kept_from_v3() {
             .map(|f| f.name.to_string());
         (supported.collect::<Vec<_>>(), finalized.collect::<Vec<_>>())
     };
-    let all = ["group.version", "kraft.version", "metadata.version"]
-        .map(String::from)
-        .to_vec();
+    let all = [
+        "group.version",
+        "kraft.version",
+        "metadata.version",
+        "transaction.version",
+    ]
+    .map(String::from)
+    .to_vec();
     assert_eq!(names(2), (vec![], vec![]));
     assert_eq!(
         names(3),

@@ -161,8 +161,8 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
         .iter()
         .filter(|it| is_new_replica(core, it))
         .count();
-    let is_for_groups = is_automatic && decision.records.iter().any(is_offsets_topic);
-    let reply = match descriptor_refusal(core, controller.image(), own_count, is_for_groups) {
+    let is_for_coordinator = is_automatic && decision.records.iter().any(is_coordinator_topic);
+    let reply = match descriptor_refusal(core, controller.image(), own_count, is_for_coordinator) {
         Some(text) => ClusterReply::Base(reply.clone().refused(ErrorCode::PolicyViolation, &text)),
         None if size > RECORDS_SIZE_MAX => ClusterReply::Rejected {
             code: ErrorCode::PolicyViolation.code(),
@@ -182,7 +182,7 @@ fn is_new_replica(core: &Core, record: &AnyRecord) -> bool {
         if it.partition_epoch == 0 && it.replicas.contains(&core.config.node_id))
 }
 
-fn is_offsets_topic(record: &AnyRecord) -> bool {
+fn is_coordinator_topic(record: &AnyRecord) -> bool {
     matches!(record.as_base(), Some(MetadataRecord::Topic(it))
-        if &*it.name == crate::metadata::GROUP_METADATA_TOPIC)
+        if crate::metadata::is_coordinator_topic(&it.name))
 }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::descriptors::{offsets_partitions_left, partitions_left};
+use super::descriptors::{coordinator_partitions_left, partitions_left};
 use super::metadata_log::MetadataLog;
 use crate::controller::{
     AlterConfigs, AlterResult, ClusterReply, ClusterRequest, Controller, ControllerReply,
@@ -17,7 +17,7 @@ use crate::io::{Notify, OneshotReceiver};
 use crate::log::LogError;
 use crate::metadata::{
     AnyRecord, ConfigResource, ConfigResourceType, GROUP_METADATA_TOPIC, GROUP_RESOURCE_TYPE,
-    MetadataDelta, MetadataImage, MetadataRecord,
+    MetadataDelta, MetadataImage, MetadataRecord, is_coordinator_topic,
 };
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
@@ -108,6 +108,8 @@ pub(in crate::shard) struct ControllerDriver {
     log: MetadataLog,
     /// The result of the last attempt to create `__consumer_offsets`.
     offsets_topic_error: ErrorCode,
+    /// The same for `__transaction_state`.
+    transaction_topic_error: ErrorCode,
 }
 
 impl ControllerDriver {
@@ -117,6 +119,7 @@ impl ControllerDriver {
             controller,
             log,
             offsets_topic_error: ErrorCode::None,
+            transaction_topic_error: ErrorCode::None,
         }
     }
 
@@ -178,11 +181,11 @@ impl ControllerDriver {
                     continue;
                 }
             };
-            let is_for_groups = creates_offsets_topic(&request);
+            let is_for_coordinator = creates_coordinator_topic(&request);
             match self.serve(request).await {
                 Ok((reply, settling)) => {
-                    if is_for_groups {
-                        self.report_offsets_topic(&reply);
+                    if is_for_coordinator {
+                        self.report_coordinator_topic(&reply);
                     }
                     let core = Rc::clone(&self.core);
                     let answered = self.core.reactor.spawn(async move {
@@ -241,7 +244,7 @@ impl ControllerDriver {
         let now = self.core.reactor.now();
         let is_forgotten = self.is_forgotten(&request);
         let is_tried = is_tried(&request);
-        let is_for_groups = creates_offsets_topic(&request);
+        let is_for_coordinator = creates_coordinator_topic(&request);
         let outcome = self.controller.decide(now, &directories, request);
         if is_forgotten {
             return done(Ok(outcome.reply));
@@ -254,7 +257,7 @@ impl ControllerDriver {
             return done(Ok(refused));
         }
         let image = self.controller.image();
-        if let Some(message) = descriptor_refusal(&self.core, image, made, is_for_groups) {
+        if let Some(message) = descriptor_refusal(&self.core, image, made, is_for_coordinator) {
             let refused = outcome.reply.refused(ErrorCode::PolicyViolation, &message);
             return done(Ok(refused));
         }
@@ -279,18 +282,31 @@ impl ControllerDriver {
         Ok((Ok(outcome.reply), self.publish(delta).await))
     }
 
-    /// Logs why `__consumer_offsets` was not created, once per error: clients only see
+    /// Logs why a coordinator's topic was not created, once per error: clients only see
     /// COORDINATOR_NOT_AVAILABLE and retry.
-    fn report_offsets_topic(&mut self, answer: &Answer) {
+    fn report_coordinator_topic(&mut self, answer: &Answer) {
         let Ok(ControllerReply::CreateTopics(results)) = answer else {
             return;
         };
         for result in results {
-            let previous = std::mem::replace(&mut self.offsets_topic_error, result.error);
+            let (last_error, feature, prefix) = match result.name == GROUP_METADATA_TOPIC {
+                true => (
+                    &mut self.offsets_topic_error,
+                    "consumer groups",
+                    "offsets.topic",
+                ),
+                false => (
+                    &mut self.transaction_topic_error,
+                    "transactions",
+                    "transaction.state.log",
+                ),
+            };
+            let previous = std::mem::replace(last_error, result.error);
             if result.error.is_error() && result.error != previous {
                 tracing::warn!(
-                    "consumer groups are unavailable because {GROUP_METADATA_TOPIC} cannot be \
-                     created with the configured offsets.topic.num.partitions: {}",
+                    "{feature} are unavailable because {} cannot be created with the configured \
+                     {prefix}.num.partitions: {}",
+                    result.name,
                     result.message.as_deref().unwrap_or_default()
                 );
             }
@@ -380,11 +396,11 @@ pub(in crate::shard) fn descriptor_refusal(
     core: &Core,
     image: &MetadataImage,
     count: usize,
-    is_for_groups: bool,
+    is_for_coordinator: bool,
 ) -> Option<String> {
-    let left = match is_for_groups {
+    let left = match is_for_coordinator {
         _ if count == 0 => return None,
-        true => offsets_partitions_left(core, image)?,
+        true => coordinator_partitions_left(core, image)?,
         false => partitions_left(core, image)?,
     };
     (left < count).then(|| {
@@ -394,11 +410,11 @@ pub(in crate::shard) fn descriptor_refusal(
     })
 }
 
-fn creates_offsets_topic(request: &ControllerRequest) -> bool {
+fn creates_coordinator_topic(request: &ControllerRequest) -> bool {
     let ControllerRequest::AutoCreateTopics(topics) = request else {
         return false;
     };
-    matches!(topics.as_slice(), [(name, _)] if name == GROUP_METADATA_TOPIC)
+    matches!(topics.as_slice(), [(name, _)] if is_coordinator_topic(name))
 }
 
 /// Whether a request wants only to know what would become of a change of settings.

@@ -34,9 +34,9 @@ pub(in crate::shard) fn partitions_left(core: &Core, image: &MetadataImage) -> O
     Some(left(core.reactor.descriptors()?, taken_by(core, image)))
 }
 
-/// How many partitions `__consumer_offsets` may be created with. It is exempt from the partitions'
-/// share, so that groups also work on a broker whose topics have used that up.
-pub(super) fn offsets_partitions_left(core: &Core, image: &MetadataImage) -> Option<usize> {
+/// How many partitions a coordinator's topic may be created with. It is exempt from the partitions'
+/// share, so that groups and transactions also work on a broker whose topics have used that up.
+pub(super) fn coordinator_partitions_left(core: &Core, image: &MetadataImage) -> Option<usize> {
     let descriptors = core.reactor.descriptors()?;
     Some(left(descriptors, taken_by(core, image)).max(left_beyond_share(descriptors)))
 }

@@ -167,6 +167,25 @@ fn only_the_default_factor_of_the_offsets_topic_is_capped() {
 }
 
 #[test]
+fn the_transaction_state_topic_fits_the_number_of_brokers() {
+    let strict = ["transaction.state.log.min.isr=5"];
+    for (brokers, settings, factor, min_isr) in
+        [(1, &[][..], 1, "1"), (5, &[], 3, "2"), (5, &strict, 3, "3")]
+    {
+        let mut cluster = Cluster::with(brokers, settings);
+        let name = crate::metadata::TRANSACTION_STATE_TOPIC.to_owned();
+        let request = ControllerRequest::AutoCreateTopics(vec![(name, TopicId([7; 16]))]);
+        let reply = cluster.send(ClusterRequest::Base(request));
+        let ClusterReply::Base(ControllerReply::CreateTopics(results)) = reply else {
+            panic!("not a CreateTopics response");
+        };
+        assert_eq!(results[0].partition_count, 50);
+        assert_eq!(results[0].replication_factor, factor);
+        assert_eq!(results[0].configs["min.insync.replicas"], min_isr);
+    }
+}
+
+#[test]
 fn any_registered_broker_can_be_configured() {
     let mut cluster = Cluster::of(3);
     let key = "leader.replication.throttled.rate";
