@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka Streams and Kafka Connect, for tests/compat/applications. -->
+<!-- Kafka Streams, Kafka Connect and MirrorMaker 2, for applications and exactly_once. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>ringlog.compat</groupId>
@@ -23,6 +23,11 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-file</artifactId>
+      <version>${kafka.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-mirror</artifactId>
       <version>${kafka.version}</version>
     </dependency>
     <dependency>
