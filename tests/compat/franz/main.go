@@ -79,9 +79,12 @@ func errorCode(err error) int16 {
 	}
 }
 
+func seeds(bootstrap string) kgo.Opt {
+	return kgo.SeedBrokers(strings.Split(bootstrap, ",")...)
+}
+
 func connect(bootstrap string, options ...kgo.Opt) (*kgo.Client, error) {
-	seeds := kgo.SeedBrokers(strings.Split(bootstrap, ",")...)
-	return kgo.NewClient(append([]kgo.Opt{seeds}, options...)...)
+	return kgo.NewClient(append([]kgo.Opt{seeds(bootstrap)}, options...)...)
 }
 
 func version() error {
@@ -112,16 +115,18 @@ func run(command string) error {
 		return member(ctx, newInput())
 	case "stream":
 		return stream(ctx, newInput())
+	case "transact":
+		return transact(ctx, newInput())
 	case "admin":
 		return administrate(ctx, newInput(), output)
 	default:
-		return fmt.Errorf("no command called %q: version, produce, consume, member, stream, admin", command)
+		return fmt.Errorf("no command called %q: version, produce, consume, member, stream, transact, admin", command)
 	}
 }
 
 func main() {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: franz version|produce|consume|member|stream|admin")
+		fmt.Fprintln(os.Stderr, "usage: franz version|produce|consume|member|stream|transact|admin")
 		os.Exit(2)
 	}
 	if err := run(os.Args[1]); err != nil {

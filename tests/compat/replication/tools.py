@@ -16,6 +16,7 @@ CLASSES = {
     "kafka-leader-election": "LeaderElectionCommand",
     "kafka-metadata-quorum": "MetadataQuorumCommand",
     "kafka-cluster": "ClusterTool",
+    "kafka-transactions": "TransactionsCommand",
     "kafka-log-dirs": "LogDirsCommand",
 }
 
