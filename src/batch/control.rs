@@ -5,7 +5,9 @@ use bytes::{BufMut, Bytes};
 
 use super::builder::{BatchBuilder, BatchOptions};
 use super::error::BatchError;
+use super::header::{NO_SEQUENCE, Producer};
 use super::record::Record;
+use super::validate::ValidatedBatch;
 use crate::types::{NodeId, ProducerEpoch, ProducerId, Timestamp};
 
 const KEY_VERSION: i16 = 0;
@@ -39,6 +41,29 @@ pub(crate) struct TransactionMarker {
     /// The leader epoch of the coordinator's partition, or -1 from an administrator.
     pub(crate) coordinator_epoch: i32,
     pub(crate) is_commit: bool,
+    /// `producer_epoch` is above that of the transaction's batches, as it always is with
+    /// `transaction.version=2`. This is not stored in the log.
+    pub(crate) is_epoch_bumped: bool,
+}
+
+impl TransactionMarker {
+    /// Returns the control batch that stores this marker.
+    pub(crate) fn batch(&self, now: Timestamp) -> ValidatedBatch {
+        let record = ControlRecord::EndTransaction {
+            is_commit: self.is_commit,
+            coordinator_epoch: self.coordinator_epoch,
+        };
+        let options = BatchOptions {
+            producer: Some(Producer {
+                id: self.producer_id,
+                epoch: self.producer_epoch,
+                base_sequence: NO_SEQUENCE,
+            }),
+            is_transactional: true,
+            ..BatchOptions::default()
+        };
+        control_builder(&record, now.max(0), options).close_validated()
+    }
 }
 
 /// A quorum's leader and how it came to be (Kafka's LeaderChangeMessage; of version 1 the
@@ -116,13 +141,21 @@ impl ControlRecord {
 /// The batch that holds this one control record. `options` says whose: a transaction's end wants
 /// its producer without a sequence and `is_transactional`.
 pub fn control_batch(record: &ControlRecord, timestamp: Timestamp, options: BatchOptions) -> Bytes {
+    control_builder(record, timestamp, options).close()
+}
+
+fn control_builder(
+    record: &ControlRecord,
+    timestamp: Timestamp,
+    options: BatchOptions,
+) -> BatchBuilder {
     let options = BatchOptions {
         is_control: true,
         ..options
     };
     let mut builder = BatchBuilder::new(options, 128);
     builder.append(timestamp, Some(&record.key()), Some(&record.value()), &[]);
-    builder.close()
+    builder
 }
 
 struct Reader<'a>(&'a [u8]);

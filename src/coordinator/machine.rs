@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
+use crate::batch::TransactionMarker;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::types::{Monotonic, Offset, ProducerId, Timestamp};
+use crate::types::{Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// Identifies a request until its response. Each token gets exactly one response.
 pub(crate) type Token = u64;
@@ -65,6 +66,10 @@ pub(crate) struct Output<R> {
     pub(super) split_points: Vec<usize>,
     pub(super) responses: Vec<(Token, Result<R, Failure>)>,
     pub(super) effects: Vec<R>,
+    /// The producer whose transaction all `records` belong to. They are never split.
+    pub(super) transaction: Option<(ProducerId, ProducerEpoch)>,
+    /// Appended after `records`.
+    pub(super) marker: Option<TransactionMarker>,
 }
 
 impl<R> Default for Output<R> {
@@ -74,6 +79,8 @@ impl<R> Default for Output<R> {
             split_points: Vec::new(),
             responses: Vec::new(),
             effects: Vec::new(),
+            transaction: None,
+            marker: None,
         }
     }
 }
@@ -81,6 +88,21 @@ impl<R> Default for Output<R> {
 impl<R> Output<R> {
     pub(crate) fn write(&mut self, record: Record) {
         self.records.push(record);
+    }
+
+    pub(crate) fn has_records(&self) -> bool {
+        !self.records.is_empty()
+    }
+
+    /// Makes the records of this step part of a producer's transaction.
+    pub(crate) fn write_in_transaction(&mut self, id: ProducerId, epoch: ProducerEpoch) {
+        assert!(!self.has_records(), "a step is transactional as a whole");
+        self.transaction = Some((id, epoch));
+    }
+
+    pub(crate) fn write_marker(&mut self, marker: TransactionMarker) {
+        assert!(self.marker.is_none(), "a step writes at most one marker");
+        self.marker = Some(marker);
     }
 
     /// States that the records written so far leave a consistent state without the later ones.

@@ -1,15 +1,16 @@
 //! Batches a state machine's records, and holds its responses until they are committed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 
 use super::machine::{Failure, Loader, Now, Output, Record, StateMachine, Token};
-use crate::batch::{BatchBuilder, BatchOptions, ValidatedBatch};
+use crate::batch::{BatchBuilder, BatchOptions, Producer, TransactionMarker, ValidatedBatch};
+use crate::log_state::TransactionStatus;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::types::{Monotonic, Timestamp};
+use crate::types::{Monotonic, ProducerEpoch, ProducerId, Timestamp};
 
 /// A batch takes no further operations beyond this many bytes. One operation can be larger.
 const BATCH_SIZE_MAX: usize = 512 << 10;
@@ -43,6 +44,8 @@ pub(crate) struct Runtime<M: StateMachine> {
     open: Option<(BatchBuilder, Timestamp)>,
     /// Closed batches that the driver has not appended yet.
     closed: VecDeque<ValidatedBatch>,
+    /// The producers of the transactional batches in `closed`, each with its last batch there.
+    unappended: BTreeMap<ProducerId, (BatchNumber, TransactionStatus)>,
     /// Every batch after `committed`, including the open one.
     uncommitted: VecDeque<UncommittedBatch>,
     uncommitted_size: usize,
@@ -69,6 +72,7 @@ impl<M: StateMachine> Runtime<M> {
             commit_timeout,
             open: None,
             closed: VecDeque::new(),
+            unappended: BTreeMap::new(),
             uncommitted: VecDeque::new(),
             uncommitted_size: 0,
             appended: 0,
@@ -148,8 +152,17 @@ impl<M: StateMachine> Runtime<M> {
     }
 
     pub(crate) fn batch_appended(&mut self) {
-        self.closed.pop_front().expect("a batch was taken");
+        let batch = self.closed.pop_front().expect("a batch was taken");
         self.appended += 1;
+        let (id, appended) = (batch.header().producer_id, self.appended);
+        if (self.unappended.get(&id)).is_some_and(|(last, _)| *last == appended) {
+            self.unappended.remove(&id);
+        }
+    }
+
+    /// Returns the status that a producer's batches give it which the log does not have yet.
+    pub(crate) fn unappended_status(&self, id: ProducerId) -> Option<TransactionStatus> {
+        self.unappended.get(&id).map(|(_, status)| *status)
     }
 
     /// The high watermark has passed this batch and all earlier ones.
@@ -190,16 +203,13 @@ impl<M: StateMachine> Runtime<M> {
     fn take_output(&mut self, now: Now) {
         let records = std::mem::take(&mut self.output.records);
         let split_points = std::mem::take(&mut self.output.split_points);
-        let (mut start, mut end, mut size) = (0, 0, 0);
-        for point in split_points {
-            size += records[end..point].iter().map(Record::size).sum::<usize>();
-            end = point;
-            if size >= BATCH_SIZE_MAX {
-                self.write_atomically(now, &records[start..end]);
-                (start, size) = (end, 0);
-            }
+        match self.output.transaction.take() {
+            Some(producer) => self.write_in_transaction(now, producer, &records),
+            None => self.write_split(now, &records, split_points),
         }
-        self.write_atomically(now, &records[start..]);
+        if let Some(marker) = self.output.marker.take() {
+            self.write_marker(now, marker);
+        }
         let batch = self.committed + self.uncommitted.len();
         let effects = self.output.effects.drain(..);
         self.effects.extend(effects.map(|effect| (batch, effect)));
@@ -213,6 +223,78 @@ impl<M: StateMachine> Runtime<M> {
                 }),
             }
         }
+    }
+
+    fn write_split(&mut self, now: Now, records: &[Record], split_points: Vec<usize>) {
+        let (mut start, mut end, mut size) = (0, 0, 0);
+        for point in split_points {
+            size += records[end..point].iter().map(Record::size).sum::<usize>();
+            end = point;
+            if size >= BATCH_SIZE_MAX {
+                self.write_atomically(now, &records[start..end]);
+                (start, size) = (end, 0);
+            }
+        }
+        self.write_atomically(now, &records[start..]);
+    }
+
+    fn write_in_transaction(
+        &mut self,
+        now: Now,
+        (id, epoch): (ProducerId, ProducerEpoch),
+        records: &[Record],
+    ) {
+        if records.is_empty() {
+            return;
+        }
+        let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
+        // As in Kafka. Nothing checks the sequence of a coordinator's batches.
+        let producer = Producer {
+            id,
+            epoch,
+            base_sequence: 0,
+        };
+        builder.set_producer(producer, true);
+        for record in records {
+            let value = record.value.as_deref();
+            builder.append(now.wall.max(0), Some(&record.key), value, &[]);
+        }
+        let status = TransactionStatus {
+            producer_epoch: epoch,
+            is_open: true,
+            ..TransactionStatus::UNKNOWN
+        };
+        self.write_of_producer(now, builder.close_validated(), status);
+    }
+
+    fn write_marker(&mut self, now: Now, marker: TransactionMarker) {
+        let status = TransactionStatus {
+            producer_epoch: marker.producer_epoch,
+            coordinator_epoch: marker.coordinator_epoch,
+            is_open: false,
+        };
+        self.write_of_producer(now, marker.batch(now.wall), status);
+    }
+
+    /// Queues a producer's batch after all earlier records. `status` is what it gives the producer.
+    fn write_of_producer(
+        &mut self,
+        now: Now,
+        mut batch: ValidatedBatch,
+        status: TransactionStatus,
+    ) {
+        self.close_batch();
+        batch.detach();
+        let (id, size) = (batch.header().producer_id, batch.size_in_bytes());
+        let deadline = now.monotonic + self.commit_timeout;
+        self.uncommitted
+            .push_back(UncommittedBatch { size, deadline });
+        self.uncommitted_size += size;
+        self.closed.push_back(batch);
+        let before = self.unappended_status(id);
+        let status = before.map_or(status, |before| before.followed_by(status));
+        self.unappended
+            .insert(id, (self.appended + self.closed.len(), status));
     }
 
     fn write_atomically(&mut self, now: Now, records: &[Record]) {

@@ -25,6 +25,7 @@ mod producer_entry;
 mod producer_state;
 mod recovery_checkpoint;
 mod state;
+mod transaction_status;
 
 pub use checkpoint_text::{
     MetaProperties, decode_offsets, decode_partition_metadata, encode_offsets,
@@ -42,3 +43,4 @@ pub use producer_entry::{BatchMetadata, ProducerEntry};
 pub use producer_state::{ProducerBatch, ProducerState, SNAPSHOT_SIZE_MAX, SequenceCheck};
 pub use recovery_checkpoint::{FoundCheckpoints, RecoveryCheckpoint};
 pub use state::LogState;
+pub(crate) use transaction_status::TransactionStatus;

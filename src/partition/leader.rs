@@ -7,7 +7,7 @@ use super::event::{
 };
 use super::isr::{Assignment, InSyncReplicas};
 use crate::config::AckClass;
-use crate::log_state::{LogState, SequenceCheck};
+use crate::log_state::{LogState, SequenceCheck, TransactionStatus};
 use crate::purgatory::DelayedProduce;
 use crate::types::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
 
@@ -257,7 +257,12 @@ impl Leader {
         assert!(batch.last_offset_delta >= 0, "a batch has a record");
         if let Some(producer) = &batch.producer {
             match log.producers.check(producer) {
-                SequenceCheck::New => {}
+                SequenceCheck::New if producer.is_transactional => {}
+                SequenceCheck::New => {
+                    if TransactionStatus::of(&log.producers, producer.producer_id).is_open {
+                        return Err(refused(failed(ErrorCode::InvalidTxnState)));
+                    }
+                }
                 SequenceCheck::Duplicate(first_try) => {
                     let waiter = Waiter {
                         ticket,

@@ -24,6 +24,7 @@ mod isr;
 mod leader;
 mod list_offsets;
 mod replication;
+mod transaction_gate;
 
 #[cfg(test)]
 mod tests;
@@ -35,3 +36,4 @@ pub(crate) use follower::{Follower, truncation_point};
 pub(crate) use isr::{Assignment, FollowerFetch};
 pub use leader::{Isolation, Leader};
 pub use list_offsets::{OffsetAnswer, OffsetSpec};
+pub(crate) use transaction_gate::{Admission, TransactionGate, Verdict};

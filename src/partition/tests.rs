@@ -587,3 +587,14 @@ fn acks_come_from_the_wire() {
         assert_eq!(Acks::from_wire(other), Err(ErrorCode::InvalidRequiredAcks));
     }
 }
+
+#[test]
+fn a_plain_batch_cannot_enter_an_open_transaction() {
+    let mut driven = Driven::new(AckClass::PowerSafe);
+    let mut first = from_producer(0, 1);
+    first.producer.as_mut().unwrap().is_transactional = true;
+    driven.produce(first, Acks::All);
+    let rejected = driven.produce(from_producer(1, 1), Acks::All);
+    assert_eq!(completed(&rejected), [(2, ErrorCode::InvalidTxnState, -1)]);
+    assert_eq!(driven.log.log_end_offset, 1);
+}

@@ -40,6 +40,7 @@ mod produce_request;
 #[cfg(test)]
 mod tests;
 mod topic_id;
+mod transaction_marker;
 
 pub use api::{APIS, Api, ApiSpec, OnDisconnect, OrderingClass};
 pub use api_key::{

@@ -20,7 +20,7 @@ use super::plan::ShardPlan;
 use super::replicas::cleaner::Cleaner;
 use super::replicas::state::Replicas;
 use super::replicas::{
-    delete_records, describe, leader_epochs, list_offsets, moves, produce, producer_expiry,
+    delete_records, describe, leader_epochs, list_offsets, markers, moves, produce, producer_expiry,
 };
 use super::replication::state::Replication;
 use super::startup::lifecycle;
@@ -233,6 +233,9 @@ fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
             clock,
         } => {
             produce::start(core, to, items, (acks, timeout), clock);
+        }
+        Request::Marker(partition, marker, timeout) => {
+            markers::start(core, to, partition, marker, timeout);
         }
         Request::Fetch { query, watch } => {
             partition_reads::start(core, to, query, watch.map(|fetch| (from, fetch)));

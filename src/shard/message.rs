@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::ResponseError;
 
 use super::coordinators::group_metrics::HighWatermarks;
 use super::directories::DirectoryPlan;
@@ -19,7 +20,7 @@ use super::replicas::moves::{MoveProgress, MoveRequest};
 use super::replicas::replica::ProduceOutcome;
 use super::replication::status::ReplicaStatus;
 use super::startup::lifecycle::ServerStart;
-use crate::batch::ValidatedBatch;
+use crate::batch::{TransactionMarker, ValidatedBatch};
 use crate::controller::{ClusterReply, ControllerReply, LogEndReport};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{GroupRequest, GroupResponse};
@@ -66,6 +67,8 @@ pub(super) enum Request {
         timeout: Duration,
         clock: StageClock,
     },
+    /// A marker, and how long it may wait for the high watermark.
+    Marker(TopicIdPartition, TransactionMarker, Duration),
     Fetch {
         query: FetchQuery,
         watch: Option<u64>,
@@ -160,6 +163,7 @@ pub(super) enum Command {
 
 pub(super) enum Reply {
     Produce(Vec<ProduceOutcome>, StageClock),
+    Marker(Result<(), ResponseError>),
     Fetch(Vec<PartitionRead>),
     FetchSession(Option<Box<FetchSession>>),
     Ranges(Vec<Result<RangeRead, ErrorCode>>),

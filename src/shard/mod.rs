@@ -50,6 +50,7 @@ pub use message::{
 pub use metadata::state::TopicView;
 pub use plan::ShardPlan;
 pub use replicas::describe::{DescribedLogDir, LogSize};
+pub(crate) use replicas::enlistment::Transaction;
 pub use replicas::leader_epochs::EpochEnd;
 pub(crate) use replicas::moves::MoveProgress;
 pub use replicas::replica::ProduceOutcome;

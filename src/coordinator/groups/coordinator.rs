@@ -7,17 +7,18 @@ use kafka_protocol::ResponseError::{self, GroupIdNotFound, UnknownMemberId};
 
 use super::context::{Context, Shared, memory_exhausted, own};
 use super::group::{Group, Membership};
-use super::limits::GROUP_SIZE;
+use super::limits::{GROUP_SIZE, STRING_SIZE};
 use super::offset_requests;
 use super::offsets::{Committed, Offsets};
 use super::request::{Client, GroupCall, GroupRequest, GroupResponse};
 use super::{classic, consumer};
+use crate::batch::TransactionMarker;
 use crate::coordinator::machine::{Failure, Now, Output, StateMachine, Token};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::GroupMetrics;
 use crate::protocol::StrBytes;
 use crate::purgatory::{TimerId, TimingWheel};
-use crate::types::{Monotonic, Offset, TopicIdPartition};
+use crate::types::{Monotonic, Offset, ProducerId, TopicIdPartition};
 
 type Out = Output<GroupResponse>;
 
@@ -32,11 +33,27 @@ pub(super) struct Entry {
     /// The bytes charged to the memory budget.
     size: usize,
     rebalance_count: u64,
+    /// The producers whose open transactions have written to the group.
+    producers: BTreeSet<ProducerId>,
+}
+
+impl Entry {
+    /// Updates the group's share of the memory budget.
+    fn charge(&mut self, group_id: &str, shared: &mut Shared) {
+        let size = group_size(group_id)
+            + self.members_size
+            + self.group.offsets.size()
+            + self.producers.len() * (STRING_SIZE + group_id.len());
+        shared.memory.resize(self.size, size);
+        self.size = size;
+    }
 }
 
 /// The state machine of one partition of `__consumer_offsets`.
 pub(crate) struct GroupCoordinator {
     pub(super) groups: BTreeMap<StrBytes, Box<Entry>>,
+    /// The reverse of [`Entry::producers`].
+    transactions: BTreeSet<(ProducerId, StrBytes)>,
     shared: Shared,
     timers: TimingWheel<StrBytes>,
     next_expiry_check: Monotonic,
@@ -56,6 +73,7 @@ impl GroupCoordinator {
     ) -> GroupCoordinator {
         let mut coordinator = GroupCoordinator {
             groups: BTreeMap::new(),
+            transactions: BTreeSet::new(),
             timers: TimingWheel::new(now.monotonic),
             next_expiry_check: now.monotonic + shared.settings.offsets_retention_check_interval,
             shared,
@@ -136,9 +154,7 @@ impl GroupCoordinator {
             let id = id.unwrap_or_else(|| own(group_id));
             entry.timer = Some((self.timers.insert(wake_at, id), wake_at));
         }
-        let size = group_size(group_id) + entry.members_size + entry.group.offsets.size();
-        self.shared.memory.resize(entry.size, size);
-        entry.size = size;
+        entry.charge(group_id, &mut self.shared);
         output.allow_split();
         Some(result)
     }
@@ -149,7 +165,37 @@ impl GroupCoordinator {
             if let Some((timer, _)) = entry.timer {
                 self.timers.cancel(timer);
             }
+            for producer_id in entry.producers {
+                self.transactions.remove(&(producer_id, group_id.clone()));
+            }
         }
+    }
+
+    /// Notes that a producer's marker concerns a group, if the group exists.
+    pub(super) fn add_to_transaction(&mut self, producer_id: ProducerId, group_id: &StrBytes) {
+        if let Some(entry) = self.groups.get_mut(group_id)
+            && entry.producers.insert(producer_id)
+        {
+            self.transactions.insert((producer_id, own(group_id)));
+            entry.charge(group_id, &mut self.shared);
+        }
+    }
+
+    /// Writes a marker, and commits or discards its producer's pending offsets.
+    fn end_transaction(&mut self, marker: TransactionMarker, output: &mut Out) {
+        let (producer_id, transactions) = (marker.producer_id, &mut self.transactions);
+        let from_first = transactions.range((producer_id, StrBytes::new())..);
+        let of_producer = from_first.take_while(|(id, _)| *id == producer_id);
+        for key in of_producer.cloned().collect::<Vec<_>>() {
+            transactions.remove(&key);
+            let entry = self.groups.get_mut(&key.1);
+            let entry = entry.expect("a deleted group leaves its transactions");
+            entry.producers.remove(&producer_id);
+            let offsets = &mut entry.group.offsets;
+            offsets.end_transaction(producer_id, marker.is_commit);
+            entry.charge(&key.1, &mut self.shared);
+        }
+        output.write_marker(marker);
     }
 
     /// Checks what does not depend on a group's state.
@@ -181,6 +227,14 @@ impl GroupCoordinator {
             let listed = groups.map(|(id, entry)| entry.group.membership.listed(id));
             return Ok(done(listed.collect::<Vec<_>>()));
         }
+        let producer_id = match call {
+            GroupCall::EndTransaction(marker) => {
+                self.end_transaction(marker, out);
+                return Ok(done(()));
+            }
+            GroupCall::CommitInTransaction((producer_id, _), _) => Some(producer_id),
+            _ => None,
+        };
         let is_new = !self.groups.contains_key(&group_id);
         if is_new {
             if !creates_group(&call) {
@@ -188,7 +242,9 @@ impl GroupCoordinator {
             }
             if !self.shared.has_room(now, group_size(&group_id)) {
                 return Err(match call {
-                    GroupCall::CommitOffsets(_) => ResponseError::InvalidCommitOffsetSize.into(),
+                    GroupCall::CommitOffsets(_) | GroupCall::CommitInTransaction(..) => {
+                        ResponseError::InvalidCommitOffsetSize.into()
+                    }
                     _ => memory_exhausted(),
                 });
             }
@@ -204,6 +260,8 @@ impl GroupCoordinator {
         let handled = handled.expect("the group exists");
         if is_unused || (is_deletion && handled.is_ok()) {
             self.remove(&group_id);
+        } else if let Some(producer_id) = producer_id.filter(|_| out.has_records()) {
+            self.add_to_transaction(producer_id, &group_id);
         }
         handled
     }
@@ -244,7 +302,9 @@ fn creates_group(call: &GroupCall) -> bool {
     match call {
         GroupCall::Join(request) => request.member_id.is_empty(),
         GroupCall::ConsumerHeartbeat(request) => request.member_epoch == 0,
-        GroupCall::CommitOffsets(request) => request.generation_id_or_member_epoch < 0,
+        GroupCall::CommitOffsets(request) | GroupCall::CommitInTransaction(_, request) => {
+            request.generation_id_or_member_epoch < 0
+        }
         _ => false,
     }
 }
@@ -252,9 +312,11 @@ fn creates_group(call: &GroupCall) -> bool {
 /// Responds to a request for a group that does not exist.
 fn without_group(group_id: &str, client: &Client, call: GroupCall) -> Handled {
     match call {
-        GroupCall::FetchOffsets(request) => {
-            Ok(done(offset_requests::fetch(&Offsets::default(), request)))
-        }
+        GroupCall::FetchOffsets(request, _) => Ok(done(offset_requests::fetch(
+            &Offsets::default(),
+            request,
+            false,
+        ))),
         GroupCall::Leave(request) => Ok(done(classic::leave_response(&request, |_| {
             Err(UnknownMemberId)
         }))),
@@ -264,6 +326,7 @@ fn without_group(group_id: &str, client: &Client, call: GroupCall) -> Handled {
         GroupCall::CommitOffsets(_) if client.api_version < 9 => {
             Err(ResponseError::IllegalGeneration.into())
         }
+        GroupCall::CommitInTransaction(..) => Err(ResponseError::IllegalGeneration.into()),
         GroupCall::ConsumerHeartbeat(request) if request.member_epoch > 0 => {
             let message = format!("Consumer group {group_id} not found.");
             Err(Failure::new(GroupIdNotFound, message))
@@ -299,13 +362,23 @@ fn call_group(
             .consumer_heartbeat(context, client, &request)
             .map(done),
         (GroupCall::CommitOffsets(request), _) => {
-            group.commit_offsets(context, client, &request).map(done)
+            membership.check_commit(context, client, &request)?;
+            group.commit_offsets(context, None, &request).map(done)
         }
-        (GroupCall::FetchOffsets(request), membership) => {
+        (GroupCall::CommitInTransaction((id, epoch), request), _) => {
+            membership.check_transactional_commit(&request)?;
+            context.output.write_in_transaction(id, epoch);
+            group.commit_offsets(context, Some(id), &request).map(done)
+        }
+        (GroupCall::FetchOffsets(request, require_stable), membership) => {
             if let Consumer(it) = membership {
                 it.check_fetch(&request)?;
             }
-            Ok(done(offset_requests::fetch(&group.offsets, request)))
+            Ok(done(offset_requests::fetch(
+                &group.offsets,
+                request,
+                require_stable,
+            )))
         }
         (GroupCall::DeleteOffsets(request), _) => group.delete_offsets(context, &request).map(done),
         (GroupCall::DescribeClassic, Classic(it)) => Ok(done(it.describe())),
@@ -316,7 +389,9 @@ fn call_group(
         }
         (GroupCall::DescribeConsumer, Classic(_)) => Err(consumer::not_a_consumer_group(context)),
         (GroupCall::Delete, _) => group.delete(context).map(done),
-        (GroupCall::List, _) => unreachable!("List concerns no group"),
+        (GroupCall::List | GroupCall::EndTransaction(_), _) => {
+            unreachable!("the call concerns no single group")
+        }
     }
 }
 

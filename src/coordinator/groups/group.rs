@@ -91,6 +91,27 @@ impl Membership {
         }
     }
 
+    /// Fences a transactional commit by the member that it names, if it names one (KIP-447). Unlike
+    /// a plain commit, it is accepted during a rebalance and does not count as a heartbeat.
+    pub(super) fn check_transactional_commit(
+        &mut self,
+        request: &OffsetCommitRequest,
+    ) -> Result<(), Failure> {
+        let (id, generation) = (&request.member_id, request.generation_id_or_member_epoch);
+        let is_anonymous = id.is_empty() && request.group_instance_id.is_none();
+        if generation < 0 && (is_anonymous || self.is_empty()) {
+            return Ok(());
+        }
+        let current = match self {
+            Membership::Classic(group) => group.generation_of(request)?,
+            Membership::Consumer(group) => group.epoch_of(id)?,
+        };
+        match generation == current {
+            true => Ok(()),
+            false => Err(ResponseError::IllegalGeneration.into()),
+        }
+    }
+
     pub(super) fn listed(&self, group_id: &StrBytes) -> ListedGroup {
         let (group_type, protocol_type, state) = match self {
             Membership::Classic(it) => ("classic", it.protocol_type.clone(), it.state.name()),
@@ -163,7 +184,7 @@ impl Group {
             expire_timestamp => now >= expire_timestamp,
         };
         let rule = |topic: &str| (!subscribed.contains(topic.as_bytes())).then_some(&has_expired);
-        self.offsets.delete_where(context, rule);
+        self.offsets.delete_settled_where(context, rule);
     }
 
     /// Deletes the offsets of topics that no longer exist. The broker may have stopped between a

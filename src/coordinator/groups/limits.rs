@@ -31,3 +31,6 @@ pub(super) const TOPIC_OFFSETS_SIZE: usize = 1024;
 
 /// The estimated memory of a committed offset, without its metadata.
 pub(super) const OFFSET_SIZE: usize = 160;
+
+/// The estimated memory of an offset in an open transaction, without its metadata.
+pub(super) const PENDING_OFFSET_SIZE: usize = 192;

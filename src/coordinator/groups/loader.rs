@@ -1,6 +1,6 @@
 //! Rebuilds the groups of a partition from its log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::classic::ClassicGroup;
@@ -8,7 +8,7 @@ use super::consumer::{ConsumerGroup, StoredConsumerGroup};
 use super::context::{Shared, own};
 use super::coordinator::GroupCoordinator;
 use super::group::{Group, Membership};
-use super::offsets::{Committed, Offsets};
+use super::offsets::Offsets;
 use super::records::{self, Key, Subject};
 use super::request::GroupResponse;
 use crate::config::GroupSettings;
@@ -16,7 +16,7 @@ use crate::coordinator::machine::{Loader, Now, Output, StoredRecord, Unreadable}
 use crate::coordinator::memory::MemoryBudget;
 use crate::metadata::MetadataImage;
 use crate::protocol::StrBytes;
-use crate::types::{Monotonic, Offset, ProducerId};
+use crate::types::{Monotonic, ProducerId};
 
 /// The latest value of each key of one group.
 #[derive(Default)]
@@ -32,16 +32,13 @@ impl StoredGroup {
     }
 }
 
-/// A group, a topic and a partition.
-type OffsetKey = (StrBytes, StrBytes, i32);
-
 pub(crate) struct GroupLoader {
     settings: Arc<GroupSettings>,
     memory: MemoryBudget,
     seed: [u64; 2],
     groups: BTreeMap<StrBytes, Box<StoredGroup>>,
-    /// The offsets of open transactions in an imported log, with the offsets of their records.
-    transactions: BTreeMap<ProducerId, BTreeMap<OffsetKey, (Offset, Committed)>>,
+    /// The groups to which each open transaction has written.
+    transactions: BTreeMap<ProducerId, BTreeSet<StrBytes>>,
 }
 
 impl GroupLoader {
@@ -67,18 +64,6 @@ impl GroupLoader {
         }
     }
 
-    /// Drops the offsets of open transactions that the record at `offset` supersedes.
-    fn supersede(&mut self, key: &OffsetKey, offset: Offset) {
-        for pending in self.transactions.values_mut() {
-            if pending
-                .get(key)
-                .is_some_and(|(earlier, _)| *earlier < offset)
-            {
-                pending.remove(key);
-            }
-        }
-    }
-
     fn replay_offset(
         &mut self,
         record: StoredRecord<'_>,
@@ -87,17 +72,16 @@ impl GroupLoader {
         partition: i32,
     ) -> Result<(), Unreadable> {
         let committed = record.value.map(records::offset::decode).transpose()?;
-        let key = || (own(group_id), own(topic), partition);
-        if let (Some(producer_id), Some(committed)) = (record.transaction, &committed) {
-            let pending = self.transactions.entry(producer_id).or_default();
-            pending.insert(key(), (record.offset, committed.clone()));
-            return Ok(());
-        }
-        if !self.transactions.is_empty() {
-            self.supersede(&key(), record.offset);
+        if let Some(producer_id) = record.transaction {
+            let groups = self.transactions.entry(producer_id).or_default();
+            groups.insert(own(group_id));
         }
         self.update(group_id, |group| match committed {
-            Some(committed) => group.offsets.insert(topic, partition, committed),
+            Some(committed) => {
+                group
+                    .offsets
+                    .insert(record.transaction, topic, partition, committed)
+            }
             None => drop(group.offsets.remove(topic, partition)),
         });
         Ok(())
@@ -126,12 +110,9 @@ impl Loader for GroupLoader {
     }
 
     fn end_transaction(&mut self, producer_id: ProducerId, is_commit: bool) {
-        let pending = self.transactions.remove(&producer_id).filter(|_| is_commit);
-        for (key, (offset, committed)) in pending.into_iter().flatten() {
-            self.supersede(&key, offset);
-            let (group_id, topic, partition) = key;
+        for group_id in self.transactions.remove(&producer_id).into_iter().flatten() {
             self.update(&group_id, |group| {
-                group.offsets.insert(&topic, partition, committed)
+                group.offsets.end_transaction(producer_id, is_commit);
             });
         }
     }
@@ -170,6 +151,12 @@ impl Loader for GroupLoader {
                 },
             )
         });
-        GroupCoordinator::new(shared, groups, now, output)
+        let mut coordinator = GroupCoordinator::new(shared, groups, now, output);
+        for (producer_id, group_ids) in self.transactions {
+            for group_id in group_ids {
+                coordinator.add_to_transaction(producer_id, &group_id);
+            }
+        }
+        coordinator
     }
 }

@@ -6,6 +6,8 @@
 //! # Non-obvious
 //! - The strings and bytes of a request are slices of its frame. State keeps copies (`own`), or it
 //!   would keep whole frames in memory.
+//! - Transactional commits and markers arrive already checked against the producer's epoch and the
+//!   transaction's coordinator (`shard/coordinators/group_transactions.rs`).
 //! - Each group has one timer, set to its earliest deadline. A heartbeat only moves a member's
 //!   deadline; when the timer fires early, the group looks at its members and sets it again.
 
@@ -19,6 +21,7 @@ mod loader;
 mod migration;
 mod offset_requests;
 mod offsets;
+mod pending_offsets;
 mod records;
 mod request;
 

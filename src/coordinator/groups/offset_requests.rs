@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete for one group.
+//! OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete for one group.
 
 use kafka_protocol::ResponseError;
 
@@ -7,7 +7,6 @@ use super::group::Group;
 use super::limits::COMMIT_SIZE_MAX;
 use super::offsets::{Committed, Offsets};
 use super::records;
-use super::request::Client;
 use crate::coordinator::machine::Failure;
 use crate::metadata::MetadataImage;
 use crate::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
@@ -24,7 +23,7 @@ use crate::protocol::messages::offset_fetch_response::{
 use crate::protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, TopicName,
 };
-use crate::types::TopicId;
+use crate::types::{ProducerId, TopicId};
 
 /// The bytes of an offset record without its group ID, topic and metadata.
 const RECORD_OVERHEAD: usize = 64;
@@ -38,13 +37,13 @@ fn look_up(image: &MetadataImage, topic: &str) -> (TopicId, i32) {
 }
 
 impl Group {
+    /// Stores offsets, which are pending if they belong to a producer's `transaction`.
     pub(super) fn commit_offsets(
         &mut self,
         context: &mut Context<'_>,
-        client: &Client,
+        transaction: Option<ProducerId>,
         request: &OffsetCommitRequest,
     ) -> Result<OffsetCommitResponse, Failure> {
-        self.membership.check_commit(context, client, request)?;
         let mut size = 0;
         for topic in &request.topics {
             let fixed = RECORD_OVERHEAD + context.group_id.len() + topic.name.len();
@@ -65,8 +64,9 @@ impl Group {
         };
         let mut growth = 0;
         let topics = request.topics.iter();
-        let topics =
-            topics.map(|topic| self.commit_topic(context, topic, expire_timestamp, &mut growth));
+        let topics = topics.map(|topic| {
+            self.commit_topic(context, transaction, topic, expire_timestamp, &mut growth)
+        });
         Ok(OffsetCommitResponse::default().with_topics(topics.collect()))
     }
 
@@ -74,6 +74,7 @@ impl Group {
     fn commit_topic(
         &mut self,
         context: &mut Context<'_>,
+        transaction: Option<ProducerId>,
         topic: &OffsetCommitRequestTopic,
         expire_timestamp: i64,
         growth: &mut usize,
@@ -90,7 +91,9 @@ impl Group {
             if metadata.encode_utf16().count() > context.settings().offset_metadata_size_max {
                 return response.with_error_code(ResponseError::OffsetMetadataTooLarge.code());
             }
-            let added = self.offsets.growth(&topic.name, index, metadata);
+            let added = self
+                .offsets
+                .growth(transaction, &topic.name, index, metadata);
             if added > 0 && !context.shared.has_room(context.now, *growth + added) {
                 return response.with_error_code(ResponseError::InvalidCommitOffsetSize.code());
             }
@@ -105,7 +108,8 @@ impl Group {
             };
             let record = records::offset::encode(context.group_id, &topic.name, index, &committed);
             context.output.write(record);
-            self.offsets.insert(&topic.name, index, committed);
+            self.offsets
+                .insert(transaction, &topic.name, index, committed);
             response
         });
         OffsetCommitResponseTopic::default()
@@ -151,12 +155,19 @@ impl Group {
 pub(super) fn fetch(
     offsets: &Offsets,
     request: OffsetFetchRequestGroup,
+    require_stable: bool,
 ) -> Vec<OffsetFetchResponseTopics> {
+    let result = |topic: &str, index, committed: Option<&Committed>| match require_stable
+        && offsets.pending.contains(topic, index)
+    {
+        true => fetched(index, None).with_error_code(ResponseError::UnstableOffsetCommit.code()),
+        false => fetched(index, committed),
+    };
     let Some(topics) = request.topics else {
         let all = offsets.topics().map(|(topic, partitions)| {
             let partitions = partitions
                 .iter()
-                .map(|(&index, one)| fetched(index, Some(one)));
+                .map(|(&index, one)| result(topic, index, Some(one)));
             OffsetFetchResponseTopics::default()
                 .with_name(TopicName(topic.clone()))
                 .with_partitions(partitions.collect())
@@ -165,7 +176,8 @@ pub(super) fn fetch(
     };
     let named = topics.into_iter().map(|topic| {
         let indexes = topic.partition_indexes.iter();
-        let partitions = indexes.map(|&index| fetched(index, offsets.get(&topic.name, index)));
+        let partitions =
+            indexes.map(|&index| result(&topic.name, index, offsets.get(&topic.name, index)));
         OffsetFetchResponseTopics::default()
             .with_partitions(partitions.collect())
             .with_name(topic.name)

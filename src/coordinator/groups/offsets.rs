@@ -1,12 +1,16 @@
-//! The committed offsets of one group.
+//! The committed offsets of one group, and those that are pending in transactions.
+//!
+//! **Invariant:** a partition's offset is that of its last record in the log that is not part of an
+//! open or aborted transaction. A tombstone also deletes the pending offsets before it.
 
 use std::collections::BTreeMap;
 
 use super::context::{Context, own};
 use super::limits::{OFFSET_SIZE, STRING_SIZE, TOPIC_OFFSETS_SIZE};
+use super::pending_offsets::PendingOffsets;
 use super::records::Subject;
 use crate::protocol::StrBytes;
-use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId};
+use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Committed {
@@ -27,6 +31,7 @@ pub(super) struct Offsets {
     /// No topic's map is empty.
     topics: BTreeMap<StrBytes, TopicOffsets>,
     size: usize,
+    pub(super) pending: PendingOffsets,
 }
 
 fn offset_size(metadata: &str) -> usize {
@@ -43,11 +48,11 @@ fn topic_size(topic: &str) -> usize {
 impl Offsets {
     /// The estimated memory in bytes.
     pub(super) fn size(&self) -> usize {
-        self.size
+        self.size + self.pending.size()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.topics.is_empty()
+        self.topics.is_empty() && self.pending.is_empty()
     }
 
     pub(super) fn topics(&self) -> impl Iterator<Item = (&StrBytes, &TopicOffsets)> {
@@ -58,8 +63,26 @@ impl Offsets {
         self.topics.get(topic.as_bytes())?.get(&partition)
     }
 
-    /// Returns the bytes that committing an offset with this metadata would add.
-    pub(super) fn growth(&self, topic: &str, partition: i32, metadata: &str) -> usize {
+    /// Returns the bytes that an offset with this metadata needs from the memory budget. One
+    /// transaction at a time may replace an existing offset without any, so that applications
+    /// keep running at the limit.
+    pub(super) fn growth(
+        &self,
+        transaction: Option<ProducerId>,
+        topic: &str,
+        partition: i32,
+        metadata: &str,
+    ) -> usize {
+        let growth = self.committed_growth(topic, partition, metadata);
+        match transaction {
+            Some(id) if growth > 0 || self.pending.has_other(id, topic, partition) => {
+                self.pending.growth(topic, metadata)
+            }
+            _ => growth,
+        }
+    }
+
+    fn committed_growth(&self, topic: &str, partition: i32, metadata: &str) -> usize {
         let Some(offsets) = self.topics.get(topic.as_bytes()) else {
             return topic_size(topic) + offset_size(metadata);
         };
@@ -69,7 +92,30 @@ impl Offsets {
         offset_size(metadata).saturating_sub(before.unwrap_or(0))
     }
 
-    pub(super) fn insert(&mut self, topic: &str, partition: i32, committed: Committed) {
+    /// Stores the offset of a plain commit, or a pending one of a producer's transaction.
+    pub(super) fn insert(
+        &mut self,
+        transaction: Option<ProducerId>,
+        topic: &str,
+        partition: i32,
+        committed: Committed,
+    ) {
+        if let Some(producer_id) = transaction {
+            return self
+                .pending
+                .insert(producer_id, topic, partition, committed);
+        }
+        self.pending.supersede(topic, partition);
+        self.commit(topic, partition, committed);
+    }
+
+    pub(super) fn end_transaction(&mut self, producer_id: ProducerId, is_commit: bool) {
+        for (topic, partition, committed) in self.pending.end_transaction(producer_id, is_commit) {
+            self.commit(&topic, partition, committed);
+        }
+    }
+
+    fn commit(&mut self, topic: &str, partition: i32, committed: Committed) {
         self.size += offset_size(&committed.metadata);
         let Some(offsets) = self.topics.get_mut(topic.as_bytes()) else {
             self.size += topic_size(topic);
@@ -82,8 +128,13 @@ impl Offsets {
         }
     }
 
-    /// Returns whether there was such an offset.
+    /// Returns whether there was a committed or pending offset.
     pub(super) fn remove(&mut self, topic: &str, partition: i32) -> bool {
+        let was_pending = self.pending.remove(topic, partition);
+        self.remove_committed(topic, partition) || was_pending
+    }
+
+    fn remove_committed(&mut self, topic: &str, partition: i32) -> bool {
         let Some(offsets) = self.topics.get_mut(topic.as_bytes()) else {
             return false;
         };
@@ -108,8 +159,26 @@ impl Offsets {
     }
 
     /// Deletes offsets by topic. `rule` returns the test for a topic's offsets, or `None` to keep
-    /// them all.
+    /// them all. A partition with pending offsets is judged by the last of them.
     pub(super) fn delete_where<Test: Fn(&Committed) -> bool>(
+        &mut self,
+        context: &mut Context<'_>,
+        rule: impl Fn(&str) -> Option<Test>,
+    ) {
+        let mut deleted = Vec::new();
+        for (topic, partition, pending) in self.pending.latest() {
+            if rule(topic).is_some_and(|test| test(pending)) {
+                deleted.push((topic.clone(), partition));
+            }
+        }
+        self.delete_settled_where(context, rule);
+        for (topic, partition) in deleted {
+            self.delete(context, &topic, partition);
+        }
+    }
+
+    /// As [`Offsets::delete_where`], but keeps the partitions that have pending offsets.
+    pub(super) fn delete_settled_where<Test: Fn(&Committed) -> bool>(
         &mut self,
         context: &mut Context<'_>,
         rule: impl Fn(&str) -> Option<Test>,
@@ -117,7 +186,9 @@ impl Offsets {
         let mut deleted = Vec::new();
         for (topic, offsets) in &self.topics {
             if let Some(test) = rule(topic) {
-                let matching = offsets.iter().filter(|(_, committed)| test(committed));
+                let matching = offsets.iter().filter(|&(&partition, committed)| {
+                    test(committed) && !self.pending.contains(topic, partition)
+                });
                 deleted.extend(matching.map(|(&partition, _)| (topic.clone(), partition)));
             }
         }

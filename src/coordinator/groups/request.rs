@@ -1,7 +1,8 @@
-//! The requests and responses of the group coordinator. Each concerns one group, except `List`.
+//! The requests and responses of the group coordinator. Most concern one group.
 
 use std::net::IpAddr;
 
+use crate::batch::TransactionMarker;
 use crate::protocol::StrBytes;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -13,6 +14,7 @@ use crate::protocol::messages::{
     SyncGroupRequest, SyncGroupResponse, consumer_group_describe_response,
     describe_groups_response,
 };
+use crate::types::{ProducerEpoch, ProducerId};
 
 /// Who sent a request, and in which version of its API.
 #[derive(Clone, Debug)]
@@ -45,7 +47,12 @@ pub(crate) enum GroupCall {
     Leave(LeaveGroupRequest),
     ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
     CommitOffsets(OffsetCommitRequest),
-    FetchOffsets(OffsetFetchRequestGroup),
+    /// TxnOffsetCommit, in the form of a plain commit.
+    CommitInTransaction((ProducerId, ProducerEpoch), OffsetCommitRequest),
+    /// Concerns every group with offsets in the transaction; the group ID is ignored.
+    EndTransaction(TransactionMarker),
+    /// The request, and whether it requires stable offsets.
+    FetchOffsets(OffsetFetchRequestGroup, bool),
     DeleteOffsets(OffsetDeleteRequest),
     DescribeClassic,
     DescribeConsumer,

@@ -5,3 +5,4 @@ mod consumer;
 mod harness;
 mod model;
 mod offsets;
+mod transactions;

@@ -156,3 +156,52 @@ fn uncommitted_records_are_bounded() {
     assert_eq!(responses(&mut runtime), [(2, false)]);
     assert_eq!(append(&mut runtime), [1]);
 }
+
+#[test]
+fn a_transaction_has_its_own_batches_and_a_status_until_they_are_appended() {
+    let (mut runtime, now) = start();
+    let write = |runtime: &mut Runtime<Writer>, token, epoch| {
+        runtime.update(now, |writer, output| {
+            output.write_in_transaction(7, epoch);
+            writer.handle(now, token, SMALL, output);
+        });
+    };
+    runtime.handle(now, 1, SMALL);
+    write(&mut runtime, 2, 0);
+    runtime.update(now, |_, output| {
+        output.write_marker(TransactionMarker {
+            producer_id: 7,
+            producer_epoch: 1,
+            coordinator_epoch: 4,
+            is_commit: true,
+            is_epoch_bumped: true,
+        });
+        output.respond(3, Ok(()));
+    });
+    write(&mut runtime, 4, 1);
+    runtime.handle(now, 5, SMALL);
+    let expected = TransactionStatus {
+        producer_epoch: 1,
+        coordinator_epoch: 4,
+        is_open: true,
+    };
+    let mut batches = Vec::new();
+    while let Some((number, batch)) = runtime.next_batch() {
+        let status = runtime.unappended_status(7);
+        assert_eq!(status, (number <= 4).then_some(expected));
+        let header = batch.header();
+        batches.push((
+            header.producer_epoch,
+            header.is_transactional(),
+            header.is_control(),
+        ));
+        runtime.batch_appended();
+    }
+    let (plain, marker) = ((-1, false, false), (1, true, true));
+    let (first, second) = ((0, true, false), (1, true, false));
+    assert_eq!(batches, [plain, first, marker, second, plain]);
+    runtime.batch_committed(2);
+    assert_eq!(responses(&mut runtime), [(1, true), (2, true)]);
+    runtime.batch_committed(3);
+    assert_eq!(responses(&mut runtime), [(3, true)]);
+}

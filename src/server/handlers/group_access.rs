@@ -59,20 +59,23 @@ impl Call {
         group_id: StrBytes,
         call: GroupCall,
     ) -> impl Future<Output = Result<T, Failure>> + use<T> {
-        let client = Client {
-            id: self.header.client_id.clone().unwrap_or_default(),
-            ip: self.peer_ip(),
-            api_version: self.header.api_version,
-        };
         let request = GroupRequest {
             group_id,
-            client,
+            client: self.group_client(),
             call,
         };
         let asked = self.node.shard.ask_group_coordinator(partition, request);
         async move {
             let body = T::try_from(asked.await?).ok();
             Ok(body.expect("the response has the type of its call"))
+        }
+    }
+
+    pub(super) fn group_client(&self) -> Client {
+        Client {
+            id: self.header.client_id.clone().unwrap_or_default(),
+            ip: self.peer_ip(),
+            api_version: self.header.api_version,
         }
     }
 

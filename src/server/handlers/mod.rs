@@ -50,5 +50,6 @@ mod route;
 mod sync_group;
 mod topology;
 mod unregister_broker;
+mod write_txn_markers;
 
 pub(super) use route::handle;

@@ -47,7 +47,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 /// Moves the partitions that are denied or unknown to `rejected`. Returns whether any are left.
-fn keep_known(
+pub(super) fn keep_known(
     call: &Call,
     topic: &mut OffsetCommitRequestTopic,
     rejected: &mut Vec<OffsetCommitResponseTopic>,
@@ -72,7 +72,7 @@ fn keep_known(
     !topic.partitions.is_empty()
 }
 
-fn with_error(
+pub(super) fn with_error(
     topic: &OffsetCommitRequestTopic,
     code: i16,
     is_included: impl Fn(i32) -> bool,
@@ -92,7 +92,7 @@ fn with_error(
 }
 
 /// Lists the rejected partitions first, as Kafka does, and each of their topics once.
-fn merge(
+pub(super) fn merge(
     mut topics: Vec<OffsetCommitResponseTopic>,
     accepted: Vec<OffsetCommitResponseTopic>,
 ) -> Vec<OffsetCommitResponseTopic> {

@@ -1,7 +1,8 @@
 //! OffsetFetch (9), versions 1-9: returns committed offsets, and -1 where there is none.
 //!
 //! From v2, a request without topics returns all offsets of the group; from v8, it can name several
-//! groups (KIP-709). `require_stable` has no effect, because there are no transactions.
+//! groups (KIP-709). With `require_stable` (v7), a partition for which an open transaction has
+//! written an offset gets UNSTABLE_OFFSET_COMMIT (KIP-447).
 
 use kafka_protocol::ResponseError;
 
@@ -33,7 +34,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         for group in request.groups {
             let response =
                 OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
-            let topics = fetch(&call, group).await;
+            let topics = fetch(&call, group, request.require_stable).await;
             let fetched =
                 topics.and_then(|topics| call.admit(response.clone().with_topics(topics)));
             groups.push(fetched.unwrap_or_else(|it| response.with_error_code(call.code_of(&it))));
@@ -46,6 +47,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 async fn fetch(
     call: &Call,
     mut group: OffsetFetchRequestGroup,
+    require_stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopics>, Failure> {
     let is_allowed = |name: &str| call.is_authorized(Operation::Describe, Resource::Topic(name));
     let mut denied = Vec::new();
@@ -56,10 +58,13 @@ async fn fetch(
     let asked = call.ask_group(
         Operation::Describe,
         group_id,
-        GroupCall::FetchOffsets(group),
+        GroupCall::FetchOffsets(group, require_stable),
     );
     let mut topics: Vec<OffsetFetchResponseTopics> = asked.await?;
     topics.retain(|topic| is_allowed(&topic.name));
+    for partition in topics.iter().flat_map(|topic| &topic.partitions) {
+        call.counted(partition.error_code);
+    }
     let code = ResponseError::TopicAuthorizationFailed.code();
     topics.extend(
         denied
@@ -94,7 +99,7 @@ async fn fetch_one(call: &Call, request: OffsetFetchRequest) -> OffsetFetchRespo
     let group = OffsetFetchRequestGroup::default()
         .with_group_id(request.group_id)
         .with_topics(topics.clone());
-    let fetched = fetch(call, group).await;
+    let fetched = fetch(call, group, request.require_stable).await;
     let failure = match fetched.and_then(|topics| call.admit(of_one_group(topics))) {
         Ok(response) => return response,
         Err(failure) => failure,

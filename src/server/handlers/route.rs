@@ -11,7 +11,7 @@ use super::{
     incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources,
     list_groups, list_offsets, list_partition_reassignments, metadata, offset_commit,
     offset_delete, offset_fetch, offset_for_leader_epoch, produce, remove_raft_voter, sync_group,
-    unregister_broker,
+    unregister_broker, write_txn_markers,
 };
 use crate::metrics::Stage;
 use crate::protocol::{Api, CheckedBody};
@@ -48,6 +48,7 @@ pub(in crate::server) async fn handle(
         Api::DescribeTopicPartitions => describe_topic_partitions::handle(call, body),
         Api::OffsetCommit => offset_commit::handle(call, body),
         Api::OffsetFetch => offset_fetch::handle(call, body),
+        Api::WriteTxnMarkers => write_txn_markers::handle(call, body),
         Api::JoinGroup => join_group::handle(call, body),
         Api::Heartbeat => heartbeat::handle(call, body),
         Api::LeaveGroup => leave_group::handle(call, body),
@@ -68,7 +69,6 @@ pub(in crate::server) async fn handle(
         api @ (Api::AddPartitionsToTxn
         | Api::AddOffsetsToTxn
         | Api::EndTxn
-        | Api::WriteTxnMarkers
         | Api::TxnOffsetCommit
         | Api::DescribeTransactions
         | Api::ListTransactions) => Err(CloseReason::UnsupportedVersion {

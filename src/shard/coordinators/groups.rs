@@ -47,6 +47,10 @@ impl GroupCoordinators {
         }
     }
 
+    pub(super) fn host(&self, partition: &TopicIdPartition) -> Option<Rc<Host<GroupCoordinator>>> {
+        self.hosts.borrow().get(partition).cloned()
+    }
+
     pub(super) fn hosts(&self) -> Vec<Rc<Host<GroupCoordinator>>> {
         self.hosts.borrow().values().cloned().collect()
     }
@@ -129,7 +133,7 @@ pub(in crate::shard) fn start(
     request: GroupRequest,
 ) {
     let waits_for_clients = request.call.waits_for_members();
-    let host = core.groups.hosts.borrow().get(&partition).cloned();
+    let host = core.groups.host(&partition);
     match host.filter(|_| !(waits_for_clients && core.groups.is_draining.get())) {
         Some(host) => host.handle(
             core,

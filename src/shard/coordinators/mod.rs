@@ -1,6 +1,7 @@
 //! Runs the [coordinators](crate::coordinator) of the internal partitions that a shard leads.
 
 pub(super) mod group_metrics;
+pub(super) mod group_transactions;
 pub(super) mod groups;
 pub(super) mod host;
 pub(super) mod load;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use super::replica::{ProduceOutcome, Replica};
 use crate::batch::ValidatedBatch;
+use crate::log::Log;
+use crate::log_state::TransactionStatus;
 use crate::metrics::Counter;
 use crate::partition::Acks;
 use crate::shard::core::Core;
@@ -60,6 +62,15 @@ pub(in crate::shard) enum Origin {
     /// A coordinator. It waits for the high watermark without a timeout, because its state already
     /// includes the batch.
     Coordinator,
+    /// A transaction marker, which waits for the high watermark until `deadline`.
+    Marker { deadline: Monotonic },
+}
+
+impl Origin {
+    /// Returns whether the batch's producer epoch and sequence must be checked.
+    pub(super) fn is_client(self) -> bool {
+        matches!(self, Origin::Client { .. })
+    }
 }
 
 /// Receives the progress of appended batches. It must not append from these calls.
@@ -116,7 +127,7 @@ impl Core {
         // The leader rejects batches for a log that is closed or has failed.
         let rejection = if let Some(rejection) = self.cluster_refusal(replica, append) {
             Some(rejection)
-        } else if !log.admit(batch.size_in_bytes()) && log.takes_batches() {
+        } else if !has_room(log, batch) && log.takes_batches() {
             Some(DISK_FULL)
         } else if self.has_too_much_unwritten(replica) {
             self.metrics.increment(Counter::ProducesExpired);
@@ -124,6 +135,9 @@ impl Core {
         } else {
             None
         };
+        if !append.origin.is_client() {
+            return rejection;
+        }
         let (known, refused) = (&log.state().producers, &replica.refused_producers);
         // A batch that skips its predecessor is not the producer's first.
         let is_first_rejected = rejection.is_some_and(|it| it != NEW_LEADER);
@@ -135,13 +149,14 @@ impl Core {
         let led_since = replica.role.led_since()?;
         let needs_isr = match append.origin {
             Origin::Client { acks, .. } => acks == Acks::All,
-            Origin::Coordinator => true,
+            Origin::Coordinator | Origin::Marker { .. } => true,
         };
         if needs_isr && replica.leader().is_under_min_isr() {
             return Some(UNDER_MIN_ISR);
         }
         let producer = append.batch.producer()?;
-        let may_skip_a_batch = producer.base_sequence != 0
+        let may_skip_a_batch = append.origin.is_client()
+            && producer.base_sequence != 0
             && replica.log().state().producers.get(producer.id).is_none()
             && self.reactor.now().since(led_since) < NEW_LEADER_TIME;
         may_skip_a_batch.then_some(NEW_LEADER)
@@ -165,4 +180,12 @@ impl Core {
         let requests_max = own_max * self.reactor.shard_count() as u64;
         log.unwritten_bytes_of_directory() > requests_max || log.is_directory_stuck(HANGS_AFTER)
     }
+}
+
+/// A marker that ends an open transaction may use the disk's reserve, or `read_committed` consumers
+/// would stall until space is freed. A full disk opens no transactions, so these markers are few.
+fn has_room(log: &Log, batch: &ValidatedBatch) -> bool {
+    let header = batch.header();
+    let is_open = || TransactionStatus::of(&log.state().producers, header.producer_id).is_open;
+    (header.is_control() && is_open()) || log.admit(batch.size_in_bytes())
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use super::append::{Append, Completion, Origin};
+use super::enlistment::Gate;
 use super::refused_producers::RefusedProducers;
 use super::role::Role;
 use crate::batch::{Producer, TimestampType, ValidatedBatch};
@@ -46,6 +47,7 @@ pub(in crate::shard) struct Replica {
     /// Only in a cluster: the same for batches that are written and not yet flushed.
     unflushed: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
     pub(in crate::shard) refused_producers: RefusedProducers,
+    pub(super) transaction_gate: RefCell<Gate>,
     /// When the machine wants [`Event::Timer`].
     timer: Cell<Option<Monotonic>>,
     /// Whether it stands in the shard's list of logs that have come further.
@@ -76,6 +78,7 @@ impl Replica {
             unwritten: RefCell::new(VecDeque::new()),
             unflushed: RefCell::new(VecDeque::new()),
             refused_producers: RefusedProducers::default(),
+            transaction_gate: RefCell::default(),
             timer: Cell::new(None),
             is_noted: Cell::new(false),
             noted_start: Cell::new(0),
@@ -140,10 +143,13 @@ impl Replica {
         let (acks, deadline) = match origin {
             Origin::Client { acks, deadline } => (acks, deadline),
             Origin::Coordinator => (Acks::All, Monotonic::MAX),
+            Origin::Marker { deadline } => (Acks::All, deadline),
         };
         let mut summary = summary(&batch);
+        // The broker's own batches have no sequence. The log updates their producer's state.
+        summary.producer = summary.producer.filter(|_| origin.is_client());
         if core.broken.promise.is_some()
-            && origin != Origin::Coordinator
+            && origin.is_client()
             && let Some(outcome) = broken_promise::at_produce(core, &self.log, &mut summary)
         {
             return completion.complete(core, slot, outcome);

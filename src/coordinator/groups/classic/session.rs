@@ -63,6 +63,15 @@ impl ClassicGroup {
         Ok(())
     }
 
+    /// Returns the generation, if the request comes from a member.
+    pub(in crate::coordinator::groups) fn generation_of(
+        &mut self,
+        request: &OffsetCommitRequest,
+    ) -> Result<i32, ResponseError> {
+        self.member(&request.member_id, request.group_instance_id.as_ref())?;
+        Ok(self.generation)
+    }
+
     pub(in crate::coordinator::groups) fn leave(
         &mut self,
         context: &mut Context<'_>,

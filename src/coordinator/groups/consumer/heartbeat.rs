@@ -321,6 +321,10 @@ impl ConsumerGroup {
         self.check_offset_epoch(&id, request.member_epoch)
     }
 
+    pub(in crate::coordinator::groups) fn epoch_of(&self, id: &StrBytes) -> Result<i32, Failure> {
+        Ok(self.member(id, None)?.current.epoch)
+    }
+
     fn check_offset_epoch(&self, id: &StrBytes, epoch: i32) -> Result<(), Failure> {
         let member = self.member(id, None)?;
         match (epoch == member.current.epoch, member.is_classic()) {

@@ -1,0 +1,59 @@
+//! Transaction markers in WriteTxnMarkers requests.
+
+use bytes::Bytes;
+
+use super::messages::write_txn_markers_request::WritableTxnMarker;
+use crate::batch::TransactionMarker;
+
+/// An empty tagged field that stands for `is_epoch_bumped`, which version 1 lacks. Kafka numbers
+/// its tags from 0 and skips unknown ones.
+const EPOCH_BUMPED_TAG: i32 = 10_000;
+
+impl TransactionMarker {
+    /// Returns an entry of a request, without topics.
+    pub(crate) fn to_wire(self) -> WritableTxnMarker {
+        let entry = WritableTxnMarker::default()
+            .with_producer_id(self.producer_id.into())
+            .with_producer_epoch(self.producer_epoch)
+            .with_coordinator_epoch(self.coordinator_epoch)
+            .with_transaction_result(self.is_commit);
+        match self.is_epoch_bumped {
+            true => entry.with_unknown_tagged_field(EPOCH_BUMPED_TAG, Bytes::new()),
+            false => entry,
+        }
+    }
+
+    pub(crate) fn from_wire(entry: &WritableTxnMarker) -> TransactionMarker {
+        TransactionMarker {
+            producer_id: entry.producer_id.0,
+            producer_epoch: entry.producer_epoch,
+            coordinator_epoch: entry.coordinator_epoch,
+            is_commit: entry.transaction_result,
+            is_epoch_bumped: entry.unknown_tagged_fields.contains_key(&EPOCH_BUMPED_TAG),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::protocol::{Decodable, Encodable};
+
+    use super::*;
+
+    #[test]
+    fn a_marker_survives_the_wire() {
+        for is_epoch_bumped in [false, true] {
+            let marker = TransactionMarker {
+                producer_id: 1,
+                producer_epoch: 2,
+                coordinator_epoch: 3,
+                is_commit: true,
+                is_epoch_bumped,
+            };
+            let mut bytes = Vec::new();
+            marker.to_wire().encode(&mut bytes, 1).unwrap();
+            let entry = WritableTxnMarker::decode(&mut Bytes::from(bytes), 1).unwrap();
+            assert_eq!(TransactionMarker::from_wire(&entry), marker);
+        }
+    }
+}

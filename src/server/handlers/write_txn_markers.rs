@@ -1,0 +1,98 @@
+//! WriteTxnMarkers (27), version 1: appends the markers that commit or abort transactions.
+//!
+//! Transaction coordinators send it, and so do administrators who abort a hanging transaction. It
+//! requires CLUSTER_ACTION or ALTER on the cluster. The response waits for the high watermark to
+//! pass each marker, for at most 30 s.
+//!
+//! A marker with an old producer epoch gets INVALID_PRODUCER_EPOCH, and one with an old coordinator
+//! epoch gets TRANSACTION_COORDINATOR_FENCED. A marker that ends an open transaction is accepted
+//! even while the disk is too full for Produce.
+//!
+//! Ringlog's coordinators add a tagged field to a marker that bumps the producer's epoch. A delayed
+//! duplicate of such a marker succeeds without ending the producer's next transaction.
+
+use std::future::Future;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+
+use crate::batch::TransactionMarker;
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use crate::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::TopicIdPartition;
+
+/// The request has no timeout of its own. This is Kafka's default `request.timeout.ms`.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: WriteTxnMarkersRequest = call.decode(body)?;
+    let is_authorized = call.is_authorized(Operation::Alter, Resource::Cluster)
+        || call.is_authorized(Operation::ClusterAction, Resource::Cluster);
+    let mut writes = Vec::new();
+    for entry in &request.markers {
+        let marker = TransactionMarker::from_wire(entry);
+        for topic in &entry.topics {
+            let indexes = topic.partition_indexes.iter();
+            writes.extend(indexes.map(|&index| match is_authorized {
+                true => start(&call, &topic.name, index, marker),
+                false => Err(ResponseError::ClusterAuthorizationFailed),
+            }));
+        }
+    }
+    Ok(Box::pin(async move {
+        let mut codes = Vec::with_capacity(writes.len());
+        for write in writes {
+            let outcome = async { write?.await }.await;
+            codes.push(call.counted(outcome.err().map_or(0, |error| error.code())));
+        }
+        call.finish(&response(request, codes.into_iter()))
+    }))
+}
+
+fn start(
+    call: &Call,
+    topic: &str,
+    partition: i32,
+    marker: TransactionMarker,
+) -> Result<impl Future<Output = Result<(), ResponseError>> + use<>, ResponseError> {
+    let shard = &call.node.shard;
+    let view = shard.topic_by_name(topic);
+    let view = view.filter(|view| view.has_partition(partition));
+    let topic_id = view.ok_or(ResponseError::UnknownTopicOrPartition)?.topic_id;
+    if marker.producer_id < 0 || marker.producer_epoch < 0 {
+        return Err(ResponseError::InvalidRequest);
+    }
+    let partition = TopicIdPartition {
+        topic_id,
+        partition,
+    };
+    Ok(shard.write_marker(partition, marker, TIMEOUT))
+}
+
+/// Returns one result for each marker, in the request's order.
+fn response(
+    request: WriteTxnMarkersRequest,
+    mut codes: impl Iterator<Item = i16>,
+) -> WriteTxnMarkersResponse {
+    let markers = request.markers.into_iter().map(|marker| {
+        let topics = marker.topics.into_iter().map(|topic| {
+            let partitions = topic.partition_indexes.iter().map(|&index| {
+                WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(index)
+                    .with_error_code(codes.next().expect("each partition has a code"))
+            });
+            WritableTxnMarkerTopicResult::default()
+                .with_partitions(partitions.collect())
+                .with_name(topic.name)
+        });
+        WritableTxnMarkerResult::default()
+            .with_producer_id(marker.producer_id)
+            .with_topics(topics.collect())
+    });
+    WriteTxnMarkersResponse::default().with_markers(markers.collect())
+}

@@ -1,0 +1,79 @@
+//! Transactional offset commits and their markers, on the shard of the group's coordinator.
+//!
+//! The log must accept whatever the coordinator has applied, so both are checked here, before the
+//! coordinator sees them, against the log's producers and the batches that are not appended yet.
+
+use std::future::Future;
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+
+use kafka_protocol::ResponseError::{
+    self, CoordinatorLoadInProgress, NotCoordinator, NotLeaderOrFollower,
+};
+
+use super::host::{Caller, Host};
+use crate::batch::TransactionMarker;
+use crate::coordinator::Failure;
+use crate::coordinator::groups::{
+    Client, GroupCall, GroupCoordinator, GroupRequest, GroupResponse,
+};
+use crate::log_state::TransactionStatus;
+use crate::protocol::StrBytes;
+use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::message::{Reply, Request};
+use crate::shard::replicas::enlistment::{Transaction, TransactionalWrite};
+use crate::types::{ProducerEpoch, ProducerId, TopicIdPartition};
+
+type GroupHost = Host<GroupCoordinator>;
+
+/// Returns a producer's status after all records that the coordinator has written.
+fn status(
+    core: &Core,
+    host: &GroupHost,
+    producer_id: ProducerId,
+) -> Result<TransactionStatus, ResponseError> {
+    let unappended = match host.step(core, |runtime| runtime.unappended_status(producer_id)) {
+        Some(unappended) => unappended,
+        None if host.is_unloaded() => return Err(NotCoordinator),
+        None => return Err(CoordinatorLoadInProgress),
+    };
+    let appended = host.replica.transaction_status(producer_id);
+    let appended = appended.map_err(|_| NotCoordinator)?;
+    Ok(unappended.map_or(appended, |later| appended.followed_by(later)))
+}
+
+fn caller(to: ReplyTo) -> Caller {
+    Caller {
+        to,
+        waits_for_clients: false,
+    }
+}
+
+/// Passes a marker to the coordinator. It responds after it has applied the marker and the high
+/// watermark has passed it, so the next OffsetFetch sees the outcome (KAFKA-17507).
+pub(in crate::shard) fn end(
+    core: &Core,
+    to: ReplyTo,
+    partition: TopicIdPartition,
+    marker: TransactionMarker,
+) {
+    let host = core.groups.host(&partition);
+    let status = (host.as_ref()).and_then(|host| status(core, host, marker.producer_id).ok());
+    let Some((host, status)) = host.zip(status) else {
+        return core.answer(to, Reply::Marker(Err(NotLeaderOrFollower)));
+    };
+    match host.replica.admit_marker(&marker, status) {
+        Ok(true) => {}
+        outcome => return core.answer(to, Reply::Marker(outcome.map(drop))),
+    }
+    let request = GroupRequest {
+        group_id: StrBytes::new(),
+        client: Client {
+            id: StrBytes::new(),
+            ip: Ipv4Addr::UNSPECIFIED.into(),
+            api_version: 0,
+        },
+        call: GroupCall::EndTransaction(marker),
+    };
+    host.handle(core, caller(to), request);
+}

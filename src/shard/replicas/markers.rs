@@ -1,0 +1,135 @@
+//! Appends the markers that end transactions.
+
+use std::cell::Cell;
+use std::future::Future;
+use std::rc::Rc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError::{self, NotLeaderOrFollower, RequestTimedOut};
+
+use super::append::{Append, Completion, Origin};
+use super::replica::{ProduceOutcome, Replica};
+use crate::batch::TransactionMarker;
+use crate::log_state::TransactionStatus;
+use crate::metadata::GROUP_METADATA_TOPIC;
+use crate::shard::coordinators::group_transactions;
+use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::message::{Reply, Request};
+use crate::types::{ErrorCode, Monotonic, ProducerId, TopicIdPartition};
+
+impl Shard {
+    /// Appends a marker to a partition that this node leads, and resolves when the high watermark
+    /// has passed it. It is on its way, in order, when this returns. The errors are those of
+    /// WriteTxnMarkers. After `timeout` it fails with REQUEST_TIMED_OUT, but may still take effect.
+    pub(crate) fn write_marker(
+        &self,
+        partition: TopicIdPartition,
+        marker: TransactionMarker,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<(), ResponseError>> + use<> {
+        let reactor = self.core.reactor.clone();
+        let deadline = reactor.now() + timeout;
+        let request = Request::Marker(partition, marker, timeout);
+        let asked = self.core.ask(self.core.owner(partition), request);
+        async move {
+            let reply = reactor.timeout(deadline.since(reactor.now()), asked).await;
+            match reply.ok_or(RequestTimedOut)? {
+                Some(Reply::Marker(outcome)) => outcome,
+                Some(Reply::Group(outcome)) if outcome.is_ok() => Ok(()),
+                // Unlike the group coordinator's own errors, transaction coordinators retry this.
+                _ => Err(NotLeaderOrFollower),
+            }
+        }
+    }
+}
+
+/// Returns the same error in the type that has all of Kafka's codes.
+pub(super) fn widen(error: ErrorCode) -> ResponseError {
+    ResponseError::try_from_code(error.code()).expect("the code is an error")
+}
+
+/// A marker that waits for the high watermark.
+struct MarkerCall(Cell<Option<ReplyTo>>);
+
+impl MarkerCall {
+    fn respond(&self, core: &Core, outcome: Result<(), ResponseError>) {
+        let to = self.0.take().expect("a marker completes once");
+        core.answer(to, Reply::Marker(outcome));
+    }
+}
+
+impl Completion for MarkerCall {
+    fn complete(&self, core: &Core, _slot: usize, outcome: ProduceOutcome) {
+        let error = ResponseError::try_from_code(outcome.error.code());
+        self.respond(core, error.map_or(Ok(()), Err));
+    }
+}
+
+/// Starts a marker on the shard that owns `partition`.
+pub(in crate::shard) fn start(
+    core: &Core,
+    to: ReplyTo,
+    partition: TopicIdPartition,
+    marker: TransactionMarker,
+    timeout: Duration,
+) {
+    let replica = match core.serving(&partition) {
+        Ok(replica) => replica,
+        Err(error) => return core.answer(to, Reply::Marker(Err(widen(error)))),
+    };
+    if &*replica.log().partition().topic == GROUP_METADATA_TOPIC {
+        return group_transactions::end(core, to, partition, marker);
+    }
+    let call = Rc::new(MarkerCall(Cell::new(Some(to))));
+    match append(core, &replica, marker, core.reactor.now() + timeout, &call) {
+        Ok(true) => {}
+        outcome => call.respond(core, outcome.map(drop)),
+    }
+}
+
+/// Returns whether the marker was appended, and `call` will therefore be completed.
+fn append(
+    core: &Core,
+    replica: &Replica,
+    marker: TransactionMarker,
+    deadline: Monotonic,
+    call: &Rc<MarkerCall>,
+) -> Result<bool, ResponseError> {
+    let status = replica.transaction_status(marker.producer_id)?;
+    if !replica.admit_marker(&marker, status)? {
+        return Ok(false);
+    }
+    let append = Append {
+        batch: marker.batch(core.reactor.wall_clock()),
+        origin: Origin::Marker { deadline },
+        completion: call.clone(),
+        slot: 0,
+    };
+    let appended = core.append(replica, append);
+    appended.map(|()| true).map_err(|(error, _)| widen(error))
+}
+
+impl Replica {
+    /// Returns a producer's status at the end of the log, if this replica leads.
+    pub(in crate::shard) fn transaction_status(
+        &self,
+        producer_id: ProducerId,
+    ) -> Result<TransactionStatus, ResponseError> {
+        self.leader().check_serving(-1).map_err(widen)?;
+        if self.log().is_closed() {
+            return Err(NotLeaderOrFollower);
+        }
+        let producers = &self.log().state().producers;
+        Ok(TransactionStatus::of(producers, producer_id))
+    }
+
+    /// Returns whether a marker must be appended; it need not be if it is a duplicate.
+    pub(in crate::shard) fn admit_marker(
+        &self,
+        marker: &TransactionMarker,
+        status: TransactionStatus,
+    ) -> Result<bool, ResponseError> {
+        let mut gate = self.transaction_gate.borrow_mut();
+        gate.admit_marker(marker, status)
+    }
+}
