@@ -28,7 +28,10 @@ def inspect(case: Case, tools: Tools) -> None:
     listed = [row for row in table(tools, "list") if row["TransactionalId"] == name]
     check_row(listed, ongoing, "list")
     check_row(table(tools, f"list --transactional-id-pattern {name}.*"), ongoing, "list by pattern")
-    check_equal(table(tools, "list --duration-filter 3600000"), [], "list by duration")
+    for milliseconds, is_listed in ((0, True), (3_600_000, False)):
+        rows = table(tools, f"list --duration-filter {milliseconds}")
+        found = name in [row["TransactionalId"] for row in rows]
+        check_equal(found, is_listed, f"listed as older than {milliseconds} ms")
     (row,) = table(tools, f"describe --transactional-id {name}")
     check_row([row], producer | ongoing | {
         "CoordinatorId": listed[0]["Coordinator"], "TransactionTimeoutMs": TRANSACTION_TIMEOUT_MS,
