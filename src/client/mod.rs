@@ -11,7 +11,7 @@
 //! | [`Fetcher`] | batches of assigned partitions, by long poll |
 //! | [`Consumer`] | records of assigned or subscribed partitions; groups and commits |
 //! | [`Serializer`], [`Deserializer`] | typed keys and values, with [`TypedProducer`] |
-//! | [`Admin`] | topics, settings, offsets, groups, brokers, the quorum, reassignments |
+//! | [`Admin`] | topics, settings, offsets, groups, transactions, brokers, the quorum, reassignments |
 //! | [`ClientProperties`] | options from Kafka's client properties |
 //!
 //! # Non-obvious
@@ -44,6 +44,7 @@ mod serialization;
 #[cfg(test)]
 pub(crate) mod tests;
 mod throttle;
+mod transaction_admin;
 
 pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
 pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};
@@ -79,4 +80,8 @@ pub use routing::Client;
 pub use serialization::{
     BytesSerde, Deserializer, IntegerSerde, JsonSerde, LongSerde, SerdeError, Serializer,
     StringSerde, TypedProducer,
+};
+pub use transaction_admin::{
+    FencedProducer, OpenTransaction, TransactionAdminError, TransactionDescription,
+    TransactionFilter, TransactionListing,
 };

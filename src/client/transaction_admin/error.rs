@@ -1,0 +1,69 @@
+//! Errors of the transaction admin calls.
+
+use kafka_protocol::ResponseError;
+
+use crate::client::error::{ClientError, code_text};
+use crate::types::{ErrorCode, Offset, TopicPartition};
+
+/// An error of a transaction admin call.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransactionAdminError {
+    /// The coordinator does not know this transactional ID.
+    #[error("transactional ID `{0}` does not exist")]
+    NotFound(String),
+    #[error("no open transaction starts at offset {start_offset} of {partition}")]
+    NotOpen {
+        partition: TopicPartition,
+        start_offset: Offset,
+    },
+    /// Any other error code from a broker. `subject` names the transactional ID or partition.
+    #[error("{subject}: {}", code_text(*.code))]
+    Rejected { subject: String, code: i16 },
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+impl TransactionAdminError {
+    /// Converts the error code of a transactional ID.
+    pub(super) fn check(code: i16, transactional_id: &str) -> Result<(), TransactionAdminError> {
+        Err(match ResponseError::try_from_code(code) {
+            None => return Ok(()),
+            Some(ResponseError::TransactionalIdNotFound) => {
+                TransactionAdminError::NotFound(transactional_id.to_owned())
+            }
+            Some(_) => TransactionAdminError::Rejected {
+                subject: subject_of(transactional_id),
+                code,
+            },
+        })
+    }
+}
+
+pub(super) fn subject_of(transactional_id: &str) -> String {
+    format!("transactional ID `{transactional_id}`")
+}
+
+/// Fails only for a retriable code, so that the caller retries it and converts the others itself.
+pub(super) fn check_retriable(
+    code: i16,
+    subject: impl FnOnce() -> String,
+) -> Result<(), ClientError> {
+    if code == ResponseError::ConcurrentTransactions.code() {
+        let message = "its previous transaction has not completed yet";
+        return ClientError::check(ErrorCode::RequestTimedOut.code(), subject, Some(message));
+    }
+    match ErrorCode::from_code(code).is_retriable() {
+        true => ClientError::check(code, subject, None),
+        false => Ok(()),
+    }
+}
+
+/// Returns the error for a response that lacks a requested entry.
+pub(super) fn omitted(subject: String) -> ClientError {
+    ClientError::Broker {
+        subject: subject.into(),
+        code: ErrorCode::UnknownServerError,
+        message: Some("the broker's response omits it".into()),
+    }
+}
