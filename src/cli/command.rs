@@ -21,6 +21,7 @@ use super::signals::Stopped;
 use super::sim::{self, SimArgs};
 use super::start::{self, ConfigArgs};
 use super::topic::{self, TopicArgs};
+use super::transaction::{self, TransactionArgs};
 
 #[derive(Parser)]
 #[command(name = "ringlog", version, about = "A Kafka-compatible event log")]
@@ -42,6 +43,8 @@ enum Command {
     Topic(TopicArgs),
     /// List, describe and delete consumer groups, and reset their offsets
     Group(GroupArgs),
+    /// List, describe and abort transactions
+    Transaction(TransactionArgs),
     /// Describe and alter topic and broker configurations
     Config(ConfigCommand),
     /// Send records from standard input, one per line
@@ -73,6 +76,7 @@ impl Command {
             self,
             Command::Topic(_)
                 | Command::Group(_)
+                | Command::Transaction(_)
                 | Command::Config(_)
                 | Command::Produce(_)
                 | Command::Consume(_)
@@ -120,6 +124,7 @@ fn run(command: Command) -> Result<()> {
         Command::Cluster(args) => cluster::run(&args),
         Command::Topic(args) => topic::run(&args),
         Command::Group(args) => group::run(&args),
+        Command::Transaction(args) => transaction::run(&args),
         Command::Config(args) => config::run(&args),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),

@@ -38,6 +38,7 @@ mod time_options;
 mod topic;
 mod topic_sizes;
 mod topic_text;
+mod transaction;
 
 pub use command::main;
 
