@@ -8,9 +8,7 @@ use std::path::Path;
 use super::files::{Files, ReadAt, read_small_file};
 use super::report::Report;
 use crate::io::DirEntry;
-use crate::log::{
-    CLEANED, SWAP_MANIFEST, SWAPPED_FILES, extension, parse_segment_name, segment_path,
-};
+use crate::log::{CLEANED, SWAP_MANIFEST, extension, parse_segment_name, segment_path};
 use crate::log_state::SegmentManifest;
 use crate::types::Offset;
 
@@ -61,7 +59,7 @@ impl<'a> AfterSwaps<'a> {
             let base_offset = parse_segment_name(&entry.name).map(|(base_offset, _)| base_offset);
             !base_offset.is_some_and(|base| base > replaced.start && base < replaced.end)
         });
-        for extension in SWAPPED_FILES {
+        for extension in extension::CONTENTS {
             self.rename(name(&format!("{extension}.{CLEANED}")), name(extension));
         }
         self.rename(name(SWAP_MANIFEST), name(extension::MANIFEST));

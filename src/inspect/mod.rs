@@ -16,6 +16,7 @@
 //!   of Ringlog's, which has a [`crate::log::CHECKPOINT_FILE`], that file and the manifests of the
 //!   cleaned segments say below which offset.
 
+mod abort_check;
 mod batch_walk;
 mod cleaned;
 mod directory;

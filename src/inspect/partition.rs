@@ -309,6 +309,7 @@ impl Partition<'_> {
             gaps_end: self.gaps_end(),
             is_deep: self.options.is_deep,
             is_settled,
+            recovery_point: self.recovery_point(),
             is_last,
             index_missing: match (self.is_ours, is_last) {
                 (_, true) => None,

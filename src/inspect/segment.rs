@@ -3,6 +3,7 @@
 use std::io::Result;
 use std::path::{Path, PathBuf};
 
+use super::abort_check::AbortCheck;
 use super::batch_walk::{BatchWalk, StoredBatch};
 use super::files::{Files, ReadAt, read_small_file};
 use super::index_check::IndexCheck;
@@ -13,7 +14,7 @@ use crate::batch::{
 use crate::io::WRITE_UNIT;
 use crate::log::{
     self, MAGIC_END, Remainder, RestBounds, RestWalk, ScanStop, discontinuity, extension,
-    mark_place, replay_batch, segment_path,
+    mark_place, segment_path,
 };
 use crate::log_state::{BatchDigest, LogState};
 use crate::types::Offset;
@@ -31,6 +32,8 @@ pub(super) struct SegmentOptions {
     pub(super) is_deep: bool,
     /// The index files are complete and exact; otherwise they may be behind or ahead.
     pub(super) is_settled: bool,
+    /// Below it the transaction index is complete even if the segment is not settled.
+    pub(super) recovery_point: Offset,
     /// It takes the log's next batches.
     pub(super) is_last: bool,
     /// How bad it is if there is no index file.
@@ -63,6 +66,7 @@ pub(super) fn scan(
     let path = segment_path(directory, options.base_offset, extension::LOG);
     let file = files.open(&path)?;
     let mut indexes = load_indexes(files, directory, options, report)?;
+    let mut aborts = AbortCheck::load((files, directory), options)?;
     let counts = |index: &Option<IndexCheck>| index.as_ref().map_or(0, IndexCheck::entry_count);
     let (offset_entry_count, time_entry_count) = (counts(&indexes[0]), counts(&indexes[1]));
     let (mut gap_count, mut digest) = (0, BatchDigest::default());
@@ -96,7 +100,7 @@ pub(super) fn scan(
             {
                 report.add(Severity::Problem, &path, Some(position), fault);
             }
-            replay_batch(&mut decompressor, view, state);
+            aborts.replay(&mut decompressor, view, state);
         }
         state.log_end_offset = header.next_offset();
         report.summary.batch_count += 1;
@@ -106,6 +110,7 @@ pub(super) fn scan(
     for index in indexes.into_iter().flatten() {
         index.finish(report);
     }
+    aborts.finish(report);
     report.summary.segment_count += 1;
     Ok(ScannedSegment {
         stop,

@@ -50,7 +50,7 @@ pub(super) fn check_producers(
                 entry.producer_epoch, last.last_sequence, last.last_offset, found.producer_epoch
             ));
         } else if found.current_txn_first_offset != entry.current_txn_first_offset
-            && found
+            && entry
                 .current_txn_first_offset
                 .is_none_or(|first| first >= scanned_from)
         {

@@ -489,10 +489,10 @@ const CASES: &[Case] = &[
     (
         "a checkpoint of a newer release",
         |files| {
-            files.file("ringlog-checkpoint")[8..12].copy_from_slice(&[0, 3, !0, !3]);
+            files.file("ringlog-checkpoint")[8..12].copy_from_slice(&[0, 4, !0, !4]);
         },
         Severity::Problem,
-        "slot 0 has unknown version 3",
+        "slot 0 has unknown version 4",
     ),
     (
         "a checkpoint with a flipped version",

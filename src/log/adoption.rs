@@ -4,6 +4,7 @@
 //! nothing is scanned, nothing cut, and what compaction has taken may be missing
 //! (`RecoveryCheckpoint::gaps_end`).
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,8 @@ use super::stop::LEADER_EPOCH_CHECKPOINT;
 use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::io::{File, IoClass, OpenOptions, Reactor};
 use crate::log_state::{
-    LeaderEpochCache, LogState, ProducerState, RecoveryCheckpoint, decode_partition_metadata,
+    AbortSummary, AbortedTransaction, LeaderEpochCache, LogState, ProducerState,
+    RecoveryCheckpoint, decode_partition_metadata,
 };
 use crate::types::{Offset, TopicId};
 
@@ -84,8 +86,17 @@ pub async fn examine(
         )));
     }
     let first = listing.segments[0];
+    let mut producers = read_producers(reactor, log, &listing, end_offset).await?;
+    let summaries = read_aborts(reactor, log, &listing).await?;
+    let has_open = producers
+        .iter()
+        .any(|it| it.current_txn_first_offset.is_some());
+    if has_open || !summaries.is_empty() {
+        producers.transactions.end_offset = end_offset;
+        producers.transactions.summaries = summaries;
+    }
     let state = LogState {
-        producers: read_producers(reactor, log, &listing, end_offset).await?,
+        producers,
         epochs: read_epochs(reactor, log).await?,
         log_start_offset: log.log_start_offset.max(first).min(end_offset),
         log_end_offset: end_offset,
@@ -107,7 +118,7 @@ pub async fn adopt(
     checkpoint: &RecoveryCheckpoint,
 ) -> Result<(), LogError> {
     // Kafka ends the indexes of the active segment after its last flush.
-    for extension in [extension::LOG, extension::INDEX, extension::TIME_INDEX] {
+    for extension in extension::REQUIRED {
         let file = segment_path(path, checkpoint.segment_base_offset, extension);
         let synced = open(reactor, &file).await?.sync_all().await;
         synced.map_err(|error| LogError::flush(&file, error))?;
@@ -125,13 +136,6 @@ fn unfit(what: impl Into<String>) -> AdoptionError {
     AdoptionError::Unfit(what.into())
 }
 
-/// The group coordinator reads transaction markers itself, so it never serves an aborted commit.
-fn is_of_offsets_topic(path: &Path) -> bool {
-    let name = path.file_name().and_then(|name| name.to_str());
-    let parts = name.and_then(|name| name.rsplit_once('-'));
-    parts.is_some_and(|(topic, _)| topic == "__consumer_offsets")
-}
-
 async fn list(reactor: &Reactor, log: &KafkasLog) -> Result<Listing, AdoptionError> {
     let entries = reactor.disk().list_dir(&log.path).await;
     let entries = entries.map_err(|error| LogError::io(&log.path, error))?;
@@ -141,13 +145,6 @@ async fn list(reactor: &Reactor, log: &KafkasLog) -> Result<Listing, AdoptionErr
         if UNFINISHED_SUFFIXES.iter().any(|end| name.ends_with(end)) {
             let what = format!("{name} is left over from an unfinished compaction; {STOP_AGAIN}");
             return Err(unfit(what));
-        }
-        if name.ends_with(".txnindex") && entry.size > 0 && !is_of_offsets_topic(&log.path) {
-            return Err(unfit(format!(
-                "{name} lists aborted transactions, which Ringlog cannot hide from read_committed \
-                 consumers because it does not support transactions; wait until retention deletes \
-                 them, or copy the topic from a running Kafka broker"
-            )));
         }
         if let Some((base_offset, extension::LOG)) = parse_segment_name(name) {
             listing.segments.push(base_offset);
@@ -224,6 +221,7 @@ async fn read_active(
         // The entries are Kafka's: none is added.
         index_interval_bytes: u64::MAX,
         gaps_end: Offset::MAX,
+        aborted: RefCell::default(),
     };
     let stop = scan.replay(&mut state, &mut index, from, 0, base_offset);
     let stop = stop.await?;
@@ -249,7 +247,7 @@ async fn first_timestamp(file: &File, path: &Path) -> Result<i64, LogError> {
     Ok(BatchHeader::parse(&bytes).map_or(NO_TIMESTAMP, |header| header.max_timestamp))
 }
 
-/// The producers at the log's end, none of them inside a transaction.
+/// Returns the producers at the log's end.
 async fn read_producers(
     reactor: &Reactor,
     log: &KafkasLog,
@@ -266,18 +264,39 @@ async fn read_producers(
         return Err(unfit(what));
     }
     let producers = ProducerState::decode_snapshot(&read(reactor, &path).await?);
-    let producers = producers.map_err(|error| unfit(format!("{name}: {error}; {STOP_AGAIN}")))?;
-    let open = producers
-        .iter()
-        .find(|p| p.current_txn_first_offset.is_some());
-    open.map_or(Ok(()), |producer| {
-        Err(unfit(format!(
-            "producer {} has an open transaction, and Ringlog does not support transactions; \
-             restart Kafka and let the transaction finish",
-            producer.producer_id
-        )))
-    })?;
-    Ok(producers)
+    producers.map_err(|error| unfit(format!("{name}: {error}; {STOP_AGAIN}")))
+}
+
+/// Summarizes Kafka's transaction indexes. One that does not fit its segment is rebuilt later.
+async fn read_aborts(
+    reactor: &Reactor,
+    log: &KafkasLog,
+    listing: &Listing,
+) -> Result<Vec<AbortSummary>, LogError> {
+    let mut summaries = Vec::new();
+    let ends = listing.segments[1..].iter().chain([&log.recovery_point]);
+    for (&base_offset, &end) in listing.segments.iter().zip(ends) {
+        let path = segment_path(&log.path, base_offset, extension::TXN_INDEX);
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if listing.names.get(&*name).is_none_or(|&size| size == 0) {
+            continue;
+        }
+        let is_inside = |entry: &AbortedTransaction| {
+            entry.first_offset < entry.last_offset
+                && (base_offset..end).contains(&entry.last_offset)
+        };
+        summaries.push(
+            match AbortedTransaction::decode_all(&read(reactor, &path).await?) {
+                Ok(all)
+                    if all.iter().all(is_inside) && all.is_sorted_by_key(|it| it.last_offset) =>
+                {
+                    AbortSummary::of(base_offset, &all)
+                }
+                _ => AbortSummary::unknown(base_offset),
+            },
+        );
+    }
+    Ok(summaries)
 }
 
 async fn read_epochs(

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use super::aborted::{self, Unsaved};
 use super::log::LogInner;
 use super::segment::{Segment, align_down, extension, segment_path};
 use super::{BrokenRule, Landmark, LogConfig, LogDirectory, LogError};
@@ -357,6 +358,7 @@ pub(super) async fn make(log: &Rc<LogInner>) -> Result<(), LogError> {
     // and its append: the state is ahead of the log for good then.
     log.directory.check_works()?;
     let (mut checkpoint, segment, bytes) = capture(log);
+    let aborts = Unsaved::of(log);
     log.checkpoint.tighten(checkpoint.unflushed_bytes_max);
     let older: Vec<_> = {
         let core = log.core.borrow();
@@ -384,6 +386,7 @@ pub(super) async fn make(log: &Rc<LogInner>) -> Result<(), LogError> {
         }
     }
     write_new_entries(log, &segment, &mut checkpoint).await?;
+    aborts.save(log).await?;
     write_slot(log, &checkpoint).await?;
     let durable_bytes = log.core.borrow().durable_bytes;
     log.checkpoint.covered_bytes.set(bytes.min(durable_bytes));
@@ -418,6 +421,7 @@ fn capture(log: &LogInner) -> (RecoveryCheckpoint, Rc<Segment>, u64) {
         "state and log agree"
     );
     state.raise_log_start(log.checkpoint.wanted_start());
+    state.producers.transactions.summaries = aborted::summaries(core.segments.values());
     // A read of the first record may pass gaps below it in its segment.
     let first = core.segment_of(state.log_start_offset);
     let first_base = first.map_or(state.log_start_offset, |first| first.base_offset);

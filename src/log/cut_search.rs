@@ -13,6 +13,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use super::LogError;
+use super::aborted::{self, AbortIndex};
 use super::log::LogInner;
 use super::replay::SegmentScan;
 use super::segment::{Segment, align_down, extension, segment_path};
@@ -39,7 +40,7 @@ struct Replayed {
 /// Returns the cut before the batch that contains `offset`, and a checkpoint from which recovery
 /// reaches the same state.
 pub(super) async fn find_cut(
-    log: &LogInner,
+    log: &Rc<LogInner>,
     offset: Offset,
 ) -> Result<(RecoveryCheckpoint, Cut), LogError> {
     let segments: Vec<_> = {
@@ -62,6 +63,9 @@ pub(super) async fn find_cut(
     producers.restore(&ids, &replayed.state.producers);
     let (end, position) = (replayed.state.log_end_offset, replayed.position);
     let mut state = log.state.borrow().clone();
+    let transactions = &mut producers.transactions;
+    transactions.rewind_from(&state.producers.transactions, end);
+    transactions.start_all_ages(log.reactor.now());
     state.producers = producers;
     state.epochs.truncate_from_end(end);
     state.log_end_offset = end;
@@ -75,6 +79,9 @@ pub(super) async fn find_cut(
     };
     lowered.state.producers = snapshot;
     lowered.state.producers.extend_history(&state.producers);
+    let transactions = &mut lowered.state.producers.transactions;
+    transactions.rewind_from(&state.producers.transactions, base_offset);
+    transactions.summaries = aborted::summaries(segments[..from].iter());
     lowered.state.epochs.truncate_from_end(base_offset);
     lowered.state.log_end_offset = base_offset;
     let path = segment_path(&log.path, last.base_offset, extension::LOG);
@@ -85,6 +92,9 @@ pub(super) async fn find_cut(
     let partial_unit = read.map_err(|error| LogError::io(&path, error))?.to_vec();
     let segment = Segment::sealed(last.base_offset, position, end, log.reactor.wall_clock());
     segment.was_cut.set(true);
+    segment
+        .aborted
+        .replace(aborts_before(log, last, end).await?);
     let cut = Cut {
         segment,
         state,
@@ -92,6 +102,18 @@ pub(super) async fn find_cut(
         partial_unit,
     };
     Ok((lowered, cut))
+}
+
+/// Returns the index of a segment that is cut at `end`.
+async fn aborts_before(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+    end: Offset,
+) -> Result<AbortIndex, LogError> {
+    let entries = aborted::load(log, segment).await?.ok_or(LogError::Closed)?;
+    let kept = entries[..entries.partition_point(|it| it.last_offset < end)].to_vec();
+    let has_file = segment.aborted.borrow().may_have_file();
+    Ok(AbortIndex::in_memory(segment.base_offset, kept, has_file))
 }
 
 /// Replays stretches of the active segment before the cut. Returns `None` if none of them tells
@@ -106,7 +128,7 @@ async fn replay_stretches(
     let Some((file, whole)) = active.filter(|_| !segment.is_sealed.get()) else {
         return Ok(None);
     };
-    if ids.iter().any(|&id| kept.is_transactional(id)) {
+    if kept.may_have_transactions_from(offset) || ids.iter().any(|&id| kept.is_transactional(id)) {
         return Ok(None);
     }
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);

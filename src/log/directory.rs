@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use super::aborted::AbortCache;
 use super::cold_reads::ColdReads;
 use super::committer::Committer;
 use super::corruption::Corruptions;
@@ -156,6 +157,7 @@ struct DirectoryInner {
     removals: Removals,
     corruptions: Corruptions,
     format: FormatState,
+    abort_cache: AbortCache,
     high_watermark_file: HighWatermarkFile,
     quarantines: Quarantines,
 }
@@ -217,6 +219,7 @@ impl LogDirectory {
                 removals: Removals::default(),
                 corruptions: Corruptions::default(),
                 format: FormatState::default(),
+                abort_cache: AbortCache::default(),
                 high_watermark_file: HighWatermarkFile::default(),
                 quarantines: Quarantines::default(),
                 options,
@@ -248,6 +251,10 @@ impl LogDirectory {
 
     pub(super) fn space(&self) -> &ShardSpace {
         &self.inner.space
+    }
+
+    pub(super) fn abort_cache(&self) -> &AbortCache {
+        &self.inner.abort_cache
     }
 
     pub(super) fn format_state(&self) -> &FormatState {

@@ -29,7 +29,22 @@ impl Default for FormatState {
     }
 }
 
+impl FormatState {
+    pub(super) fn is_raised(&self) -> bool {
+        self.is_raised.get()
+    }
+}
+
 impl LogDirectory {
+    /// Raises the version for transactions, which Ringlog 0.1.0 would show as committed. No broker
+    /// uses a directory without `meta.properties`, so it needs no version.
+    pub(super) async fn allow_transactions(&self) -> Result<(), LogError> {
+        match self.raise_format_version().await {
+            Err(error) if error.is_not_found() => Ok(()),
+            raised => raised,
+        }
+    }
+
     /// Durably raises the directory to format version 2. Call it before writing anything that
     /// version 1 lacks, and write nothing if it fails. It is idempotent, any shard may call it, and
     /// later calls on the same shard do no I/O. A higher version is kept.

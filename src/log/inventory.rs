@@ -27,6 +27,9 @@ impl Opening<'_> {
                 Some((base_offset, extension::LOG)) => {
                     self.files.insert(base_offset, entry.size);
                 }
+                Some((base_offset, extension::TXN_INDEX)) => {
+                    self.txn_indexes.insert(base_offset, entry.size);
+                }
                 Some((offset, extension::SNAPSHOT)) => self.snapshots.push(offset),
                 Some((_, other)) if other.ends_with(extension::DELETED) => {
                     self.leftovers

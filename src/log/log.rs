@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::aborted::TransactionState;
 use super::checkpoint::CheckpointFile;
 use super::cleaner::CleanerState;
 use super::committer::FlushPhase;
@@ -97,6 +98,7 @@ pub(super) struct LogInner {
     pub(super) spare: RefCell<Option<Spare>>,
     pub(super) cleaner: CleanerState,
     pub(super) replication: ReplicationState,
+    pub(super) transactions: TransactionState,
 }
 
 /// What changes with every append and every write.
@@ -220,6 +222,7 @@ impl LogInner {
             spare: RefCell::default(),
             cleaner: CleanerState::default(),
             replication: ReplicationState::default(),
+            transactions: TransactionState::default(),
         })
     }
 
@@ -384,7 +387,8 @@ impl Log {
     }
 
     /// Appends a batch that continues the log; written and flushed behind this call. On a failed
-    /// or closed log it does nothing: that was told.
+    /// or closed log it does nothing: that was told. A transactional batch or a marker also updates
+    /// [`Log::state`], which therefore must not be borrowed.
     pub fn append(&self, batch: BatchToAppend) {
         if self.inner.check_open().is_err() {
             return;
@@ -401,6 +405,7 @@ impl Log {
             "a batch continues the log {}",
             inner.partition
         );
+        super::transactional::appending(inner, &batch);
         inner.push(batch);
     }
 

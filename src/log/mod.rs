@@ -19,6 +19,8 @@
 //! | what need not be kept, and how does it go? | `retention`, `removal` |
 //! | how is it compacted? | `cleaner` (11), `format` |
 //! | which file does a segment take over, and what is old in it? | `spare`, `written_mark` (7) |
+//! | which transactions were aborted? | `aborted`, `aborted_files`, `aborted_recovery` |
+//! | what does a transactional append change? | `transactional` |
 //! | what if Kafka wrote it? | `adoption` |
 //! | how is its end taken back? | `truncation` (7), `cut_search`, `restart` |
 //! | how does a follower use it? | `replication`, `high_watermarks`, `quarantine` |
@@ -30,6 +32,9 @@
 //! | what if the disk fails? | `LogDirectory::fail`, `fault` (10) |
 //! | what may a simulation break, and count? | `broken_rule`, `landmark` |
 
+mod aborted;
+mod aborted_files;
+mod aborted_recovery;
 mod adoption;
 mod append_types;
 mod broken_rule;
@@ -90,6 +95,7 @@ mod tail_budget;
 #[cfg(test)]
 mod tests;
 mod time_lookup;
+mod transactional;
 mod trim;
 mod truncation;
 mod unwritten;
@@ -106,7 +112,6 @@ pub use broken_rule::BrokenRule;
 pub use checkpoint::CHECKPOINT_FILE;
 pub(crate) use cleaner::{
     BrokenCleaning, CLEANED, CleanReport, CleanRequest, CleanerResources, SWAP_MANIFEST,
-    SWAPPED_FILES,
 };
 pub use config::LogConfig;
 pub use directory::{CheckpointEntry, DirectoryOptions, LogDirectory};
@@ -127,6 +132,7 @@ pub use reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
 pub use recovery::PARTITION_METADATA;
 pub(crate) use remainder::end_of_nonzero;
 pub use remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
+pub(crate) use replay::replay_with_aborts;
 pub use replay::{ScanStop, discontinuity, replay_batch};
 pub(crate) use replication::ReplicateError;
 pub use segment::{extension, parse_segment_name, segment_path};

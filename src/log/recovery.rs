@@ -3,6 +3,7 @@
 //!
 //! A clean stop is the case in which the checkpoint names the very end: nothing is left to scan.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -22,11 +23,11 @@ use super::segment::{Segment, align_down, align_up, extension, parse_segment_nam
 use super::segment_index::SegmentIndex;
 use super::{
     BrokenRule, DamageReport, Landmark, Log, LogDirectory, LogError, OpenLog, RecoveryReport,
-    cleaner, restart, retention, roll, written_mark, zero_ahead,
+    aborted_recovery, cleaner, restart, retention, roll, written_mark, zero_ahead,
 };
 use crate::io::{File, IoClass};
 use crate::log_state::{
-    LogState, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
+    AbortedTransaction, LogState, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
     encode_partition_metadata,
 };
 use crate::types::Offset;
@@ -44,6 +45,8 @@ pub(super) struct Opening<'a> {
     pub(super) report: RecoveryReport,
     /// Sizes of the `.log` files by base offset.
     pub(super) files: BTreeMap<Offset, u64>,
+    /// Sizes of the `.txnindex` files by base offset.
+    pub(super) txn_indexes: BTreeMap<Offset, u64>,
     /// Offsets of the `.snapshot` files.
     pub(super) snapshots: Vec<Offset>,
     /// The `.manifest` files by base offset; `None` for a corrupt one.
@@ -108,6 +111,7 @@ pub(super) async fn open_at(
     };
     // Only now: without a checkpoint, nothing else records that the log may have gaps.
     opening.remove_manifests(&unused_manifests).await?;
+    opening.remove_unused_aborts(&core.segments).await?;
     checkpoint_file.cleaned_to(opening.cleaned_end());
     checkpoint_file.limit_gaps(state.log_end_offset);
     opening.drop_snapshots(&core.segments);
@@ -149,6 +153,7 @@ async fn settle(
     found: Found,
     before: &RecoveryCheckpoint,
 ) -> Result<(), LogError> {
+    aborted_recovery::finish(log).await?;
     let active = Rc::clone(log.core.borrow().active());
     match found {
         Found::WithoutCheckpoint => {
@@ -175,6 +180,7 @@ impl<'a> Opening<'a> {
             options,
             report: RecoveryReport::default(),
             files: BTreeMap::new(),
+            txn_indexes: BTreeMap::new(),
             snapshots: Vec::new(),
             manifests: BTreeMap::new(),
             leftovers: Vec::new(),
@@ -290,6 +296,7 @@ impl<'a> Opening<'a> {
             unflushed_bytes_max: checkpoint.unflushed_bytes_max,
             gaps_end: checkpoint.gaps_end,
             has_checkpoint: start.has_checkpoint,
+            aborted: self.checkpointed_aborts(checkpoint, &segments).await?,
         };
         if scan.index.is_none() {
             // The index has to be rebuilt from the segment's start.
@@ -443,6 +450,7 @@ impl<'a> Opening<'a> {
             end_offset: Offset::MAX,
             index_interval_bytes: self.options.config.index_interval_bytes,
             gaps_end: scan.gaps_end,
+            aborted: RefCell::new(std::mem::take(&mut scan.aborted)),
         };
         let index = scan.index.take();
         let mut index = index.unwrap_or_else(|| SegmentIndex::new(base_offset));
@@ -480,9 +488,11 @@ impl<'a> Opening<'a> {
         };
         self.cut(&segment_scan, &stop, from, zeros_end).await?;
         let now = self.directory.reactor().wall_clock();
-        let segment = Segment::sealed(base_offset, stop.position, state.log_end_offset, now);
+        let segment = Segment::sealed(base_offset, stop.position, end, now);
         segment.update_covered(|covered| covered.synced_end = align_down(stop.position));
         segment.was_cut.set(stop.position < segment_scan.size);
+        let aborted = segment_scan.aborted.take();
+        self.keep_aborts(&segment, aborted, !continues).await?;
         if continues {
             index.seal();
             self.write_sealed_files(&index, state).await?;
@@ -542,6 +552,7 @@ impl<'a> Opening<'a> {
                 end_offset: Offset::MAX,
                 index_interval_bytes: self.options.config.index_interval_bytes,
                 gaps_end: scan.gaps_end,
+                aborted: RefCell::default(),
             };
             let later_rest = self.examine(&later_scan, 0, base_offset, end).await?;
             judgement.add_rest(&later_rest, 0)?;
@@ -630,7 +641,7 @@ impl<'a> Opening<'a> {
     async fn drop_behind(&mut self, later: &[Offset], end: Offset) -> Result<(), LogError> {
         let mut names = Vec::new();
         for &base_offset in later {
-            for extension in [extension::LOG, extension::INDEX, extension::TIME_INDEX] {
+            for extension in extension::REQUIRED {
                 names.push(segment_path(&self.path, base_offset, extension));
             }
         }
@@ -678,6 +689,8 @@ struct Scan {
     unflushed_bytes_max: u64,
     gaps_end: Offset,
     has_checkpoint: bool,
+    /// The aborted transactions of the next segment to scan, before `state_from`.
+    aborted: Vec<AbortedTransaction>,
 }
 
 impl Scan {

@@ -1,5 +1,6 @@
 //! From the batches on disk back to what the log knows: the scan of recovery.
 
+use std::cell::RefCell;
 use std::path::Path;
 
 use super::LogError;
@@ -12,7 +13,7 @@ use crate::batch::{
     DECOMPRESSED_SIZE_MAX, Decompressor, HEADER_SIZE, LOG_OVERHEAD, RecordIter, ScanEnd,
 };
 use crate::io::{File, IoClass, Reactor};
-use crate::log_state::{LogState, ProducerBatch};
+use crate::log_state::{AbortedTransaction, LogState, ProducerBatch};
 use crate::types::Offset;
 
 /// One read of the scan.
@@ -59,6 +60,8 @@ pub(super) struct SegmentScan<'a> {
     pub(super) index_interval_bytes: u64,
     /// Below this offset others may be missing (`RecoveryCheckpoint::gaps_end`).
     pub(super) gaps_end: Offset,
+    /// Receives the transactions that the replayed markers abort.
+    pub(super) aborted: RefCell<Vec<AbortedTransaction>>,
 }
 
 impl<'a> SegmentScan<'a> {
@@ -78,6 +81,7 @@ impl<'a> SegmentScan<'a> {
             end_offset,
             index_interval_bytes: log.config.borrow().index_interval_bytes,
             gaps_end: log.checkpoint.gaps_end(),
+            aborted: RefCell::default(),
         }
     }
 
@@ -127,7 +131,8 @@ impl<'a> SegmentScan<'a> {
                 expected = last + 1;
                 start += size;
                 if start - size >= state_from {
-                    replay_batch(&mut decompressor, &batch, state);
+                    let aborted = replay_with_aborts(&mut decompressor, &batch, state);
+                    self.aborted.borrow_mut().extend(aborted);
                     state.log_end_offset = expected;
                 }
             }
@@ -281,38 +286,65 @@ pub fn discontinuity(batch: &BatchHeader, expected: Offset, state: &LogState) ->
 
 /// Takes a batch into the state, as if it were appended now.
 pub fn replay_batch(decompressor: &mut Decompressor, batch: &BatchView<'_>, state: &mut LogState) {
+    replay_with_aborts(decompressor, batch, state);
+}
+
+/// As [`replay_batch`]. Returns the transaction that the batch aborts, if any.
+pub(crate) fn replay_with_aborts(
+    decompressor: &mut Decompressor,
+    batch: &BatchView<'_>,
+    state: &mut LogState,
+) -> Option<AbortedTransaction> {
     state
         .epochs
         .assign(batch.partition_leader_epoch, batch.base_offset);
+    if batch.is_control() {
+        return replay_marker(decompressor, batch, state);
+    }
+    replay_data(batch, state);
+    None
+}
+
+pub(super) fn replay_data(batch: &BatchHeader, state: &mut LogState) {
     let Some(producer) = batch.producer() else {
         return;
     };
-    if !batch.is_control() {
-        let producer_batch = ProducerBatch {
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            base_sequence: producer.base_sequence,
-            last_offset_delta: batch.last_offset_delta,
-            is_transactional: batch.is_transactional(),
-        };
-        let timestamp = batch.max_timestamp;
-        state
-            .producers
-            .apply(&producer_batch, batch.base_offset, timestamp);
-        return;
-    }
-    let Ok(records) = decompressor.records(batch, DECOMPRESSED_SIZE_MAX) else {
-        return;
+    let producer_batch = ProducerBatch {
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        base_sequence: producer.base_sequence,
+        last_offset_delta: batch.last_offset_delta,
+        is_transactional: batch.is_transactional(),
     };
-    let first = RecordIter::new(batch.header(), &records).next();
-    if let Some(Ok(record)) = first
-        && let Ok(ControlRecord::EndTransaction {
-            coordinator_epoch, ..
-        }) = ControlRecord::parse(&record)
-    {
-        let timestamp = record.timestamp;
-        state
-            .producers
-            .apply_marker(producer.id, producer.epoch, coordinator_epoch, timestamp);
+    let (offset, timestamp) = (batch.base_offset, batch.max_timestamp);
+    state.producers.apply(&producer_batch, offset, timestamp);
+}
+
+/// Applies a control batch. Returns the transaction that it aborts, if any.
+pub(super) fn replay_marker(
+    decompressor: &mut Decompressor,
+    batch: &BatchView<'_>,
+    state: &mut LogState,
+) -> Option<AbortedTransaction> {
+    let (producer, producers) = (batch.producer()?, &mut state.producers);
+    let (owner, offset) = ((producer.id, producer.epoch), batch.base_offset);
+    if batch.record_count == 0 {
+        // Kafka's cleaner empties a marker only after it has removed the transaction's records.
+        let epoch = producers
+            .get(producer.id)
+            .map_or(-1, |it| it.coordinator_epoch);
+        producers.end_transaction(owner, epoch, offset, batch.max_timestamp);
+        return None;
     }
+    let records = decompressor.records(batch, DECOMPRESSED_SIZE_MAX).ok()?;
+    let record = RecordIter::new(batch.header(), &records).next()?.ok()?;
+    let ControlRecord::EndTransaction {
+        is_commit,
+        coordinator_epoch,
+    } = ControlRecord::parse(&record).ok()?
+    else {
+        return None;
+    };
+    let ended = producers.end_transaction(owner, coordinator_epoch, offset, record.timestamp);
+    ended.filter(|_| !is_commit)
 }

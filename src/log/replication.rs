@@ -13,7 +13,9 @@ use bytes::Bytes;
 use super::log::LogInner;
 use super::roll::{self, RELATIVE_OFFSET_MAX};
 use super::segment::extension;
-use super::{AppendPlan, BatchToAppend, Log, LogError, checkpoint, replay_batch};
+use super::{
+    AppendPlan, BatchToAppend, Log, LogError, checkpoint, replay_with_aborts, transactional,
+};
 use crate::batch::{
     BatchError, BatchIter, BatchView, CrcCheck, Decompressor, HEAD_SIZE, NO_LEADER_EPOCH,
     NO_TIMESTAMP, ScanEnd, empty_batch,
@@ -245,9 +247,12 @@ fn append_batches(log: &Rc<LogInner>, records: &Bytes, now: Timestamp) {
         roll::roll_if_needed(log, &plan, now);
         let mut state = log.state.borrow_mut();
         // It decompresses nothing: only control records are read, and those are not compressed.
-        replay_batch(&mut decompressor, batch, &mut state);
+        let aborted = replay_with_aborts(&mut decompressor, batch, &mut state);
         state.log_end_offset = batch.next_offset();
         drop(state);
+        if batch.is_transactional() {
+            transactional::applied(log, aborted);
+        }
         let placed = BatchToAppend {
             head: batch.head(batch.base_offset, batch.partition_leader_epoch),
             body: owner.slice_ref(&batch.bytes()[HEAD_SIZE..]),

@@ -25,22 +25,6 @@ use crate::types::{Offset, Timestamp};
 /// Segments whose files are renamed in one go.
 const RENAMED_TOGETHER_MAX: usize = 16;
 
-/// The files of a segment, by their extensions. Only a cleaned segment has the last.
-const SEGMENT_FILES: [&str; 5] = [
-    extension::LOG,
-    extension::INDEX,
-    extension::TIME_INDEX,
-    extension::SNAPSHOT,
-    extension::MANIFEST,
-];
-
-fn files_of(segment: &Segment) -> &'static [&'static str] {
-    match segment.manifest.get() {
-        Some(_) => &SEGMENT_FILES,
-        None => &SEGMENT_FILES[..SEGMENT_FILES.len() - 1],
-    }
-}
-
 /// A segment, and the offset behind it.
 type Bounded = (Rc<Segment>, Offset);
 
@@ -278,19 +262,23 @@ pub(super) async fn rename_files(
 ) -> Result<Vec<Vec<(PathBuf, u64)>>, LogError> {
     let mut renamed = Vec::with_capacity(segments.len());
     for some in segments.chunks(RENAMED_TOGETHER_MAX) {
-        let names = some.iter().flat_map(|segment| {
-            files_of(segment).iter().map(|extension| {
-                let from = segment_path(log_path, segment.base_offset, extension);
-                let to = from.with_added_extension(extension::DELETED);
-                (from, to)
-            })
-        });
+        let extensions: Vec<_> = some.iter().map(|it| it.files(&extension::ALL)).collect();
+        let names = some
+            .iter()
+            .zip(&extensions)
+            .flat_map(|(segment, extensions)| {
+                extensions.iter().map(|extension| {
+                    let from = segment_path(log_path, segment.base_offset, extension);
+                    let to = from.with_added_extension(extension::DELETED);
+                    (from, to)
+                })
+            });
         let names: Vec<_> = names.collect();
         let outcomes = rename_each(directory, &names).await;
         let mut named = names.into_iter().zip(outcomes);
-        for segment in some {
+        for (segment, extensions) in some.iter().zip(&extensions) {
             let mut files = Vec::new();
-            for (extension, ((from, to), outcome)) in files_of(segment).iter().zip(&mut named) {
+            for (extension, ((from, to), outcome)) in extensions.iter().zip(&mut named) {
                 let is_log = *extension == extension::LOG;
                 let size = if is_log { segment.size.get() } else { 0 };
                 match outcome {

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
+use super::aborted::ABORTED_PER_SEGMENT_MAX;
 use super::committer::FlushPhase;
 use super::index_files::IndexFiles;
 use super::log::LogInner;
@@ -40,6 +41,7 @@ fn should_roll(log: &LogInner, active: &Segment, plan: &AppendPlan, now: Timesta
     let last_offset = active.end_offset.get() + i64::from(plan.last_offset_delta);
     active.size.get() + plan.size as u64 > config.segment_size_max
         || waited_ms > config.roll_ms
+        || active.aborted.borrow().count() >= ABORTED_PER_SEGMENT_MAX
         || index.is_full(config.index_size_max)
         || last_offset - active.base_offset > RELATIVE_OFFSET_MAX
 }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::LogError;
+use super::aborted::AbortIndex;
 use super::log::LogInner;
 use super::segment_index::SegmentIndex;
 use super::written_mark::WrittenMark;
@@ -25,12 +26,21 @@ pub mod extension {
     pub const INDEX: &str = "index";
     pub const TIME_INDEX: &str = "timeindex";
     pub const SNAPSHOT: &str = "snapshot";
+    /// Only segments with aborted transactions have one.
+    pub(crate) const TXN_INDEX: &str = "txnindex";
     /// Only cleaned segments have one.
     pub(crate) const MANIFEST: &str = "manifest";
     /// Commits a restart of the log at this offset, until it is complete.
     pub(crate) const RESTART: &str = "restart";
     /// Added to the name of a file that is out of use and about to be removed.
     pub const DELETED: &str = "deleted";
+
+    /// Every sealed segment has these.
+    pub(crate) const REQUIRED: [&str; 3] = [LOG, INDEX, TIME_INDEX];
+    /// The batches and their indexes, which change together.
+    pub(crate) const CONTENTS: [&str; 4] = [LOG, INDEX, TIME_INDEX, TXN_INDEX];
+    /// Everything that is deleted with a segment.
+    pub(crate) const ALL: [&str; 6] = [LOG, INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT, MANIFEST];
 }
 
 /// `<dir>/<base offset, 20 digits>.<extension>`.
@@ -66,6 +76,7 @@ pub(super) struct Segment {
     pub(super) end_offset: Cell<Offset>,
     /// In memory for the active segment, on demand for sealed ones.
     pub(super) index: RefCell<Option<Rc<RefCell<SegmentIndex>>>>,
+    pub(super) aborted: RefCell<AbortIndex>,
     /// When the segment was made, for rolling by time without timestamps.
     pub(super) created_at: Cell<Timestamp>,
     /// When it was last appended to, for retention by time without timestamps. A segment found on
@@ -165,6 +176,7 @@ impl Segment {
             written_position: Cell::new(size),
             end_offset: Cell::new(end_offset),
             index: RefCell::new(None),
+            aborted: RefCell::new(AbortIndex::in_memory(base_offset, Vec::new(), false)),
             created_at: Cell::new(0),
             modified_at: Cell::new(now),
             max_timestamp: Cell::new(None),
@@ -203,6 +215,16 @@ impl Segment {
     /// The index of a segment that has it in memory, as the active one always does.
     pub(super) fn loaded_index(&self) -> Option<Rc<RefCell<SegmentIndex>>> {
         self.index.borrow().clone()
+    }
+
+    /// Returns those of `extensions` for which the segment may have a file.
+    pub(super) fn files(&self, extensions: &[&'static str]) -> Vec<&'static str> {
+        let may_exist = |extension: &&str| match *extension {
+            extension::TXN_INDEX => self.aborted.borrow().may_have_file(),
+            extension::MANIFEST => self.manifest.get().is_some(),
+            _ => true,
+        };
+        extensions.iter().copied().filter(may_exist).collect()
     }
 
     pub(super) fn open_file(&self) -> Option<File> {

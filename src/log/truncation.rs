@@ -191,7 +191,7 @@ async fn remove_behind(
         ));
     }
     for segment in dropped[1..].iter().rev() {
-        for extension in [extension::LOG, extension::INDEX, extension::TIME_INDEX] {
+        for extension in segment.files(&extension::CONTENTS) {
             paths.push(segment_path(&log.path, segment.base_offset, extension));
         }
     }

@@ -65,7 +65,7 @@ struct Limits {
 
 /// Submits what may be submitted of a log now.
 pub(super) fn submit_writes(log: &Rc<LogInner>) {
-    if log.directory.failure().is_some() {
+    if log.directory.failure().is_some() || log.transactions.awaits_format.get() {
         return;
     }
     let unflushed_max = match log.directory.breaks(BrokenRule::IgnoresUnflushedLimit) {

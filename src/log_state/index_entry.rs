@@ -91,4 +91,27 @@ impl AbortedTransaction {
             last_stable_offset,
         })
     }
+
+    pub(crate) fn encode(&self) -> [u8; Self::SIZE] {
+        let mut bytes = [0; Self::SIZE];
+        bytes[..2].copy_from_slice(&Self::VERSION.to_be_bytes());
+        bytes[2..10].copy_from_slice(&self.producer_id.to_be_bytes());
+        bytes[10..18].copy_from_slice(&self.first_offset.to_be_bytes());
+        bytes[18..26].copy_from_slice(&self.last_offset.to_be_bytes());
+        bytes[26..].copy_from_slice(&self.last_stable_offset.to_be_bytes());
+        bytes
+    }
+
+    /// Returns the contents of a file with these entries.
+    pub(crate) fn encode_all(entries: &[AbortedTransaction]) -> Vec<u8> {
+        entries.iter().flat_map(Self::encode).collect()
+    }
+
+    /// Reads a whole file.
+    pub(crate) fn decode_all(file: &[u8]) -> Result<Vec<AbortedTransaction>, FormatError> {
+        let (entries, []) = file.as_chunks::<{ Self::SIZE }>() else {
+            return Err(FormatError::Truncated("an aborted transaction"));
+        };
+        entries.iter().map(Self::decode).collect()
+    }
 }

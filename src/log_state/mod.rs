@@ -15,6 +15,7 @@
 //!
 //! All but the last are Kafka's, byte for byte; `docs/disk-format.md` draws them.
 
+mod abort_summary;
 mod checkpoint_text;
 mod error;
 mod format_version;
@@ -26,7 +27,9 @@ mod producer_state;
 mod recovery_checkpoint;
 mod state;
 mod transaction_status;
+mod transactions;
 
+pub(crate) use abort_summary::AbortSummary;
 pub use checkpoint_text::{
     MetaProperties, decode_offsets, decode_partition_metadata, encode_offsets,
     encode_partition_metadata,

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::FormatError;
 use super::producer_entry::{BATCHES_RETAINED, BatchMetadata, NO_SEQUENCE, ProducerEntry};
+use super::transactions::{Ended, Transactions};
+use super::{AbortedTransaction, FormatError};
 use crate::types::{ErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const SNAPSHOT_VERSION: i16 = 1;
@@ -52,6 +53,7 @@ pub enum SequenceCheck {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ProducerState {
     entries: BTreeMap<ProducerId, ProducerEntry>,
+    pub(crate) transactions: Transactions,
 }
 
 impl ProducerState {
@@ -89,18 +91,46 @@ impl ProducerState {
         entry.enter_epoch(batch.producer_epoch);
         entry.last_timestamp = timestamp;
         entry.silent_since = None;
-        entry.push(BatchMetadata {
-            last_sequence: batch.last_sequence(),
-            last_offset: base_offset + i64::from(batch.last_offset_delta),
-            offset_delta: batch.last_offset_delta,
-            timestamp,
-        });
-        if batch.is_transactional && entry.current_txn_first_offset.is_none() {
-            entry.current_txn_first_offset = Some(base_offset);
+        let last_offset = base_offset + i64::from(batch.last_offset_delta);
+        // A coordinator's transactional batches may have no sequence.
+        if batch.base_sequence >= 0 || !batch.is_transactional {
+            entry.push(BatchMetadata {
+                last_sequence: batch.last_sequence(),
+                last_offset,
+                offset_delta: batch.last_offset_delta,
+                timestamp,
+            });
+        }
+        if batch.is_transactional {
+            let first_offset = *entry.current_txn_first_offset.get_or_insert(base_offset);
+            self.transactions.begin(batch.producer_id, first_offset);
+            self.transactions.end_offset = last_offset.saturating_add(1);
         }
     }
 
-    /// Takes in the marker that ends a producer's transaction.
+    /// Applies the marker at `offset`. Returns the transaction that it ends, if one is open, as an
+    /// entry for the index of aborted ones.
+    pub(crate) fn end_transaction(
+        &mut self,
+        (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
+        coordinator_epoch: i32,
+        offset: Offset,
+        timestamp: Timestamp,
+    ) -> Option<AbortedTransaction> {
+        let first_offset = self
+            .get(producer_id)
+            .and_then(|it| it.current_txn_first_offset);
+        self.apply_marker(producer_id, producer_epoch, coordinator_epoch, timestamp);
+        self.transactions.end_offset = offset.saturating_add(1);
+        let ended = Ended {
+            first_offset: first_offset?,
+            marker_offset: offset,
+        };
+        Some(self.transactions.end(producer_id, ended))
+    }
+
+    /// Updates a producer for the marker that ends its transaction. A higher epoch, which the
+    /// markers of transaction version 2 have, resets its sequence.
     pub fn apply_marker(
         &mut self,
         producer_id: ProducerId,
@@ -113,7 +143,9 @@ impl ProducerState {
         entry.coordinator_epoch = coordinator_epoch;
         entry.last_timestamp = timestamp;
         entry.silent_since = None;
-        entry.current_txn_first_offset = None;
+        if let Some(first_offset) = entry.current_txn_first_offset.take() {
+            self.transactions.forget(producer_id, first_offset);
+        }
     }
 
     /// Forgets producers without an open transaction that have been silent for `expiration`
@@ -136,11 +168,15 @@ impl ProducerState {
     /// Drops the batches that end at or after `offset`. Returns the producers whose state before
     /// that offset must be read from the log and passed to [`ProducerState::restore`].
     pub(crate) fn cut(&mut self, offset: Offset) -> Vec<ProducerId> {
-        let mut ids = Vec::new();
+        let (mut ids, cuts_transactions) = (Vec::new(), self.may_have_transactions_from(offset));
         self.entries.retain(|&id, entry| {
             let is_whole = entry.producer_epoch == 0 && entry.has_first_batch();
             let is_cut = entry.cut(offset);
-            if entry.is_transactional() || (is_cut && !is_whole) {
+            let is_affected = match entry.is_transactional() {
+                true => is_cut || cuts_transactions,
+                false => is_cut && !is_whole,
+            };
+            if is_affected {
                 ids.push(id);
             }
             entry.is_transactional() || !is_cut || !entry.batches().is_empty()
@@ -148,16 +184,33 @@ impl ProducerState {
         ids
     }
 
+    /// Returns whether a transactional batch or a marker may be at or after `offset`.
+    pub(crate) fn may_have_transactions_from(&self, offset: Offset) -> bool {
+        match self.transactions.end_offset {
+            0 => self.entries.values().any(ProducerEntry::is_transactional),
+            end => offset < end,
+        }
+    }
+
     /// Takes the producers `ids` from `replayed`, the result of a replay that ended at the cut.
     pub(crate) fn restore(&mut self, ids: &[ProducerId], replayed: &ProducerState) {
         for id in ids {
             let kept = self.entries.remove(id);
+            if let Some(first_offset) = kept.as_ref().and_then(|it| it.current_txn_first_offset) {
+                self.transactions.forget(*id, first_offset);
+            }
             let mut found = replayed.entries.get(id).cloned();
             if let Some((found, kept)) = found.as_mut().zip(kept.as_ref()) {
                 found.extend_history(kept);
             }
             let entry = found.or(kept.filter(|kept| !kept.is_transactional()));
-            self.entries.extend(entry.map(|entry| (*id, entry)));
+            entry.into_iter().for_each(|entry| self.insert(entry));
+        }
+        // A producer may have expired after a marker that is now cut.
+        for entry in replayed.iter() {
+            if entry.current_txn_first_offset.is_some() && self.get(entry.producer_id).is_none() {
+                self.insert(entry.clone());
+            }
         }
     }
 
@@ -205,7 +258,14 @@ impl ProducerState {
     }
 
     pub(super) fn insert(&mut self, entry: ProducerEntry) {
-        self.entries.insert(entry.producer_id, entry);
+        let (id, first_offset) = (entry.producer_id, entry.current_txn_first_offset);
+        let replaced = self.entries.insert(id, entry);
+        if let Some(first_offset) = replaced.and_then(|it| it.current_txn_first_offset) {
+            self.transactions.forget(id, first_offset);
+        }
+        if let Some(first_offset) = first_offset {
+            self.transactions.begin(id, first_offset);
+        }
     }
 
     fn entry(&mut self, id: ProducerId, epoch: ProducerEpoch) -> &mut ProducerEntry {

@@ -1,8 +1,10 @@
 //! `ringlog-checkpoint`: what recovery may believe without reading the log.
 
 use super::producer_entry::{BatchMetadata, ProducerEntry};
+use super::transactions::{Ended, Transactions};
 use super::{
-    FormatError, LeaderEpochCache, LogState, OffsetIndexEntry, ProducerState, TimeIndexEntry,
+    AbortSummary, FormatError, LeaderEpochCache, LogState, OffsetIndexEntry, ProducerState,
+    TimeIndexEntry,
 };
 use crate::types::{Offset, Timestamp};
 
@@ -10,6 +12,8 @@ const MAGIC: &[u8; 8] = b"RINGLOGC";
 const VERSION: u16 = 1;
 /// Of a checkpoint with [`RecoveryCheckpoint::gaps_end`], which follows at the end of the payload.
 const VERSION_GAPS: u16 = 2;
+/// Of a log that has had transactions. It has `gaps_end`, and ends with their state.
+const VERSION_TRANSACTIONS: u16 = 3;
 /// Magic, version, the version inverted, size of the payload, CRC32C of the payload.
 const HEADER_SIZE: usize = 20;
 
@@ -78,13 +82,15 @@ impl RecoveryCheckpoint {
         for entry in self.state.producers.iter() {
             encode_producer(entry, &mut payload);
         }
-        let version = match self.gaps_end {
-            0 => VERSION,
-            gaps_end => {
-                payload.extend_from_slice(&gaps_end.to_be_bytes());
-                VERSION_GAPS
-            }
+        let transactions = &self.state.producers.transactions;
+        let version = match (transactions.end_offset, self.gaps_end) {
+            (0, 0) => VERSION,
+            (0, _) => VERSION_GAPS,
+            _ => VERSION_TRANSACTIONS,
         };
+        if version >= VERSION_GAPS {
+            payload.extend_from_slice(&self.gaps_end.to_be_bytes());
+        }
         payload.extend_from_slice(&(self.offset_index_tail.len() as u32).to_be_bytes());
         for entry in &self.offset_index_tail {
             payload.extend_from_slice(&entry.encode());
@@ -92,6 +98,9 @@ impl RecoveryCheckpoint {
         payload.extend_from_slice(&(self.time_index_tail.len() as u32).to_be_bytes());
         for entry in &self.time_index_tail {
             payload.extend_from_slice(&entry.encode());
+        }
+        if version == VERSION_TRANSACTIONS {
+            encode_transactions(transactions, &mut payload);
         }
         let mut bytes = Vec::with_capacity(HEADER_SIZE + payload.len());
         bytes.extend_from_slice(MAGIC);
@@ -122,7 +131,7 @@ impl RecoveryCheckpoint {
         }
         let size = header.u32("the header")? as usize;
         let stored = header.u32("the header")?;
-        if !(VERSION..=VERSION_GAPS).contains(&version) {
+        if !(VERSION..=VERSION_TRANSACTIONS).contains(&version) {
             return Err(FormatError::Version(i64::from(version)));
         }
         let payload = header.take(size, "the payload")?;
@@ -182,7 +191,7 @@ impl FoundCheckpoints {
             Err(error) => error,
         };
         if let FormatError::Version(version) = error
-            && version > i64::from(VERSION_GAPS)
+            && version > i64::from(VERSION_TRANSACTIONS)
         {
             self.newer_version = self.newer_version.max(Some(version));
         }
@@ -252,10 +261,10 @@ fn decode_payload(
         let entry = decode_producer(&mut payload)?;
         checkpoint.state.producers.insert(entry);
     }
-    if version == VERSION_GAPS {
+    if version >= VERSION_GAPS {
         checkpoint.gaps_end = payload.i64("the gap end offset")?;
     }
-    if payload.0.is_empty() {
+    if payload.0.is_empty() && version < VERSION_TRANSACTIONS {
         // From before the tails; who knows of none takes the next lookups' longer way.
         return Ok(checkpoint);
     }
@@ -267,7 +276,55 @@ fn decode_payload(
         let entry = TimeIndexEntry::decode(&payload.array(TAILS)?);
         checkpoint.time_index_tail.push(entry);
     }
+    if version == VERSION_TRANSACTIONS {
+        decode_transactions(&mut payload, &mut checkpoint.state.producers.transactions)?;
+    }
     Ok(checkpoint)
+}
+
+fn encode_transactions(transactions: &Transactions, payload: &mut Vec<u8>) {
+    payload.extend_from_slice(&transactions.end_offset.to_be_bytes());
+    payload.extend_from_slice(&(transactions.ended.len() as u32).to_be_bytes());
+    for ended in &transactions.ended {
+        payload.extend_from_slice(&ended.first_offset.to_be_bytes());
+        payload.extend_from_slice(&ended.marker_offset.to_be_bytes());
+    }
+    payload.extend_from_slice(&(transactions.summaries.len() as u32).to_be_bytes());
+    for summary in &transactions.summaries {
+        payload.extend_from_slice(&summary.base_offset.to_be_bytes());
+        payload.extend_from_slice(&summary.count.to_be_bytes());
+        payload.extend_from_slice(&summary.crc.to_be_bytes());
+        payload.extend_from_slice(&summary.first_offset.to_be_bytes());
+        payload.extend_from_slice(&summary.last_offset.to_be_bytes());
+    }
+}
+
+fn decode_transactions(
+    payload: &mut Cursor<'_>,
+    transactions: &mut Transactions,
+) -> Result<(), FormatError> {
+    const WHERE: &str = "the transactions";
+    transactions.end_offset = payload.i64(WHERE)?;
+    if transactions.end_offset <= 0 {
+        let fault = format!("invalid end of transactions {}", transactions.end_offset);
+        return Err(FormatError::Content(fault));
+    }
+    for _ in 0..payload.u32(WHERE)? {
+        transactions.ended.push_back(Ended {
+            first_offset: payload.i64(WHERE)?,
+            marker_offset: payload.i64(WHERE)?,
+        });
+    }
+    for _ in 0..payload.u32(WHERE)? {
+        transactions.summaries.push(AbortSummary {
+            base_offset: payload.i64(WHERE)?,
+            count: payload.u32(WHERE)?,
+            crc: payload.u32(WHERE)?,
+            first_offset: payload.i64(WHERE)?,
+            last_offset: payload.i64(WHERE)?,
+        });
+    }
+    Ok(())
 }
 
 /// What no writer says. The log's start may be behind the end here, which a truncation takes back.

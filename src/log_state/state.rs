@@ -19,6 +19,14 @@ pub struct LogState {
 }
 
 impl LogState {
+    /// Returns the offset below which every transaction has a marker below `high_watermark`.
+    pub(crate) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
+        match self.producers.transactions.first_unstable(high_watermark) {
+            Some(first) => first.max(self.log_start_offset).min(high_watermark),
+            None => high_watermark,
+        }
+    }
+
     /// The log starts at `offset`, unless it starts behind that already.
     pub fn raise_log_start(&mut self, offset: Offset) {
         self.log_start_offset = self.log_start_offset.max(offset);

@@ -156,6 +156,10 @@ metrics! {
             "Partitions of __consumer_offsets that are loading or have failed.";
         CleanerDirtyBytes, "cleaner_dirty_bytes", Bytes,
             "Size of the sealed segments of compacted partitions that are not cleaned yet.";
+        OldestTransactionAge, "oldest_open_transaction_age_seconds", Count,
+            "Age of the oldest open transaction in the partitions of a shard.";
+        StableOffsetLag, "last_stable_offset_lag_max", Count,
+            "Most offsets by which a partition's last stable offset is below its high watermark.";
     }
 }
 

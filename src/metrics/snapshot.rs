@@ -177,7 +177,13 @@ impl Snapshot {
             *self.gauges.entry(gauge).or_default() += value;
         }
         for (&gauge, value) in &other.extra_gauges {
-            *self.extra_gauges.entry(gauge).or_default() += value;
+            let merged = self.extra_gauges.entry(gauge).or_default();
+            *merged = match gauge {
+                ExtraGauge::OldestTransactionAge | ExtraGauge::StableOffsetLag => {
+                    (*merged).max(*value)
+                }
+                _ => *merged + value,
+            };
         }
         merge_all(&mut self.distributions, &other.distributions);
         merge_all(&mut self.extra_stages, &other.extra_stages);

@@ -21,7 +21,7 @@ pub enum Isolation {
     LogEnd,
     /// Consumers: up to the high watermark.
     ReadUncommitted,
-    /// Consumers: up to the last stable offset. Without transactions that is the high watermark.
+    /// Consumers: up to the last stable offset.
     ReadCommitted,
 }
 
@@ -181,7 +181,16 @@ impl Leader {
         }
     }
 
-    /// Records at and above this offset must not be shown to such a reader.
+    /// Returns the offset from which records must not be shown to such a reader.
+    pub(crate) fn stable_bound(&self, isolation: Isolation, log: &LogState) -> Offset {
+        match isolation {
+            Isolation::ReadCommitted => log.last_stable_offset(self.high_watermark),
+            _ => self.read_bound(isolation),
+        }
+    }
+
+    /// Returns the bound for such a reader in a log without unstable transactions.
+    /// [`Leader::check_fetch`] also takes those into account.
     pub fn read_bound(&self, isolation: Isolation) -> Offset {
         match isolation {
             Isolation::LogEnd => self.progress.written_end,
@@ -198,7 +207,7 @@ impl Leader {
         log: &LogState,
     ) -> Result<Offset, ErrorCode> {
         match (log.log_start_offset..=log.log_end_offset).contains(&fetch_offset) {
-            true => Ok(self.read_bound(isolation)),
+            true => Ok(self.stable_bound(isolation, log)),
             false => Err(ErrorCode::OffsetOutOfRange),
         }
     }

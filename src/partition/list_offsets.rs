@@ -71,7 +71,7 @@ impl Leader {
         isolation: Isolation,
         log: &LogState,
     ) -> Result<OffsetAnswer, ErrorCode> {
-        let end = self.read_bound(isolation);
+        let end = self.stable_bound(isolation, log);
         let lagging = isolation != Isolation::LogEnd && self.lags_behind_epoch_start();
         let not_found = match lagging {
             true => ErrorCode::OffsetNotAvailable,

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::core::{Core, Shard};
-use crate::metrics::{Gauge, ShardMetrics};
+use crate::metrics::{ExtraGauge, Gauge, ShardMetrics};
 
 /// Sets gauges of what the shard's server part owns.
 pub(super) type Probe = Rc<dyn Fn(&ShardMetrics)>;
@@ -48,6 +48,7 @@ impl Core {
         metrics.set(Gauge::ParkedProduces, gauge(parked_produces));
         self.fetches.set_gauges(metrics);
         self.set_group_gauges();
+        self.set_stable_offset_gauges();
         super::replicas::cleaner::set_gauges(self);
         if let Some(load) = self.reactor.load() {
             metrics.set(Gauge::ReactorTasks, gauge(load.tasks));
@@ -57,6 +58,20 @@ impl Core {
         if let Some(probe) = &*self.probe.borrow() {
             probe(metrics);
         }
+    }
+
+    fn set_stable_offset_gauges(&self) {
+        let (now, mut age_max, mut lag_max) = (self.reactor.now(), 0, 0);
+        for replica in self.replicas.all() {
+            let (high_watermark, state) = (replica.high_watermark(), replica.log().state());
+            lag_max = lag_max.max(high_watermark - state.last_stable_offset(high_watermark));
+            if let Some(since) = state.producers.transactions.open_since() {
+                age_max = age_max.max(now.since(since).as_secs());
+            }
+        }
+        let metrics = &self.metrics;
+        metrics.set_extra(ExtraGauge::OldestTransactionAge, gauge(age_max));
+        metrics.set_extra(ExtraGauge::StableOffsetLag, lag_max);
     }
 }
 

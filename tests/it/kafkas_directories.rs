@@ -318,14 +318,10 @@ fn config_record(resource_type: u8, resource: &str, key: &str, value: &str) -> V
 /// Changes a copy of the sample, and what the refusal then says.
 type Refusal = (fn(&Path), &'static [&'static str]);
 
-const REFUSALS: [Refusal; 11] = [
+const REFUSALS: [Refusal; 10] = [
     (
         |path| std::fs::remove_file(path.join(".kafka_cleanshutdown")).unwrap(),
         &["not shut down cleanly", "start Kafka on this directory"],
-    ),
-    (
-        |path| std::fs::write(path.join("plain-1/00000000000000000000.txnindex"), [0; 34]).unwrap(),
-        &["partition plain-1", "aborted transactions"],
     ),
     (
         // PartitionChangeRecord of plain-0: replicas 1 and 2.

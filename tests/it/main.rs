@@ -93,6 +93,7 @@ mod pipelining;
 mod produce;
 mod produce_command;
 mod produce_errors;
+mod read_committed;
 mod recreate;
 mod replication;
 mod replication_regressions;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::key_map::KeyMap;
+use super::markers::Markers;
 use super::transactions::Transactions;
 use crate::batch::{
     BatchError, BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, Record, RecordIter,
@@ -18,6 +19,7 @@ pub(super) struct Filter {
     pub(super) map: KeyMap,
     /// Present once the dirty range is known to contain transactional batches.
     pub(super) transactions: Option<Transactions>,
+    pub(super) markers: Markers,
     pub(super) decompressor: Decompressor,
     pub(super) first_dirty: Offset,
     /// The map covers the offsets from `first_dirty` to here. It drops when the map fills up.
@@ -97,16 +99,42 @@ impl Filter {
     pub(super) fn retain(&mut self, slice: &[u8]) -> Result<Retained, Fault> {
         let mut retained = Retained::default();
         for_each_batch(slice, |batch| {
-            if batch.is_control() || batch.base_offset >= self.map_end {
+            let size = retained.bytes.len();
+            if batch.base_offset >= self.map_end {
                 retained.bytes.extend_from_slice(batch.bytes());
-                Ok(())
+            } else if batch.is_control() {
+                return self.retain_marker(batch, &mut retained);
             } else if batch.record_count <= 0 || self.is_aborted(batch) {
-                self.remove_batch(batch, &mut retained)
+                self.remove_batch(batch, &mut retained)?;
             } else {
-                self.retain_records(batch, &mut retained)
+                self.retain_records(batch, &mut retained)?;
             }
+            if retained.bytes.len() > size {
+                self.markers.add_retained(batch);
+            }
+            Ok(())
         })?;
         Ok(retained)
+    }
+
+    fn retain_marker(
+        &mut self,
+        batch: &BatchView<'_>,
+        out: &mut Retained,
+    ) -> Result<(), BatchError> {
+        let horizon = batch.delete_horizon_ms();
+        if self.markers.is_needed(batch) || (horizon.is_none() && !self.markers.is_complete) {
+            out.bytes.extend_from_slice(batch.bytes());
+        } else if batch.record_count <= 0 || horizon.is_some_and(|horizon| horizon <= self.now) {
+            self.remove_batch(batch, out)?;
+        } else {
+            let horizon = horizon.or(Some(self.new_horizon));
+            out.delete_horizon = earliest(out.delete_horizon, horizon);
+            let payload = self.decompressor.records(batch, DECOMPRESSED_SIZE_MAX)?;
+            let records: Result<Vec<_>, _> = RecordIter::new(batch, &payload).collect();
+            write_retained(batch, records?.into_iter(), horizon, &mut out.bytes)?;
+        }
+        Ok(())
     }
 
     fn remove_batch(&self, batch: &BatchHeader, out: &mut Retained) -> Result<(), BatchError> {

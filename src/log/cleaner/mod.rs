@@ -10,6 +10,7 @@
 //! | `job` | a running pass: cancellation, throttling, sharing the CPU |
 //! | `key_map`, `resources` | the latest offset of each key, and the broker's budget for it |
 //! | `transactions` | which transactional batches were aborted |
+//! | `markers` | which transaction markers are still needed |
 //! | `input`, `filter`, `output` | reading segments, choosing records, writing the new segment |
 //! | `swap`, `swap_recovery` | replacing segments at run time, and after a crash |
 //! | `state` | what an open log remembers |
@@ -25,6 +26,7 @@ mod filter;
 mod input;
 mod job;
 mod key_map;
+mod markers;
 mod output;
 mod pass;
 mod plan;
@@ -39,5 +41,5 @@ pub(crate) use job::CleanRequest;
 pub(crate) use pass::CleanReport;
 pub(crate) use resources::{BrokenCleaning, CleanerResources};
 pub(super) use state::CleanerState;
-pub(crate) use swap::{CLEANED, SWAP_MANIFEST, SWAPPED_FILES};
+pub(crate) use swap::{CLEANED, SWAP_MANIFEST};
 pub(super) use swap_recovery::{attach_manifests, finish_swaps, load_manifests};

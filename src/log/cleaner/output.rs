@@ -5,15 +5,16 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use super::super::LogError;
+use super::super::aborted::{ABORTED_PER_SEGMENT_MAX, Entries};
 use super::super::segment::{Segment, extension, segment_path};
 use super::super::segment_index::{NO_TIMESTAMP, SegmentIndex};
 use super::filter::{Retained, earliest};
 use super::job::Job;
 use super::resources::BrokenCleaning;
-use super::swap::{CLEANED, SWAPPED_FILES};
+use super::swap::CLEANED;
 use crate::batch::{BatchHeader, BatchIter, CrcCheck, empty_batch};
 use crate::io::{File, IoClass, WRITE_UNIT};
-use crate::log_state::{BatchDigest, SegmentManifest};
+use crate::log_state::{AbortedTransaction, BatchDigest, SegmentManifest};
 use crate::metrics::ExtraCounter;
 use crate::types::{Offset, Timestamp};
 
@@ -29,6 +30,8 @@ pub(super) struct Cleaned {
     pub(super) manifest: SegmentManifest,
     pub(super) index: SegmentIndex,
     pub(super) removed_count: u64,
+    /// The entries of its `.txnindex`; `None` if no input has such a file.
+    pub(super) aborted: Option<Vec<AbortedTransaction>>,
 }
 
 pub(super) struct Output<'a> {
@@ -46,6 +49,9 @@ pub(super) struct Output<'a> {
     removed_count: u64,
     /// The last batch that was read, retained or not.
     last_read: Option<BatchHeader>,
+    /// The aborted transactions of the current input, and those whose markers are retained.
+    input_aborted: Entries,
+    aborted: Vec<AbortedTransaction>,
 }
 
 fn temporary_path(job: &Job<'_>, base_offset: Offset, extension: &str) -> PathBuf {
@@ -54,7 +60,7 @@ fn temporary_path(job: &Job<'_>, base_offset: Offset, extension: &str) -> PathBu
 
 /// Removes the temporary files of a segment that will not be swapped in. Startup removes any rest.
 pub(super) async fn discard(job: &Job<'_>, base_offset: Offset) {
-    let extensions = SWAPPED_FILES.into_iter().chain([extension::MANIFEST]);
+    let extensions = extension::CONTENTS.into_iter().chain([extension::MANIFEST]);
     let paths = extensions.map(|extension| temporary_path(job, base_offset, extension));
     job.log.directory.disk().remove_each(paths.collect()).await;
 }
@@ -80,6 +86,8 @@ impl<'a> Output<'a> {
             delete_horizon: None,
             removed_count: 0,
             last_read: None,
+            input_aborted: Entries::default(),
+            aborted: Vec::new(),
         })
     }
 
@@ -98,6 +106,12 @@ impl<'a> Output<'a> {
             && last.end_offset.get() == next.base_offset
             && next.end_offset.get() - 1 - self.index.base_offset <= i64::from(i32::MAX)
             && self.inputs.len() < INPUT_COUNT_MAX
+            && self.aborted.len() + next.aborted.borrow().count() <= ABORTED_PER_SEGMENT_MAX
+    }
+
+    /// Sets the aborted transactions of the segment whose batches are appended next.
+    pub(super) fn begin_input(&mut self, aborted: Entries) {
+        self.input_aborted = aborted;
     }
 
     /// Records that all retained batches of `segment` have been appended.
@@ -123,6 +137,12 @@ impl<'a> Output<'a> {
             self.index
                 .add_batch(last_offset, timestamp, position, size, interval);
             self.digest.add(&batch);
+            let listed = &self.input_aborted;
+            if batch.is_control()
+                && let Ok(at) = listed.binary_search_by_key(&last_offset, |it| it.last_offset)
+            {
+                self.aborted.push(listed[at]);
+            }
             self.next_offset = last_offset + 1;
         }
         while let Some((piece, rest)) = bytes.split_at_checked(WRITE_SIZE - self.pending.len()) {
@@ -189,12 +209,17 @@ impl<'a> Output<'a> {
             delete_horizon: self.delete_horizon.map(|horizon| horizon.max(0)),
             digest: self.digest,
         };
+        // Even an empty file is written, so that the swap replaces the old one.
+        let has_file = |input: &Rc<Segment>| input.aborted.borrow().may_have_file();
+        let aborted = self.inputs.iter().any(has_file).then_some(self.aborted);
+        let aborted_file = aborted.as_deref().map(AbortedTransaction::encode_all);
+        let aborted_file = aborted_file.map(|contents| (extension::TXN_INDEX, contents));
         // Each of these writes syncs the directory, which also persists the segment's name.
-        for (extension, contents) in [
+        for (extension, contents) in aborted_file.into_iter().chain([
             (extension::INDEX, self.index.encode_offsets()),
             (extension::TIME_INDEX, self.index.encode_times()),
             (extension::MANIFEST, manifest.encode()),
-        ] {
+        ]) {
             self.job.check()?;
             let path = temporary_path(self.job, manifest.base_offset, extension);
             let written = log.directory.disk().write_file(&path, contents).await;
@@ -205,6 +230,7 @@ impl<'a> Output<'a> {
             manifest,
             index: self.index,
             removed_count: self.removed_count,
+            aborted,
         })
     }
 }

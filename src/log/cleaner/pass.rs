@@ -3,11 +3,12 @@
 use std::rc::Rc;
 
 use super::super::segment::Segment;
-use super::super::{Log, LogError, checkpoint};
+use super::super::{Log, LogError, aborted, aborted_files, checkpoint};
 use super::filter::{Fault, Filter};
 use super::input::{Input, Slice};
 use super::job::{CleanRequest, Job};
 use super::key_map::KeyMap;
+use super::markers::Markers;
 use super::output::{self, Cleaned, Output};
 use super::plan::{self, Plan};
 use super::resources::BrokenCleaning;
@@ -85,6 +86,7 @@ fn new_filter(job: &Job<'_>, plan: &Plan, now: Timestamp) -> Result<Filter, LogE
     Ok(Filter {
         map: KeyMap::new(share, secrets),
         transactions: None,
+        markers: Markers::new(&state.producers),
         decompressor: Decompressor::new(),
         first_dirty: plan.first_dirty,
         map_end: plan.dirty_end,
@@ -153,6 +155,7 @@ impl Pass<'_> {
         let (job, log) = (self.job, self.job.log);
         let (map_end, now) = (self.filter().map_end, self.filter().now);
         let has_keys = map_end > plan.first_dirty;
+        self.filter().markers.is_complete = has_keys;
         let is_affected = |segment: &&Rc<Segment>| {
             segment.base_offset < map_end
                 && (has_keys || plan::has_expired_tombstones(segment, now))
@@ -202,11 +205,17 @@ impl Pass<'_> {
     async fn write_segment(&mut self, segments: &[Rc<Segment>]) -> Result<Cleaned, LogError> {
         let job = self.job;
         job.check()?;
-        let mut output = Output::create(job, segments[0].base_offset).await?;
+        let (log, base_offset) = (job.log, segments[0].base_offset);
+        let snapshot = aborted_files::read_snapshot((&log.directory, &log.path), base_offset);
+        if let Some(producers) = snapshot.await? {
+            self.filter().markers.add_snapshot(&producers);
+        }
+        let mut output = Output::create(job, base_offset).await?;
         for segment in segments {
             if !output.has_room_for(segment) {
                 break;
             }
+            output.begin_input(aborted::load(log, segment).await?.ok_or(LogError::Closed)?);
             let mut input = Input::open(job, segment).await?;
             while let Some(slice) = input.next().await? {
                 let retained = self.process(&input, slice, Filter::retain).await?;

@@ -15,6 +15,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use super::super::aborted::AbortIndex;
 use super::super::log::LogInner;
 use super::super::removal::Target;
 use super::super::segment::{Segment, extension, segment_path};
@@ -31,10 +32,6 @@ pub(crate) const CLEANED: &str = "cleaned";
 
 /// The extension of the manifest of a swap that is committed but not complete.
 pub(crate) const SWAP_MANIFEST: &str = "manifest.swap";
-
-/// The files that step 3 moves into place.
-pub(crate) const SWAPPED_FILES: [&str; 3] =
-    [extension::LOG, extension::INDEX, extension::TIME_INDEX];
 
 pub(super) async fn swap(job: &Job<'_>, cleaned: Cleaned) -> Result<(), LogError> {
     let (log, base_offset) = (job.log, cleaned.manifest.base_offset);
@@ -103,7 +100,7 @@ pub(super) async fn complete(
         extension::DELETED
     );
     let (mut old, mut new) = (Vec::new(), Vec::new());
-    for extension in SWAPPED_FILES {
+    for extension in extension::CONTENTS {
         let path = segment_path(log_path, bases[0], extension);
         let cleaned = path.with_added_extension(CLEANED);
         if exists(&cleaned) {
@@ -112,10 +109,7 @@ pub(super) async fn complete(
         }
     }
     for &base_offset in &bases[1..] {
-        let extensions = SWAPPED_FILES
-            .into_iter()
-            .chain([extension::SNAPSHOT, extension::MANIFEST]);
-        old.extend(extensions.map(|extension| segment_path(log_path, base_offset, extension)));
+        old.extend(extension::ALL.map(|extension| segment_path(log_path, base_offset, extension)));
     }
     old.retain(|path| exists(path));
     let retired: Vec<_> = old
@@ -162,6 +156,12 @@ fn install(log: &Rc<LogInner>, cleaned: Cleaned, retired: &[PathBuf]) -> Vec<Rc<
     let size = manifest.digest.size;
     let segment = Segment::sealed(base_offset, size, end_offset, modified_at.unwrap_or(0));
     segment.manifest.set(Some(manifest));
+    if let Some(entries) = cleaned.aborted {
+        // The next checkpoint removes an empty file.
+        let is_empty = entries.is_empty();
+        let index = AbortIndex::in_memory(base_offset, entries, is_empty);
+        segment.aborted.replace(index);
+    }
     segment.remember_max_timestamp(&cleaned.index);
     segment
         .index

@@ -237,18 +237,6 @@ fn what_a_clean_stop_does_not_leave_is_unfit() {
         sim.put_file(MachineId::FIRST, &path, bytes).unwrap();
     };
     let torn = kafkas_batch(60);
-    let open_transaction = {
-        let mut state = ProducerState::default();
-        let batch = ProducerBatch {
-            producer_id: 9,
-            producer_epoch: 0,
-            base_sequence: 0,
-            last_offset_delta: 0,
-            is_transactional: true,
-        };
-        state.apply(&batch, 65, 1000);
-        state.encode_snapshot()
-    };
     let last = format!("{END:020}.snapshot");
     for (name, bytes, told) in [
         (
@@ -262,19 +250,9 @@ fn what_a_clean_stop_does_not_leave_is_unfit() {
             "the log ends at offset 61",
         ),
         (
-            "00000000000000000040.txnindex",
-            &[0; 34],
-            "aborted transactions",
-        ),
-        (
             "00000000000000000040.log.swap",
             &[],
             "unfinished compaction",
-        ),
-        (
-            &last,
-            &open_transaction,
-            "producer 9 has an open transaction",
         ),
         (&last, &[1], &last),
         ("leader-epoch-checkpoint", b"9\n", "leader-epoch-checkpoint"),

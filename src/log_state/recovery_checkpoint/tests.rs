@@ -50,6 +50,8 @@ fn all_that_it_holds_comes_back() {
 #[test]
 fn the_ends_of_the_indexes_come_back_and_may_be_absent() {
     let mut before = checkpoint(9, 2);
+    // Version 1 has no transactions.
+    before.state.producers.transactions.end_offset = 0;
     let without = before.encode();
     let entry = |at| OffsetIndexEntry {
         relative_offset: at,
@@ -82,12 +84,12 @@ fn a_slot_of_a_newer_release_is_told() {
     };
     let mut file = [slot(1), slot(2)].concat();
     assert_eq!(RecoveryCheckpoint::newer_version(&file), None);
-    file[4096 + 9] = 3;
+    file[4096 + 9] = 4;
     assert_eq!(RecoveryCheckpoint::newer_version(&file), None, "damaged");
-    file[4096 + 11] = !3;
-    assert_eq!(RecoveryCheckpoint::newer_version(&file), Some(3));
+    file[4096 + 11] = !4;
+    assert_eq!(RecoveryCheckpoint::newer_version(&file), Some(4));
     file[4096 + 10..4096 + 12].fill(0);
-    assert_eq!(RecoveryCheckpoint::newer_version(&file), Some(3));
+    assert_eq!(RecoveryCheckpoint::newer_version(&file), Some(4));
 }
 
 #[test]

@@ -4,8 +4,7 @@
 //! for a partition are rejected with INVALID_REQUEST, which bounds the response by the size of the
 //! broker's state. Kafka repeats the result instead.
 //!
-//! Not supported: transactions. `current_txn_start_offset` is -1 unless an imported Kafka log
-//! contains an open transaction.
+//! A producer with an open transaction never expires. It has a `current_txn_start_offset`.
 
 use std::collections::BTreeSet;
 

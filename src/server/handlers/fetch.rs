@@ -27,8 +27,8 @@
 //! Followers replicate with v15 or later, which carries their broker epoch. From v11, consumers may
 //! read from an in-sync follower, and the leader names one in their rack (KIP-392).
 //!
-//! Not supported: aborted transactions for `read_committed`. The last stable offset equals the high
-//! watermark.
+//! A `read_committed` consumer gets records below the last stable offset, and the aborted
+//! transactions that overlap them. Only those records count towards `min_bytes`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +44,7 @@ use crate::partition::Isolation;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::protocol::messages::fetch_response::{
-    EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use crate::protocol::{
     CheckedBody, FetchResponseParts, FetchTopicParts, FetchedPartition, from_uuid,
@@ -448,7 +448,7 @@ fn answer(
             let mut read = reads.next().expect("a read for each partition");
             if is_selected() {
                 let records = read.take_deferred();
-                let data = partition_data(call, &request, partition.partition, &read.outcome);
+                let data = partition_data(call, &request, partition.partition, &read);
                 let preferred_replica = read.preferred_replica.unwrap_or(NO_REPLICA);
                 partitions.push(FetchedPartition {
                     data: data.with_preferred_read_replica(preferred_replica.into()),
@@ -533,8 +533,9 @@ fn partition_data(
     call: &Call,
     request: &FetchRequest,
     index: i32,
-    outcome: &FetchOutcome,
+    read: &PartitionRead,
 ) -> PartitionData {
+    let outcome = &read.outcome;
     call.count_error(outcome.error);
     let error = match outcome.error {
         ErrorCode::KafkaStorageError if call.header.api_version < STORAGE_ERROR_VERSION_MIN => {
@@ -549,10 +550,15 @@ fn partition_data(
         | ErrorCode::TopicAuthorizationFailed => true,
         _ => request.isolation_level == READ_COMMITTED && !outcome.ends_the_wait(),
     };
+    let aborted = read.aborted.iter().map(|aborted| {
+        AbortedTransaction::default()
+            .with_producer_id(aborted.producer_id.into())
+            .with_first_offset(aborted.first_offset)
+    });
     let mut data = PartitionData::default()
         .with_partition_index(index)
         .with_error_code(error.code())
-        .with_aborted_transactions(has_aborted.then(Vec::new))
+        .with_aborted_transactions(has_aborted.then(|| aborted.collect()))
         .with_high_watermark(outcome.high_watermark)
         .with_last_stable_offset(outcome.last_stable_offset)
         .with_log_start_offset(outcome.log_start_offset);

@@ -12,8 +12,8 @@
 //! | -4 | Local log start offset, which equals the log start offset (KIP-405) | v8 |
 //! | -5 | Latest tiered offset, of which there is none (KIP-1005) | v9 |
 //!
-//! Consumers see the log up to the high watermark at either `isolation_level` (v2), because the
-//! last stable offset equals the high watermark. A request with a replica ID sees the whole log. An
+//! Consumers see the log up to the high watermark, or up to the last stable offset if their
+//! `isolation_level` (v2) is `read_committed`. A request with a replica ID sees the whole log. An
 //! unknown isolation level gets INVALID_REQUEST.
 //!
 //! As in Kafka, a partition that is listed twice gets a single error before any other check, and a

@@ -41,7 +41,9 @@ pub(super) fn access(core: &Core, replica: &Replica, query: &FetchQuery, index: 
     let (reader, item) = (&query.reader, &query.items[index]);
     if !replica.is_leader() {
         return match reader.rack {
-            Some(_) => read_from_follower(replica, item).unwrap_or_else(Access::failed),
+            Some(_) => {
+                read_from_follower(replica, item, reader.isolation).unwrap_or_else(Access::failed)
+            }
             None => Access::failed(ErrorCode::NotLeaderOrFollower),
         };
     }
@@ -70,7 +72,11 @@ pub(super) fn access(core: &Core, replica: &Replica, query: &FetchQuery, index: 
 }
 
 /// A consumer reads from this broker, which does not lead the partition.
-fn read_from_follower(replica: &Replica, item: &FetchItem) -> Result<Access, ErrorCode> {
+fn read_from_follower(
+    replica: &Replica,
+    item: &FetchItem,
+    isolation: Isolation,
+) -> Result<Access, ErrorCode> {
     let follower = replica
         .role
         .follower()
@@ -82,10 +88,12 @@ fn read_from_follower(replica: &Replica, item: &FetchItem) -> Result<Access, Err
     if is_committed && divergence(item, &state) != Ok(None) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    Ok(Access::up_to(
-        follower.high_watermark(),
-        replica.offsets(&state),
-    ))
+    let bounds = replica.offsets(&state);
+    let end_bound = match isolation {
+        Isolation::ReadCommitted => bounds.last_stable_offset,
+        _ => bounds.high_watermark,
+    };
+    Ok(Access::up_to(end_bound, bounds))
 }
 
 /// A follower reads from the leader. Its fetch offset acknowledges everything below it.

@@ -1,5 +1,6 @@
 //! Fetches: reading from the owners of partitions, waiting for records, and sessions.
 
+mod aborted;
 mod access;
 pub(super) mod partition_reads;
 pub(super) mod query;

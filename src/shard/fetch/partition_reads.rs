@@ -9,6 +9,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures_lite::future;
 
+use super::aborted::AbortLookup;
 use super::access::{Access, access};
 use super::query::{DiskPath, FetchQuery, PartitionRead};
 use super::ranges::{COPIED_SIZE_MAX, copied};
@@ -19,6 +20,7 @@ use crate::log::{
     ReadRequest, ReadSource, Rest, Turn,
 };
 use crate::metrics::Counter;
+use crate::partition::Isolation;
 use crate::shard::broken_promise::{self, BrokenPromise};
 use crate::shard::core::{Core, ReplyTo};
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
@@ -29,6 +31,8 @@ use crate::types::{ErrorCode, Monotonic, Offset, ShardId, TopicIdPartition};
 enum Started {
     Done(PartitionRead),
     Cold(ColdFetch),
+    /// It has its records, but its aborted transactions are on disk.
+    Unlisted(PartitionRead, AbortLookup),
 }
 
 /// A partition that is being read from disk.
@@ -52,6 +56,8 @@ struct Target {
     generation: u64,
     /// The records count against `leader.replication.throttled.rate`.
     is_throttled: bool,
+    /// The fetch offset of a `read_committed` consumer.
+    committed_from: Option<Offset>,
 }
 
 /// Reads the items that this shard owns. Partitions on disk are read concurrently. Those on a disk
@@ -76,7 +82,7 @@ pub(in crate::shard) fn start(
     let Some(answered) = fetch.answered else {
         let reads = started.into_iter().map(|one| match one {
             Started::Done(read) => read,
-            Started::Cold(cold) => cold.target.bounds.into(),
+            Started::Cold(_) | Started::Unlisted(..) => unreachable!("nothing waits for the disk"),
         });
         core.answer(to, Reply::Fetch(reads.collect()));
         return;
@@ -88,6 +94,10 @@ pub(in crate::shard) fn start(
             reads.push(match one {
                 Started::Done(read) => read,
                 Started::Cold(cold) => finish_cold(&waiting, began, cold).await,
+                Started::Unlisted(mut read, lookup) => {
+                    lookup.complete(&waiting, &mut read).await;
+                    read
+                }
             });
         }
         waiting.answer(to, Reply::Fetch(reads));
@@ -98,7 +108,14 @@ pub(in crate::shard) fn start(
 
 async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> PartitionRead {
     match unless_it_hangs(&core.reactor, &cold.log, (began, cold.reading)).await {
-        Some(Ok(records)) => cold.target.filled(core, records),
+        Some(Ok(records)) => {
+            let lookup = cold.target.abort_lookup(&cold.log, &records);
+            let mut read = cold.target.filled(core, records);
+            if let Some(lookup) = lookup {
+                lookup.complete(core, &mut read).await;
+            }
+            read
+        }
         Some(Err(error)) => cold.target.failed(error),
         None => cold.target.bounds.into(),
     }
@@ -161,12 +178,14 @@ impl<'a> Fetch<'a> {
             });
         }
         let log = replica.log();
+        let is_committed = self.query.reader.isolation == Isolation::ReadCommitted;
         let target = Target {
             partition: item.partition,
             bounds,
             end_bound,
             generation: log.generation(),
             is_throttled: throttled_size_max.is_some(),
+            committed_from: is_committed.then_some(item.fetch_offset),
         };
         let Some(size_left) = self.size_left else {
             return Started::Done(target.skipped());
@@ -180,17 +199,24 @@ impl<'a> Fetch<'a> {
             end_bound,
         };
         match log.read_taking(request, self.taken_left) {
-            Ok(ReadOutcome::Batches(batches)) => self.done(target, Records::Batches(batches)),
+            Ok(ReadOutcome::Batches(batches)) => self.done(target, log, Records::Batches(batches)),
             Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, request),
             Err(error) => Started::Done(target.failed(error.error_code())),
         }
     }
 
-    fn done(&mut self, target: Target, records: Records) -> Started {
-        let read = target.filled(self.core, records);
+    fn done(&mut self, target: Target, log: &Log, records: Records) -> Started {
+        let lookup = target.abort_lookup(log, &records);
+        let mut read = target.filled(self.core, records);
         self.spend(read.size_in_bytes());
         self.taken_left = self.taken_left.saturating_sub(read.taken_size());
-        Started::Done(read)
+        match lookup.filter(|lookup| !lookup.try_complete(&mut read)) {
+            None => Started::Done(read),
+            Some(lookup) => {
+                self.answered.get_or_insert_default();
+                Started::Unlisted(read, lookup)
+            }
+        }
     }
 
     fn spend(&mut self, size: usize) {
@@ -204,7 +230,7 @@ impl<'a> Fetch<'a> {
         let is_allowed = matches!(self.query.disk_path, DiskPath::PageCache { .. });
         let is_zero_copy = is_allowed && request.offset < high_watermark;
         if is_zero_copy && let Some(records) = log.read_resident(&below(request, high_watermark)) {
-            return self.done(target, Records::File(records));
+            return self.done(target, log, Records::File(records));
         }
         if !log.may_read_cold(HANGS_AFTER) {
             return Started::Done(target.bounds.into());
@@ -296,6 +322,19 @@ fn below(request: ReadRequest, end: Offset) -> ReadRequest {
 }
 
 impl Target {
+    fn abort_lookup(&self, log: &Log, records: &Records) -> Option<AbortLookup> {
+        let start = self.committed_from?;
+        let end = match records {
+            Records::Batches(batches) if batches.size == 0 => return None,
+            Records::Batches(batches) => batches.next_offset,
+            Records::File(records) => records.next_offset,
+        };
+        Some(AbortLookup {
+            log: log.clone(),
+            offsets: start..end,
+        })
+    }
+
     /// The partition has more records, but the response has no room for them.
     fn skipped(self) -> PartitionRead {
         PartitionRead::from(FetchOutcome {
@@ -345,6 +384,7 @@ impl Target {
             generation: self.generation,
             file,
             preferred_replica: None,
+            aborted: Vec::new(),
         };
         if self.is_throttled {
             core.replication

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use crate::log::FileRecords;
+use crate::log_state::AbortedTransaction;
 use crate::partition::Isolation;
 use crate::shard::message::{FetchItem, FetchLimits, FetchOutcome, RangeItem, RecordsRange};
 use crate::types::{NodeId, Offset};
@@ -50,6 +51,8 @@ pub(crate) struct PartitionRead {
     pub(in crate::shard) file: Option<FileRecords>,
     /// The follower from which the consumer should read instead.
     pub(crate) preferred_replica: Option<NodeId>,
+    /// For `read_committed`: the aborted transactions that overlap the records.
+    pub(crate) aborted: Vec<AbortedTransaction>,
 }
 
 /// Records that a response has announced and reads or sends later.
@@ -80,6 +83,7 @@ impl From<FetchOutcome> for PartitionRead {
             generation: 0,
             file: None,
             preferred_replica: None,
+            aborted: Vec::new(),
         }
     }
 }
@@ -99,6 +103,7 @@ impl PartitionRead {
     pub(crate) fn leave_out(&mut self) {
         self.outcome.is_cut_short |= self.file.take().is_some();
         self.outcome.leave_out();
+        self.aborted = Vec::new();
     }
 
     /// Takes the records that follow `outcome.records` in the response.

@@ -82,7 +82,7 @@ impl Shard {
 
     /// Reads from partitions that one shard owns: one outcome an item, in their order. With `wait`,
     /// the owner sets its watches before it reads. Asked when this returns; the future gives `None`
-    /// when the broker stops.
+    /// when the broker stops. It reads up to the high watermark, as `read_uncommitted` does.
     pub fn fetch(
         &self,
         owner: ShardId,
@@ -97,7 +97,7 @@ impl Shard {
             reader: FetchReader {
                 replica: None,
                 rack: None,
-                isolation: Isolation::ReadCommitted,
+                isolation: Isolation::ReadUncommitted,
             },
             disk_path: DiskPath::Direct,
         };

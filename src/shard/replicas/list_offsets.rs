@@ -72,7 +72,12 @@ async fn list_one(core: &Core, item: &ListOffsetsItem) -> Result<ListedOffset, E
         } => (Some(timestamp), end, not_found),
         OffsetAnswer::SearchMaxTimestamp { end, not_found } => (None, end, not_found),
     };
-    let found = look_up(core, log, search, end).await?;
+    // As in Kafka, there is no result while the record with the highest timestamp is unstable.
+    let searched_end = match search {
+        Some(_) => end,
+        None => end.max(replica.high_watermark()),
+    };
+    let found = look_up(core, log, search, searched_end).await?;
     match found.filter(|found| found.offset < end) {
         Some(found) => Ok(ListedOffset {
             timestamp: found.timestamp,

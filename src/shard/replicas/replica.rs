@@ -338,9 +338,10 @@ impl Replica {
 
     /// A Fetch result without records.
     pub(in crate::shard) fn offsets(&self, state: &LogState) -> FetchOutcome {
+        let high_watermark = self.high_watermark();
         FetchOutcome {
-            high_watermark: self.high_watermark(),
-            last_stable_offset: self.read_bound(Isolation::ReadCommitted),
+            high_watermark,
+            last_stable_offset: state.last_stable_offset(high_watermark),
             log_start_offset: state.log_start_offset,
             ..FetchOutcome::failed(ErrorCode::None)
         }
@@ -376,8 +377,12 @@ impl Replica {
         }
     }
 
-    /// Returns the offset up to which a reader with this isolation may read.
+    /// Returns the offset up to which a reader with this isolation may read. For `ReadCommitted` it
+    /// borrows the log's state.
     pub(in crate::shard) fn read_bound(&self, isolation: Isolation) -> Offset {
+        if isolation == Isolation::ReadCommitted {
+            return self.log.state().last_stable_offset(self.high_watermark());
+        }
         match self.role.follower() {
             Some(follower) => follower.high_watermark(),
             None => self.leader.borrow().read_bound(isolation),

@@ -238,6 +238,10 @@ impl Replica {
     }
 
     pub(super) fn high_watermark_moved(&self, core: &Core, high_watermark: Offset) {
+        let mut state = self.log().state();
+        state.producers.transactions.stabilize(high_watermark);
+        drop(state);
+        // The last stable offset moves only with the high watermark.
         core.wake_watchers(&self.partition());
         if core.is_cluster() {
             self.log().set_high_watermark(high_watermark);

@@ -1,5 +1,6 @@
 //! The log cleaner on the simulated disk.
 
+mod committed;
 mod crashes;
 mod faults;
 mod fixture;
@@ -8,3 +9,5 @@ mod policy;
 mod readers;
 mod replicas;
 mod rewinding;
+mod transaction_model;
+mod transactions;
