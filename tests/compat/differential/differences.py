@@ -120,10 +120,9 @@ PURPOSE = (
         "docs/decisions/0014-where-administration-differs.md: there are no loggers",
     ),
     Difference(
-        rows("InitProducerId", "transactional id", "transactional id, timeout 0",
-             "transactional id, timeout too long") + "|" +
-        rows("Produce", "transactional, in no transaction"), r"0\.",
-        "docs/decisions/0014-where-administration-differs.md: there are no transactions",
+        rows("Produce", "transactions: each identity: Ongoing"), r"5\.",
+        "a rejected batch changes nothing; in Kafka, one with a newer epoch makes the producer's "
+        "next batch out of order",
     ),
     Difference(
         rows("JoinGroup", "no protocols", "an empty protocol type"), r"\d\.Groups\.",

@@ -30,7 +30,7 @@ MASKED = {
     "LastFetchTimestamp", "LastCaughtUpTimestamp", "ReplicaDirectoryId",
 }
 # Numbers of which only the kind is compared: the value of none, or "some".
-SOME = {"ProducerId": -1, "SessionId": 0}
+SOME = {"ProducerId": -1, "SessionId": 0, "TransactionStartTimeMs": -1}
 # What a person reads: whether there is a text.
 TEXTS = {"ErrorMessage", "BatchIndexErrorMessage"}
 # The random part of a member ID: a UUID after the client ID, or (KIP-848) alone in base64.
@@ -260,12 +260,14 @@ class World:
         return text
 
     def is_foreign(self, each):
-        """Whether it tells of a topic or group of another row."""
+        """Whether it tells of a topic, group or transactional ID of another row."""
         if not isinstance(each, dict):
             return False
         # Only ListGroups has a protocol type without members.
         if "ProtocolType" in each and "Members" not in each:
             return each["GroupId"] not in self.names
+        if "TransactionState" in each and "ErrorCode" not in each:
+            return each["TransactionalId"] not in self.names
         name = next((each[key] for key in TOPIC_NAMES if isinstance(each.get(key), str)), "")
         return (name.startswith("row-") or name.startswith("__")) and name not in self.names
 
@@ -284,7 +286,7 @@ UNKNOWN_ID = "11111111-2222-4333-8444-555555555555"
 # What an array's structures are known by.
 KEYS = (
     "Name", "Topic", "TopicName", "TopicId", "ResourceName", "PartitionIndex", "Partition", "Index",
-    "ApiKey", "Key", "NodeId", "BrokerId", "ProducerId", "BatchIndex", "LogDir", "GroupId",
-    "MemberId",
+    "ApiKey", "Key", "NodeId", "BrokerId", "TransactionalId", "ProducerId", "BatchIndex", "LogDir",
+    "GroupId", "MemberId",
 )
 TOPIC_NAMES = ("Name", "Topic", "TopicName", "ResourceName")

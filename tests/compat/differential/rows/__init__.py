@@ -5,6 +5,7 @@ from differential import schema
 from differential.rows import cluster, configs, produce, reading, topics  # noqa: F401
 from differential.rows import replicas  # noqa: F401
 from differential.rows import classic_groups, consumer_groups, group_admin, offsets  # noqa: F401
+from differential.rows import transaction_coordinator, transaction_partitions  # noqa: F401
 
 # Last, because its final row deletes __consumer_offsets.
 from differential.rows import offsets_topic  # noqa: F401
