@@ -67,6 +67,10 @@ pub(super) struct ConsumeArgs {
     /// Skip aborted transactions and stop at the last stable offset
     #[arg(long)]
     read_committed: bool,
+    /// Isolation level; read_committed is the same as --read-committed [default: read_uncommitted]
+    #[arg(long, value_name = "LEVEL", conflicts_with = "read_committed")]
+    #[arg(value_parser = ["read_committed", "read_uncommitted"], hide_possible_values = true)]
+    isolation_level: Option<String>,
     /// Share the topic's partitions with this consumer group, resume from its offsets, and commit
     /// the printed records. --offset then applies only to partitions without a committed offset
     #[arg(short = 'G', long, conflicts_with = "partitions")]
@@ -124,7 +128,8 @@ impl FromStr for Start {
 pub(super) fn run(args: &ConsumeArgs) -> Result<()> {
     let format = record_format(args)?;
     let isolation = args.read_committed.then_some("read_committed");
-    let isolation = PropertyOption::new("--read-committed", "isolation.level", isolation);
+    let isolation = isolation.or(args.isolation_level.as_deref());
+    let isolation = PropertyOption::new("--isolation-level", "isolation.level", isolation);
     let properties = args.server.load(&PropertyArgs::default(), &[isolation])?;
     if let Some(Start::Time(time)) = args.offset
         && let Some(warning) = time.warning()

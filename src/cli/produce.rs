@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, ValueEnum};
 use futures_lite::future::{or, pending};
 
@@ -17,9 +17,10 @@ use super::session::{self, ServerArgs, Session};
 use super::signals::SECOND_SIGNAL_AFTER;
 use super::time_options::parse_milliseconds;
 use crate::batch::Header;
+use crate::client::TransactionErrorKind::OutcomeUnknown;
 use crate::client::{
-    BatchReport, ClientError, ClientProperties, ClientRole, ProducerOptions, ProducerRecord,
-    TopicProducer,
+    BatchReport, ClientError, ClientProperties, ClientRole, Producer, ProducerOptions,
+    ProducerRecord, TopicProducer,
 };
 use crate::types::PartitionIndex;
 
@@ -76,6 +77,10 @@ pub(super) struct ProduceArgs {
     /// 30s [default: 2m]
     #[arg(long, value_name = "TIME", value_parser = parse_milliseconds)]
     delivery_timeout: Option<u64>,
+    /// Produce the whole input in one transaction with this ID. The transaction is committed at the
+    /// end of the input, and aborted after an error or a signal
+    #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    transactional_id: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -126,14 +131,27 @@ async fn produce(
     let record_size_max = builder.options().request_size_max;
     let producer = builder.build(&session.client)?;
     let topic = producer.topic(topic).await?;
+    let is_transactional = producer.transactional_id().is_some();
+    if is_transactional {
+        producer.init_transactions().await?;
+        producer.begin_transaction()?;
+    }
     let sending = async {
         let sent = send_input(session, &topic, layout, record_size_max, &deliveries).await;
+        if is_transactional {
+            let loss = deliveries.borrow().first_loss.clone();
+            let ended = end_transaction(session, &producer, sent, loss).await;
+            return ended.map(ControlFlow::Continue);
+        }
         // A second signal does not wait for this.
         let waiting = tell_of_waiting(session, &deliveries, delivery_timeout);
         or(producer.flush(), waiting).await;
         sent
     };
     let sent = or(sending, session.tell_of_outages()).await;
+    if is_transactional {
+        return sent.map(drop);
+    }
     let is_all_sent = matches!(sent, Ok(ControlFlow::Continue(())));
     let deliveries = deliveries.borrow();
     let loss = deliveries.first_loss.clone().map(anyhow::Error::from);
@@ -146,6 +164,36 @@ async fn produce(
         Some(stopped) if !is_all_sent => Err(stopped.into()),
         _ => Ok(()),
     }
+}
+
+/// Commits if the whole input was sent, and otherwise aborts.
+async fn end_transaction(
+    session: &Session,
+    producer: &Producer,
+    sent: Result<ControlFlow<()>>,
+    loss: Option<ClientError>,
+) -> Result<()> {
+    let error = match (sent, loss) {
+        (_, Some(loss)) => loss.into(),
+        (Err(error), None) => error,
+        (Ok(ControlFlow::Break(())), None) => {
+            let stopped = session
+                .signal
+                .stopped("before the end of the input".to_owned());
+            stopped.map_or_else(|| anyhow!("stopped"), anyhow::Error::from)
+        }
+        (Ok(ControlFlow::Continue(())), None) => match producer.commit_transaction().await {
+            Ok(()) => return Ok(()),
+            Err(error) if error.is_fatal() || error.kind() == OutcomeUnknown => {
+                return Err(error).context("cannot confirm the commit");
+            }
+            Err(error) => error.into(),
+        },
+    };
+    Err(error.context(match producer.abort_transaction().await {
+        Ok(()) => "the transaction was aborted".to_owned(),
+        Err(failure) => format!("the transaction was not committed (abort failed: {failure})"),
+    }))
 }
 
 /// Says after a signal what keeps the command. Never ends.
@@ -162,7 +210,7 @@ async fn tell_of_waiting(session: &Session, deliveries: &RefCell<Deliveries>, ti
     pending().await
 }
 
-fn property_options(args: &ProduceArgs) -> [PropertyOption; 5] {
+fn property_options(args: &ProduceArgs) -> [PropertyOption; 6] {
     [
         PropertyOption::new("--compression", "compression.type", name(args.compression)),
         PropertyOption::new("--acks", "acks", name(args.acks)),
@@ -172,6 +220,11 @@ fn property_options(args: &ProduceArgs) -> [PropertyOption; 5] {
             "--delivery-timeout",
             "delivery.timeout.ms",
             args.delivery_timeout,
+        ),
+        PropertyOption::new(
+            "--transactional-id",
+            "transactional.id",
+            args.transactional_id.as_ref(),
         ),
     ]
 }

@@ -49,6 +49,7 @@ pub struct Connection {
 struct Handle {
     shared: Rc<Shared>,
     versions: Vec<(Api, Versions)>,
+    transaction_version: i16,
 }
 
 impl Drop for Handle {
@@ -158,8 +159,13 @@ impl Connection {
         let mut handle = Handle {
             shared,
             versions: Vec::new(),
+            transaction_version: 0,
         };
-        handle.versions = handshake(&handle.shared).await?;
+        let response = handshake(&handle.shared).await?;
+        handle.versions = versions_of(&response);
+        let mut features = response.finalized_features.iter();
+        let feature = features.find(|it| it.name.as_str() == "transaction.version");
+        handle.transaction_version = feature.map_or(0, |it| it.max_version_level);
         Ok(Connection {
             handle: Rc::new(handle),
         })
@@ -173,6 +179,11 @@ impl Connection {
     /// Why the connection has ended; `None` while it lives.
     pub fn ended(&self) -> Option<ClientError> {
         self.handle.shared.state.borrow().ended.clone()
+    }
+
+    /// Returns the finalized level of `transaction.version` when the connection was opened.
+    pub(super) fn transaction_version(&self) -> i16 {
+        self.handle.transaction_version
     }
 
     /// [`Connection::api_version`] for an [`ApiKey`].
@@ -534,7 +545,7 @@ async fn watch_deadlines(shared: Rc<Shared>) {
 
 /// Asks for the broker's versions in our newest version, and if that is too new for it in the one
 /// that its refusal names (KIP-511).
-async fn handshake(shared: &Rc<Shared>) -> Result<Vec<(Api, Versions)>, ClientError> {
+async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, ClientError> {
     let api = Api::ApiVersions;
     let mut version = api.row().decoded.max;
     let (answer_version, frame) = loop {
@@ -562,7 +573,7 @@ async fn handshake(shared: &Rc<Shared>) -> Result<Vec<(Api, Versions)>, ClientEr
     let response = shared.decode::<ApiVersionsRequest>(answer_version, frame)?;
     ClientError::check(response.error_code, || format!("{}", shared.peer), None)?;
     shared.throttle(api, answer_version, response.throttle_time_ms);
-    Ok(versions_of(&response))
+    Ok(response)
 }
 
 async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, ClientError> {

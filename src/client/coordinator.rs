@@ -1,4 +1,4 @@
-//! Finds a group's coordinator and sends requests to it, following it when it moves.
+//! Finds a group or transaction coordinator and sends requests to it, following it when it moves.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,6 +12,10 @@ use super::error::ClientError;
 use super::routing::Client;
 use crate::io::Semaphore;
 use crate::protocol::StrBytes;
+use crate::protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
+    TxnOffsetCommitRequest,
+};
 use crate::protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteGroupsRequest,
     DescribeGroupsRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
@@ -30,7 +34,7 @@ const COORDINATOR_ERRORS: [ErrorCode; 3] = [
     ErrorCode::NotCoordinator,
 ];
 
-/// The coordinator of one group. Clones share its connection.
+/// The coordinator of one group or transactional ID. Clones share its connection.
 #[derive(Clone)]
 pub(super) struct Coordinator {
     inner: Rc<Inner>,
@@ -38,12 +42,21 @@ pub(super) struct Coordinator {
 
 struct Inner {
     client: Client,
-    group_id: GroupId,
+    /// The group ID or transactional ID.
+    key: StrBytes,
+    key_type: KeyType,
     /// Whether requests use the client's connection for short calls.
     is_shared: bool,
     known: RefCell<Option<Link>>,
     /// Admits one lookup at a time, and keeps concurrent requests in order.
     lookup: Semaphore,
+}
+
+/// The `key_type` of FindCoordinator.
+#[derive(Clone, Copy)]
+enum KeyType {
+    Group = 0,
+    Transaction = 1,
 }
 
 /// A coordinator that has been found, with an open connection to it.
@@ -58,19 +71,25 @@ impl Coordinator {
     /// Uses a connection of its own, because a JoinGroup request delays all later responses on its
     /// connection. Sends nothing until the first call.
     pub(super) fn new(client: &Client, group_id: &str) -> Coordinator {
-        Coordinator::with_sharing(client, group_id, false)
+        Coordinator::with_sharing(client, group_id, KeyType::Group, false)
     }
 
     /// Uses the client's connection to the broker. Only for requests that complete promptly.
     pub(super) fn shared(client: &Client, group_id: &str) -> Coordinator {
-        Coordinator::with_sharing(client, group_id, true)
+        Coordinator::with_sharing(client, group_id, KeyType::Group, true)
     }
 
-    fn with_sharing(client: &Client, group_id: &str, is_shared: bool) -> Coordinator {
+    /// Uses a connection of its own, because a transaction coordinator can delay its responses.
+    pub(super) fn of_transaction(client: &Client, transactional_id: &str) -> Coordinator {
+        Coordinator::with_sharing(client, transactional_id, KeyType::Transaction, false)
+    }
+
+    fn with_sharing(client: &Client, key: &str, key_type: KeyType, is_shared: bool) -> Coordinator {
         Coordinator {
             inner: Rc::new(Inner {
                 client: client.clone(),
-                group_id: GroupId(StrBytes::from_string(group_id.to_owned())),
+                key: StrBytes::from_string(key.to_owned()),
+                key_type,
                 is_shared,
                 known: RefCell::default(),
                 lookup: Semaphore::new(1),
@@ -79,7 +98,12 @@ impl Coordinator {
     }
 
     pub(super) fn group_id(&self) -> GroupId {
-        self.inner.group_id.clone()
+        GroupId(self.inner.key.clone())
+    }
+
+    /// Returns the connection that the last request used, which may have ended since.
+    pub(super) fn connection(&self) -> Option<Connection> {
+        Some(self.inner.known.borrow().as_ref()?.connection.clone())
     }
 
     /// Finds the coordinator and connects to it, retrying for up to `default.api.timeout.ms`.
@@ -114,8 +138,18 @@ impl Coordinator {
         timeout: Duration,
         build: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ClientError> {
+        self.call_once_up_to(i16::MAX, timeout, build).await
+    }
+
+    /// As [`Coordinator::call_once`], with a limit on the request's version.
+    pub(super) async fn call_once_up_to<R: GroupRequest>(
+        &self,
+        version_max: i16,
+        timeout: Duration,
+        build: impl FnOnce(i16) -> R,
+    ) -> Result<R::Response, ClientError> {
         let connection = self.link().await?.connection;
-        let version = connection.version_of::<R>(i16::MAX)?;
+        let version = connection.version_of::<R>(version_max)?;
         let request = build(version);
         let response = connection.call_within(version, &request, timeout).await?;
         let is_about_coordinator =
@@ -159,11 +193,12 @@ impl Coordinator {
     async fn look_up(&self) -> Result<(NodeId, BrokerAddress), ClientError> {
         let connection = self.inner.client.any_connection().await?;
         let version = connection.version_of::<FindCoordinatorRequest>(i16::MAX)?;
-        let key = self.group_id().0;
+        let key = self.inner.key.clone();
         let request = match version >= BATCHED_LOOKUP_FROM {
             true => FindCoordinatorRequest::default().with_coordinator_keys(vec![key]),
             false => FindCoordinatorRequest::default().with_key(key),
         };
+        let request = request.with_key_type(self.inner.key_type as i8);
         let mut found = connection.call(version, &request).await?;
         if let Some(entry) = found.coordinators.pop() {
             (found.error_code, found.error_message) = (entry.error_code, entry.error_message);
@@ -202,13 +237,17 @@ impl Coordinator {
         }
     }
 
-    /// Names the group in error messages.
+    /// Names the group or transactional ID in error messages.
     pub(super) fn subject(&self) -> String {
-        format!("group `{}`", self.inner.group_id.0.escape_debug())
+        let key = self.inner.key.escape_debug();
+        match self.inner.key_type {
+            KeyType::Group => format!("group `{key}`"),
+            KeyType::Transaction => format!("transactional ID `{key}`"),
+        }
     }
 }
 
-/// A request that is sent to a group's coordinator.
+/// A request that is sent to a group or transaction coordinator.
 pub(super) trait GroupRequest: Request {
     /// Returns the codes of all fields in which any version reports a coordinator error.
     fn error_codes(response: &Self::Response) -> impl Iterator<Item = i16>;
@@ -225,11 +264,19 @@ macro_rules! group_requests {
 }
 
 group_requests! {
+    AddOffsetsToTxnRequest: |response| [response.error_code];
+    AddPartitionsToTxnRequest: |response| {
+        let topics = response.results_by_topic_v3_and_below.iter();
+        let partitions = topics.flat_map(|topic| &topic.results_by_partition);
+        partitions.map(|it| it.partition_error_code)
+    };
     ConsumerGroupDescribeRequest: |response| response.groups.iter().map(|it| it.error_code);
     ConsumerGroupHeartbeatRequest: |response| [response.error_code];
     DeleteGroupsRequest: |response| response.results.iter().map(|it| it.error_code);
     DescribeGroupsRequest: |response| response.groups.iter().map(|it| it.error_code);
+    EndTxnRequest: |response| [response.error_code];
     HeartbeatRequest: |response| [response.error_code];
+    InitProducerIdRequest: |response| [response.error_code];
     JoinGroupRequest: |response| [response.error_code];
     LeaveGroupRequest: |response| [response.error_code];
     OffsetCommitRequest: |response| {
@@ -243,4 +290,8 @@ group_requests! {
         groups.chain([response.error_code]).chain(partitions.map(|it| it.error_code))
     };
     SyncGroupRequest: |response| [response.error_code];
+    TxnOffsetCommitRequest: |response| {
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|it| it.error_code)
+    };
 }

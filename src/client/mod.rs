@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`Connection`] | pipelined requests over one socket, answered in order, with a deadline each |
 //! | [`Client`] | which broker leads what: metadata cache, refresh, connections |
-//! | [`Producer`], [`TopicProducer`] | accumulator, partitioner, sender; idempotent by default |
+//! | [`Producer`], [`TopicProducer`] | batches records; idempotent by default; transactions |
 //! | [`Fetcher`] | batches of assigned partitions, by long poll |
 //! | [`Consumer`] | records of assigned or subscribed partitions; groups and commits |
 //! | [`Serializer`], [`Deserializer`] | typed keys and values, with [`TypedProducer`] |
@@ -58,7 +58,8 @@ pub use configs::{ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget};
 pub use connection::Connection;
 pub use consumer::{
     Assignor, AutoOffsetReset, CommittedOffset, Consumer, ConsumerError, ConsumerOptions,
-    ConsumerRecord, GroupProtocol, ListenerResult, Offsets, PendingCommit, RebalanceListener,
+    ConsumerRecord, GroupMetadata, GroupProtocol, ListenerResult, Offsets, PendingCommit,
+    RebalanceListener,
 };
 pub use error::ClientError;
 pub use fetcher::{FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset, StartOffset};
@@ -73,7 +74,7 @@ pub use producer::{
 };
 pub use producer::{
     Partitioner, PendingHeader, PendingRecord, ProducerBuilder, ProducerInterceptor,
-    RoundRobinPartitioner,
+    RoundRobinPartitioner, TransactionError, TransactionErrorKind,
 };
 pub use properties::{ClientProperties, ClientRole};
 pub use routing::Client;

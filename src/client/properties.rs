@@ -179,11 +179,23 @@ impl ClientProperties {
 
     /// Applies the producer properties to `defaults`. As in Kafka, `acks` other than `all` turns
     /// idempotence off unless `enable.idempotence` is set. [`ClientProperties::producer_builder`]
-    /// also applies the properties that [`ProducerOptions`] has no field for.
+    /// also applies the properties that [`ProducerOptions`] has no field for. This method
+    /// rejects `transactional.id`, because ignoring it would silently disable transactions.
     pub fn producer_options(
         &self,
         defaults: ProducerOptions,
     ) -> Result<ProducerOptions, ClientError> {
+        if let Some(id) = self.transactional_id() {
+            let origin = &self.entries["transactional.id"].origin;
+            return Err(invalid(format!(
+                "{origin}: transactional.id={id}: this producer does not use transactions; remove \
+                 the property"
+            )));
+        }
+        self.resolve_producer(defaults)
+    }
+
+    fn resolve_producer(&self, defaults: ProducerOptions) -> Result<ProducerOptions, ClientError> {
         let options = Options {
             producer: defaults,
             ..Options::default()

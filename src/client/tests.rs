@@ -10,3 +10,5 @@ mod producer;
 mod producer_extensions;
 mod routing;
 pub(crate) mod scripted_broker;
+mod scripted_transactions;
+mod transactions;

@@ -41,6 +41,7 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "retry.backoff.ms",
     "security.protocol",
     "socket.connection.setup.timeout.ms",
+    "transaction.timeout.ms",
     "transactional.id",
 ];
 
@@ -84,7 +85,6 @@ const NO_EFFECT: &[&str] = &[
     "send.buffer.bytes",
     "share.acknowledgement.mode",
     "socket.connection.setup.timeout.max.ms",
-    "transaction.timeout.ms",
     "transaction.two.phase.commit.enable",
     "value.deserializer",
     "value.serializer",

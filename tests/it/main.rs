@@ -30,6 +30,7 @@ mod process;
 mod records;
 mod small_disk;
 mod topics;
+mod transactional_producer;
 mod wire;
 
 mod api_versions;

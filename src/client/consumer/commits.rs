@@ -202,7 +202,7 @@ fn classify(
     (not_a_member(shared), may_retry)
 }
 
-fn not_a_member(shared: &Shared) -> ConsumerError {
+pub(super) fn not_a_member(shared: &Shared) -> ConsumerError {
     let group_id = shared.options.group_id.as_deref().unwrap_or_default();
     ConsumerError::NotAMember {
         group_id: group_id.into(),

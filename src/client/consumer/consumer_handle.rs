@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use regex_lite::Regex;
 
-use super::commits::{self, CommittedOffset, Offsets, PendingCommit};
+use super::commits::{self, Offsets, PendingCommit};
 use super::error::ConsumerError;
 use super::listener::{Change, DynListener, RebalanceListener};
 use super::options::{ConsumerOptions, GroupProtocol};
@@ -302,13 +302,7 @@ impl Consumer {
     /// Starts committing the positions of all assigned partitions. Commits take effect in the order
     /// of the calls, and complete before a partition is revoked or the consumer closes.
     pub fn commit_async(&self) -> Result<PendingCommit, ConsumerError> {
-        let mut offsets = Offsets::new();
-        for (key, partition) in &self.shared.state.borrow().partitions {
-            if let Position::Known(offset) = partition.position {
-                offsets.insert(key.clone(), CommittedOffset::new(offset));
-            }
-        }
-        self.commit_offsets_async(offsets)
+        self.commit_offsets_async(self.positions())
     }
 
     /// As [`Consumer::commit_async`], with explicit offsets.

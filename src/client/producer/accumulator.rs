@@ -35,6 +35,8 @@ pub(super) struct Partition {
     pub(super) leader: Cell<Option<NodeId>>,
     /// Whether it is in the sender's list.
     pub(super) is_active: Cell<bool>,
+    /// The last transaction that AddPartitionsToTxn added it to.
+    pub(super) transaction_number: Cell<u64>,
     pub(super) queue: RefCell<Queue>,
 }
 
@@ -45,6 +47,7 @@ impl Partition {
             index,
             leader: Cell::new(None),
             is_active: Cell::new(false),
+            transaction_number: Cell::new(0),
             queue: RefCell::new(Queue::new(backoff)),
         }
     }
@@ -185,8 +188,24 @@ impl Queue {
         }
     }
 
+    /// Follows a transactional producer to its current epoch.
+    pub(super) fn adopt(&mut self, (id, epoch): (ProducerId, ProducerEpoch)) {
+        if (self.sequence.id, self.sequence.epoch) != (id, epoch) {
+            // A leader that knows the producer ID accepts only sequence 0 first in a new epoch, so
+            // batches can be pipelined from the start.
+            let is_known = self.is_begun && self.sequence.id == id;
+            self.restart(id, epoch);
+            self.is_begun = is_known;
+        }
+    }
+
     /// The first batch, sealed and counted as in flight. The queue is [`Readiness::Ready`].
-    pub(super) fn take(&mut self, now: Monotonic, is_idempotent: bool) -> (Batch, Bytes) {
+    pub(super) fn take(
+        &mut self,
+        now: Monotonic,
+        is_idempotent: bool,
+        is_transactional: bool,
+    ) -> (Batch, Bytes) {
         let mut batch = self.batches.pop_front().expect("a ready queue has a batch");
         if is_idempotent && batch.producer.is_none() {
             batch.producer = Some(Producer {
@@ -196,7 +215,7 @@ impl Queue {
             });
             self.sequence.next = sequence_after(self.sequence.next, batch.record_count);
         }
-        let bytes = batch.seal();
+        let bytes = batch.seal(is_transactional);
         batch.sent = Some(now);
         batch.attempt_count = batch.attempt_count.saturating_add(1);
         self.is_outdated &= self.in_flight_count > 0;
@@ -257,6 +276,15 @@ impl Queue {
             // Once for all that failed together.
             self.retry_at = now + self.backoff.next(reactor);
         }
+        self.put_back(batch);
+    }
+
+    /// As [`Queue::retry`], at a fixed time and without counting the attempt.
+    pub(super) fn postpone(&mut self, mut batch: Batch, until: Monotonic) {
+        self.in_flight_count -= 1;
+        self.has_failed = true;
+        self.retry_at = until;
+        batch.attempt_count = batch.attempt_count.saturating_sub(1);
         self.put_back(batch);
     }
 

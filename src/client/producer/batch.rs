@@ -277,13 +277,13 @@ impl Batch {
     }
 
     /// The bytes to send, sealed for [`Batch::producer`].
-    pub(super) fn seal(&mut self) -> Bytes {
+    pub(super) fn seal(&mut self, is_transactional: bool) -> Bytes {
         self.is_closed = true;
         let producer = self.producer;
         let bytes = match std::mem::replace(&mut self.body, Body::Moving) {
             Body::Open(mut builder) => {
                 if let Some(producer) = producer {
-                    builder.set_producer(producer, false);
+                    builder.set_producer(producer, is_transactional);
                 }
                 builder.close()
             }

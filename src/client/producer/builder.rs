@@ -1,6 +1,7 @@
-//! Builds a producer with retry limits, a partitioner and interceptors.
+//! Builds a producer with retry limits, a partitioner, interceptors and a transactional ID.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::interceptor::ProducerInterceptor;
 use super::options::ProducerOptions;
@@ -8,6 +9,12 @@ use super::partitioner::Partitioner;
 use super::producer_handle::Producer;
 use crate::client::error::ClientError;
 use crate::client::routing::Client;
+
+/// Kafka's default for `transaction.timeout.ms`.
+const DEFAULT_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The protocol's limit for a string, in bytes.
+const TRANSACTIONAL_ID_SIZE_MAX: usize = i16::MAX as usize;
 
 /// Builds a [`Producer`] with more than its [`ProducerOptions`]. Start with [`Producer::builder`]
 /// or [`ClientProperties::producer_builder`](crate::client::ClientProperties::producer_builder).
@@ -26,6 +33,15 @@ pub(super) struct Extensions {
     pub(super) ignores_keys: bool,
     pub(super) partitioner: Option<Rc<dyn Partitioner>>,
     pub(super) interceptors: Rc<Vec<Rc<dyn ProducerInterceptor>>>,
+    pub(super) transactional_id: Option<String>,
+    transaction_timeout: Option<Duration>,
+}
+
+impl Extensions {
+    pub(super) fn transaction_timeout(&self) -> Duration {
+        self.transaction_timeout
+            .unwrap_or(DEFAULT_TRANSACTION_TIMEOUT)
+    }
 }
 
 impl ProducerBuilder {
@@ -67,6 +83,20 @@ impl ProducerBuilder {
         self
     }
 
+    /// Sets `transactional.id`. The producer then sends records only in transactions; see
+    /// [`Producer::init_transactions`]. Requires idempotence.
+    pub fn transactional_id(mut self, id: impl Into<String>) -> ProducerBuilder {
+        self.extensions.transactional_id = Some(id.into());
+        self
+    }
+
+    /// Sets `transaction.timeout.ms`, after which the coordinator aborts an open transaction. The
+    /// default is one minute.
+    pub fn transaction_timeout(mut self, timeout: Duration) -> ProducerBuilder {
+        self.extensions.transaction_timeout = Some(timeout);
+        self
+    }
+
     /// Starts the producer. Returns [`ClientError::Invalid`] if settings contradict each other.
     pub fn build(self, client: &Client) -> Result<Producer, ClientError> {
         self.options.check(client.options().in_flight_max)?;
@@ -74,6 +104,24 @@ impl ProducerBuilder {
             let fault = "enable.idempotence=true requires retries above 0; change one of them";
             return Err(ClientError::Invalid(fault.into()));
         }
+        self.check_transactions()?;
         Ok(Producer::start(client, self.options, self.extensions))
+    }
+
+    fn check_transactions(&self) -> Result<(), ClientError> {
+        let Some(id) = &self.extensions.transactional_id else {
+            return Ok(());
+        };
+        let timeout_ms = self.extensions.transaction_timeout().as_millis();
+        let fault = if id.is_empty() || id.len() > TRANSACTIONAL_ID_SIZE_MAX {
+            "transactional.id must have 1 to 32767 bytes"
+        } else if !self.options.is_idempotent {
+            "transactional.id requires enable.idempotence=true, acks=all and retries above 0"
+        } else if !i32::try_from(timeout_ms).is_ok_and(|ms| ms > 0) {
+            "transaction.timeout.ms must be from 1 to 2147483647"
+        } else {
+            return Ok(());
+        };
+        Err(ClientError::Invalid(fault.into()))
     }
 }

@@ -26,6 +26,9 @@
 //!   (KIP-360). Epochs are the broker's per partition, so the others go on under theirs.
 //! - A batch that exceeds the topic's `max.message.bytes` is cut in two until it fits or is a
 //!   single record. The parts share its sequences, so that what was sent behind it still follows.
+//! - A transactional producer cannot choose its epoch, so a batch that fails makes the transaction
+//!   abortable. The coordinator changes the epoch only between transactions, when no batch is in
+//!   flight, and each partition then restarts its sequence at 0.
 
 mod accumulator;
 mod batch;
@@ -38,6 +41,10 @@ mod producer_handle;
 mod request;
 mod sender;
 mod settle;
+mod transaction_error;
+mod transaction_methods;
+mod transaction_requests;
+mod transaction_state;
 
 pub use batch::{BatchReport, Delivery, RecordMetadata};
 pub use builder::ProducerBuilder;
@@ -45,3 +52,4 @@ pub use interceptor::{PendingHeader, PendingRecord, ProducerInterceptor};
 pub use options::{Acks, OnBatch, ProducerOptions};
 pub use partitioner::{Partitioner, RoundRobinPartitioner, murmur2, partition_for_key};
 pub use producer_handle::{Producer, ProducerRecord, TopicProducer};
+pub use transaction_error::{TransactionError, TransactionErrorKind};

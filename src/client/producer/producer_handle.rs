@@ -11,6 +11,8 @@ use super::interceptor::PendingRecord;
 use super::options::ProducerOptions;
 use super::partitioner::partition_for_key;
 use super::sender::{Shared, TopicState};
+use super::transaction_error::TransactionError;
+use super::transaction_state::Transactions;
 use crate::batch::{BatchBuilder, BatchOptions, Header};
 use crate::client::error::ClientError;
 use crate::client::routing::Client;
@@ -24,7 +26,8 @@ const YIELD_AFTER_SIZE: usize = 256 << 10;
 const RECORD_OVERHEAD_MAX: usize = 32;
 
 /// A producer. Clones share it. When the last handle is dropped, what is not delivered is given
-/// up: [`Producer::flush`] before.
+/// up: [`Producer::flush`] before. An open transaction then stays open until it times out, or until
+/// another producer initializes its `transactional.id`.
 #[derive(Clone)]
 pub struct Producer {
     handle: Rc<Handle>,
@@ -72,7 +75,8 @@ impl Producer {
         Producer::builder(options).build(client)
     }
 
-    /// Returns a builder that can also set `retries`, a partitioner and interceptors.
+    /// Returns a builder that can also set `retries`, a partitioner, interceptors and
+    /// `transactional.id`.
     pub fn builder(options: ProducerOptions) -> ProducerBuilder {
         ProducerBuilder::new(options)
     }
@@ -92,6 +96,10 @@ impl Producer {
                 bytes_since_yield,
             }),
         }
+    }
+
+    pub(super) fn shared(&self) -> &Shared {
+        &self.handle.shared
     }
 
     /// A topic to write to; waits until it is known, as [`Client::topic`].
@@ -124,10 +132,10 @@ impl Producer {
 }
 
 /// Nothing lingers while one of these lives.
-struct Flush<'a>(&'a Shared);
+pub(super) struct Flush<'a>(&'a Shared);
 
 impl Flush<'_> {
-    fn start(shared: &Shared) -> Flush<'_> {
+    pub(super) fn start(shared: &Shared) -> Flush<'_> {
         shared.flush_count.set(shared.flush_count.get() + 1);
         shared.work.notify_all();
         Flush(shared)
@@ -163,12 +171,21 @@ impl TopicProducer {
     /// most `api_timeout` ([`ClientError::BufferFull`]); the record is copied.
     ///
     /// Records of one partition are delivered in the order in which these calls complete.
+    ///
+    /// A transactional producer requires an open transaction, which cannot commit after this call
+    /// or the record's delivery has failed.
     pub async fn send(&self, record: &ProducerRecord<'_>) -> Result<Delivery, ClientError> {
-        match self.handle.shared.extensions.interceptors.is_empty() {
+        let transactions = self.handle.shared.transactions.as_deref();
+        let _sending = transactions.map(Transactions::start_send).transpose()?;
+        let sent = match self.handle.shared.extensions.interceptors.is_empty() {
             true => self.enqueue(record).await,
             // Boxed to keep the future small for producers without interceptors.
             false => Box::pin(self.send_intercepted(record)).await,
+        };
+        if let (Some(transactions), Err(error)) = (transactions, &sent) {
+            transactions.fail(TransactionError::from_client(error));
         }
+        sent
     }
 
     async fn send_intercepted(&self, record: &ProducerRecord<'_>) -> Result<Delivery, ClientError> {

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use kafka_protocol::ResponseError;
 
 use super::accumulator::Partition;
 use super::batch::{Acknowledged, Batch};
@@ -30,6 +31,8 @@ pub(super) enum Verdict {
     Retry(ClientError),
     /// Send it again under a new epoch: the broker does not know the sequence before it.
     Restart(ClientError),
+    /// Send it again soon: the previous transaction is still being completed.
+    Postpone(ClientError),
     /// Send it again in two parts: it is too large for the topic.
     Halve,
     GiveUp(ClientError),
@@ -154,6 +157,9 @@ fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
     };
     let is_idempotent = sent.batch.producer.is_some();
     match code {
+        _ if part.error_code == ResponseError::ConcurrentTransactions.code() => {
+            Verdict::Postpone(error)
+        }
         // The broker has it, but no longer knows where.
         ErrorCode::DuplicateSequenceNumber if is_idempotent => {
             Verdict::Acknowledged(Acknowledged {

@@ -14,6 +14,7 @@ use super::links::{Broker, Identity};
 use super::options::ProducerOptions;
 use super::partitioner::StickyPartitioner;
 use super::request::Sent;
+use super::transaction_state::Transactions;
 use crate::client::backoff::Backoff;
 use crate::client::cluster_view::TopicView;
 use crate::client::error::ClientError;
@@ -47,11 +48,13 @@ pub(super) struct Shared {
     pub(super) active: RefCell<VecDeque<Rc<Partition>>>,
     pub(super) brokers: RefCell<BTreeMap<NodeId, Broker>>,
     pub(super) identity: RefCell<Identity>,
+    /// `None` without a `transactional.id`.
+    pub(super) transactions: Option<Rc<Transactions>>,
     /// Highest epoch that any partition uses.
     pub(super) epoch: Cell<ProducerEpoch>,
     /// Batches that are neither acknowledged nor given up.
     pub(super) outstanding_count: Cell<usize>,
-    /// No batch is outstanding any more.
+    /// No batch is outstanding any more, or the state of the transaction has changed.
     pub(super) idle: Notify,
     pub(super) flush_count: Cell<usize>,
     pub(super) is_closed: Cell<bool>,
@@ -85,7 +88,15 @@ impl Shared {
         options: ProducerOptions,
         extensions: Extensions,
     ) -> Rc<Shared> {
-        let identity = match options.is_idempotent {
+        let (idle, work) = (Notify::new(), Notify::new());
+        let transactions = extensions.transactional_id.as_deref().map(|id| {
+            let (timeout, waiters) = (
+                extensions.transaction_timeout(),
+                [idle.clone(), work.clone()],
+            );
+            Rc::new(Transactions::new(client, id, timeout, waiters))
+        });
+        let identity = match options.is_idempotent && transactions.is_none() {
             true => Identity::Unknown,
             false => Identity::NotNeeded,
         };
@@ -99,12 +110,13 @@ impl Shared {
             active: RefCell::default(),
             brokers: RefCell::default(),
             identity: RefCell::new(identity),
+            transactions,
             epoch: Cell::new(0),
             outstanding_count: Cell::new(0),
-            idle: Notify::new(),
+            idle,
             flush_count: Cell::new(0),
             is_closed: Cell::new(false),
-            work: Notify::new(),
+            work,
             wakes_at: Cell::new(None),
             generation: Cell::new(client.generation()),
             refresh_at: Cell::new(Monotonic::default()),
@@ -165,6 +177,7 @@ impl Shared {
     fn step(self: &Rc<Self>, now: Monotonic) -> Option<Monotonic> {
         self.client.refresh_if_old();
         self.adopt_view();
+        self.serve_transaction();
         let mut wake = Wake::default();
         let mut by_leader = self.collect_ready(now, &mut wake);
         if by_leader.is_empty() {
@@ -204,6 +217,36 @@ impl Shared {
         wake.at
     }
 
+    /// Gives up the batches of a transaction that cannot commit. Otherwise, with protocol 1, adds
+    /// new partitions to the transaction while their batches linger.
+    fn serve_transaction(&self) {
+        let Some(transactions) = &self.transactions else {
+            return;
+        };
+        if let Some(error) = transactions.cancellation() {
+            return self.give_up_waiting(&error);
+        }
+        if transactions.is_v2.get() || transactions.is_adding.get() {
+            return;
+        }
+        let active = self.active.borrow();
+        let is_missing = |partition: &&Rc<Partition>| {
+            !transactions.includes(partition) && !partition.queue.borrow().batches.is_empty()
+        };
+        let missing: Vec<_> = active.iter().filter(is_missing).cloned().collect();
+        if missing.is_empty() {
+            return;
+        }
+        transactions.is_adding.set(true);
+        let transactions = Rc::clone(transactions);
+        let task = async move {
+            transactions.add_partitions(&missing).await;
+            transactions.is_adding.set(false);
+            transactions.notify();
+        };
+        self.reactor.spawn(task).detach();
+    }
+
     /// The partitions that may send, by leader. Gives up batches that are too old.
     fn collect_ready(
         &self,
@@ -219,6 +262,7 @@ impl Shared {
             .and_then(|age| now.0.checked_sub(age))
             .map(Monotonic);
         let mut lacks_leader = false;
+        let transactions = self.transactions.as_deref();
         self.active.borrow_mut().retain(|partition| {
             let mut queue = partition.queue.borrow_mut();
             while let Some(batch) = queue.expire(limit) {
@@ -232,6 +276,7 @@ impl Shared {
                     partition.is_active.set(false);
                     return false;
                 }
+                Readiness::Ready if transactions.is_some_and(|it| !it.includes(partition)) => {}
                 Readiness::Ready => match partition.leader.get() {
                     Some(leader) => {
                         by_leader
@@ -287,13 +332,17 @@ impl Shared {
                 break;
             };
             let mut queue = partition.queue.borrow_mut();
-            if self.options.is_idempotent && queue.must_restart() {
+            if let Some(transactions) = &self.transactions {
+                queue.adopt(transactions.producer.get());
+                transactions.is_started.set(true);
+            } else if self.options.is_idempotent && queue.must_restart() {
                 let Some(epoch) = self.epoch_for(queue.is_new()) else {
                     break;
                 };
                 queue.restart(id, epoch);
             }
-            let (batch, bytes) = queue.take(now, self.options.is_idempotent);
+            let is_transactional = self.transactions.is_some();
+            let (batch, bytes) = queue.take(now, self.options.is_idempotent, is_transactional);
             let is_urgent = self.flush_count.get() > 0;
             let more = queue.readiness(now, self.options.linger, is_urgent);
             drop(queue);

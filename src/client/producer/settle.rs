@@ -7,6 +7,7 @@ use super::batch::{Acknowledged, Batch};
 use super::options::Acks;
 use super::request::{Answers, Sent, Verdict, leaves_doubt, request_parts, version_max};
 use super::sender::{Shared, Wake};
+use super::transaction_requests::{CONCURRENT_BACKOFF, PRODUCE_V2_FROM};
 use crate::client::connection::{Answer, Connection};
 use crate::client::error::ClientError;
 use crate::io::Permit;
@@ -17,13 +18,14 @@ use crate::types::TopicId;
 impl Shared {
     /// Hands a request to the connection, and its answer to a task.
     pub(super) fn send(self: &Rc<Self>, connection: &Connection, slot: Permit, batches: Vec<Sent>) {
-        let version = match connection.api_version(Api::Produce, version_max(&batches)) {
+        let version = match self.produce_version(connection, &batches) {
             Ok(version) => version,
             Err(error) => return self.settle_all(batches, || Verdict::GiveUp(error.clone())),
         };
         let timeout = self.client.options().request_timeout;
         let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-        let parts = request_parts(&batches, self.options.acks.code(), timeout_ms);
+        let mut parts = request_parts(&batches, self.options.acks.code(), timeout_ms);
+        parts.transactional_id = self.transactions.as_ref().map(|it| it.id.clone());
         let encode = |correlation_id, client_id: &str| {
             parts
                 .encode(version, correlation_id, Some(client_id))
@@ -55,6 +57,20 @@ impl Shared {
                 };
                 self.reactor.spawn(task).detach();
             }
+        }
+    }
+
+    /// Selects the request's version, which also tells the broker the transaction protocol.
+    fn produce_version(
+        &self,
+        connection: &Connection,
+        batches: &[Sent],
+    ) -> Result<i16, ClientError> {
+        let version = connection.api_version(Api::Produce, version_max(batches))?;
+        match self.transactions.as_ref().map(|it| it.is_v2.get()) {
+            Some(false) => connection.api_version(Api::Produce, PRODUCE_V2_FROM - 1),
+            Some(true) if version < PRODUCE_V2_FROM => Err(connection.lacks(Api::Produce)),
+            _ => Ok(version),
         }
     }
 
@@ -104,7 +120,10 @@ impl Shared {
                 connection.close(error.clone());
                 Verdict::Retry(error)
             });
-            has_failed |= !matches!(verdict, Verdict::Acknowledged(_) | Verdict::Halve);
+            has_failed |= !matches!(
+                verdict,
+                Verdict::Acknowledged(_) | Verdict::Postpone(_) | Verdict::Halve
+            );
             self.rule(sent, verdict);
         }
         if has_failed {
@@ -130,9 +149,13 @@ impl Shared {
         let retries_max = self.extensions.retries_max;
         let is_exhausted = retries_max.is_some_and(|max| batch.attempt_count > max);
         let verdict = match verdict {
-            Verdict::Retry(_) | Verdict::Restart(_) | Verdict::Halve if self.is_closed.get() => {
+            Verdict::Retry(_) | Verdict::Restart(_) | Verdict::Postpone(_) | Verdict::Halve
+                if self.is_closed.get() =>
+            {
                 Verdict::GiveUp(ClientError::Closed)
             }
+            // Only the coordinator can give a transactional producer a new epoch.
+            Verdict::Restart(error) if self.transactions.is_some() => Verdict::GiveUp(error),
             // As when an answer was lost and the topic's limit lowered behind it.
             Verdict::Restart(error) if batch.may_be_stored_whole => Verdict::GiveUp(error),
             Verdict::Retry(error) | Verdict::Restart(error) if is_exhausted => {
@@ -152,6 +175,12 @@ impl Shared {
                 batch.is_in_doubt |= leaves_doubt(&error);
                 batch.last_fault = Some(error.to_string().into());
                 queue.retry(batch, must_restart, &self.reactor);
+                drop(queue);
+                self.activate(&partition, true);
+            }
+            Verdict::Postpone(error) => {
+                batch.last_fault = Some(error.to_string().into());
+                queue.postpone(batch, self.reactor.now() + CONCURRENT_BACKOFF);
                 drop(queue);
                 self.activate(&partition, true);
             }
@@ -176,6 +205,9 @@ impl Shared {
         batch: Batch,
         result: Result<Acknowledged, ClientError>,
     ) {
+        if let (Some(transactions), Err(error)) = (&self.transactions, &result) {
+            transactions.batch_failed(&batch, error);
+        }
         let now = self.reactor.now();
         batch.settle(
             &partition.topic.name,

@@ -23,7 +23,7 @@ fn error(properties: &ClientProperties) -> String {
 
 #[test]
 fn every_supported_property_is_validated() {
-    // Any text is a valid client ID, and only producers reject a transactional ID.
+    // Any text is a valid client ID or transactional ID.
     let free_text = ["client.id", "transactional.id"];
     for key in names::SUPPORTED
         .iter()
@@ -222,7 +222,7 @@ fn unsupported_security_is_an_error() {
 }
 
 #[test]
-fn only_producers_reject_a_transactional_id() {
+fn producer_options_do_not_silently_drop_a_transactional_id() {
     let properties = from_file("transactional.id=t");
     assert!(properties.check().is_ok());
     assert!(

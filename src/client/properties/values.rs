@@ -23,6 +23,7 @@ pub(super) struct Options {
     pub(super) producer: ProducerOptions,
     pub(super) retries: Option<u32>,
     pub(super) ignores_keys: bool,
+    pub(super) transaction_timeout: Option<Duration>,
     pub(super) fetch: FetchOptions,
 }
 
@@ -32,7 +33,7 @@ type Parsed<T> = Result<T, String>;
 impl Options {
     /// Applies one property. Validates the value even if `role` does not use it.
     pub(super) fn apply(&mut self, role: ClientRole, key: &str, value: &str) -> Parsed<()> {
-        reject_unsupported(role, key, value)?;
+        reject_unsupported(key, value)?;
         apply_to_client(&mut self.client, role, key, value)?;
         apply_to_producer(self, key, value)?;
         apply_to_fetcher(&mut self.fetch, key, value)
@@ -40,15 +41,12 @@ impl Options {
 }
 
 /// Rejects the properties that would be unsafe to ignore.
-fn reject_unsupported(role: ClientRole, key: &str, value: &str) -> Parsed<()> {
+fn reject_unsupported(key: &str, value: &str) -> Parsed<()> {
     let reason = match key {
         _ if value.is_empty() => return Ok(()),
         "security.protocol" if !value.eq_ignore_ascii_case("PLAINTEXT") => {
             "this client supports neither TLS nor SASL; connect to a PLAINTEXT listener with \
              security.protocol=PLAINTEXT, or use another Kafka client"
-        }
-        "transactional.id" if role == ClientRole::Producer => {
-            "this client does not support transactions; remove the property to produce without them"
         }
         "bootstrap.controllers" => {
             "this client cannot connect to controllers; use bootstrap.servers instead"
@@ -128,6 +126,7 @@ fn apply_to_producer(options: &mut Options, key: &str, value: &str) -> Parsed<()
         "partitioner.availability.timeout.ms" => producer.availability_timeout = time(value)?,
         "partitioner.ignore.keys" => options.ignores_keys = boolean(value)?,
         "retries" => options.retries = Some(number(value, 0..=INT_MAX)?),
+        "transaction.timeout.ms" => options.transaction_timeout = Some(time(value)?),
         _ => {}
     }
     Ok(())

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 
+use super::scripted_transactions::Coordinators;
 use crate::batch::{BatchHeader, BatchIter, CrcCheck, Decompressor, RecordIter};
 use crate::client::{Client, ClientOptions};
 use crate::io::sim::{MachineId, SimOptions, Simulation};
@@ -25,8 +26,7 @@ use crate::protocol::messages::metadata_response::{
 use crate::protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use crate::protocol::messages::*;
 use crate::protocol::{
-    Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, api_versions_response, from_uuid, to_uuid,
-    unknown_version_reply,
+    Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, from_uuid, to_uuid, unknown_version_reply,
 };
 use crate::types::{ErrorCode, Monotonic, TopicId};
 
@@ -84,6 +84,7 @@ struct Log {
 pub(crate) struct State {
     logs: BTreeMap<i32, Log>,
     pub(super) seen: Vec<Seen>,
+    pub(super) coordinators: Coordinators,
     /// Taken by one Produce request each; none is left: no fault.
     pub(super) faults: VecDeque<Fault>,
     /// Of every Produce request, when the others are used up.
@@ -232,6 +233,7 @@ impl Broker {
                     .map(|index| (index, Log::default()))
                     .collect(),
                 seen: Vec::new(),
+                coordinators: Coordinators::default(),
                 faults: VecDeque::new(),
                 always: Fault::None,
                 is_holding: false,
@@ -347,9 +349,11 @@ impl Broker {
             Api::ApiVersions if header.api_version > self.state.borrow().api_versions_max => {
                 unknown_version_reply(header.correlation_id)
             }
-            Api::ApiVersions => header
-                .encode_response(&api_versions_response(header.api_version, 0))
-                .unwrap(),
+            Api::ApiVersions => {
+                let coordinators = &self.state.borrow().coordinators;
+                let response = coordinators.api_versions(header.api_version);
+                header.encode_response(&response).unwrap()
+            }
             Api::Metadata => {
                 let garbage = self.state.borrow_mut().garbage.take();
                 garbage.unwrap_or_else(|| {
@@ -357,7 +361,7 @@ impl Broker {
                     header.encode_response(&metadata).unwrap()
                 })
             }
-            Api::InitProducerId => {
+            Api::InitProducerId if self.state.borrow().coordinators.lookups.is_empty() => {
                 let response = InitProducerIdResponse::default()
                     .with_producer_id(PRODUCER_ID.into())
                     .with_producer_epoch(0);
@@ -385,7 +389,11 @@ impl Broker {
             Api::CreateTopics => header
                 .encode_response(&self.create_topics(&header, body))
                 .unwrap(),
-            other => panic!("no script for {other}"),
+            _ => self
+                .state
+                .borrow_mut()
+                .coordinators
+                .respond(&header, body)?,
         };
         Some(answer)
     }
@@ -488,7 +496,20 @@ impl Broker {
         if fault == Fault::CloseBefore {
             return None;
         }
-        let answers = self.store(&request, fault);
+        let version = header.api_version;
+        let code = (self.state.borrow_mut().coordinators).produce(version, &request)?;
+        let rejected = |data: &produce_request::PartitionProduceData| {
+            let answer = PartitionProduceResponse::default().with_index(data.index);
+            answer.with_error_code(code)
+        };
+        let answers = match code {
+            0 => self.store(&request, fault),
+            _ => request.topic_data[0]
+                .partition_data
+                .iter()
+                .map(rejected)
+                .collect(),
+        };
         if fault == Fault::CloseAfter {
             return None;
         }
@@ -496,6 +517,7 @@ impl Broker {
             self.released.notified().await;
         }
         let topic = TopicProduceResponse::default()
+            .with_name(request.topic_data[0].name.clone())
             .with_topic_id(request.topic_data[0].topic_id)
             .with_partition_responses(answers);
         let response = ProduceResponse::default()
@@ -513,7 +535,7 @@ impl Broker {
         let mut state = self.state.borrow_mut();
         let mut answers = Vec::new();
         let asked_id = request.topic_data[0].topic_id;
-        let is_gone = asked_id != to_uuid(self.topic_id.get());
+        let is_gone = !asked_id.is_nil() && asked_id != to_uuid(self.topic_id.get());
         for data in request
             .topic_data
             .iter()
