@@ -36,6 +36,8 @@ pub(crate) struct Reading {
     pub(crate) args: ReadingArgs,
     pub(crate) topic: String,
     pub(crate) is_cold: bool,
+    /// Forces `isolation.level=read_committed`.
+    pub(crate) is_transactional: bool,
     /// The consumer group to read in. Without one, partitions are assigned manually.
     pub(crate) group_id: Option<String>,
     /// What must be there, if it is known.
@@ -66,6 +68,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
         args: args.reading.clone(),
         topic,
         is_cold: target.is_embedded(),
+        is_transactional: false,
         group_id: (args.group.clone()).map(|name| name.unwrap_or_else(group_consume::new_name)),
         written,
     };
@@ -107,9 +110,13 @@ pub(crate) fn read_back(
     let state = Arc::new(LoadState::default());
     let before = target.snapshot();
     let mut meter = CpuMeter::new(target.cpu());
+    let mut properties = target.properties().clone();
+    if reading.is_transactional {
+        properties.set("--verify", "isolation.level", "read_committed");
+    }
     let plan = ReaderPlan {
         reading: reading.clone(),
-        properties: target.properties().clone(),
+        properties,
         state: Arc::clone(&state),
         group: Arc::default(),
     };
@@ -335,7 +342,7 @@ impl Reader {
     fn take(&mut self, fetched: &FetchedPartition) -> Result<(u64, u64)> {
         let (mut records, mut bytes) = (0, 0);
         let Some(checker) = &mut self.checker else {
-            for batch in fetched.batches() {
+            for batch in fetched.batches().filter(|batch| !batch.is_control()) {
                 records += u64::try_from(batch.header().record_count).unwrap_or(0);
                 bytes += batch.bytes().len() as u64;
             }

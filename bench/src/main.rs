@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `options` | the command line |
 //! | `produce`, `producer`, `load` | writing: the run, one client thread, what they share |
+//! | `transactions` | the commits of a transactional producer |
 //! | `consume`, `checker`, `payload` | reading back, and checking every record |
 //! | `fetch_paths` | which paths of the embedded broker served a read |
 //! | `latency` | one record at a time |
@@ -44,6 +45,7 @@ mod raw;
 mod report;
 mod stages;
 mod target;
+mod transactions;
 mod workspace;
 
 use std::io::IsTerminal;

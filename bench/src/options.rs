@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use ringlog::batch::Codec;
 use ringlog::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_seconds};
@@ -11,6 +11,7 @@ use ringlog::client::ClientProperties;
 
 use crate::groups::GroupsArgs;
 use crate::payload::PAYLOAD_SIZE_MIN;
+use crate::transactions::TransactionSize;
 
 /// Benchmark an embedded Ringlog broker or any Kafka cluster, and compare the result with the
 /// limits of this machine
@@ -193,6 +194,14 @@ pub(crate) struct ProduceArgs {
     /// Switch partitions after every record instead of after every batch
     #[arg(long)]
     pub(crate) spread: bool,
+    /// Produce in transactions, and commit each this long after its first record: milliseconds, or
+    /// a duration such as 1s
+    #[arg(long, value_name = "TIME", value_parser = parse_milliseconds)]
+    pub(crate) transaction_ms: Option<u64>,
+    /// Produce in back-to-back transactions of this many records
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(conflicts_with = "transaction_ms")]
+    pub(crate) transaction_records: Option<u64>,
 
     /// Length of the measurement: seconds, or a duration such as 5m
     #[arg(long, value_name = "TIME", default_value_t = 10.0, value_parser = seconds)]
@@ -210,11 +219,18 @@ pub(crate) struct ProduceArgs {
 }
 
 impl ProduceArgs {
+    /// Returns `None` for a run without transactions.
+    pub(crate) fn transaction_size(&self) -> Option<TransactionSize> {
+        let time = self.transaction_ms.map(Duration::from_millis);
+        let records = self.transaction_records.map(TransactionSize::Records);
+        time.map(TransactionSize::Time).or(records)
+    }
+
     /// Loads the client properties, overridden by the options that stand for one.
     pub(crate) fn properties(&self) -> Result<ClientProperties> {
         let codec = self.compression.map(Codec::name);
         let in_flight_key = "max.in.flight.requests.per.connection";
-        self.broker.load(&[
+        let properties = self.broker.load(&[
             PropertyOption::new("--acks", "acks", self.acks.as_ref()),
             PropertyOption::new("--batch-size", "batch.size", self.batch_size),
             PropertyOption::new("--linger-ms", "linger.ms", self.linger_ms),
@@ -223,7 +239,12 @@ impl ProduceArgs {
             PropertyOption::new("--compression", "compression.type", codec),
             PropertyOption::new("--in-flight", in_flight_key, self.in_flight),
             PropertyOption::new("--idempotent", "enable.idempotence", self.idempotent),
-        ])
+        ])?;
+        ensure!(
+            properties.transactional_id().is_none() || self.transaction_size().is_some(),
+            "transactional.id requires --transaction-ms or --transaction-records"
+        );
+        Ok(properties)
     }
 }
 
@@ -389,6 +410,8 @@ mod tests {
             "bench produce --brokers 3 --bootstrap-server h:1",
             "bench produce --shards 2 --bootstrap-server h:1",
             "bench produce --keys 4 --spread",
+            "bench produce --transaction-ms 5 --transaction-records 5",
+            "bench produce --transaction-records 0",
             "bench consume",
             "bench consume --topic t",
             "bench consume --bootstrap-server h:1",

@@ -23,6 +23,7 @@ use crate::raw::{self, DiskProbe, RawReport};
 use crate::report::{self, CpuReport, ProduceReport, ProduceSettings, RateReport};
 use crate::stages::{self, StageReport};
 use crate::target::Target;
+use crate::transactions::Commits;
 use crate::workspace::{Base, Manifest, Workspace};
 
 /// Most that a run writes unless it is told otherwise.
@@ -208,6 +209,7 @@ struct Loaded {
     batch: LatencyLog,
     record: LatencyLog,
     is_full: bool,
+    commits: Option<Commits>,
     stages: Vec<StageReport>,
 }
 
@@ -288,7 +290,8 @@ impl<'a> Run<'a> {
         Ok(loaded)
     }
 
-    fn sum(&self, watched: Watched, all: Vec<Produced>) -> Loaded {
+    fn sum(&self, watched: Watched, mut all: Vec<Produced>) -> Loaded {
+        let commits = all.iter_mut().filter_map(|it| it.commits.take());
         let mut loaded = Loaded {
             watched,
             written: Written {
@@ -302,6 +305,7 @@ impl<'a> Run<'a> {
             batch: LatencyLog::new(),
             record: LatencyLog::new(),
             is_full: false,
+            commits: commits.reduce(Commits::merge),
             stages: Vec::new(),
         };
         for produced in all {
@@ -332,6 +336,7 @@ impl<'a> Run<'a> {
             args: ReadingArgs::default(),
             topic: self.topic.clone(),
             is_cold,
+            is_transactional: self.args.transaction_size().is_some(),
             group_id: None,
             written: Some(loaded.written.clone()),
         };
@@ -359,6 +364,7 @@ impl<'a> Run<'a> {
             batch_us: loaded.batch.summary(),
             record_us: loaded.record.summary(),
             records_per_batch: records as f64 / loaded.batches.max(1) as f64,
+            transactions: loaded.commits.as_ref().map(Commits::report),
             // The bytes of the same interval as the CPU time.
             cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent),
             ended_by,
@@ -386,6 +392,8 @@ fn settings(args: &ProduceArgs, properties: &ClientProperties) -> Result<Produce
         rate: args.rate,
         keys: args.keys,
         spread: args.spread,
+        transaction_ms: args.transaction_ms,
+        transaction_records: args.transaction_records,
         warmup_s: args.warmup_seconds,
     })
 }

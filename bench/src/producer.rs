@@ -20,6 +20,7 @@ use crate::latency_log::LatencyLog;
 use crate::load::LoadState;
 use crate::options::ProduceArgs;
 use crate::payload::PayloadWriter;
+use crate::transactions::{Commits, Committer};
 
 const DEFAULT_BATCH_SIZE: usize = 128 << 10;
 /// How often a waiting thread looks at the shared state.
@@ -65,6 +66,8 @@ pub(crate) struct Produced {
     /// From the end of the warm-up to the last acknowledgement.
     pub(crate) elapsed: Duration,
     pub(crate) is_full: bool,
+    /// `None` without transactions.
+    pub(crate) commits: Option<Commits>,
 }
 
 /// What the acknowledgements are noted in.
@@ -171,8 +174,17 @@ async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Produced> {
         on_batch: Some(Rc::new(move |report| noting.borrow_mut().batch(report))),
         ..options(&plan.properties)?
     };
-    let builder = plan.properties.producer_builder(options)?;
+    let mut builder = plan.properties.producer_builder(options)?;
+    let transaction_size = plan.args.transaction_size();
+    if transaction_size.is_some() {
+        let prefix = plan.properties.transactional_id().unwrap_or(&plan.topic);
+        builder = builder.transactional_id(format!("{prefix}-{}", reactor.shard().index()));
+    }
     let producer = builder.build(&client).map_err(failed)?;
+    if transaction_size.is_some() {
+        let initialized = producer.init_transactions().await;
+        initialized.context("cannot initialize transactions")?;
+    }
     let topic = producer.topic(&plan.topic).await.map_err(failed)?;
     plan.state.set_ready();
     while !plan.state.is_started() {
@@ -181,8 +193,14 @@ async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Produced> {
     let started = reactor.now();
     tally.borrow_mut().measured_from = started + plan.warmup;
     let mut generator = Generator::new(reactor, plan, topic, partition_count);
+    generator.committer = transaction_size
+        .map(|size| Committer::new(reactor, &producer, size, started + plan.warmup));
     let generated = generator.generate(&tally, started).await;
     let is_full = generated.context("cannot send a record")?;
+    let commits = match generator.committer.take() {
+        Some(committer) => Some(committer.finish().await?),
+        None => None,
+    };
     producer.flush().await;
     drop(producer);
     let mut tally = tally.borrow_mut();
@@ -195,6 +213,7 @@ async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Produced> {
     Ok(Produced {
         elapsed,
         is_full,
+        commits,
         ..produced
     })
 }
@@ -209,6 +228,7 @@ fn empty(partition_count: usize) -> Produced {
         record: LatencyLog::new(),
         elapsed: Duration::ZERO,
         is_full: false,
+        commits: None,
     }
 }
 
@@ -237,6 +257,7 @@ struct Generator<'a> {
     /// Next of each partition.
     sequences: Vec<u64>,
     timestamp: Timestamp,
+    committer: Option<Committer>,
 }
 
 impl Generator<'_> {
@@ -255,6 +276,7 @@ impl Generator<'_> {
             partitions: Partitions::new(plan, partition_count, producer),
             sequences: vec![0; partition_count],
             timestamp: reactor.wall_clock(),
+            committer: None,
         }
     }
 
@@ -281,8 +303,15 @@ impl Generator<'_> {
                     (target as u64, Some(due))
                 }
             };
+            // At a low rate, a transaction can become due between records.
+            if let Some(committer) = self.committer.as_mut().filter(|it| it.is_due()) {
+                committer.commit().await?;
+            }
             while count < until.min(count_max) {
                 self.send(tally, due).await?;
+                if let Some(committer) = self.committer.as_mut().filter(|it| it.is_due()) {
+                    committer.commit().await?;
+                }
                 count += 1;
                 if due.is_some() && count % LOOK_AFTER == 0 && plan.state.must_stop() {
                     return Ok(false);
@@ -303,6 +332,9 @@ impl Generator<'_> {
     }
 
     async fn send(&mut self, tally: &RefCell<Tally>, due: Option<Monotonic>) -> Result<()> {
+        if let Some(committer) = &mut self.committer {
+            committer.add_record()?;
+        }
         let (partition, key) = self.partitions.next();
         if let (Some(due), Some(waiting)) = (due, &mut tally.borrow_mut().due) {
             let waiting = &mut waiting[partition];

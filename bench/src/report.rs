@@ -12,6 +12,7 @@ use crate::latency_log::LatencySummary;
 use crate::options::AckClass;
 use crate::raw::RawReport;
 use crate::stages::{self, StageReport};
+use crate::transactions::TransactionReport;
 
 /// CPU time of each side.
 #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
@@ -88,6 +89,8 @@ pub(crate) struct ProduceReport {
     /// when its batch was opened in the client.
     pub(crate) record_us: LatencySummary,
     pub(crate) records_per_batch: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) transactions: Option<TransactionReport>,
     /// Where the embedded broker's time for Produce requests went, warm-up included.
     pub(crate) broker_stages: Vec<StageReport>,
     pub(crate) cpu: CpuReport,
@@ -121,6 +124,10 @@ pub(crate) struct ProduceSettings {
     pub(crate) rate: Option<u64>,
     pub(crate) keys: Option<u32>,
     pub(crate) spread: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) transaction_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) transaction_records: Option<u64>,
     pub(crate) warmup_s: f64,
 }
 
@@ -209,6 +216,9 @@ impl Display for ProduceReport {
         line(f, "producers", settings)?;
         writeln!(f)?;
         self.rate.fmt_lines(f)?;
+        if let Some(transactions) = &self.transactions {
+            line(f, "transactions", transactions)?;
+        }
         if let Some((limit, share)) = self.raw.best_append_mb_per_s().zip(self.share_of_appends) {
             let percent = 100.0 * share;
             let per_copy = self.replication_factor.map_or(String::new(), |copies| {
@@ -225,6 +235,10 @@ impl Display for ProduceReport {
         latency_head(f)?;
         latency_line(f, "batch", &self.batch_us)?;
         latency_line(f, "record", &self.record_us)?;
+        if let Some(transactions) = &self.transactions {
+            latency_line(f, "commit", &transactions.commit_us)?;
+            latency_line(f, "transaction", &transactions.transaction_us)?;
+        }
         let (count, average) = (thousands(self.batch_us.count), self.records_per_batch);
         line(
             f,
@@ -328,10 +342,31 @@ impl Display for ProduceSettings {
         if self.spread {
             f.write_str(", round-robin per record")?;
         }
+        if let Some(ms) = self.transaction_ms {
+            write!(f, ", a commit every {ms} ms")?;
+        }
+        if let Some(count) = self.transaction_records {
+            write!(f, ", a commit every {count} records")?;
+        }
         if let Some(rate) = self.rate {
             write!(f, ", {} records/s", thousands(rate))?;
         }
         Ok(())
+    }
+}
+
+impl Display for TransactionReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (count, records) = (thousands(self.count), self.records_per_transaction);
+        write!(
+            f,
+            "{:.1}/s ({count}, with {records:.1} records on average",
+            self.per_s
+        )?;
+        if let Some(version) = self.protocol_version {
+            write!(f, "; protocol {version}")?;
+        }
+        f.write_str(")")
     }
 }
 
