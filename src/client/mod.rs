@@ -11,7 +11,7 @@
 //! | [`Fetcher`] | batches of assigned partitions, by long poll |
 //! | [`Consumer`] | records of assigned or subscribed partitions; groups and commits |
 //! | [`Serializer`], [`Deserializer`] | typed keys and values, with [`TypedProducer`] |
-//! | [`Admin`] | topics, settings, offsets, groups, transactions, brokers, the quorum, reassignments |
+//! | [`Admin`] | topics, settings, offsets, groups, transactions, brokers, quorum, reassignments |
 //! | [`ClientProperties`] | options from Kafka's client properties |
 //!
 //! # Non-obvious
