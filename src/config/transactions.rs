@@ -14,8 +14,6 @@ pub(crate) struct TransactionSettings {
     pub(crate) abort_check_interval: Duration,
     pub(crate) expiry_check_interval: Duration,
     pub(crate) load_buffer_size: usize,
-    /// The value at startup. See [`DynamicBrokerConfig::verifies_transaction_partitions`].
-    pub(crate) verifies_partitions: bool,
     /// The limit for the whole broker.
     pub(crate) memory_bytes: usize,
 }
@@ -41,7 +39,6 @@ impl BrokerConfig {
                 "transaction.remove.expired.transaction.cleanup.interval.ms",
             ),
             load_buffer_size: size("transaction.state.log.load.buffer.size"),
-            verifies_partitions: settings.boolean(VERIFICATION_KEY),
             memory_bytes: size("transaction.coordinator.memory.bytes"),
         }
     }

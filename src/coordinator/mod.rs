@@ -2,7 +2,8 @@
 //!
 //! A [`Runtime`] runs one [`StateMachine`] on the shard that owns its partition. It is sans-I/O:
 //! `shard/coordinators` feeds it requests, time and commit notifications, appends its batches and
-//! sends its responses. [`groups`] is the state machine of `__consumer_offsets`.
+//! sends its responses. [`groups`] is the state machine of `__consumer_offsets`, and
+//! [`transactions`] that of `__transaction_state`.
 //!
 //! **Invariant:** a response leaves only after every record written before it is committed.
 //!
@@ -15,11 +16,14 @@
 pub(crate) mod groups;
 mod machine;
 mod memory;
+mod pattern;
 mod replay;
 mod runtime;
+pub(crate) mod transactions;
 mod wire;
 
 pub(crate) use machine::{Failure, Loader, Now, StateMachine, Token};
 pub(crate) use memory::MemoryBudget;
+pub(crate) use pattern::compile_pattern;
 pub(crate) use replay::Replay;
 pub(crate) use runtime::Runtime;

@@ -64,6 +64,11 @@ impl Writer {
         }
     }
 
+    /// Writes a null array of a flexible structure.
+    pub(super) fn null_array(&mut self) {
+        self.varint(0);
+    }
+
     pub(super) fn string(&mut self, text: &str) {
         assert!(
             text.len() <= STRING_SIZE_MAX,
@@ -108,9 +113,18 @@ impl Writer {
             is_flexible: true,
         };
         write(&mut field);
-        self.raw(&[1, 0]);
-        self.varint(field.bytes.len());
-        self.raw(&field.bytes);
+        self.end_with_tags(&[(0, Some(&field.bytes))]);
+    }
+
+    /// Ends a flexible structure with the fields that have a value. Their tags must ascend.
+    pub(super) fn end_with_tags(&mut self, fields: &[(usize, Option<&[u8]>)]) {
+        let present = fields.iter().filter_map(|&(tag, it)| Some((tag, it?)));
+        self.varint(present.clone().count());
+        for (tag, field) in present {
+            self.varint(tag);
+            self.varint(field.len());
+            self.raw(field);
+        }
     }
 }
 
@@ -169,12 +183,16 @@ impl<'a> Reader<'a> {
         Err(Unreadable("a length is too long"))
     }
 
-    fn length(&mut self) -> Result<usize, Unreadable> {
-        let length = match self.is_flexible {
+    pub(super) fn nullable_length(&mut self) -> Result<Option<usize>, Unreadable> {
+        Ok(match self.is_flexible {
             true => self.varint()?.checked_sub(1),
             false => usize::try_from(self.i32()?).ok(),
-        };
-        length.ok_or(Unreadable("an array is null"))
+        })
+    }
+
+    fn length(&mut self) -> Result<usize, Unreadable> {
+        self.nullable_length()?
+            .ok_or(Unreadable("an array is null"))
     }
 
     pub(super) fn nullable_str(&mut self) -> Result<Option<&'a str>, Unreadable> {
@@ -217,14 +235,26 @@ impl<'a> Reader<'a> {
     /// Ends a structure, and returns a reader for its field with tag 0 if it has one.
     pub(super) fn end(&mut self) -> Result<Option<Reader<'a>>, Unreadable> {
         let mut first = None;
+        self.tags(|tag, field| {
+            if tag == 0 {
+                first = Some(field);
+            }
+            Ok(())
+        })?;
+        Ok(first)
+    }
+
+    /// Ends a structure, and passes each of its tagged fields to `read`.
+    pub(super) fn tags(
+        &mut self,
+        mut read: impl FnMut(usize, Reader<'a>) -> Result<(), Unreadable>,
+    ) -> Result<(), Unreadable> {
         let count = if self.is_flexible { self.varint()? } else { 0 };
         for _ in 0..count {
             let (tag, size) = (self.varint()?, self.varint()?);
             let (rest, is_flexible) = (self.take(size)?, true);
-            if tag == 0 {
-                first = Some(Reader { rest, is_flexible });
-            }
+            read(tag, Reader { rest, is_flexible })?;
         }
-        Ok(first)
+        Ok(())
     }
 }

@@ -1,7 +1,8 @@
-//! Request memory that only followers use.
+//! Request memory that only other brokers use.
 //!
-//! A Produce request holds its memory until followers have fetched its records. With one budget,
-//! such requests could fill it and keep out the fetches that complete them.
+//! A Produce request holds its memory until followers have fetched its records, and in a
+//! transaction until its coordinator has responded. With one budget, such requests could fill it
+//! and keep out the requests that complete them.
 
 use super::node::Node;
 use super::request_memory::RequestMemory;
@@ -43,7 +44,10 @@ impl FollowerMemory {
 }
 
 fn is_follower(api: Api, client_id: &[u8]) -> bool {
-    matches!(api, Api::Fetch | Api::ApiVersions) && client_id == REPLICA_CLIENT_ID.as_bytes()
+    matches!(
+        api,
+        Api::Fetch | Api::ApiVersions | Api::AddPartitionsToTxn | Api::WriteTxnMarkers
+    ) && client_id == REPLICA_CLIENT_ID.as_bytes()
 }
 
 impl Node {

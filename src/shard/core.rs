@@ -25,6 +25,7 @@ use super::replicas::{
 use super::replication::state::Replication;
 use super::startup::lifecycle;
 use super::startup::state::Lifecycle;
+use super::transactions::coordinators::{self as transactions, Transactions};
 use crate::batch::Decompressor;
 use crate::config::BrokerConfig;
 use crate::io::{OneshotReceiver, OneshotSender, Reactor, oneshot};
@@ -57,6 +58,7 @@ pub(super) struct Core {
     pub(super) cleaner: Cleaner,
     pub(super) fetches: Fetches,
     pub(super) groups: GroupCoordinators,
+    pub(super) transactions: Transactions,
     pub(super) lifecycle: Lifecycle,
     pub(super) replication: Replication,
     /// Set on shard 0 while the node takes part in a cluster.
@@ -95,6 +97,7 @@ impl Shard {
                 cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
                 fetches: Fetches::new(&plan.config, reactor),
                 groups: GroupCoordinators::new(&plan.config, plan.group_memory),
+                transactions: Transactions::new(&plan.config, plan.transaction_memory),
                 lifecycle: Lifecycle::default(),
                 replication: Replication::new(
                     &plan.config,
@@ -250,6 +253,9 @@ fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
         Request::Moves => moves::describe(core, to),
         Request::EpochEnds { items } => leader_epochs::start(core, to, items),
         Request::Group(partition, request) => groups::start(core, to, partition, *request),
+        Request::Transaction(partition, request) => {
+            transactions::start(core, to, partition, *request)
+        }
         Request::LogEnds(partitions) => {
             let ends = partitions.into_iter().map(|it| core.log_end(it)).collect();
             core.answer(to, Reply::LogEnds(ends));

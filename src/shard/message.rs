@@ -24,6 +24,7 @@ use crate::batch::{TransactionMarker, ValidatedBatch};
 use crate::controller::{ClusterReply, ControllerReply, LogEndReport};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{GroupRequest, GroupResponse};
+use crate::coordinator::transactions::{TransactionRequest, TransactionResponse};
 use crate::fetch_session::FetchSession;
 use crate::io::{Accepted, OneshotSender};
 use crate::log::{CheckpointEntry, ReplicationOffsets};
@@ -108,6 +109,8 @@ pub(super) enum Request {
     Quorum(QuorumRequest),
     /// For the coordinator of a partition of `__consumer_offsets`.
     Group(TopicIdPartition, Box<GroupRequest>),
+    /// For the coordinator of a partition of `__transaction_state`.
+    Transaction(TopicIdPartition, Box<TransactionRequest>),
     Command(Command),
 }
 
@@ -195,6 +198,7 @@ pub(super) enum Reply {
     Stopped(Result<EntriesByDirectory, ShardError>),
     Metrics(Box<Snapshot>),
     Group(Box<Result<GroupResponse, Failure>>),
+    Transaction(Box<Result<TransactionResponse, Failure>>),
     HighWatermarks(HighWatermarks),
     Groups(GroupScrape),
 }

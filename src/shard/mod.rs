@@ -15,6 +15,7 @@
 //!   steps in a task of the shard.
 
 mod broken_promise;
+mod broker_connection;
 mod cluster;
 mod coordinators;
 mod core;
@@ -32,9 +33,11 @@ mod plan;
 mod replicas;
 mod replication;
 mod startup;
+pub(crate) mod transactions;
 
 pub use self::core::Shard;
 pub use broken_promise::{Broken, BrokenPromise};
+pub(crate) use broker_connection::REPLICA_CLIENT_ID;
 pub(crate) use cluster::start::Sockets;
 pub use directories::LogDirState;
 pub use error::ShardError;
@@ -54,6 +57,6 @@ pub(crate) use replicas::enlistment::Transaction;
 pub use replicas::leader_epochs::EpochEnd;
 pub(crate) use replicas::moves::MoveProgress;
 pub use replicas::replica::ProduceOutcome;
-pub(crate) use replication::{BrokenReplication, REPLICA_CLIENT_ID};
+pub(crate) use replication::BrokenReplication;
 pub(crate) use startup::format::FormatMode;
 pub use startup::lifecycle::{Formatted, Opened, ServerStart};

@@ -20,6 +20,7 @@ pub struct ShardPlan {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) produced_bytes: ProducedBytes,
     pub(super) group_memory: MemoryBudget,
+    pub(super) transaction_memory: MemoryBudget,
     pub(super) cleaner: CleanerResources,
     pub(super) mesh: MeshBuilder<Message>,
     pub(super) broken: Broken,
@@ -36,6 +37,7 @@ impl ShardPlan {
         ShardPlan {
             published: Published::new(&config),
             group_memory: MemoryBudget::new(config.group_settings().memory_size_max),
+            transaction_memory: MemoryBudget::new(config.transaction_settings().memory_bytes),
             cleaner: CleanerResources::new(shard_count * config.log_dirs.len()),
             config,
             produced_bytes: ProducedBytes::default(),

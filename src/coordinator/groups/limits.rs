@@ -9,9 +9,6 @@ pub(super) const PROTOCOLS_MAX: usize = 64;
 /// The bytes of records that one OffsetCommit request may write.
 pub(super) const COMMIT_SIZE_MAX: usize = 8 << 20;
 
-/// The bytes of a compiled regular expression, which bound the time to match one topic name.
-pub(super) const REGEX_SIZE_MAX: usize = 64 << 10;
-
 pub(super) use crate::coordinator::wire::STRING_SIZE_MAX;
 
 /// The estimated memory of a group, without its members and offsets.

@@ -1,19 +1,18 @@
 //! FindCoordinator (10), versions 0-6: returns the coordinator of a group or transaction.
 //!
-//! A group's coordinator is the leader of its partition of `__consumer_offsets`. The first request
-//! for a group creates that topic, regardless of `auto.create.topics.enable`, and waits for it;
-//! Kafka returns COORDINATOR_NOT_AVAILABLE instead of waiting. Ringlog returns that error if the
-//! topic cannot be created, which it logs, or if the partition has no leader that the client can
-//! reach. From v4, a request can carry several keys (KIP-699).
-//!
-//! The coordinator of a transactional ID is always this node, which then rejects InitProducerId.
+//! A coordinator is the leader of the key's partition of `__consumer_offsets` or
+//! `__transaction_state`. The first request creates that topic, regardless of
+//! `auto.create.topics.enable`, and waits for it; Kafka returns COORDINATOR_NOT_AVAILABLE instead
+//! of waiting. Ringlog returns that error if the topic cannot be created, which it logs, or if the
+//! partition has no leader that the client can reach. From v4, a request can carry several keys
+//! (KIP-699).
 //!
 //! Not supported: share groups (key type 2), which get INVALID_REQUEST.
 
 use kafka_protocol::ResponseError;
 
 use super::topology::{BrokerNode, NO_BROKER, Topology};
-use crate::metadata::GROUP_METADATA_TOPIC;
+use crate::metadata::{GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::protocol::messages::find_coordinator_response::Coordinator;
 use crate::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use crate::protocol::{CheckedBody, StrBytes, coordinator_partition};
@@ -37,11 +36,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move {
         let is_allowed = |key: &StrBytes| authorize(&call, key_type, key).is_ok();
         let shard = &call.node.shard;
-        if key_type == GROUP
-            && shard.topic_by_name(GROUP_METADATA_TOPIC).is_none()
-            && keys.iter().any(is_allowed)
-        {
-            let created = shard.auto_create(vec![GROUP_METADATA_TOPIC.to_owned()]);
+        let topic = topic_of(key_type);
+        if shard.topic_by_name(topic).is_none() && keys.iter().any(is_allowed) {
+            let created = shard.auto_create(vec![topic.to_owned()]);
             created.await.ok_or(CloseReason::Stopping)?;
         }
         respond(&call, key_type, keys)
@@ -66,13 +63,17 @@ fn authorize(call: &Call, key_type: i8, key: &str) -> Result<(), ResponseError> 
     }
 }
 
-/// Returns the leader of the group's partition, if the client can reach it.
-fn group_coordinator<'a>(topology: &'a Topology, group_id: &str) -> Option<&'a BrokerNode> {
-    let partitions = &topology
-        .image
-        .topic_by_name(GROUP_METADATA_TOPIC)?
-        .partitions;
-    let index = coordinator_partition(group_id, i32::try_from(partitions.len()).ok()?);
+fn topic_of(key_type: i8) -> &'static str {
+    match key_type {
+        TRANSACTION => TRANSACTION_STATE_TOPIC,
+        _ => GROUP_METADATA_TOPIC,
+    }
+}
+
+/// Returns the leader of the key's partition, if the client can reach it.
+fn leader<'a>(topology: &'a Topology, topic: &str, key: &str) -> Option<&'a BrokerNode> {
+    let partitions = &topology.image.topic_by_name(topic)?.partitions;
+    let index = coordinator_partition(key, i32::try_from(partitions.len()).ok()?);
     topology.leader(&partitions[index as usize]).ok()
 }
 
@@ -83,11 +84,7 @@ fn locate<'a>(
     key: &str,
 ) -> Result<&'a BrokerNode, ResponseError> {
     authorize(call, key_type, key)?;
-    let coordinator = match key_type {
-        GROUP => group_coordinator(topology, key),
-        _ => topology.live_broker(call.node.config.node_id),
-    };
-    coordinator.ok_or(ResponseError::CoordinatorNotAvailable)
+    leader(topology, topic_of(key_type), key).ok_or(ResponseError::CoordinatorNotAvailable)
 }
 
 fn respond(call: &Call, key_type: i8, keys: Vec<StrBytes>) -> Result<Answer, CloseReason> {

@@ -1,85 +1,76 @@
 //! InitProducerId (22), versions 0-5: assigns a producer ID and epoch (KIP-98, KIP-360).
 //!
-//! Every request from an idempotent producer gets a new ID with epoch 0; without transactions, its
-//! previous ID does not matter. The controller allocates IDs in blocks and never reuses one. From
-//! v3, a request with an ID but no epoch, or an epoch but no ID, gets INVALID_REQUEST.
+//! Every request from an idempotent producer gets a new ID with epoch 0. The controller allocates
+//! IDs in blocks and never reuses one. From v3, a request with an ID but no epoch, or an epoch but
+//! no ID, gets INVALID_REQUEST.
+//!
+//! A transactional ID keeps its producer ID and gets the next epoch, which fences earlier
+//! producers. If it has an open transaction, that is aborted and the error is
+//! CONCURRENT_TRANSACTIONS, which clients retry. A request with an outdated epoch gets
+//! PRODUCER_FENCED and aborts nothing; Kafka first aborts the newer producer's transaction.
 //!
 //! While the controller cannot allocate IDs, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
 //! Kafka (KAFKA-14417), because many clients treat any other code as fatal.
-//!
-//! Not supported: transactional IDs, which are rejected with UNSUPPORTED_VERSION.
 
+use kafka_protocol::ResponseError;
+
+use crate::coordinator::transactions::{Producer, TransactionCall};
 use crate::protocol::CheckedBody;
-use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::ErrorCode;
 
-/// A producer that has no id yet.
-const NO_PRODUCER_ID: i64 = -1;
-const NO_PRODUCER_EPOCH: i16 = -1;
+const FENCED_VERSION_MIN: i16 = 4;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: InitProducerIdRequest = call.decode(body)?;
-    let failed = |error: ErrorCode| {
-        InitProducerIdResponse::default()
-            .with_error_code(error.code())
-            .with_producer_id(ProducerId(NO_PRODUCER_ID))
-            .with_producer_epoch(NO_PRODUCER_EPOCH)
-    };
-    if let Err(error) = authorize(&call, &request) {
-        call.count_error(error);
-        return call.reply_now(&failed(error));
-    }
-    let (id, epoch) = (request.producer_id.0, request.producer_epoch);
-    if (id == NO_PRODUCER_ID) != (epoch == NO_PRODUCER_EPOCH) {
-        let error = ErrorCode::InvalidRequest;
-        call.count_error(error);
-        return call.reply_now(&failed(error));
-    }
-    if let Some(id) = &request.transactional_id {
-        // Kafka's answer to an empty id.
-        let error = if id.is_empty() {
-            ErrorCode::InvalidRequest
-        } else {
-            ErrorCode::UnsupportedVersion
-        };
-        call.count_error(error);
-        return call.reply_now(&failed(error));
-    }
     Ok(Box::pin(async move {
-        match call.node.shard.next_producer_id().await {
-            Ok(id) => call.finish(
-                &InitProducerIdResponse::default()
-                    .with_producer_id(ProducerId(id))
-                    .with_producer_epoch(0),
-            ),
-            Err(error) => {
-                let error = match error {
-                    ErrorCode::KafkaStorageError
-                    | ErrorCode::RequestTimedOut
-                    | ErrorCode::NotController => ErrorCode::CoordinatorLoadInProgress,
-                    error => error,
-                };
-                call.count_error(error);
-                call.finish(&failed(error))
-            }
-        }
+        let (code, producer) = match init(&call, request).await {
+            Ok(producer) => (0, producer),
+            Err(code) => (code, Producer::NONE),
+        };
+        let response = InitProducerIdResponse::default()
+            .with_error_code(call.producer_error(code, FENCED_VERSION_MIN))
+            .with_producer_id(producer.id.into())
+            .with_producer_epoch(producer.epoch);
+        call.finish(&response)
     }))
 }
 
+/// Returns the producer, or an error code.
+async fn init(call: &Call, request: InitProducerIdRequest) -> Result<Producer, i16> {
+    authorize(call, &request).map_err(|error| error.code())?;
+    let (id, epoch) = (request.producer_id.0, request.producer_epoch);
+    if (id == Producer::NONE.id) != (epoch == Producer::NONE.epoch) {
+        return Err(ErrorCode::InvalidRequest.code());
+    }
+    if let Some(transactional_id) = request.transactional_id {
+        let init = TransactionCall::Init {
+            timeout_ms: request.transaction_timeout_ms,
+            current: Some(Producer { id, epoch }).filter(|it| *it != Producer::NONE),
+        };
+        let asked = call.ask_as_producer(transactional_id.0, init);
+        return asked.await.map_err(|error| error.code());
+    }
+    match call.node.shard.next_producer_id().await {
+        Ok(id) => Ok(Producer { id, epoch: 0 }),
+        Err(
+            ErrorCode::KafkaStorageError | ErrorCode::RequestTimedOut | ErrorCode::NotController,
+        ) => Err(ErrorCode::CoordinatorLoadInProgress.code()),
+        Err(error) => Err(error.code()),
+    }
+}
+
 /// An idempotent producer needs IDEMPOTENT_WRITE, or WRITE on any topic (KIP-679).
-fn authorize(call: &Call, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
-    let (is_allowed, error) = match &request.transactional_id {
-        Some(id) => (
-            call.is_authorized(Operation::Write, Resource::TransactionalId(id)),
-            ErrorCode::TransactionalIdAuthorizationFailed,
-        ),
-        None => (
-            call.is_authorized(Operation::IdempotentWrite, Resource::Cluster)
-                || call.is_authorized_on_any_topic(Operation::Write),
-            ErrorCode::ClusterAuthorizationFailed,
-        ),
-    };
-    if is_allowed { Ok(()) } else { Err(error) }
+fn authorize(call: &Call, request: &InitProducerIdRequest) -> Result<(), ResponseError> {
+    if let Some(id) = &request.transactional_id {
+        return call.authorize_transaction(Operation::Write, id);
+    }
+    let is_allowed = call.is_authorized(Operation::IdempotentWrite, Resource::Cluster)
+        || call.is_authorized_on_any_topic(Operation::Write);
+    match is_allowed {
+        true => Ok(()),
+        false => Err(ResponseError::ClusterAuthorizationFailed),
+    }
 }

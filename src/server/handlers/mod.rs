@@ -5,6 +5,8 @@
 //! shards, follows the order of the connection's requests. It returns a future that does the rest
 //! and yields the response.
 
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
 mod add_raft_voter;
 mod alter_configs;
 mod alter_partition_reassignments;
@@ -26,7 +28,9 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
+mod describe_transactions;
 mod elect_leaders;
+mod end_txn;
 mod fetch;
 mod find_coordinator;
 mod group_access;
@@ -39,6 +43,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod list_transactions;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
@@ -49,6 +54,7 @@ mod remove_raft_voter;
 mod route;
 mod sync_group;
 mod topology;
+mod transaction_access;
 mod unregister_broker;
 mod write_txn_markers;
 

@@ -3,14 +3,15 @@
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 
 use super::{
-    add_raft_voter, alter_configs, alter_partition_reassignments, alter_replica_log_dirs,
-    api_versions, consumer_group_describe, consumer_group_heartbeat, create_partitions,
-    create_topics, delete_groups, delete_records, delete_topics, describe_cluster,
-    describe_configs, describe_groups, describe_log_dirs, describe_producers, describe_quorum,
-    describe_topic_partitions, elect_leaders, fetch, find_coordinator, heartbeat,
-    incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources,
-    list_groups, list_offsets, list_partition_reassignments, metadata, offset_commit,
-    offset_delete, offset_fetch, offset_for_leader_epoch, produce, remove_raft_voter, sync_group,
+    add_offsets_to_txn, add_partitions_to_txn, add_raft_voter, alter_configs,
+    alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
+    consumer_group_heartbeat, create_partitions, create_topics, delete_groups, delete_records,
+    delete_topics, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
+    describe_producers, describe_quorum, describe_topic_partitions, describe_transactions,
+    elect_leaders, end_txn, fetch, find_coordinator, heartbeat, incremental_alter_configs,
+    init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
+    list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
+    offset_fetch, offset_for_leader_epoch, produce, remove_raft_voter, sync_group,
     unregister_broker, write_txn_markers,
 };
 use crate::metrics::Stage;
@@ -66,12 +67,12 @@ pub(in crate::server) async fn handle(
         Api::UnregisterBroker => unregister_broker::handle(call, body),
         Api::AddRaftVoter => add_raft_voter::handle(call, body),
         Api::RemoveRaftVoter => remove_raft_voter::handle(call, body),
-        api @ (Api::AddPartitionsToTxn
-        | Api::AddOffsetsToTxn
-        | Api::EndTxn
-        | Api::TxnOffsetCommit
-        | Api::DescribeTransactions
-        | Api::ListTransactions) => Err(CloseReason::UnsupportedVersion {
+        Api::AddOffsetsToTxn => add_offsets_to_txn::handle(call, body),
+        Api::AddPartitionsToTxn => add_partitions_to_txn::handle(call, body),
+        Api::DescribeTransactions => describe_transactions::handle(call, body),
+        Api::EndTxn => end_txn::handle(call, body),
+        Api::ListTransactions => list_transactions::handle(call, body),
+        api @ Api::TxnOffsetCommit => Err(CloseReason::UnsupportedVersion {
             api,
             version: call.header.api_version,
         }),

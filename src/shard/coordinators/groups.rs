@@ -13,15 +13,10 @@ use super::load::{LoadOptions, load};
 use crate::config::{BrokerConfig, GroupSettings};
 use crate::coordinator::groups::{GroupCoordinator, GroupLoader, GroupRequest, GroupResponse};
 use crate::coordinator::{Failure, MemoryBudget};
-use crate::io::Semaphore;
 use crate::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
-use crate::protocol::coordinator_partition;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
 use crate::types::TopicIdPartition;
-
-/// The partitions that one shard loads at the same time.
-const LOADS_MAX: usize = 4;
 
 pub(in crate::shard) struct GroupCoordinators {
     hosts: RefCell<BTreeMap<TopicIdPartition, Rc<Host<GroupCoordinator>>>>,
@@ -37,11 +32,7 @@ impl GroupCoordinators {
         GroupCoordinators {
             hosts: RefCell::default(),
             memory,
-            load_options: LoadOptions {
-                turns: Semaphore::new(LOADS_MAX),
-                read_size: settings.load_buffer_size,
-                commit_timeout: settings.commit_timeout,
-            },
+            load_options: LoadOptions::new(settings.load_buffer_size, settings.commit_timeout),
             settings,
             is_draining: Cell::new(false),
         }
@@ -57,27 +48,14 @@ impl GroupCoordinators {
 }
 
 impl Core {
-    /// Loads a coordinator for each partition of `__consumer_offsets` that this shard has begun to
+    /// Loads a coordinator for each partition of an internal topic that this shard has begun to
     /// lead. Only the shard's current image counts: a coordinator deletes the offsets of topics
     /// that its image lacks.
     pub(in crate::shard) fn load_coordinators(self: &Rc<Core>) {
-        let image = self.image();
-        let Some(topic) = image.topic_by_name(GROUP_METADATA_TOPIC) else {
-            return;
-        };
-        let (groups, topic_id) = (&self.groups, topic.topic_id);
-        for partition in 0..topic.partitions.len() as i32 {
-            let partition = TopicIdPartition {
-                topic_id,
-                partition,
-            };
-            let is_loaded = groups.hosts.borrow().contains_key(&partition);
-            let Some(replica) = self
-                .replica(&partition)
-                .filter(|it| !is_loaded && it.is_leader())
-            else {
-                continue;
-            };
+        self.load_transaction_coordinators();
+        let groups = &self.groups;
+        for replica in self.newly_led(GROUP_METADATA_TOPIC, &groups.hosts) {
+            let partition = replica.partition();
             let host = Rc::new(Host::new(replica, |outcome| {
                 Reply::Group(Box::new(outcome))
             }));
@@ -95,6 +73,7 @@ impl Core {
 
     /// Unloads the coordinator of a partition that this shard no longer leads, if it has one.
     pub(in crate::shard) fn unload_coordinator(&self, partition: &TopicIdPartition) {
+        self.transactions.unload(self, partition);
         let host = self.groups.hosts.borrow_mut().remove(partition);
         if let Some(host) = host {
             host.unload(self);
@@ -119,6 +98,7 @@ impl Core {
 
     /// Stops the coordinators' timers and appends before the logs close.
     pub(in crate::shard) fn stop_coordinators(&self) {
+        self.transactions.stop(self);
         for host in self.groups.hosts() {
             host.unload(self);
         }
@@ -150,24 +130,12 @@ pub(in crate::shard) fn start(
 impl Shard {
     /// Returns the partitions of `__consumer_offsets`; none before the topic exists.
     pub(crate) fn group_partitions(&self) -> impl Iterator<Item = TopicIdPartition> + use<> {
-        self.topic_by_name(GROUP_METADATA_TOPIC)
-            .into_iter()
-            .flat_map(|topic| {
-                let topic_id = topic.topic_id;
-                (0..topic.partition_count).map(move |partition| TopicIdPartition {
-                    topic_id,
-                    partition,
-                })
-            })
+        self.partitions_of(GROUP_METADATA_TOPIC)
     }
 
     /// Returns the partition whose leader coordinates a group.
     pub(crate) fn group_partition(&self, group_id: &str) -> Option<TopicIdPartition> {
-        let topic = self.topic_by_name(GROUP_METADATA_TOPIC)?;
-        Some(TopicIdPartition {
-            topic_id: topic.topic_id,
-            partition: coordinator_partition(group_id, topic.partition_count),
-        })
+        self.partition_of_key(GROUP_METADATA_TOPIC, group_id)
     }
 
     /// Sends a request to the coordinator of a partition. It is on its way, in order, when this

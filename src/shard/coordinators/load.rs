@@ -20,12 +20,25 @@ const READ_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A load lets other tasks run after this many records.
 const RECORDS_PER_TURN: u64 = 1024;
 
+/// The partitions of one topic that a shard loads at the same time.
+const LOADS_MAX: usize = 4;
+
 #[derive(Clone)]
 pub(in crate::shard) struct LoadOptions {
     /// Limits the loads, and so the read buffers, of one shard.
-    pub(in crate::shard) turns: Semaphore,
-    pub(in crate::shard) read_size: usize,
-    pub(in crate::shard) commit_timeout: Duration,
+    turns: Semaphore,
+    read_size: usize,
+    commit_timeout: Duration,
+}
+
+impl LoadOptions {
+    pub(in crate::shard) fn new(read_size: usize, commit_timeout: Duration) -> LoadOptions {
+        LoadOptions {
+            turns: Semaphore::new(LOADS_MAX),
+            read_size,
+            commit_timeout,
+        }
+    }
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -5,3 +5,4 @@ pub(super) mod group_transactions;
 pub(super) mod groups;
 pub(super) mod host;
 pub(super) mod load;
+mod placement;

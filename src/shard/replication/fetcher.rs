@@ -14,7 +14,7 @@ use futures_lite::future;
 use super::response::{self, Fetched};
 use super::session::{Position, Session};
 use super::state::BrokenReplication;
-use crate::client::{BrokerAddress, ClientOptions, Connection};
+use crate::client::Connection;
 use crate::io::Notify;
 use crate::protocol::messages::fetch_request::ReplicaState;
 use crate::protocol::messages::{FetchRequest, FetchResponse};
@@ -22,9 +22,6 @@ use crate::protocol::{Api, from_uuid};
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{ErrorCode, Monotonic, NodeId, TopicIdPartition};
-
-/// The client ID of followers, for which the leader reserves request memory.
-pub(crate) const REPLICA_CLIENT_ID: &str = "ringlog-replica";
 
 /// The first version of Fetch with the follower's broker epoch, and the last that followers use.
 const FETCH_VERSION_MIN: i16 = 15;
@@ -39,8 +36,6 @@ const LEFT_OUT_INTERVAL: Duration = Duration::from_millis(50);
 /// The first pause after an error. It doubles up to `replica.fetch.backoff.ms`. Most errors only
 /// mean that the leader applies a metadata change a moment later than its follower.
 const BACKOFF_MIN: Duration = Duration::from_millis(2);
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An error is logged when it has occurred this many times in a row.
 const LOGGED_FAILURE: u32 = 30;
@@ -210,32 +205,12 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
 }
 
 async fn connect(core: &Core, leader_id: NodeId) -> Result<(Connection, i16), String> {
-    let config = &core.replication.config;
-    let listener = &config.inter_broker_listener;
-    let image = core.image();
-    let endpoint = image.broker(leader_id).and_then(|broker| {
-        let mut endpoints = broker.endpoints.iter();
-        endpoints.find(|it| it.listener.eq_ignore_ascii_case(listener))
-    });
-    let endpoint = endpoint.ok_or_else(|| {
-        format!("it does not advertise the listener {listener} (inter.broker.listener.name)")
-    })?;
-    let address = BrokerAddress {
-        host: endpoint.host.to_string(),
-        port: endpoint.port,
-    };
-    let options = ClientOptions {
-        client_id: REPLICA_CLIENT_ID.to_owned(),
-        connect_timeout: CONNECT_TIMEOUT,
-        request_timeout: CONNECT_TIMEOUT,
-        ..ClientOptions::default()
-    };
-    let connection = Connection::open(&core.reactor, &address, &options).await;
-    let connection = connection.map_err(|error| error.to_string())?;
+    let connection = core.connect_to_broker(leader_id).await?;
     match connection.api_version(Api::Fetch, FETCH_VERSION_MAX) {
         Ok(version @ FETCH_VERSION_MIN..) => Ok((connection, version)),
         _ => Err(format!(
-            "{address} does not support Fetch v{FETCH_VERSION_MIN}"
+            "{} does not support Fetch v{FETCH_VERSION_MIN}",
+            connection.peer()
         )),
     }
 }

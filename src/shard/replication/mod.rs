@@ -14,5 +14,4 @@ pub(super) mod state;
 pub(super) mod status;
 pub(super) mod throttle;
 
-pub(crate) use fetcher::REPLICA_CLIENT_ID;
 pub(crate) use state::BrokenReplication;

@@ -7,8 +7,8 @@ use kafka_protocol::ResponseError;
 use super::group::ConsumerGroup;
 use super::member::{Current, LEAVE_EPOCH, MemberMetadata, STATIC_LEAVE_EPOCH};
 use super::partitions::Partitions;
-use super::target;
 use crate::config::GroupSettings;
+use crate::coordinator::compile_pattern;
 use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::Failure;
@@ -85,7 +85,7 @@ fn check_names(settings: &GroupSettings, request: &Request) -> Result<(), Failur
         .subscribed_topic_regex
         .as_ref()
         .filter(|it| !it.is_empty())
-        && let Err(error) = target::compile(regex)
+        && let Err(error) = compile_pattern(regex)
     {
         let message =
             format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {error}.");

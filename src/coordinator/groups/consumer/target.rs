@@ -3,30 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regex_lite::{Regex, RegexBuilder};
-
 use super::group::ConsumerGroup;
 use super::partitions::Partitions;
 use crate::assignor;
 use crate::config::{GroupSettings, ServerAssignor};
+use crate::coordinator::compile_pattern;
 use crate::coordinator::groups::context::{Context, own};
-use crate::coordinator::groups::limits::REGEX_SIZE_MAX;
 use crate::coordinator::groups::records::{Subject, consumer as record};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::protocol::StrBytes;
 use crate::types::TopicId;
 
-/// Compiles a subscription's regular expression, which must match a whole topic name.
-pub(super) fn compile(regex: &str) -> Result<Regex, regex_lite::Error> {
-    let build = |text: &str| RegexBuilder::new(text).size_limit(REGEX_SIZE_MAX).build();
-    // Unbalanced parentheses could be valid inside the anchors.
-    build(regex)?;
-    build(&format!("^(?:{regex})$"))
-}
-
 /// Returns the sorted topics that match. Only an imported group can have an invalid expression.
 fn matching_topics(image: &MetadataImage, regex: &str) -> Option<Vec<StrBytes>> {
-    let regex = compile(regex).ok()?;
+    let regex = compile_pattern(regex).ok()?;
     let matching = image.topics().filter(|topic| regex.is_match(&topic.name));
     let mut topics: Vec<_> = matching.map(|topic| own(&topic.name)).collect();
     topics.sort();

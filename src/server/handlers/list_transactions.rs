@@ -1,0 +1,77 @@
+//! ListTransactions (66), versions 0-2: lists the transactional IDs that this broker coordinates.
+//!
+//! It filters by state and producer ID, from v1 by duration, and from v2 by a regular expression
+//! in RE2 syntax that must match the whole ID.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::ResponseError;
+
+use crate::coordinator::compile_pattern;
+use crate::coordinator::transactions::{
+    STATE_NAMES, Summary, TransactionCall, TransactionResponse,
+};
+use crate::metadata::TRANSACTION_STATE_TOPIC;
+use crate::protocol::messages::list_transactions_response::TransactionState;
+use crate::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use crate::protocol::{CheckedBody, StrBytes};
+use crate::server::authorization::Operation;
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: ListTransactionsRequest = call.decode(body)?;
+    Ok(Box::pin(async move {
+        let response = list(&call, &request).await.unwrap_or_else(|error| {
+            ListTransactionsResponse::default().with_error_code(call.counted(error.code()))
+        });
+        call.finish(&response)
+    }))
+}
+
+async fn list(
+    call: &Call,
+    request: &ListTransactionsRequest,
+) -> Result<ListTransactionsResponse, ResponseError> {
+    let states: BTreeSet<&str> = request.state_filters.iter().map(|it| &**it).collect();
+    let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|it| it.0).collect();
+    let pattern = request.transactional_id_pattern.as_deref();
+    let pattern = pattern.filter(|it| !it.is_empty()).map(compile_pattern);
+    let pattern = pattern.transpose();
+    let pattern = pattern.map_err(|_| ResponseError::InvalidRegularExpression)?;
+    let (now, duration_ms) = (call.node.reactor.wall_clock(), request.duration_filter);
+    let is_listed = |it: &Summary| {
+        let id = &it.transactional_id;
+        (states.is_empty() || states.contains(it.state))
+            && (producers.is_empty() || producers.contains(&it.producer_id))
+            && (duration_ms < 0 || now.saturating_sub(it.started_at) > duration_ms)
+            && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+            && call.authorize_transaction(Operation::Describe, id).is_ok()
+    };
+    let unknown = states.iter().filter(|it| !STATE_NAMES.contains(it));
+    let unknown = unknown.map(|it| StrBytes::from_string((*it).to_owned()));
+    let mut response =
+        ListTransactionsResponse::default().with_unknown_state_filters(unknown.collect());
+    let shard = &call.node.shard;
+    for partition in shard.partitions_of(TRANSACTION_STATE_TOPIC) {
+        let asked =
+            shard.ask_transaction_partition(partition, StrBytes::new(), TransactionCall::List);
+        let summaries = match asked.await {
+            Ok(TransactionResponse::Listed(summaries)) => summaries,
+            Ok(_) => panic!("the response has the type of its call"),
+            Err(ResponseError::NotCoordinator) => continue,
+            Err(error) => return Err(error),
+        };
+        let listed = summaries.into_iter().filter(is_listed).map(to_wire);
+        let part = ListTransactionsResponse::default().with_transaction_states(listed.collect());
+        let part = call.admit(part).map_err(|failure| failure.error)?;
+        response.transaction_states.extend(part.transaction_states);
+    }
+    Ok(response)
+}
+
+fn to_wire(summary: Summary) -> TransactionState {
+    TransactionState::default()
+        .with_transactional_id(summary.transactional_id.into())
+        .with_producer_id(summary.producer_id.into())
+        .with_transaction_state(StrBytes::from_static_str(summary.state))
+}

@@ -1,0 +1,53 @@
+//! What the transaction handlers share: authorization and the call to the coordinator.
+
+use std::future::Future;
+
+use kafka_protocol::ResponseError;
+
+use crate::coordinator::transactions::{Producer, TransactionCall, TransactionResponse};
+use crate::protocol::StrBytes;
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::Call;
+
+impl Call {
+    pub(super) fn authorize_transaction(
+        &self,
+        operation: Operation,
+        transactional_id: &str,
+    ) -> Result<(), ResponseError> {
+        match self.is_authorized(operation, Resource::TransactionalId(transactional_id)) {
+            true => Ok(()),
+            false => Err(ResponseError::TransactionalIdAuthorizationFailed),
+        }
+    }
+
+    /// Authorizes a producer's call and sends it to its coordinator. It is on its way, in order,
+    /// when this returns. The result is the producer's ID and epoch from now on.
+    pub(super) fn ask_as_producer(
+        &self,
+        transactional_id: StrBytes,
+        call: TransactionCall,
+    ) -> impl Future<Output = Result<Producer, ResponseError>> + use<> {
+        let shard = &self.node.shard;
+        let asked = self
+            .authorize_transaction(Operation::Write, &transactional_id)
+            .map(|()| shard.ask_transaction_coordinator(transactional_id, call));
+        async move {
+            match asked?.await? {
+                TransactionResponse::Producer(producer) => Ok(producer),
+                other => panic!("a producer's call got the response {other:?}"),
+            }
+        }
+    }
+
+    /// Counts an error code and returns it as this request's version knows it. PRODUCER_FENCED
+    /// exists from version `fenced_from`.
+    pub(super) fn producer_error(&self, code: i16, fenced_from: i16) -> i16 {
+        let is_unknown =
+            code == ResponseError::ProducerFenced.code() && self.header.api_version < fenced_from;
+        self.counted(match is_unknown {
+            true => ResponseError::InvalidProducerEpoch.code(),
+            false => code,
+        })
+    }
+}

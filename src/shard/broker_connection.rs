@@ -1,0 +1,38 @@
+//! Opens a connection to another broker's inter-broker listener.
+
+use std::time::Duration;
+
+use super::core::Core;
+use crate::client::{BrokerAddress, ClientOptions, Connection};
+use crate::types::NodeId;
+
+/// The client ID of brokers, for which their peers reserve request memory.
+pub(crate) const REPLICA_CLIENT_ID: &str = "ringlog-replica";
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Core {
+    pub(super) async fn connect_to_broker(&self, node_id: NodeId) -> Result<Connection, String> {
+        let listener = &self.replication.config.inter_broker_listener;
+        let image = self.image();
+        let endpoint = image.broker(node_id).and_then(|broker| {
+            let mut endpoints = broker.endpoints.iter();
+            endpoints.find(|it| it.listener.eq_ignore_ascii_case(listener))
+        });
+        let endpoint = endpoint.ok_or_else(|| {
+            format!("it does not advertise the listener {listener} (inter.broker.listener.name)")
+        })?;
+        let address = BrokerAddress {
+            host: endpoint.host.to_string(),
+            port: endpoint.port,
+        };
+        let options = ClientOptions {
+            client_id: REPLICA_CLIENT_ID.to_owned(),
+            connect_timeout: CONNECT_TIMEOUT,
+            request_timeout: CONNECT_TIMEOUT,
+            ..ClientOptions::default()
+        };
+        let connection = Connection::open(&self.reactor, &address, &options).await;
+        connection.map_err(|error| error.to_string())
+    }
+}

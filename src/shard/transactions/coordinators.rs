@@ -1,0 +1,178 @@
+//! The transaction coordinators of a shard, and the routing of requests to their shard.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError::{self, CoordinatorLoadInProgress, NotCoordinator};
+
+use super::enlist::PendingEnlistments;
+use super::links::Links;
+use super::markers;
+use crate::config::{BrokerConfig, TransactionSettings};
+use crate::coordinator::MemoryBudget;
+use crate::coordinator::transactions::{
+    TransactionCall, TransactionCoordinator, TransactionLoader, TransactionRequest,
+    TransactionResponse,
+};
+use crate::metadata::TRANSACTION_STATE_TOPIC;
+use crate::protocol::StrBytes;
+use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use crate::protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use crate::shard::coordinators::host::{Caller, Host};
+use crate::shard::coordinators::load::{LoadOptions, load};
+use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::message::{Reply, Request};
+use crate::types::TopicIdPartition;
+
+/// How long a response waits for its records to be committed.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) type TransactionHost = Host<TransactionCoordinator>;
+
+pub(in crate::shard) struct Transactions {
+    hosts: RefCell<BTreeMap<TopicIdPartition, Rc<TransactionHost>>>,
+    settings: Arc<TransactionSettings>,
+    memory: MemoryBudget,
+    load_options: LoadOptions,
+    pub(super) pending: PendingEnlistments,
+    pub(super) to_coordinators: Links<AddPartitionsToTxnTransaction>,
+    pub(super) to_leaders: Links<WritableTxnMarker>,
+}
+
+impl Transactions {
+    pub(in crate::shard) fn new(config: &BrokerConfig, memory: MemoryBudget) -> Transactions {
+        let settings = Arc::new(config.transaction_settings());
+        Transactions {
+            hosts: RefCell::default(),
+            memory,
+            load_options: LoadOptions::new(settings.load_buffer_size, COMMIT_TIMEOUT),
+            settings,
+            pending: PendingEnlistments::default(),
+            to_coordinators: Links::default(),
+            to_leaders: Links::default(),
+        }
+    }
+
+    /// Unloads the coordinator of a partition, if it has one.
+    pub(in crate::shard) fn unload(&self, core: &Core, partition: &TopicIdPartition) {
+        let host = self.hosts.borrow_mut().remove(partition);
+        if let Some(host) = host {
+            host.unload(core);
+        }
+    }
+
+    /// Ends the coordinators and the connections to other brokers.
+    pub(in crate::shard) fn stop(&self, core: &Core) {
+        let hosts: Vec<_> = self.hosts.borrow().values().cloned().collect();
+        hosts.iter().for_each(|host| host.unload(core));
+        self.to_coordinators.stop();
+        self.to_leaders.stop();
+    }
+}
+
+impl Core {
+    /// Loads a coordinator for each partition of `__transaction_state` that this shard has begun to
+    /// lead.
+    pub(in crate::shard) fn load_transaction_coordinators(self: &Rc<Core>) {
+        let state = &self.transactions;
+        for replica in self.newly_led(TRANSACTION_STATE_TOPIC, &state.hosts) {
+            let partition = replica.partition();
+            let host = Rc::new(Host::new(replica, |outcome| {
+                Reply::Transaction(Box::new(outcome))
+            }));
+            state.hosts.borrow_mut().insert(partition, Rc::clone(&host));
+            let loader = TransactionLoader::new(Arc::clone(&state.settings), state.memory.clone());
+            let (core, options) = (Rc::clone(self), state.load_options.clone());
+            let run = async move {
+                load(Rc::clone(&core), Rc::clone(&host), loader, options).await;
+                markers::run(Shard { core }, host).await;
+            };
+            self.reactor.spawn(run).detach();
+        }
+    }
+}
+
+/// Starts a request on the shard that owns `partition`.
+pub(in crate::shard) fn start(
+    core: &Core,
+    to: ReplyTo,
+    partition: TopicIdPartition,
+    request: TransactionRequest,
+) {
+    let host = core.transactions.hosts.borrow().get(&partition).cloned();
+    let Some(host) = host else {
+        let outcome = Err(NotCoordinator.into());
+        return core.answer(to, Reply::Transaction(Box::new(outcome)));
+    };
+    let caller = Caller {
+        to,
+        waits_for_clients: false,
+    };
+    host.handle(core, caller, request);
+}
+
+type Outcome = Result<TransactionResponse, ResponseError>;
+
+impl Shard {
+    /// Sends a call to the coordinator of a transactional ID, which must be on this node. It is on
+    /// its way, in order, when this returns.
+    pub(crate) fn ask_transaction_coordinator(
+        &self,
+        transactional_id: StrBytes,
+        call: TransactionCall,
+    ) -> impl Future<Output = Outcome> + use<> {
+        let asked = match transactional_id.is_empty() {
+            true => Err(ResponseError::InvalidRequest),
+            false => self
+                .partition_of_key(TRANSACTION_STATE_TOPIC, &transactional_id)
+                .map(|partition| self.ask_transaction_partition(partition, transactional_id, call))
+                .ok_or(NotCoordinator),
+        };
+        async move { asked?.await }
+    }
+
+    /// Sends a call to the coordinator of a partition, and supplies a producer ID if it needs one.
+    pub(crate) fn ask_transaction_partition(
+        &self,
+        partition: TopicIdPartition,
+        transactional_id: StrBytes,
+        call: TransactionCall,
+    ) -> impl Future<Output = Outcome> + use<> {
+        let request = TransactionRequest {
+            transactional_id,
+            call,
+            spare_producer_id: None,
+        };
+        let (shard, asked) = (self.clone(), send(&self.core, partition, Box::new(request)));
+        async move {
+            match asked.await? {
+                TransactionResponse::NeedsProducerId(mut request) => {
+                    let id = shard.next_producer_id().await;
+                    // The only error that every client retries (KAFKA-14417).
+                    request.spare_producer_id = Some(id.map_err(|_| CoordinatorLoadInProgress)?);
+                    send(&shard.core, partition, request).await
+                }
+                response => Ok(response),
+            }
+        }
+    }
+}
+
+fn send(
+    core: &Rc<Core>,
+    partition: TopicIdPartition,
+    request: Box<TransactionRequest>,
+) -> impl Future<Output = Outcome> + use<> {
+    let request = Request::Transaction(partition, request);
+    let asked = core.ask(core.owner(partition), request);
+    async move {
+        match asked.await {
+            Some(Reply::Transaction(outcome)) => outcome.map_err(|failure| failure.error),
+            _ => Err(NotCoordinator),
+        }
+    }
+}

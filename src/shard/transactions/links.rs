@@ -1,0 +1,166 @@
+//! Batches a shard's calls to other brokers over a few connections to each.
+//!
+//! A connection carries one request at a time, because responses return in order and a slow
+//! partition would hold up the requests behind it. Connections open on demand and close when idle.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future;
+use kafka_protocol::protocol::Request;
+
+use crate::client::Connection;
+use crate::io::{Notify, OneshotReceiver, OneshotSender, oneshot};
+use crate::shard::core::Core;
+use crate::types::NodeId;
+
+/// The connections of one shard to one broker, for one API.
+const CONNECTIONS_MAX: usize = 4;
+
+const CALLS_PER_REQUEST_MAX: usize = 500;
+
+const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// How often a request in flight checks whether its broker has been fenced.
+const FENCING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// One element of a request to another broker.
+pub(super) trait PeerCall: Sized + 'static {
+    type Request: Request;
+    type Outcome: 'static;
+    const VERSION: i16;
+    const TIMEOUT: Duration;
+
+    fn request(calls: Vec<Self>) -> Self::Request;
+
+    /// Returns an outcome for each call, in order.
+    fn outcomes(response: <Self::Request as Request>::Response) -> Vec<Self::Outcome>;
+}
+
+pub(super) struct Links<C: PeerCall> {
+    links: RefCell<BTreeMap<NodeId, Rc<Link<C>>>>,
+    is_stopped: Rc<Cell<bool>>,
+}
+
+impl<C: PeerCall> Default for Links<C> {
+    fn default() -> Self {
+        Links {
+            links: RefCell::default(),
+            is_stopped: Rc::default(),
+        }
+    }
+}
+
+struct Link<C: PeerCall> {
+    node_id: NodeId,
+    /// Bounded by the admitted requests and the prepared transactions.
+    queue: RefCell<VecDeque<(C, OneshotSender<C::Outcome>)>>,
+    sender_count: Cell<usize>,
+    /// The senders with a request in flight.
+    busy_count: Cell<usize>,
+    changed: Notify,
+    is_stopped: Rc<Cell<bool>>,
+}
+
+impl<C: PeerCall> Links<C> {
+    /// Queues a call. Without an outcome, it may or may not have reached the broker.
+    pub(super) fn call(&self, core: &Rc<Core>, to: NodeId, call: C) -> OneshotReceiver<C::Outcome> {
+        let mut links = self.links.borrow_mut();
+        let link = links.entry(to).or_insert_with(|| {
+            Rc::new(Link {
+                node_id: to,
+                queue: RefCell::default(),
+                sender_count: Cell::new(0),
+                busy_count: Cell::new(0),
+                changed: Notify::new(),
+                is_stopped: Rc::clone(&self.is_stopped),
+            })
+        });
+        let (sender, outcome) = oneshot();
+        link.queue.borrow_mut().push_back((call, sender));
+        let count = link.sender_count.get();
+        if link.busy_count.get() < count {
+            link.changed.notify_all();
+        } else if count < CONNECTIONS_MAX {
+            link.sender_count.set(count + 1);
+            let sending = Rc::clone(link).send_batches(Rc::clone(core));
+            core.reactor.spawn(sending).detach();
+        }
+        outcome
+    }
+
+    pub(super) fn stop(&self) {
+        self.is_stopped.set(true);
+        for link in self.links.borrow().values() {
+            link.changed.notify_all();
+        }
+    }
+}
+
+impl<C: PeerCall> Link<C> {
+    async fn send_batches(self: Rc<Self>, core: Rc<Core>) {
+        let mut connection = None;
+        while self.wait_for_calls(&core).await {
+            let count = self.queue.borrow().len().min(CALLS_PER_REQUEST_MAX);
+            let (calls, waiters): (Vec<_>, Vec<_>) = self.queue.borrow_mut().drain(..count).unzip();
+            self.busy_count.update(|count| count + 1);
+            let sent = self.send(&core, &mut connection, calls);
+            match future::or(sent, self.given_up(&core)).await {
+                Ok(outcomes) => {
+                    let pairs = waiters.into_iter().zip(outcomes);
+                    pairs.for_each(|(waiter, outcome)| waiter.send(outcome));
+                }
+                Err(reason) => {
+                    tracing::debug!(broker = self.node_id, %reason, "a transaction call failed");
+                    connection = None;
+                }
+            }
+            self.busy_count.update(|count| count - 1);
+        }
+        self.sender_count.update(|count| count - 1);
+        self.queue.borrow_mut().clear();
+    }
+
+    /// Returns false at shutdown, and if the queue stays empty for the idle time.
+    async fn wait_for_calls(&self, core: &Core) -> bool {
+        let deadline = core.reactor.now() + IDLE_TIME_MAX;
+        while !self.is_stopped.get() {
+            let left = deadline.since(core.reactor.now());
+            if !self.queue.borrow().is_empty() {
+                return true;
+            } else if left.is_zero() {
+                break;
+            }
+            core.reactor.timeout(left, self.changed.notified()).await;
+        }
+        false
+    }
+
+    async fn send(
+        &self,
+        core: &Core,
+        connection: &mut Option<Connection>,
+        calls: Vec<C>,
+    ) -> Result<Vec<C::Outcome>, String> {
+        let connection = match connection.take().filter(|it| it.ended().is_none()) {
+            Some(open) => connection.insert(open),
+            None => connection.insert(core.connect_to_broker(self.node_id).await?),
+        };
+        let request = C::request(calls);
+        let response = connection.call_within(C::VERSION, &request, C::TIMEOUT);
+        let response = response.await.map_err(|error| error.to_string())?;
+        Ok(C::outcomes(response))
+    }
+
+    /// Ends when a response is no longer worth waiting for.
+    async fn given_up<T>(&self, core: &Core) -> Result<T, String> {
+        loop {
+            core.reactor.sleep(FENCING_CHECK_INTERVAL).await;
+            if self.is_stopped.get() || !core.image().is_unfenced(self.node_id) {
+                return Err("the broker is fenced, or this one is stopping".to_owned());
+            }
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! Runs the [transaction coordinators](crate::coordinator::transactions) that a shard leads, and
+//! carries the calls between them and partition leaders, on this node or another.
+
+pub(super) mod coordinators;
+mod enlist;
+mod links;
+mod markers;
+
+pub(crate) use enlist::Enlistment;
