@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::broken_promise::{Broken, BrokenPromise};
 use super::cluster::forward;
 use super::cluster::node::ClusterNode;
+use super::coordinators::group_transactions;
 use super::coordinators::groups::{self, GroupCoordinators};
 use super::directories::Directories;
 use super::fetch::state::Fetches;
@@ -234,11 +235,15 @@ fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
             acks,
             timeout,
             clock,
+            transaction,
         } => {
-            produce::start(core, to, items, (acks, timeout), clock);
+            produce::start(core, to, (items, transaction), (acks, timeout), clock);
         }
         Request::Marker(partition, marker, timeout) => {
             markers::start(core, to, partition, marker, timeout);
+        }
+        Request::GroupTransaction(partition, commit) => {
+            group_transactions::commit(core, to, partition, *commit);
         }
         Request::Fetch { query, watch } => {
             partition_reads::start(core, to, query, watch.map(|fetch| (from, fetch)));

@@ -15,9 +15,10 @@ use super::fetch::query::{FetchQuery, PartitionRead, RangeQuery};
 use super::metadata::controller_log::Job;
 use super::metadata::image::OpenedLogs;
 use super::replicas::describe::{LogSize, Producers};
+use super::replicas::enlistment::Transaction;
 use super::replicas::leader_epochs::EpochEnd;
 use super::replicas::moves::{MoveProgress, MoveRequest};
-use super::replicas::replica::ProduceOutcome;
+use super::replicas::produce::Produced;
 use super::replication::status::ReplicaStatus;
 use super::startup::lifecycle::ServerStart;
 use crate::batch::{TransactionMarker, ValidatedBatch};
@@ -67,9 +68,12 @@ pub(super) enum Request {
         acks: i16,
         timeout: Duration,
         clock: StageClock,
+        transaction: Option<Arc<Transaction>>,
     },
     /// A marker, and how long it may wait for the high watermark.
     Marker(TopicIdPartition, TransactionMarker, Duration),
+    /// A transactional offset commit for the coordinator of a partition of `__consumer_offsets`.
+    GroupTransaction(TopicIdPartition, Box<(Transaction, GroupRequest)>),
     Fetch {
         query: FetchQuery,
         watch: Option<u64>,
@@ -165,7 +169,7 @@ pub(super) enum Command {
 }
 
 pub(super) enum Reply {
-    Produce(Vec<ProduceOutcome>, StageClock),
+    Produce(Produced),
     Marker(Result<(), ResponseError>),
     Fetch(Vec<PartitionRead>),
     FetchSession(Option<Box<FetchSession>>),

@@ -50,11 +50,13 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
+mod produce_transaction;
 mod remove_raft_voter;
 mod route;
 mod sync_group;
 mod topology;
 mod transaction_access;
+mod txn_offset_commit;
 mod unregister_broker;
 mod write_txn_markers;
 

@@ -7,7 +7,8 @@
 //!
 //! From v10, NOT_LEADER_OR_FOLLOWER comes with the current leader and its address (KIP-951).
 //!
-//! Internal topics such as `__consumer_offsets` reject every batch with INVALID_TOPIC_EXCEPTION.
+//! Internal topics such as `__consumer_offsets` and `__transaction_state` reject every batch with
+//! INVALID_TOPIC_EXCEPTION.
 //!
 //! The connection's shard also recompresses a batch whose codec differs from the topic's
 //! `compression.type`. The response identifies the first 1,000 invalid records (KIP-467).
@@ -16,14 +17,20 @@
 //! a time per shard, and a request with many batches yields to other requests. A decompression bomb
 //! therefore does not stall other clients.
 //!
-//! Not supported: transactions. A transactional batch is rejected with
-//! TRANSACTIONAL_ID_AUTHORIZATION_FAILED, which Kafka returns for such a batch without a
-//! transactional ID.
+//! Transactional batches require the request's transactional ID and WRITE on it. The first batch of
+//! a transaction on a partition waits for the transaction's coordinator (KIP-890): from v12 the
+//! coordinator adds the partition, and in older versions it verifies that the client has added it,
+//! unless `transaction.partition.verification.enable` is off. Up to 64 batches of that producer
+//! wait in order; other producers do not wait. While the coordinator is unavailable, the batch gets
+//! NOT_ENOUGH_REPLICAS. A partition that was not added gets INVALID_TXN_STATE, or
+//! TRANSACTION_ABORTABLE in v11.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::produce_transaction::{report, transaction_of};
 use super::topology::LeaderHints;
 use crate::batch::{
     BatchError, Codec, Compression, DECOMPRESSED_SIZE_MAX, Decompressor, ProduceLimits,
@@ -43,8 +50,8 @@ use crate::protocol::{CheckedBody, StrBytes, from_uuid};
 use crate::server::answer::Answer;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::shard::{ListOffsetsItem, ProduceItem, ProduceOutcome, TopicView};
-use crate::types::{ErrorCode, TopicIdPartition};
+use crate::shard::{ListOffsetsItem, ProduceItem, ProduceOutcome, TopicView, Transaction};
+use crate::types::{ErrorCode, TopicIdPartition, error_name};
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
@@ -103,26 +110,54 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
             }
         }
     }
+    match transaction_of(&call, &request, &items) {
+        Ok(transaction) => Ok(send(
+            call,
+            request,
+            slots,
+            (items, request_size),
+            transaction,
+        )),
+        Err((error, message)) => {
+            let outcome = ProduceOutcome::failed(error, Some(message.to_owned()));
+            let outcomes = vec![(outcome, Vec::new()); slots.len()];
+            let respond = async move { answer(&call, request, outcomes, &BTreeMap::new()) };
+            Ok(Box::pin(respond))
+        }
+    }
+}
+
+/// Enqueues the batches to their owners, in the order of the connection's requests.
+fn send(
+    call: Call,
+    request: ProduceRequest,
+    mut slots: Vec<Slot>,
+    items: (Vec<ProduceItem>, usize),
+    transaction: Option<Transaction>,
+) -> ReplyFuture {
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    // Enqueued to the owners here, in the order of the connection's requests.
     call.lap(Stage::Validate);
-    let outcomes = call.node.shard.produce(
-        (items, request_size),
-        request.acks,
-        timeout,
-        call.clock.get(),
-    );
-    Ok(Box::pin(async move {
-        let (outcomes, clock) = outcomes.await.ok_or(CloseReason::Stopping)?;
-        call.clock.set(clock);
+    let (shard, clock) = (&call.node.shard, call.clock.get());
+    let produced = shard.produce_in(transaction, items, request.acks, timeout, clock);
+    Box::pin(async move {
+        let produced = produced.await.ok_or(CloseReason::Stopping)?;
+        call.clock.set(produced.clock);
         add_log_start_offsets(&call, &mut slots).await?;
-        let mut sent = outcomes.into_iter();
-        let outcomes = slots.into_iter().map(|slot| match slot {
+        let mut sent = produced.outcomes.into_iter().enumerate();
+        let mut codes = BTreeMap::new();
+        let outcomes = slots.into_iter().enumerate().map(|(at, slot)| match slot {
             Slot::Refused(refusal) => (refusal.outcome, refusal.record_errors),
-            Slot::Sent => (sent.next().expect("an outcome for each item"), Vec::new()),
+            Slot::Sent => {
+                let (index, mut outcome) = sent.next().expect("an outcome for each item");
+                if let Some(&error) = produced.transaction_errors.get(&index) {
+                    codes.insert(at, report(&mut outcome, error, call.header.api_version));
+                }
+                (outcome, Vec::new())
+            }
         });
-        answer(&call, request, outcomes.collect())
-    }))
+        let outcomes = outcomes.collect();
+        answer(&call, request, outcomes, &codes)
+    })
 }
 
 fn find_topic(call: &Call, topic: &TopicProduceData, by_id: bool) -> Result<TopicView, ErrorCode> {
@@ -178,14 +213,6 @@ async fn check(
         leader_of: faults.0.is_of_leader().then_some(partition),
         ..refuse(faults)
     })?;
-    if batch.header().is_transactional() {
-        let error = ErrorCode::TransactionalIdAuthorizationFailed;
-        let message = Some("transactions are not supported".to_owned());
-        return Err(Refusal {
-            outcome: ProduceOutcome::failed(error, message),
-            ..Refusal::of_request(error)
-        });
-    }
     Ok(ProduceItem { partition, batch })
 }
 
@@ -330,31 +357,37 @@ fn compression(config: &TopicConfig) -> Option<Compression> {
     Some(Compression { codec, level })
 }
 
+/// `codes` replaces the error codes of some outcomes, by their position.
 fn answer(
     call: &Call,
     request: ProduceRequest,
     outcomes: Vec<(ProduceOutcome, Vec<BatchIndexAndErrorMessage>)>,
+    codes: &BTreeMap<usize, i16>,
 ) -> Result<Answer, CloseReason> {
-    for (outcome, _) in &outcomes {
-        call.count_error(outcome.error);
+    let code_of = |at: usize, error: ErrorCode| codes.get(&at).copied().unwrap_or(error.code());
+    let mut first_error = None;
+    for (at, (outcome, _)) in outcomes.iter().enumerate() {
+        if outcome.error.is_error() {
+            let code = call.counted(code_of(at, outcome.error));
+            first_error.get_or_insert(code);
+        }
     }
     if request.acks == ACKS_NONE {
-        let mut failed = outcomes
-            .iter()
-            .filter(|(outcome, _)| outcome.error.is_error());
-        return match failed.next() {
-            Some((failed, _)) => Err(CloseReason::UnacknowledgedProduce(failed.error.to_string())),
+        let describe = |code| format!("{} ({code})", error_name(code));
+        return match first_error {
+            Some(code) => Err(CloseReason::UnacknowledgedProduce(describe(code))),
             None => Ok(Answer::default()),
         };
     }
     let is_misrouted =
         |(outcome, _): &(ProduceOutcome, _)| outcome.error == ErrorCode::NotLeaderOrFollower;
     let has_misrouted = outcomes.iter().any(is_misrouted);
-    let mut outcomes = outcomes.into_iter();
+    let mut outcomes = outcomes.into_iter().enumerate();
     let topics = request.topic_data.into_iter().map(|topic| {
         let partitions = topic.partition_data.iter().map(|partition| {
-            let (outcome, record_errors) = outcomes.next().expect("one for each partition");
-            partition_response(partition.index, outcome, record_errors)
+            let (at, (outcome, record_errors)) = outcomes.next().expect("one for each partition");
+            let code = code_of(at, outcome.error);
+            partition_response(partition.index, outcome, record_errors).with_error_code(code)
         });
         TopicProduceResponse::default()
             .with_partition_responses(partitions.collect())
@@ -412,7 +445,6 @@ fn partition_response(
     let message = outcome.error_message.map(StrBytes::from_string);
     PartitionProduceResponse::default()
         .with_index(index)
-        .with_error_code(outcome.error.code())
         .with_base_offset(outcome.base_offset)
         .with_log_append_time_ms(outcome.log_append_time)
         .with_log_start_offset(outcome.log_start_offset)

@@ -12,7 +12,7 @@ use super::{
     init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
     list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
     offset_fetch, offset_for_leader_epoch, produce, remove_raft_voter, sync_group,
-    unregister_broker, write_txn_markers,
+    txn_offset_commit, unregister_broker, write_txn_markers,
 };
 use crate::metrics::Stage;
 use crate::protocol::{Api, CheckedBody};
@@ -72,10 +72,7 @@ pub(in crate::server) async fn handle(
         Api::DescribeTransactions => describe_transactions::handle(call, body),
         Api::EndTxn => end_txn::handle(call, body),
         Api::ListTransactions => list_transactions::handle(call, body),
-        api @ Api::TxnOffsetCommit => Err(CloseReason::UnsupportedVersion {
-            api,
-            version: call.header.api_version,
-        }),
+        Api::TxnOffsetCommit => txn_offset_commit::handle(call, body),
     }
 }
 

@@ -26,6 +26,27 @@ use crate::types::{ProducerEpoch, ProducerId, TopicIdPartition};
 
 type GroupHost = Host<GroupCoordinator>;
 
+impl Shard {
+    /// Sends a [`GroupCall::CommitInTransaction`] to the group's coordinator, which enlists its
+    /// partition first if necessary. It is on its way, in order, when this returns.
+    pub(crate) fn commit_in_transaction(
+        &self,
+        transaction: Transaction,
+        request: GroupRequest,
+    ) -> impl Future<Output = Result<GroupResponse, Failure>> + use<> {
+        let asked = self.group_partition(&request.group_id).map(|partition| {
+            let request = Request::GroupTransaction(partition, Box::new((transaction, request)));
+            self.core.ask(self.core.owner(partition), request)
+        });
+        async move {
+            match asked.ok_or(NotCoordinator)?.await {
+                Some(Reply::Group(outcome)) => *outcome,
+                _ => Err(NotCoordinator.into()),
+            }
+        }
+    }
+}
+
 /// Returns a producer's status after all records that the coordinator has written.
 fn status(
     core: &Core,
@@ -47,6 +68,62 @@ fn caller(to: ReplyTo) -> Caller {
         to,
         waits_for_clients: false,
     }
+}
+
+fn fail(core: &Core, to: ReplyTo, error: ResponseError) {
+    core.answer(to, Reply::Group(Box::new(Err(error.into()))));
+}
+
+struct Commit {
+    host: Rc<GroupHost>,
+    to: ReplyTo,
+    transaction: Transaction,
+    request: GroupRequest,
+}
+
+impl TransactionalWrite for Commit {
+    fn transaction(&self) -> &Transaction {
+        &self.transaction
+    }
+
+    fn producer(&self) -> (ProducerId, ProducerEpoch) {
+        match self.request.call {
+            GroupCall::CommitInTransaction(producer, _) => producer,
+            _ => unreachable!("only offset commits are transactional"),
+        }
+    }
+
+    fn status(&self, core: &Core) -> Result<TransactionStatus, ResponseError> {
+        status(core, &self.host, self.producer().0)
+    }
+
+    fn append(self: Box<Self>, core: &Core) {
+        self.host.handle(core, caller(self.to), self.request);
+    }
+
+    fn reject(self: Box<Self>, core: &Core, error: ResponseError) {
+        fail(core, self.to, error);
+    }
+}
+
+/// Starts a transactional commit on the shard that owns `partition`.
+pub(in crate::shard) fn commit(
+    core: &Rc<Core>,
+    to: ReplyTo,
+    partition: TopicIdPartition,
+    (transaction, request): (Transaction, GroupRequest),
+) {
+    let Some(host) = core.groups.host(&partition) else {
+        return fail(core, to, NotCoordinator);
+    };
+    let replica = Rc::clone(&host.replica);
+    let commit = Commit {
+        host,
+        to,
+        transaction,
+        request,
+    };
+    core.write_in_transaction(&replica, Box::new(commit));
 }
 
 /// Passes a marker to the coordinator. It responds after it has applied the marker and the high

@@ -18,4 +18,5 @@ pub(super) mod replica;
 pub(super) mod retention;
 pub(super) mod role;
 pub(super) mod state;
+mod transactional_batch;
 pub(super) mod verification;

@@ -4,28 +4,43 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_protocol::ResponseError;
+
 use super::append::{Append, Completion, Origin};
+use super::enlistment::Transaction;
 use super::replica::{ProduceOutcome, Replica};
+use super::transactional_batch::TransactionalBatch;
 use crate::metrics::{Distribution, ExtraStage, Stage, StageClock};
 use crate::partition::{Acks, Event};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{ProduceItem, Reply, Request};
-use crate::types::ShardId;
+use crate::types::{ErrorCode, ShardId};
 
 /// How late the timeout of a produce request may be answered.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A request waits at least so long for its leader's own disk, whatever its timeout: Kafka's
 /// timeout is for the other replicas, and what the leader's flush takes is not counted there.
-const OWN_DISK_TIME_MIN: Duration = Duration::from_secs(1);
+pub(super) const OWN_DISK_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// A batch that is a smaller part of its request is copied.
 const SLICES_OF_REQUEST_MAX: usize = 16;
 
+/// The result of appending several batches.
+pub(crate) struct Produced {
+    /// One for each batch, in order.
+    pub(crate) outcomes: Vec<ProduceOutcome>,
+    /// Why batches were not admitted to their transactions, by index. [`ErrorCode`] lacks some of
+    /// these errors, and their code depends on the request's version.
+    pub(crate) transaction_errors: BTreeMap<usize, ResponseError>,
+    pub(crate) clock: StageClock,
+}
+
 /// The part of a Produce request that one shard owns, until all of it is answered.
-struct ProduceCall {
+pub(super) struct ProduceCall {
     to: RefCell<Option<ReplyTo>>,
     unanswered: Cell<usize>,
     unwritten: Cell<usize>,
@@ -35,6 +50,7 @@ struct ProduceCall {
     /// The `flush` stage has ended, and only the followers are missing.
     is_replicating: Cell<bool>,
     outcomes: RefCell<Vec<Option<ProduceOutcome>>>,
+    transaction_errors: RefCell<BTreeMap<usize, ResponseError>>,
     clock: Cell<StageClock>,
 }
 
@@ -48,8 +64,28 @@ impl ProduceCall {
             waits_for_followers,
             is_replicating: Cell::new(false),
             outcomes: RefCell::new(vec![None; count]),
+            transaction_errors: RefCell::default(),
             clock: Cell::new(clock),
         }
+    }
+
+    /// Appends one of the call's batches, or completes it with the reason why it cannot.
+    pub(super) fn append(&self, core: &Core, replica: &Replica, append: Append) {
+        let slot = append.slot;
+        if let Err((error, message)) = core.append(replica, append) {
+            self.complete(
+                core,
+                slot,
+                ProduceOutcome::failed(error, Some(message.into())),
+            );
+        }
+    }
+
+    /// Completes a batch that was not admitted to its transaction.
+    pub(super) fn reject(&self, core: &Core, slot: usize, error: ResponseError) {
+        self.transaction_errors.borrow_mut().insert(slot, error);
+        let outcome = ProduceOutcome::failed(ErrorCode::from_code(error.code()), None);
+        self.complete(core, slot, outcome);
     }
 
     fn lap(&self, core: &Core, stage: Stage) {
@@ -103,14 +139,20 @@ impl Completion for ProduceCall {
             .into_iter()
             .map(|outcome| outcome.expect("all are answered"));
         let to = self.to.borrow_mut().take().expect("answered once");
-        core.answer(to, Reply::Produce(outcomes.collect(), self.clock.get()));
+        let produced = Produced {
+            outcomes: outcomes.collect(),
+            transaction_errors: self.transaction_errors.take(),
+            clock: self.clock.get(),
+        };
+        core.answer(to, Reply::Produce(produced));
     }
 }
 
 impl Shard {
     /// Appends batches to many partitions, wherever they are. They are on their way, in order, when
     /// this returns; the future gives one outcome an item, in their order. `None` when the broker
-    /// stops. The batches are slices of a request of `request_size` bytes.
+    /// stops. The batches are slices of a request of `request_size` bytes. A transactional batch
+    /// fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, because it has no transactional ID here.
     pub fn produce(
         &self,
         (items, request_size): (Vec<ProduceItem>, usize),
@@ -118,7 +160,20 @@ impl Shard {
         timeout: Duration,
         clock: StageClock,
     ) -> impl Future<Output = Option<(Vec<ProduceOutcome>, StageClock)>> + use<> {
-        let count = items.len();
+        let produced = self.produce_in(None, (items, request_size), acks, timeout, clock);
+        async move { produced.await.map(|it| (it.outcomes, it.clock)) }
+    }
+
+    /// As [`Shard::produce`], with the transaction of the transactional batches.
+    pub(crate) fn produce_in(
+        &self,
+        transaction: Option<Transaction>,
+        (items, request_size): (Vec<ProduceItem>, usize),
+        acks: i16,
+        timeout: Duration,
+        clock: StageClock,
+    ) -> impl Future<Output = Option<Produced>> + use<> {
+        let (count, transaction) = (items.len(), transaction.map(Arc::new));
         let part_min = self.part_min(size_of(&items), request_size);
         let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<ProduceItem>)> = BTreeMap::new();
         for (index, item) in items.into_iter().enumerate() {
@@ -140,23 +195,31 @@ impl Shard {
                 acks,
                 timeout,
                 clock,
+                transaction: transaction.clone(),
             };
             asked.push((indexes, self.core.ask(owner, request)));
         }
         async move {
             let mut outcomes: Vec<Option<ProduceOutcome>> = vec![None; count];
-            let mut last = clock;
+            let (mut last, mut transaction_errors) = (clock, BTreeMap::new());
             for (indexes, reply) in asked {
-                let Some(Reply::Produce(produced, clock)) = reply.await else {
+                let Some(Reply::Produce(produced)) = reply.await else {
                     return None;
                 };
                 // The stages of the owner that answered last are the request's.
-                last = clock;
-                for (index, outcome) in indexes.into_iter().zip(produced) {
+                last = produced.clock;
+                for (slot, error) in produced.transaction_errors {
+                    transaction_errors.insert(indexes[slot], error);
+                }
+                for (index, outcome) in indexes.into_iter().zip(produced.outcomes) {
                     outcomes[index] = Some(outcome);
                 }
             }
-            Some((outcomes.into_iter().collect::<Option<_>>()?, last))
+            Some(Produced {
+                outcomes: outcomes.into_iter().collect::<Option<_>>()?,
+                transaction_errors,
+                clock: last,
+            })
         }
     }
 
@@ -179,7 +242,7 @@ fn size_of(items: &[ProduceItem]) -> usize {
 pub(in crate::shard) fn start(
     core: &Rc<Core>,
     to: ReplyTo,
-    items: Vec<ProduceItem>,
+    (items, transaction): (Vec<ProduceItem>, Option<Arc<Transaction>>),
     (acks, timeout): (i16, Duration),
     clock: StageClock,
 ) {
@@ -194,22 +257,36 @@ pub(in crate::shard) fn start(
     call.lap(core, Stage::Enqueue);
     let deadline = core.reactor.now() + timeout.max(OWN_DISK_TIME_MIN);
     for (slot, item) in items.into_iter().enumerate() {
-        let outcome = match (core.serving(&item.partition), Acks::from_wire(acks)) {
-            (Ok(replica), Ok(acks)) => {
-                let append = Append {
-                    batch: item.batch,
-                    origin: Origin::Client { acks, deadline },
-                    completion: call.clone(),
-                    slot,
-                };
-                let Err((error, message)) = core.append(&replica, append) else {
-                    continue;
-                };
-                ProduceOutcome::failed(error, Some(message.into()))
+        let (replica, acks) = match (core.serving(&item.partition), Acks::from_wire(acks)) {
+            (Ok(replica), Ok(acks)) => (replica, acks),
+            (Err(error), Ok(_)) | (_, Err(error)) => {
+                call.complete(core, slot, ProduceOutcome::failed(error, None));
+                continue;
             }
-            (Err(error), Ok(_)) | (_, Err(error)) => ProduceOutcome::failed(error, None),
         };
-        call.complete(core, slot, outcome);
+        let append = Append {
+            batch: item.batch,
+            origin: Origin::Client { acks, deadline },
+            completion: call.clone(),
+            slot,
+        };
+        if !append.batch.header().is_transactional() {
+            call.append(core, &replica, append);
+        } else if let Some(transaction) = &transaction {
+            let batch = TransactionalBatch {
+                transaction: Arc::clone(transaction),
+                replica: Rc::clone(&replica),
+                call: Rc::clone(&call),
+                append,
+            };
+            core.write_in_transaction(&replica, Box::new(batch));
+        } else {
+            call.reject(
+                core,
+                slot,
+                ResponseError::TransactionalIdAuthorizationFailed,
+            );
+        }
     }
     if call.unanswered.get() > 0 {
         call.lap(core, Stage::Append);

@@ -1,0 +1,93 @@
+//! The transactional part of the Produce handler: authorization and error codes.
+
+use kafka_protocol::ResponseError::{self, *};
+
+use crate::protocol::messages::ProduceRequest;
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::Call;
+use crate::shard::{ProduceItem, ProduceOutcome, Transaction};
+use crate::types::{ErrorCode, error_name};
+
+const ABORTABLE_VERSION_MIN: i16 = 11;
+const IMPLICIT_ADD_VERSION_MIN: i16 = 12;
+
+/// Returns the transaction of a request that has transactional batches. An error applies to every
+/// partition of the request.
+pub(super) fn transaction_of(
+    call: &Call,
+    request: &ProduceRequest,
+    items: &[ProduceItem],
+) -> Result<Option<Transaction>, (ErrorCode, &'static str)> {
+    let headers = items.iter().map(|item| item.batch.header());
+    let mut producers = headers
+        .filter(|header| header.is_transactional())
+        .map(|header| (header.producer_id, header.producer_epoch));
+    let Some(first) = producers.next() else {
+        return Ok(None);
+    };
+    let is_allowed = |id: &str| call.is_authorized(Operation::Write, Resource::TransactionalId(id));
+    let id = request.transactional_id.as_ref();
+    let id = id.filter(|id| is_allowed(id)).ok_or((
+        ErrorCode::TransactionalIdAuthorizationFailed,
+        "A transactional batch requires a transactional ID that the client may write to.",
+    ))?;
+    if first.0 < 0 || producers.any(|other| other != first) {
+        return Err((
+            ErrorCode::InvalidProducerIdMapping,
+            "The transactional batches of a request must have one producer ID and epoch.",
+        ));
+    }
+    Ok(Some(Transaction {
+        transactional_id: id.0.clone(),
+        verify_only: call.header.api_version < IMPLICIT_ADD_VERSION_MIN,
+    }))
+}
+
+/// Describes why a batch was not admitted to its transaction. Returns the response's error code,
+/// which [`ErrorCode`] may lack.
+#[cold]
+pub(super) fn report(outcome: &mut ProduceOutcome, error: ResponseError, version: i16) -> i16 {
+    let reported = for_version(error, version);
+    outcome.error_message = match reported {
+        InvalidTxnState => Some("The partition was not added to the transaction.".to_owned()),
+        NotEnoughReplicas => Some(format!(
+            "The transaction's coordinator has not confirmed the partition: {}; retry.",
+            error_name(error.code())
+        )),
+        _ => None,
+    };
+    outcome.error = ErrorCode::from_code(reported.code());
+    reported.code()
+}
+
+/// Returns the error that a client of this version handles correctly.
+fn for_version(error: ResponseError, version: i16) -> ResponseError {
+    match error {
+        // All clients retry NOT_ENOUGH_REPLICAS, and without refreshing their metadata.
+        NetworkException | CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator => {
+            NotEnoughReplicas
+        }
+        ConcurrentTransactions if version < IMPLICIT_ADD_VERSION_MIN => NotEnoughReplicas,
+        TransactionAbortable if version < ABORTABLE_VERSION_MIN => InvalidTxnState,
+        error => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_clients_get_errors_that_they_know() {
+        for (error, version, expected) in [
+            (TransactionAbortable, 10, InvalidTxnState),
+            (TransactionAbortable, 11, TransactionAbortable),
+            (ConcurrentTransactions, 11, NotEnoughReplicas),
+            (ConcurrentTransactions, 12, ConcurrentTransactions),
+            (NotCoordinator, 13, NotEnoughReplicas),
+            (InvalidProducerEpoch, 3, InvalidProducerEpoch),
+        ] {
+            assert_eq!(for_version(error, version), expected, "{error} {version}");
+        }
+    }
+}
