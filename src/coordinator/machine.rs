@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 
 use crate::batch::TransactionMarker;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::types::{Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{Monotonic, ProducerEpoch, ProducerId, Timestamp};
 
 /// Identifies a request until its response. Each token gets exactly one response.
 pub(crate) type Token = u64;
@@ -157,7 +157,6 @@ pub(crate) struct Unreadable(pub(crate) &'static str);
 /// A record read from a coordinator's log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoredRecord<'a> {
-    pub(crate) offset: Offset,
     /// The producer, if the record belongs to a transaction.
     pub(crate) transaction: Option<ProducerId>,
     pub(crate) key: &'a [u8],

@@ -111,7 +111,6 @@ impl Harness {
                 let (key, value) = (&record.key[..], record.value.as_deref());
                 loader
                     .replay(StoredRecord {
-                        offset,
                         transaction: None,
                         key,
                         value,

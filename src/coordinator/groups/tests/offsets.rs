@@ -104,11 +104,10 @@ fn the_last_record_that_is_not_aborted_wins_in_an_imported_log() {
     ];
     for (producers, markers, expected) in cases {
         let mut loader = it.loader();
-        for ((record, transaction), offset) in it.log.iter().zip(producers).zip(0..) {
+        for (record, transaction) in it.log.iter().zip(producers) {
             let (key, value) = (&record.key[..], record.value.as_deref());
             loader
                 .replay(StoredRecord {
-                    offset,
                     transaction,
                     key,
                     value,

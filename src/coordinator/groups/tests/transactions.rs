@@ -150,13 +150,12 @@ enum Entry {
 
 fn reload(it: &mut Harness, entries: &[Entry]) {
     let mut loader = it.loader();
-    for (entry, offset) in entries.iter().zip(0..) {
+    for entry in entries {
         match *entry {
             Entry::Marker(id, is_commit) => loader.end_transaction(id, is_commit),
             Entry::Record(index, transaction) => {
                 let (key, value) = (&it.log[index].key[..], it.log[index].value.as_deref());
                 let record = StoredRecord {
-                    offset,
                     transaction,
                     key,
                     value,
