@@ -4,6 +4,7 @@ import argparse
 import json
 import os
 import shlex
+import signal
 import socket
 import statistics
 import subprocess
@@ -160,6 +161,8 @@ def started(
     name: str, args: argparse.Namespace, nodes: Sequence[int] = NODE_IDS,
     settings: Sequence[str] = (),
 ) -> Iterator[Cluster]:
+    # Without a handler, SIGTERM would leave the nodes running.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     with tempfile.TemporaryDirectory(dir=args.dir) as directory:
         cluster = Cluster(name, args, Path(directory).resolve(), nodes)
         try:
