@@ -14,6 +14,9 @@ MODES = {"standalone": [], "member": ["--group-mode", "--use-group-metadata"]}
 # A copier exits after the records that existed at its start.
 RECORDS_PER_START = 100_000
 TRANSACTION_SIZE, LAST_TRANSACTION_SIZE = 10, 5000
+# A standalone copier fetches its offset before it fences its predecessor. If that one was killed
+# with pending offsets, the copier waits for this timeout.
+TRANSACTION_TIMEOUT_MS = 20_000
 
 
 class Copiers(kills.Application):
@@ -32,7 +35,7 @@ class Copiers(kills.Application):
             "--broker-list", self.nodes.bootstrap, "--input-topic", f"{mode}-in",
             "--input-partition", 0, "--output-topic", f"{mode}-out", "--consumer-group", mode,
             "--transactional-id", mode, "--transaction-size", TRANSACTION_SIZE,
-            "--enable-random-aborts", *MODES[mode],
+            "--transaction-timeout", TRANSACTION_TIMEOUT_MS, "--enable-random-aborts", *MODES[mode],
         ])
 
     def send(self, mode: str) -> None:

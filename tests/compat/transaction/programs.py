@@ -36,7 +36,7 @@ class Client:
     is_version_2: bool
     # Otherwise it sends the offsets only with a commit.
     sends_offsets_early: bool
-    # A part of the error that it reports on Kafka in each situation.
+    # A part of the error that it reports in each situation.
     errors: dict[str, str]
 
 
@@ -44,7 +44,8 @@ JAVA = Client(
     "java", java_command(f"{TOOLS}/java/*:{TOOLS}/java-member", "Transact"), True, True, {
         "fenced send": "InvalidProducerEpochException",
         "fenced commit": "ProducerFencedException",
-        "late commit": "InvalidTxnStateException",
+        "late commit": "ProducerFencedException",
+        "invalid state": "InvalidTxnStateException",
         "long timeout": "The transaction timeout is larger than the maximum",
     },
 )
@@ -67,7 +68,8 @@ FRANZ_OLD = Client(
 )
 FRANZ = Client(
     "franz-go", FRANZ_OLD.command, True, False,
-    FRANZ_OLD.errors | {"late commit": "INVALID_TXN_STATE"},
+    FRANZ_OLD.errors
+    | {"late commit": "INVALID_PRODUCER_EPOCH", "invalid state": "INVALID_TXN_STATE"},
 )
 CLIENTS = (JAVA, CONFLUENT, FRANZ, FRANZ_OLD)
 

@@ -112,7 +112,9 @@ def time_out(case: Case) -> None:
     producer = Producer(case.program, case.name, SHORT_TIMEOUT_MS)
     producer.begin_and_send(case.name, "late")
     case.wait_for_state("CompleteAbort")
-    producer.check_rejected("late commit", "commit")
+    # Kafka 4.1 returns a fatal error here (KAFKA-20785), and Ringlog fences the producer instead.
+    is_fatal = case.nodes.is_kafka and case.program.client.is_version_2
+    producer.check_rejected("invalid state" if is_fatal else "late commit", "commit")
     case.check_read(COMMITTED, {}, 2)
 
 
