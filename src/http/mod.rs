@@ -17,4 +17,5 @@ mod tests;
 
 pub use request::{Method, Request};
 pub use response::{Response, Status};
+pub(crate) use server::serve_by_peer;
 pub use server::{CONNECTIONS_MAX, HEAD_SIZE_MAX, Handler, REQUEST_TIME_MAX, serve};

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -32,6 +33,20 @@ pub type Handler = Rc<dyn Fn(Request) -> Pin<Box<dyn Future<Output = Response>>>
 
 /// Serves what comes on `listener` until it is dropped.
 pub async fn serve(reactor: Reactor, listener: Listener, handler: Handler) {
+    serve_by_peer(
+        reactor,
+        listener,
+        Rc::new(move |request, _| handler(request)),
+    )
+    .await;
+}
+
+/// A [`Handler`] that is also told the client's address.
+type PeerHandler =
+    Rc<dyn Fn(Request, Option<SocketAddr>) -> Pin<Box<dyn Future<Output = Response>>>>;
+
+/// As [`serve`], for pages that depend on who asks.
+pub(crate) async fn serve_by_peer(reactor: Reactor, listener: Listener, handler: PeerHandler) {
     let places = Semaphore::new(CONNECTIONS_MAX);
     loop {
         let place = places.acquire(1).await;
@@ -57,10 +72,15 @@ pub async fn serve(reactor: Reactor, listener: Listener, handler: Handler) {
 }
 
 /// Reads one request and answers it.
-async fn answer(reactor: &Reactor, accepted: Accepted, handler: &Handler) -> std::io::Result<()> {
+async fn answer(
+    reactor: &Reactor,
+    accepted: Accepted,
+    handler: &PeerHandler,
+) -> std::io::Result<()> {
+    let peer = accepted.peer_address();
     let (mut reader, mut writer, _closer) = reactor.adopt(accepted)?.split()?;
     let (is_head, response) = match read_request(&mut reader).await? {
-        Ok(request) => (request.method == Method::Head, handler(request).await),
+        Ok(request) => (request.method == Method::Head, handler(request, peer).await),
         Err(status) => (false, Response::refused(status, refusal(status))),
     };
     let [head, body] = response.encode();

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::types::Monotonic;
+use crate::types::{Monotonic, TopicId};
 
 use super::shard_metrics::ShardMetrics;
 
@@ -85,6 +85,10 @@ pub struct StageClock {
     api_key: i16,
     started: Monotonic,
     last: Monotonic,
+    /// The microseconds of each [`Stage`], then of each [`ExtraStage`].
+    times: [u32; Stage::ALL.len() + ExtraStage::ALL.len()],
+    /// The request's first topic, and its number of partitions.
+    subject: Option<(TopicId, u32)>,
 }
 
 impl StageClock {
@@ -94,19 +98,60 @@ impl StageClock {
             api_key,
             started: now,
             last: now,
+            times: Default::default(),
+            subject: None,
         }
     }
 
     /// The stage has ended: records the time since the last one did.
     pub fn lap(&mut self, metrics: &ShardMetrics, stage: Stage, now: Monotonic) {
         metrics.record_stage(self.api_key, stage, now.since(self.last));
-        self.last = now;
+        self.advance(stage as usize, now);
     }
 
     /// As [`StageClock::lap`], for an [`ExtraStage`].
     pub(crate) fn lap_extra(&mut self, metrics: &ShardMetrics, stage: ExtraStage, now: Monotonic) {
         metrics.record_extra_stage(self.api_key, stage, now.since(self.last));
+        self.advance(Stage::ALL.len() + stage as usize, now);
+    }
+
+    /// Rounds the two instants, not their difference, so that rounding errors do not add up.
+    fn advance(&mut self, index: usize, now: Monotonic) {
+        let micros = (now.0 / 1000).saturating_sub(self.last.0 / 1000);
+        let micros = u32::try_from(micros).unwrap_or(u32::MAX);
+        self.times[index] = self.times[index].saturating_add(micros);
         self.last = now;
+    }
+
+    pub(crate) fn api_key(&self) -> i16 {
+        self.api_key
+    }
+
+    pub(crate) fn set_subject(&mut self, first_topic: TopicId, partition_count: usize) {
+        let count = u32::try_from(partition_count).unwrap_or(u32::MAX);
+        self.subject = Some((first_topic, count));
+    }
+
+    pub(crate) fn subject(&self) -> Option<(TopicId, u32)> {
+        self.subject
+    }
+
+    /// Returns the name and microseconds of each stage that took any time.
+    pub(crate) fn stages(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let names = Stage::ALL.iter().map(|stage| stage.name());
+        let names = names.chain(ExtraStage::ALL.iter().map(|stage| stage.name()));
+        let stages = names.zip(self.times.map(u64::from));
+        stages.filter(|(_, micros)| *micros > 0)
+    }
+
+    /// Returns the sum of the stages that have ended.
+    pub(crate) fn total_us(&self) -> u64 {
+        self.times.iter().copied().map(u64::from).sum()
+    }
+
+    /// Returns the total without the wait that a fetch asked for.
+    pub(crate) fn delay_us(&self) -> u64 {
+        self.total_us() - u64::from(self.times[Stage::WaitRecords as usize])
     }
 
     /// The last byte was sent: records the whole time.

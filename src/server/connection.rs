@@ -65,6 +65,8 @@ const UNREAD_TIME_MAX: Duration = Duration::from_secs(30);
 pub(super) struct ConnectionState {
     pub(super) peer: SocketAddr,
     session: Rc<Session>,
+    /// Of the latest request.
+    client_id: RefCell<String>,
     closer: Closer,
     last_activity: Cell<Monotonic>,
     /// When the request that has begun to arrive must be there; `None` between requests, and while
@@ -261,6 +263,7 @@ pub(super) async fn serve(node: Rc<Node>, stream: Stream, listener: usize) {
     let state = Rc::new(ConnectionState {
         peer,
         session: Rc::new(Session::anonymous(peer, listener)),
+        client_id: RefCell::default(),
         closer,
         last_activity: Cell::new(node.reactor.now()),
         arrival_deadline: Cell::new(None),
@@ -334,12 +337,13 @@ async fn read_requests(
         };
         let charge = RequestCharge::new(&state.memory, memory);
         let gone = frames.ended(&mut reader);
+        let client = (&state.session, &state.client_id);
         let Dispatched {
             reply,
             on_disconnect,
             clock,
             ordering,
-        } = dispatch::dispatch(node, &state.session, &charge, frame, arrival, gone).await?;
+        } = dispatch::dispatch(node, client, &charge, frame, arrival, gone).await?;
         state.unanswered.set(state.unanswered.get() + 1);
         state.queue.borrow_mut().push_back(Queued {
             reply,
@@ -526,7 +530,9 @@ async fn send_one_gather(
     send(node, state, answer, writer).await?;
     for (clock, _) in &answered {
         lap(node, clock, Stage::Send);
-        clock.get().finish(node.shard.metrics(), node.reactor.now());
+        let (clock, client_id) = (clock.get(), state.client_id.borrow());
+        node.shard.request_finished(&clock, state.peer, &client_id);
+        clock.finish(node.shard.metrics(), node.reactor.now());
     }
     failed.map_or(Ok(answered.len()), Err)
 }

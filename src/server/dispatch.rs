@@ -1,6 +1,6 @@
 //! From a frame to the handler of its API.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -14,12 +14,12 @@ use super::authorization::Session;
 use super::connection_memory::RequestCharge;
 use super::handlers;
 use super::node::Node;
-use crate::metrics::{Stage, StageClock};
+use crate::metrics::{CLIENT_ID_SIZE_MAX, Stage, StageClock};
 use crate::protocol::{
     Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
     Parsed, Unencodable, unknown_version_reply,
 };
-use crate::types::{ErrorCode, Monotonic};
+use crate::types::{ErrorCode, Monotonic, TopicIdPartition};
 
 /// What a request may take beyond its size without being counted: nearly all do.
 const UNCOUNTED_SIZE_MAX: usize = 4 << 10;
@@ -132,6 +132,15 @@ impl Call {
     pub(super) fn lap(&self, stage: Stage) {
         lap(&self.node, &self.clock, stage);
     }
+
+    /// Names what the request is about, in case it turns out to be slow.
+    pub(super) fn set_subject(&self, first: Option<TopicIdPartition>, partition_count: usize) {
+        if let Some(first) = first {
+            let mut clock = self.clock.get();
+            clock.set_subject(first.topic_id, partition_count);
+            self.clock.set(clock);
+        }
+    }
 }
 
 /// A stage of a request has ended on this shard.
@@ -153,7 +162,7 @@ pub(super) struct Dispatched {
 /// has `gone`.
 pub(super) async fn dispatch(
     node: &Rc<Node>,
-    session: &Rc<Session>,
+    (session, client_id): (&Rc<Session>, &RefCell<String>),
     charge: &Rc<RequestCharge>,
     frame: Bytes,
     arrival: Arrival,
@@ -175,6 +184,9 @@ pub(super) async fn dispatch(
         }
         Parsed::Request { header, body } => {
             let row = header.api_key.row();
+            let id = header.client_id.as_deref().unwrap_or_default();
+            id[..id.floor_char_boundary(CLIENT_ID_SIZE_MAX)]
+                .clone_into(&mut client_id.borrow_mut());
             let clock = start_clock(node, header.api_key, arrival);
             let body = header
                 .api_key

@@ -25,6 +25,7 @@ mod node;
 mod pages;
 mod request_memory;
 mod shard_body;
+mod slow_requests;
 mod zero_copy;
 
 pub use broker::{Broker, BrokerInfo, StartError};

@@ -2,6 +2,7 @@
 //! that a node which waits for its quorum or recovers its logs is not taken for dead.
 
 use std::cell::OnceCell;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 
@@ -25,15 +26,25 @@ impl Pages {
 
     /// Serves until dropped.
     pub(super) async fn serve(self: Rc<Self>, reactor: Reactor, listener: Listener) {
-        let handler = Rc::new(move |request: Request| {
+        let handler = Rc::new(move |request: Request, peer| {
             let pages = Rc::clone(&self);
-            let response = async move { pages.respond(&request).await };
+            let response = async move { pages.respond(&request, peer).await };
             Box::pin(response) as Pin<Box<dyn Future<Output = Response>>>
         });
-        http::serve(reactor, listener, handler).await;
+        http::serve_by_peer(reactor, listener, handler).await;
     }
 
-    async fn respond(&self, request: &Request) -> Response {
+    /// Waits until the broker has started.
+    async fn monitor(&self) -> &Monitor {
+        loop {
+            match self.monitor.get() {
+                Some(monitor) => return monitor,
+                None => self.has_started.notified().await,
+            }
+        }
+    }
+
+    async fn respond(&self, request: &Request, peer: Option<SocketAddr>) -> Response {
         match request.path.as_str() {
             "/healthz" => Response::ok(TEXT, "ok\n"),
             "/readyz" => {
@@ -43,15 +54,12 @@ impl Pages {
                     Err(reason) => Response::refused(Status::Unavailable, reason),
                 }
             }
-            "/metrics" | "/status" => loop {
-                match self.monitor.get() {
-                    Some(monitor) => break monitor.page(request).await,
-                    None => self.has_started.notified().await,
-                }
-            },
+            "/metrics" | "/status" => self.monitor().await.page(request).await,
+            "/slow-requests" => self.monitor().await.slow_requests(peer).await,
             _ => Response::refused(
                 Status::NotFound,
-                "not found; the available paths are /metrics, /status, /healthz and /readyz",
+                "not found; the available paths are /metrics, /status, /slow-requests, /healthz \
+                 and /readyz",
             ),
         }
     }

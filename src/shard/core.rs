@@ -31,7 +31,7 @@ use crate::batch::Decompressor;
 use crate::config::BrokerConfig;
 use crate::io::{OneshotReceiver, OneshotSender, Reactor, oneshot};
 use crate::log::{DamageReport, Landmarks, LogError, TailBudget};
-use crate::metrics::ShardMetrics;
+use crate::metrics::{ShardMetrics, SlowRequests};
 use crate::types::{ShardId, TopicIdPartition};
 
 /// One core's part of the broker. Cheap to clone, stays on its shard.
@@ -48,6 +48,7 @@ pub(super) struct Core {
     pub(super) image_log: Option<ImageLog>,
     pub(super) peers: Peers,
     pub(super) metrics: ShardMetrics,
+    pub(super) slow_requests: RefCell<SlowRequests>,
     pub(super) directories: RefCell<Directories>,
     /// Shared by all directories.
     pub(super) tail_budget: TailBudget,
@@ -89,6 +90,7 @@ impl Shard {
                 image_log: plan.image_log,
                 peers: Peers::new(mesh, metrics.clone()),
                 metrics,
+                slow_requests: RefCell::default(),
                 directories: RefCell::default(),
                 tail_budget,
                 decompressor: RefCell::new(Decompressor::new()),

@@ -30,7 +30,7 @@ use crate::fetch_session::FetchSession;
 use crate::io::{Accepted, OneshotSender};
 use crate::log::{CheckpointEntry, ReplicationOffsets};
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::metrics::{GroupScrape, Snapshot, StageClock};
+use crate::metrics::{GroupScrape, SlowRequest, Snapshot, StageClock};
 use crate::partition::{Isolation, OffsetSpec};
 use crate::quorum::{QuorumReply, QuorumRequest};
 use crate::types::{ErrorCode, LeaderEpoch, Offset, ShardId, Timestamp, TopicIdPartition};
@@ -164,6 +164,7 @@ pub(super) enum Command {
     ReplicaStates,
     StopLogs,
     Metrics,
+    SlowRequests,
     HighWatermarks,
     ScrapeGroups(Arc<HighWatermarks>),
 }
@@ -205,6 +206,7 @@ pub(super) enum Reply {
     Transaction(Box<Result<TransactionResponse, Failure>>),
     HighWatermarks(HighWatermarks),
     Groups(GroupScrape),
+    SlowRequests(Vec<SlowRequest>),
 }
 
 /// What a shard has to say for the checkpoint files of each log directory, by its place in

@@ -32,6 +32,7 @@ mod peers;
 mod plan;
 mod replicas;
 mod replication;
+mod slow_requests;
 mod startup;
 pub(crate) mod transactions;
 

@@ -234,3 +234,27 @@ fn what_a_connection_has_under_way_ends_with_it() {
         (tasks() <= idle + of_the_topic).then_some(())
     });
 }
+
+#[test]
+fn slow_requests_name_their_topic_and_their_stages_add_up() {
+    let broker = TestBroker::start(&["shards=1"]);
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &[]);
+    produce(&mut wire, &topic, 0, &batch(&["a"]));
+    // The response to this request follows the recording of the one before.
+    assert_eq!(values(&mut wire, &topic, 0), ["a"]);
+    let page = get(pages_of(&broker), "/slow-requests");
+    let page: serde_json::Value = serde_json::from_str(&page).unwrap();
+    let requests = page["requests"].as_array().unwrap();
+    assert!(requests.is_sorted_by_key(|it| std::cmp::Reverse(it["delay_us"].as_u64())));
+    let slow = requests.iter().find(|it| it["api"] == "Produce").unwrap();
+    assert_eq!(
+        (&slow["topic"], &slow["partition_count"]),
+        (&"t".into(), &1.into())
+    );
+    assert!(slow["client_id"].as_str().is_some_and(|id| !id.is_empty()));
+    let stages = slow["stages"].as_array().unwrap();
+    assert!(stages.iter().any(|it| it["stage"] == "write"), "{slow}");
+    let sum: u64 = stages.iter().map(|it| it["us"].as_u64().unwrap()).sum();
+    assert_eq!(slow["total_us"], sum);
+}

@@ -152,6 +152,8 @@ async fn read_enough(call: &Call, request: &FetchRequest) -> Result<Reading, Clo
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0);
     let min_bytes = min_bytes.min(reading.size_max);
     let owners: Vec<ShardId> = reading.by_owner.keys().copied().collect();
+    let first = reading.by_owner.values().flatten().next();
+    call.set_subject(first.map(|(_, it)| it.partition), reading.reads.len());
     call.lap(Stage::Session);
     // A reader that is behind has enough at once: nothing is watched for it.
     reading.read(call, &owners, None).await?;

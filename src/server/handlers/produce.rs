@@ -136,6 +136,7 @@ fn send(
     transaction: Option<Transaction>,
 ) -> ReplyFuture {
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    call.set_subject(items.0.first().map(|it| it.partition), items.0.len());
     call.lap(Stage::Validate);
     let (shard, clock) = (&call.node.shard, call.clock.get());
     let produced = shard.produce_in(transaction, items, request.acks, timeout, clock);

@@ -1,0 +1,9 @@
+//! The settings of the profiling routes.
+
+use super::BrokerConfig;
+
+impl BrokerConfig {
+    pub(crate) fn allows_remote_profiling(&self) -> bool {
+        self.settings.boolean("metrics.profiling.remote.enable")
+    }
+}
