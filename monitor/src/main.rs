@@ -1,0 +1,3 @@
+//! The `ringlog-monitor` command.
+
+fn main() {}
