@@ -16,6 +16,7 @@ use super::format::{self, FormatArgs};
 use super::group::{self, GroupArgs};
 use super::log::{self, LogArgs};
 use super::log_output::LogOutput;
+use super::monitor::{self, MonitorArgs};
 use super::produce::{self, ProduceArgs};
 use super::signals::Stopped;
 use super::sim::{self, SimArgs};
@@ -48,6 +49,8 @@ enum Command {
     Produce(ProduceArgs),
     /// Consume records and print them to standard output
     Consume(ConsumeArgs),
+    /// Run the web monitor
+    Monitor(MonitorArgs),
     /// Inspect and verify Ringlog or Kafka log files on disk
     Log(LogArgs),
     /// Run the broker in a deterministic simulation with injected faults
@@ -123,6 +126,7 @@ fn run(command: Command) -> Result<()> {
         Command::Config(args) => config::run(&args),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
+        Command::Monitor(args) => monitor::run(&args),
         Command::Log(args) => log::run(&args),
         Command::Sim(args) => sim::run(&args),
         Command::Completions(args) => completions::run(&args, Arguments::command()),

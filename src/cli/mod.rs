@@ -26,6 +26,7 @@ mod format;
 mod group;
 mod log;
 mod log_output;
+mod monitor;
 mod output;
 mod produce;
 mod record_format;
