@@ -1,0 +1,204 @@
+//! Runs Ringlog's client on a reactor thread on behalf of tokio tasks.
+//!
+//! Jobs travel through a mailbox that the reactor polls, and results return through tokio's
+//! channels. Code on the reactor must not await tokio's primitives, because that would wake a
+//! reactor task from another thread.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::protocol::Request;
+use ringlog::client::{Client, ClientError, ClientOptions, Connection};
+use ringlog::io::{Mailbox, Reactor, ReactorOptions};
+use ringlog::protocol::Api;
+use ringlog::types::NodeId;
+use tokio::sync::{Semaphore, oneshot};
+
+use super::error::KafkaError;
+
+/// Calls that may be queued or running for one cluster. Further callers wait.
+const CALLS_MAX: usize = 256;
+
+/// The longest that a call takes, including its wait for a turn.
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+type LocalFuture = Pin<Box<dyn Future<Output = ()>>>;
+
+enum Mail {
+    Job(Box<dyn FnOnce(Rc<Session>) -> LocalFuture + Send>),
+    Stop,
+}
+
+/// A broker responds in order on each connection, so polling and users have one each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    Collector,
+    Users,
+}
+
+/// The tokio side of a reactor thread. Dropping it ends the thread.
+pub(super) struct Bridge {
+    mailbox: Mailbox<Mail>,
+    turns: Arc<Semaphore>,
+}
+
+/// The reactor side: one client and its connections, opened on first use.
+struct Session {
+    reactor: Reactor,
+    options: ClientOptions,
+    client: RefCell<Option<Client>>,
+    connections: RefCell<BTreeMap<(NodeId, Lane), Connection>>,
+}
+
+impl Bridge {
+    pub(super) fn start(options: ClientOptions) -> anyhow::Result<Bridge> {
+        ringlog::io::preflight()?;
+        let reactor_options = ReactorOptions {
+            name: "client".to_owned(),
+            spin_before_park: Duration::ZERO,
+            directory_count: 0,
+            ..ReactorOptions::default()
+        };
+        let mailbox = Mailbox::default();
+        let inbox = mailbox.clone();
+        let body = move |reactor| serve(reactor, options.clone(), inbox.clone());
+        // The thread holds no files, so nothing waits for it at exit.
+        drop(ringlog::io::start(reactor_options, body)?);
+        Ok(Bridge {
+            mailbox,
+            turns: Arc::new(Semaphore::new(CALLS_MAX)),
+        })
+    }
+
+    /// Runs `job` with a connected client. The job continues if the caller is dropped.
+    pub(super) async fn run<T, E, F>(
+        &self,
+        job: impl FnOnce(Client) -> F + Send + 'static,
+    ) -> Result<T, KafkaError>
+    where
+        T: Send + 'static,
+        E: Into<KafkaError>,
+        F: Future<Output = Result<T, E>> + 'static,
+    {
+        self.submit(
+            move |session| async move { job(session.client().await?).await.map_err(Into::into) },
+        )
+        .await
+    }
+
+    /// Sends one request to one broker, without retries. `build` receives the newest common
+    /// version that is at most `version_max`.
+    pub(super) async fn request<R>(
+        &self,
+        (node, lane): (NodeId, Lane),
+        version_max: i16,
+        build: impl FnOnce(i16) -> R + Send + 'static,
+    ) -> Result<R::Response, KafkaError>
+    where
+        R: Request + 'static,
+        R::Response: Send + 'static,
+    {
+        self.submit(move |session| async move {
+            let connection = session.connection(node, lane).await?;
+            let version = connection.api_version(Api::of::<R>(), version_max)?;
+            Ok(connection.call(version, &build(version)).await?)
+        })
+        .await
+    }
+
+    /// Returns the newest version of request `R` that a broker and the client have in common.
+    pub(super) async fn version<R: Request>(&self, node: NodeId) -> Result<i16, KafkaError> {
+        let api = Api::of::<R>();
+        self.submit(move |session| async move {
+            let connection = session.connection(node, Lane::Collector).await?;
+            Ok(connection.api_version(api, i16::MAX)?)
+        })
+        .await
+    }
+
+    /// Forgets the brokers, so that the next call starts from the bootstrap servers.
+    pub(super) fn reset(&self) {
+        self.mailbox.put(Mail::Job(Box::new(|session| {
+            session.client.take();
+            session.connections.take();
+            Box::pin(async {})
+        })));
+    }
+
+    async fn submit<T, F>(
+        &self,
+        job: impl FnOnce(Rc<Session>) -> F + Send + 'static,
+    ) -> Result<T, KafkaError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, KafkaError>> + 'static,
+    {
+        let (sender, receiver) = oneshot::channel();
+        let job: Box<dyn FnOnce(Rc<Session>) -> LocalFuture + Send> =
+            Box::new(move |session| Box::pin(async move { drop(sender.send(job(session).await)) }));
+        let call = async {
+            self.post(job).await;
+            receiver.await.ok()
+        };
+        let result = tokio::time::timeout(CALL_TIMEOUT, call).await;
+        result.ok().flatten().unwrap_or_else(|| {
+            let seconds = CALL_TIMEOUT.as_secs();
+            let message = format!("the cluster did not respond within {seconds} s");
+            Err(KafkaError::Unavailable(message))
+        })
+    }
+
+    async fn post(&self, job: Box<dyn FnOnce(Rc<Session>) -> LocalFuture + Send>) {
+        let turn = Arc::clone(&self.turns).acquire_owned().await;
+        self.mailbox.put(Mail::Job(Box::new(move |session| {
+            Box::pin(async move {
+                let reactor = session.reactor.clone();
+                reactor.timeout(CALL_TIMEOUT, job(session)).await;
+                drop(turn);
+            })
+        })));
+    }
+}
+
+impl Drop for Bridge {
+    fn drop(&mut self) {
+        self.mailbox.put(Mail::Stop);
+    }
+}
+
+async fn serve(reactor: Reactor, options: ClientOptions, mailbox: Mailbox<Mail>) {
+    let session = Rc::new(Session {
+        reactor: reactor.clone(),
+        options,
+        client: RefCell::default(),
+        connections: RefCell::default(),
+    });
+    while let Mail::Job(job) = reactor.next_mail(&mailbox).await {
+        reactor.spawn(job(Rc::clone(&session))).detach();
+    }
+}
+
+impl Session {
+    async fn client(&self) -> Result<Client, ClientError> {
+        if let Some(client) = self.client.borrow().clone() {
+            return Ok(client);
+        }
+        let client = Client::connect(&self.reactor, self.options.clone()).await?;
+        Ok(self.client.borrow_mut().get_or_insert(client).clone())
+    }
+
+    async fn connection(&self, node: NodeId, lane: Lane) -> Result<Connection, ClientError> {
+        let known = self.connections.borrow().get(&(node, lane)).cloned();
+        if let Some(connection) = known.filter(|connection| connection.ended().is_none()) {
+            return Ok(connection);
+        }
+        let connection = self.client().await?.open(node).await?;
+        let mut connections = self.connections.borrow_mut();
+        connections.insert((node, lane), connection.clone());
+        Ok(connection)
+    }
+}

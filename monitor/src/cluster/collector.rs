@@ -1,0 +1,234 @@
+//! Polls a cluster and publishes its snapshots.
+//!
+//! A poll sends a fixed number of batched requests to each broker. A broker that fails keeps its
+//! earlier values. Only a failure to read the metadata is an outage.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::{join, join_all, join3};
+use ringlog::client::{Admin, ClientError, QuorumView, Reassignment, TopicView};
+use ringlog::protocol::messages::DescribeLogDirsRequest;
+use ringlog::types::{NodeId, Timestamp, TopicPartition};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
+
+use super::ages::Ages;
+use super::bridge::{Bridge, Lane};
+use super::error::KafkaError;
+use super::groups;
+use super::offsets::{self, EARLIEST, LATEST, Led};
+use super::snapshot::{Broker, Quorum, QuorumNode, Snapshot};
+use super::topics::{self, Logs};
+
+/// The longest pause between polls during an outage.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Bounds the calls that need the controller, which may be down while brokers respond.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) struct Collector {
+    name: String,
+    bridge: Arc<Bridge>,
+    publisher: watch::Sender<Arc<Snapshot>>,
+    ages: Ages,
+    /// When the offsets of the latest snapshot were read.
+    sampled_at: Option<Instant>,
+}
+
+/// The responses of one poll.
+pub(super) struct Responses {
+    pub(super) topics: Vec<TopicView>,
+    pub(super) logs: BTreeMap<NodeId, Logs>,
+    pub(super) groups: BTreeMap<NodeId, Result<Vec<groups::Listed>, KafkaError>>,
+    pub(super) reassignments: BTreeMap<TopicPartition, Reassignment>,
+}
+
+impl Collector {
+    pub(super) fn new(
+        name: &str,
+        bridge: Arc<Bridge>,
+        publisher: watch::Sender<Arc<Snapshot>>,
+    ) -> Self {
+        Collector {
+            name: name.to_owned(),
+            bridge,
+            publisher,
+            ages: Ages::default(),
+            sampled_at: None,
+        }
+    }
+
+    pub(super) async fn run(mut self, interval: Duration, poll_now: Arc<Notify>) {
+        loop {
+            let started = Instant::now();
+            let previous = Arc::clone(&self.publisher.borrow());
+            let mut interval = interval;
+            let snapshot = self.poll(Arc::clone(&previous)).await;
+            let snapshot = snapshot.unwrap_or_else(|error| {
+                self.bridge.reset();
+                interval = interval.min(RETRY_INTERVAL);
+                Snapshot {
+                    error: Some(error.to_string()),
+                    ..Snapshot::clone(&previous)
+                }
+            });
+            match (&previous.error, &snapshot.error) {
+                (None, Some(error)) => tracing::warn!("cluster `{}` is down: {error}", self.name),
+                (Some(_), None) => tracing::info!("cluster `{}` is up again", self.name),
+                _ => {}
+            }
+            drop(previous);
+            self.publisher.send_replace(Arc::new(snapshot));
+            // A slow cluster gets a pause of at least half the interval.
+            let pause = interval.saturating_sub(started.elapsed()).max(interval / 2);
+            _ = timeout(pause, poll_now.notified()).await;
+        }
+    }
+
+    async fn poll(&mut self, previous: Arc<Snapshot>) -> Result<Snapshot, KafkaError> {
+        let bridge = &*self.bridge;
+        let (mut snapshot, topics) = metadata(bridge).await?;
+        let nodes: Vec<NodeId> = snapshot.brokers.keys().copied().collect();
+        let mut led = led_partitions(&topics);
+        let polls = async {
+            // Committed offsets come first, so that none is newer than its end offset.
+            let groups = nodes.iter().map(|&node| groups::read(bridge, node));
+            let groups = join_all(groups.collect::<Vec<_>>()).await;
+            let sampled_at = Instant::now();
+            let mut logs = Vec::new();
+            for &node in &nodes {
+                logs.push(logs_of(bridge, node, led.remove(&node).unwrap_or_default()));
+            }
+            (groups, sampled_at, join_all(logs).await)
+        };
+        let ((groups, sampled_at, logs), reassignments) =
+            join(polls, from_controller(bridge, &mut snapshot)).await;
+        let responses = Responses {
+            topics,
+            logs: nodes.iter().copied().zip(logs).collect(),
+            groups: nodes.iter().copied().zip(groups).collect(),
+            reassignments,
+        };
+        let earlier = self.sampled_at.replace(sampled_at);
+        let seconds = earlier.map_or(0.0, |earlier| (sampled_at - earlier).as_secs_f64());
+        snapshot.taken_at = now();
+        let build = move || {
+            topics::build(&mut snapshot, &responses, &previous, seconds);
+            groups::build(&mut snapshot, responses.groups, &previous, seconds);
+            snapshot
+        };
+        let built = tokio::task::spawn_blocking(build).await;
+        let mut snapshot = built.map_err(|error| KafkaError::Unavailable(error.to_string()))?;
+        self.ages.measure(bridge, &mut snapshot).await;
+        groups::summarize(&mut snapshot);
+        Ok(snapshot)
+    }
+}
+
+/// Returns a snapshot with only the live brokers, and all topics.
+async fn metadata(bridge: &Bridge) -> Result<(Snapshot, Vec<TopicView>), KafkaError> {
+    let read = |client: ringlog::client::Client| async move {
+        let view = client.refresh().await?;
+        let brokers = view.brokers.iter().map(|(&id, address)| Broker {
+            id,
+            address: address.to_string(),
+            is_up: true,
+            ..Broker::default()
+        });
+        let snapshot = Snapshot {
+            cluster_id: view.cluster_id.clone(),
+            brokers: brokers.map(|broker| (broker.id, broker)).collect(),
+            ..Snapshot::default()
+        };
+        let topics = Admin::new(&client).describe_topics(None).await?;
+        Ok::<_, ClientError>((snapshot, topics))
+    };
+    bridge.run(read).await
+}
+
+/// Adds racks, fenced brokers and the quorum, and returns the reassignments.
+async fn from_controller(
+    bridge: &Bridge,
+    snapshot: &mut Snapshot,
+) -> BTreeMap<TopicPartition, Reassignment> {
+    let read = |client: ringlog::client::Client| async move {
+        let (admin, reactor) = (Admin::new(&client), client.reactor());
+        let results = join3(
+            reactor.timeout(CONTROLLER_TIMEOUT, admin.describe_brokers()),
+            reactor.timeout(CONTROLLER_TIMEOUT, admin.describe_quorum()),
+            reactor.timeout(CONTROLLER_TIMEOUT, admin.list_reassignments()),
+        );
+        Ok::<_, ClientError>(results.await)
+    };
+    let (brokers, quorum, reassignments) = bridge.run(read).await.unwrap_or_default();
+    for view in brokers.into_iter().flatten().flatten() {
+        let broker = snapshot.brokers.entry(view.node_id).or_default();
+        (broker.id, broker.rack) = (view.node_id, view.rack);
+        broker.address = view.address.to_string();
+        broker.is_up = !view.is_fenced;
+    }
+    snapshot.quorum = quorum.and_then(Result::ok).map(|view| quorum_of(&view));
+    reassignments.and_then(Result::ok).unwrap_or_default()
+}
+
+fn quorum_of(view: &QuorumView) -> Quorum {
+    let voters = view.voters.iter().map(|member| (member, true));
+    let observers = view.observers.iter().map(|member| (member, false));
+    let nodes = voters.chain(observers).map(|(member, is_voter)| {
+        let end = member.log_end_offset;
+        QuorumNode {
+            id: member.node_id,
+            is_voter,
+            address: member.address.as_ref().map(ToString::to_string),
+            log_end_offset: end,
+            lag: end.map(|end| (view.high_watermark - end).max(0)),
+            last_fetch: member.last_fetch,
+        }
+    });
+    Quorum {
+        leader: view.leader_id,
+        epoch: view.leader_epoch,
+        high_watermark: view.high_watermark,
+        nodes: nodes.collect(),
+    }
+}
+
+fn led_partitions(topics: &[TopicView]) -> BTreeMap<NodeId, Led> {
+    let mut leaders: BTreeMap<NodeId, Led> = BTreeMap::new();
+    for topic in topics {
+        for partition in &topic.partitions {
+            let Some(leader) = partition.leader else {
+                continue;
+            };
+            let led = leaders.entry(leader).or_default();
+            match led.last_mut() {
+                Some((name, indexes)) if *name == topic.name => indexes.push(partition.partition),
+                _ => led.push((Arc::clone(&topic.name), vec![partition.partition])),
+            }
+        }
+    }
+    leaders
+}
+
+async fn logs_of(bridge: &Bridge, node: NodeId, led: Led) -> Logs {
+    let route = (node, Lane::Collector);
+    let all_directories = |_| DescribeLogDirsRequest::default().with_topics(None);
+    let (starts, ends, directories) = join3(
+        offsets::list(bridge, route, &led, EARLIEST),
+        offsets::list(bridge, route, &led, LATEST),
+        bridge.request(route, i16::MAX, all_directories),
+    )
+    .await;
+    Logs {
+        starts,
+        ends,
+        directories,
+    }
+}
+
+fn now() -> Timestamp {
+    let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    Timestamp::try_from(elapsed.as_millis()).unwrap_or(Timestamp::MAX)
+}

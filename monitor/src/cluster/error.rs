@@ -1,0 +1,52 @@
+//! The error of a call to a cluster.
+
+use ringlog::client::{ClientError, GroupError};
+use ringlog::types::ErrorCode;
+
+/// Why a call to a cluster failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KafkaError {
+    /// The cluster did not respond, or cannot serve the call now. A retry may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The cluster rejected the call.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+impl KafkaError {
+    /// Converts an error code in a response about `subject`.
+    pub fn check(code: i16, subject: impl FnOnce() -> String) -> Result<(), KafkaError> {
+        let Some(error) = kafka_protocol::ResponseError::try_from_code(code) else {
+            return Ok(());
+        };
+        let message = match ErrorCode::from_code(code) {
+            known if known.code() == code => format!("{}: {known}", subject()),
+            _ => format!("{}: {error} ({code})", subject()),
+        };
+        Err(match error.is_retriable() {
+            true => KafkaError::Unavailable(message),
+            false => KafkaError::Rejected(message),
+        })
+    }
+}
+
+impl From<ClientError> for KafkaError {
+    fn from(error: ClientError) -> KafkaError {
+        let is_unknown = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+        let has_expired = matches!(error, ClientError::DeliveryTimeout { .. });
+        match (error.is_retriable() && !is_unknown) || has_expired {
+            true => KafkaError::Unavailable(error.to_string()),
+            false => KafkaError::Rejected(error.to_string()),
+        }
+    }
+}
+
+impl From<GroupError> for KafkaError {
+    fn from(error: GroupError) -> KafkaError {
+        match error {
+            GroupError::Client(error) => error.into(),
+            other => KafkaError::Rejected(other.to_string()),
+        }
+    }
+}

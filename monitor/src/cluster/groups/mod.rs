@@ -1,0 +1,7 @@
+//! The consumer groups of a snapshot.
+
+mod lag;
+mod requests;
+
+pub(super) use lag::{build, summarize};
+pub(super) use requests::{Listed, read};

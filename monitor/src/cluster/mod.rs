@@ -1,0 +1,27 @@
+//! Access to Kafka clusters, through the client API only.
+//!
+//! Ringlog's client is not `Send` and runs on a reactor thread of its own, which [`bridge`] reaches
+//! from tokio. The [`collector`] polls each cluster and publishes an immutable [`Snapshot`], so
+//! pages that list brokers, topics or groups send no requests.
+
+mod ages;
+mod bridge;
+mod collector;
+mod error;
+mod groups;
+mod handle;
+mod offsets;
+mod rate;
+mod records;
+mod snapshot;
+mod topics;
+
+pub use error::KafkaError;
+pub use handle::Cluster;
+pub use offsets::{EARLIEST, LAST_STABLE, LATEST};
+pub use rate::Rate;
+pub use records::{FetchLimits, Fetched, Record};
+pub use snapshot::{
+    Broker, CatchUp, Disk, Group, GroupPartition, Member, Move, Partition, Quorum, QuorumNode,
+    Snapshot, Topic, Totals,
+};

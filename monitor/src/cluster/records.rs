@@ -1,0 +1,237 @@
+//! Fetches and decodes records, without a group, a fetch session or a long poll.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use ringlog::batch::{BatchIter, BatchView, CrcCheck, Decompressor, RecordIter, ScanEnd};
+use ringlog::protocol::messages::FetchRequest;
+use ringlog::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog::protocol::messages::fetch_response::PartitionData;
+use ringlog::types::{ErrorCode, NodeId, Offset, PartitionIndex, Timestamp};
+
+use super::bridge::{Bridge, Lane};
+use super::error::KafkaError;
+use super::handle::Cluster;
+use super::offsets::{by_leader, topic_name};
+use super::snapshot::Topic;
+
+/// The last version of Fetch that identifies topics by name.
+const VERSION_MAX: i16 = 12;
+
+/// The largest batch that is read, after decompression.
+const BATCH_SIZE_MAX: usize = 32 << 20;
+
+/// Limits of one fetch. A broker exceeds the sizes if its first batch is larger.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchLimits {
+    pub partition_bytes: usize,
+    /// Over all brokers.
+    pub total_bytes: usize,
+    /// Whether to omit the records of open and aborted transactions.
+    pub is_committed_only: bool,
+}
+
+/// A record with its own copy of the bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Record {
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    /// Negative if the record has none.
+    pub timestamp: Timestamp,
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl Record {
+    pub fn copy(partition: PartitionIndex, record: &ringlog::batch::Record<'_>) -> Record {
+        let headers = record.headers.into_iter();
+        let headers = headers.map(|it| (it.key.to_vec(), it.value.map(<[u8]>::to_vec)));
+        Record {
+            partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: record.key.map(<[u8]>::to_vec),
+            value: record.value.map(<[u8]>::to_vec),
+            headers: headers.collect(),
+        }
+    }
+
+    /// Returns the approximate memory that the record takes.
+    pub fn size(&self) -> usize {
+        let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+        let headers = self.headers.iter();
+        let headers = headers.map(|(key, value)| 48 + key.len() + size(value));
+        size_of::<Record>() + size(&self.key) + size(&self.value) + headers.sum::<usize>()
+    }
+}
+
+/// The batches that a fetch returned for one partition.
+#[derive(Clone, Debug)]
+pub struct Fetched {
+    pub topic: Arc<str>,
+    pub partition: PartitionIndex,
+    pub fetch_offset: Offset,
+    /// The high watermark, or the last stable offset if only committed records are read.
+    pub end_offset: Offset,
+    error_code: i16,
+    batches: Bytes,
+    /// The first offsets and producers of aborted transactions, sorted.
+    aborted: Vec<(Offset, i64)>,
+}
+
+impl Fetched {
+    pub fn size(&self) -> usize {
+        self.batches.len()
+    }
+
+    /// Returns whether the fetch offset is outside the log, for example after retention.
+    pub fn is_out_of_range(&self) -> bool {
+        self.error_code == ErrorCode::OffsetOutOfRange.code()
+    }
+
+    /// Visits the records from the fetch offset on, except markers and aborted records. Returns
+    /// the offset to continue at, which after a break is that of the record being visited.
+    pub fn read(
+        &self,
+        mut visit: impl FnMut(&ringlog::batch::Record<'_>) -> ControlFlow<()>,
+    ) -> Result<Offset, KafkaError> {
+        KafkaError::check(self.error_code, || self.place(self.fetch_offset))?;
+        let (mut next, mut decompressor) = (self.fetch_offset, Decompressor::new());
+        let (mut upcoming, mut aborting) = (self.aborted.iter().peekable(), BTreeSet::new());
+        let mut batches = BatchIter::new(&self.batches, CrcCheck::Verify);
+        for batch in &mut batches {
+            while let Some((_, id)) = upcoming.next_if(|it| it.0 <= batch.last_offset()) {
+                aborting.insert(*id);
+            }
+            if batch.is_control() {
+                aborting.remove(&batch.producer_id);
+            } else if !(batch.is_transactional() && aborting.contains(&batch.producer_id)) {
+                let bytes = self.decompress(&mut decompressor, &batch)?;
+                for record in RecordIter::new(batch.header(), &bytes) {
+                    let record = record.map_err(|error| self.corrupt(next, &error))?;
+                    if record.offset >= self.fetch_offset && visit(&record).is_break() {
+                        return Ok(record.offset);
+                    }
+                }
+            }
+            next = next.max(batch.next_offset());
+        }
+        match batches.end() {
+            Some(ScanEnd::Corrupt(error)) => Err(self.corrupt(next, &error)),
+            _ => Ok(next),
+        }
+    }
+
+    fn decompress<'a>(
+        &self,
+        decompressor: &mut Decompressor,
+        batch: &BatchView<'a>,
+    ) -> Result<Cow<'a, [u8]>, KafkaError> {
+        let records = decompressor.records(batch, BATCH_SIZE_MAX);
+        records.map_err(|error| self.corrupt(batch.base_offset, &error))
+    }
+
+    fn corrupt(&self, offset: Offset, error: &dyn std::fmt::Display) -> KafkaError {
+        KafkaError::Rejected(format!("cannot read {}: {error}", self.place(offset)))
+    }
+
+    fn place(&self, offset: Offset) -> String {
+        format!("{}-{} at offset {offset}", self.topic, self.partition)
+    }
+}
+
+/// Where to fetch, by topic and partition.
+pub(super) type Positions = BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Offset>>;
+
+/// Sends one Fetch request to one broker.
+pub(super) async fn fetch(
+    bridge: &Bridge,
+    route: (NodeId, Lane),
+    positions: &Positions,
+    limits: FetchLimits,
+) -> Result<Vec<Fetched>, KafkaError> {
+    let bytes = |size: usize| i32::try_from(size).unwrap_or(i32::MAX);
+    let topics = positions.iter().map(|(name, partitions)| {
+        let partitions = partitions.iter().map(|(&index, &offset)| {
+            FetchPartition::default()
+                .with_partition(index)
+                .with_fetch_offset(offset)
+                .with_partition_max_bytes(bytes(limits.partition_bytes))
+        });
+        FetchTopic::default()
+            .with_topic(topic_name(name))
+            .with_partitions(partitions.collect())
+    });
+    let request = FetchRequest::default()
+        .with_max_bytes(bytes(limits.total_bytes))
+        .with_isolation_level(i8::from(limits.is_committed_only))
+        .with_topics(topics.collect());
+    let response = bridge.request(route, VERSION_MAX, |_| request).await?;
+    KafkaError::check(response.error_code, || "Fetch request".to_owned())?;
+    let mut all = Vec::new();
+    for topic in response.responses {
+        let Some((name, offsets)) = positions.get_key_value(topic.topic.as_str()) else {
+            continue;
+        };
+        for data in topic.partitions {
+            if let Some(&offset) = offsets.get(&data.partition_index) {
+                all.push(fetched(name, offset, data, limits.is_committed_only));
+            }
+        }
+    }
+    Ok(all)
+}
+
+fn fetched(topic: &Arc<str>, offset: Offset, data: PartitionData, is_stable: bool) -> Fetched {
+    let aborted = data.aborted_transactions.iter().flatten();
+    let mut aborted: Vec<_> = aborted
+        .map(|it| (it.first_offset, it.producer_id.0))
+        .collect();
+    aborted.sort_unstable();
+    Fetched {
+        topic: Arc::clone(topic),
+        partition: data.partition_index,
+        fetch_offset: offset,
+        end_offset: match is_stable {
+            true => data.last_stable_offset,
+            false => data.high_watermark,
+        },
+        error_code: data.error_code,
+        batches: data.records.unwrap_or_default(),
+        aborted: if is_stable { aborted } else { Vec::new() },
+    }
+}
+
+impl Cluster {
+    /// Fetches once from each partition's leader, without waiting for new records. Once the size
+    /// limit is reached, the remaining partitions return no batches.
+    pub async fn fetch(
+        &self,
+        topic: &Topic,
+        positions: &BTreeMap<PartitionIndex, Offset>,
+        limits: FetchLimits,
+    ) -> Result<Vec<Fetched>, KafkaError> {
+        let bridge = self.bridge()?;
+        let leaders = by_leader(topic, positions.keys().copied())?;
+        let limits = FetchLimits {
+            total_bytes: limits.total_bytes / leaders.len().max(1),
+            ..limits
+        };
+        let mut requests = Vec::new();
+        for (leader, partitions) in leaders {
+            let offsets = partitions.iter().map(|index| (*index, positions[index]));
+            let led = Positions::from([(Arc::clone(&topic.name), offsets.collect())]);
+            requests.push(async move { fetch(bridge, (leader, Lane::Users), &led, limits).await });
+        }
+        let mut all = Vec::new();
+        for fetched in join_all(requests).await {
+            all.extend(fetched?);
+        }
+        Ok(all)
+    }
+}

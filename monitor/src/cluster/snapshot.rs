@@ -1,0 +1,261 @@
+//! What the collector knows about a cluster at one moment.
+//!
+//! Times are milliseconds since 1970, sizes are bytes, and rates are smoothed values per second.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ringlog::types::{NodeId, Offset, PartitionIndex, Timestamp};
+use serde::Serialize;
+
+use super::rate::Rate;
+
+/// An immutable view of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Snapshot {
+    /// The time of the latest poll that succeeded, or zero.
+    pub taken_at: Timestamp,
+    /// Why the latest poll reached no broker. The other fields are then those of `taken_at`.
+    pub error: Option<String>,
+    pub cluster_id: Option<String>,
+    pub brokers: BTreeMap<NodeId, Broker>,
+    pub topics: BTreeMap<Arc<str>, Topic>,
+    pub groups: BTreeMap<Arc<str>, Group>,
+    /// `None` if the cluster does not report its metadata quorum, or the quorum has no leader.
+    pub quorum: Option<Quorum>,
+    /// The reassignments in progress.
+    pub moves: Vec<Move>,
+    pub totals: Totals,
+    /// The requests of this poll that failed. Their values are those of an earlier poll.
+    pub warnings: Vec<String>,
+}
+
+/// Sums over a cluster.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Totals {
+    pub brokers_up: usize,
+    pub brokers_down: usize,
+    /// Without internal topics.
+    pub topics: usize,
+    pub partitions: usize,
+    pub under_replicated: usize,
+    pub offline: usize,
+    pub groups: usize,
+    /// Of all replicas.
+    pub size: u64,
+    /// Without internal topics, as is `bytes_per_second`.
+    pub records_per_second: f64,
+    pub bytes_per_second: f64,
+    pub consumed_per_second: f64,
+    pub lag: i64,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Broker {
+    pub id: NodeId,
+    /// `host:port`. Empty if the broker is only known from replica lists.
+    pub address: String,
+    pub rack: Option<String>,
+    /// False if the broker is fenced or does not respond to the monitor.
+    pub is_up: bool,
+    pub leaders: usize,
+    /// Partitions whose first replica is this broker.
+    pub preferred_leaders: usize,
+    pub replicas: usize,
+    /// Replicas on this broker that are not in the ISR.
+    pub out_of_sync: usize,
+    pub size: u64,
+    /// Of the partitions that it leads.
+    pub records_per_second: f64,
+    pub bytes_per_second: f64,
+    pub disks: Vec<Disk>,
+}
+
+/// A log directory.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Disk {
+    pub path: String,
+    pub is_online: bool,
+    /// Of the file system.
+    pub total_bytes: Option<u64>,
+    pub usable_bytes: Option<u64>,
+    /// Of the replicas in the directory.
+    pub size: u64,
+    pub replicas: usize,
+}
+
+impl Disk {
+    /// Returns how full the file system is, from 0 to 100.
+    pub fn used_percent(&self) -> Option<f64> {
+        let total = self.total_bytes.filter(|total| *total > 0)?;
+        Some(total.saturating_sub(self.usable_bytes?) as f64 * 100.0 / total as f64)
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Topic {
+    pub name: Arc<str>,
+    pub id: String,
+    pub is_internal: bool,
+    /// By index. The topic list's JSON omits them.
+    #[serde(skip)]
+    pub partitions: Vec<Partition>,
+    pub partition_count: usize,
+    pub replication_factor: usize,
+    /// The offsets in the log. Compaction and transaction markers make this an upper bound.
+    pub records: i64,
+    /// Of all replicas.
+    pub size: u64,
+    pub records_per_second: f64,
+    pub bytes_per_second: f64,
+    pub under_replicated: usize,
+    pub offline: usize,
+    /// The groups that have offsets or assignments in this topic.
+    pub group_count: usize,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Partition {
+    pub index: PartitionIndex,
+    pub leader: Option<NodeId>,
+    pub replicas: Vec<NodeId>,
+    pub isr: Vec<NodeId>,
+    pub start_offset: Option<Offset>,
+    /// The high watermark.
+    pub end_offset: Option<Offset>,
+    /// Of the leader's replica.
+    pub size: u64,
+    pub records_per_second: Rate,
+    pub bytes_per_second: Rate,
+}
+
+impl Partition {
+    pub fn records(&self) -> i64 {
+        let offsets = self.start_offset.zip(self.end_offset);
+        offsets.map_or(0, |(start, end)| (end - start).max(0))
+    }
+
+    pub fn is_under_replicated(&self) -> bool {
+        self.isr.len() < self.replicas.len()
+    }
+
+    /// Returns whether a preferred leader election would move the leadership.
+    pub fn is_electable(&self) -> bool {
+        let can_take_over = |id: &NodeId| Some(*id) != self.leader && self.isr.contains(id);
+        self.replicas.first().is_some_and(can_take_over)
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Group {
+    pub id: Arc<str>,
+    /// Kafka's name of the state, such as `Stable` or `Empty`.
+    pub state: String,
+    /// Such as `classic`, or `consumer` for KIP-848.
+    pub group_type: String,
+    pub assignor: String,
+    pub coordinator: NodeId,
+    /// The group list's JSON omits them, and the partitions.
+    #[serde(skip)]
+    pub members: Vec<Member>,
+    /// Those with a committed offset or an owner, sorted.
+    #[serde(skip)]
+    pub partitions: Vec<GroupPartition>,
+    pub member_count: usize,
+    pub topics: Vec<Arc<str>>,
+    /// In records, summed over the partitions.
+    pub lag: i64,
+    /// The age of the oldest unconsumed record. `None` until one has been read.
+    pub lag_seconds: Option<f64>,
+    pub consumed_per_second: Rate,
+    /// Into the group's partitions.
+    pub produced_per_second: f64,
+    /// For how long the most stalled partition has had lag and no new commit. It counts from the
+    /// monitor's start at the earliest.
+    pub stalled_seconds: f64,
+    pub catch_up: CatchUp,
+}
+
+/// When a group will have no lag, at the current rates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[serde(tag = "state", content = "seconds", rename_all = "snake_case")]
+pub enum CatchUp {
+    #[default]
+    UpToDate,
+    /// The rates are not known yet.
+    Unknown,
+    /// In this many seconds.
+    CatchingUp(f64),
+    /// The group consumes about as fast as records arrive.
+    KeepingPace,
+    FallingBehind,
+    NotConsuming,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Member {
+    pub id: String,
+    pub instance_id: Option<String>,
+    pub client_id: String,
+    pub host: String,
+    /// Topics with their partitions, sorted.
+    pub assignment: BTreeMap<String, Vec<PartitionIndex>>,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct GroupPartition {
+    pub topic: Arc<str>,
+    pub partition: PartitionIndex,
+    pub committed_offset: Option<Offset>,
+    pub end_offset: Option<Offset>,
+    /// As in Kafka's tools, this includes removed records and transaction markers.
+    pub lag: Option<i64>,
+    pub lag_seconds: Option<f64>,
+    /// The owner's position in [`Group::members`].
+    pub member: Option<usize>,
+    /// When the partition last had a new commit or nothing to consume.
+    #[serde(skip)]
+    pub progressed_at: Timestamp,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Quorum {
+    pub leader: NodeId,
+    pub epoch: i32,
+    pub high_watermark: Offset,
+    pub nodes: Vec<QuorumNode>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct QuorumNode {
+    pub id: NodeId,
+    pub is_voter: bool,
+    pub address: Option<String>,
+    pub log_end_offset: Option<Offset>,
+    /// Metadata records behind the high watermark.
+    pub lag: Option<i64>,
+    pub last_fetch: Option<Timestamp>,
+}
+
+/// The reassignment of one partition.
+#[derive(Clone, Debug, Serialize)]
+pub struct Move {
+    pub topic: Arc<str>,
+    pub partition: PartitionIndex,
+    pub from: Vec<NodeId>,
+    pub to: Vec<NodeId>,
+    /// How much of the leader's log the slowest new replica has, from 0 to 100.
+    pub copied_percent: f64,
+}
+
+impl Snapshot {
+    pub fn partition(&self, topic: &str, index: PartitionIndex) -> Option<&Partition> {
+        self.topics.get(topic)?.partition(index)
+    }
+}
+
+impl Topic {
+    pub fn partition(&self, index: PartitionIndex) -> Option<&Partition> {
+        self.partitions.get(usize::try_from(index).ok()?)
+    }
+}
