@@ -1,1 +1,28 @@
-//! The web monitor.
+//! The web monitor for Ringlog and Apache Kafka. `docs/monitor.md` is its manual.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `cluster` | The client's thread, and a snapshot of each cluster that pages read |
+//! | `store` | The monitor's database: SQLite, MySQL or PostgreSQL |
+//! | `auth` | Passwords, sessions and the login rate limit |
+//! | `history` | Samples from snapshots and broker metrics, and charts of them |
+//! | `alerts` | Rule evaluation and notifications |
+//! | `web` | The HTTP server, the access checks and the components of pages |
+//! | `pages` | One module for each area of the site |
+//!
+//! Pages are rendered on the server from `templates/`, with the text in `locales/`. Every route is
+//! also served under `/api/`, where it returns the page's data as JSON.
+
+mod app;
+mod auth;
+mod clock;
+pub mod cluster;
+mod config;
+mod history;
+mod pages;
+mod store;
+mod web;
+
+pub use app::Monitor;
+pub use auth::reset_password;
+pub use config::{ClusterConfig, Config};

@@ -1,3 +1,117 @@
-//! The `ringlog-monitor` command.
+//! The `ringlog-monitor` command, which `ringlog monitor` runs.
 
-fn main() {}
+use std::io::{IsTerminal, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Result, ensure};
+use clap::Parser;
+use ringlog::cli::{escape_control, parse_arguments};
+use ringlog_monitor::{ClusterConfig, Config, Monitor};
+use tokio::signal::unix::{SignalKind, signal};
+use tracing_subscriber::EnvFilter;
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+const PASSWORD_VARIABLE: &str = "RINGLOG_MONITOR_ADMIN_PASSWORD";
+
+/// Web monitor for Ringlog and Apache Kafka
+///
+/// The first start creates the user `admin` and prints its password, unless
+/// RINGLOG_MONITOR_ADMIN_PASSWORD sets one. Options override the configuration file.
+#[derive(Parser)]
+#[command(name = "ringlog-monitor", version, max_term_width = 100)]
+struct Arguments {
+    /// TOML file with settings and any number of clusters
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Brokers of the cluster, separated by commas [default: 127.0.0.1:9092]
+    #[arg(short, long, value_name = "HOST:PORT")]
+    bootstrap_server: Option<String>,
+    /// Metrics listeners of Ringlog brokers, for the latency page [default: http://127.0.0.1:9640
+    /// with the default broker]
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    #[allow(rustdoc::bare_urls, reason = "the comment is help text")]
+    metrics_url: Vec<String>,
+    /// Address of the web server [default: 127.0.0.1:8048]
+    #[arg(long, value_name = "HOST:PORT")]
+    listen: Option<String>,
+    /// sqlite:FILE, or a mysql:// or postgres:// URL [default: sqlite:ringlog-monitor.db]
+    #[arg(long, value_name = "URL")]
+    #[arg(env = "RINGLOG_MONITOR_DATABASE", hide_env_values = true)]
+    database: Option<String>,
+    /// Seconds between two snapshots of a cluster [default: 10]
+    #[arg(long, value_name = "SECONDS")]
+    interval: Option<f64>,
+    /// Give a user a new random password, print it and exit
+    #[arg(long, value_name = "USER")]
+    reset_password: Option<String>,
+}
+
+impl Arguments {
+    fn config(&self) -> Result<Config> {
+        let file = self.config.as_deref().map(Config::load).transpose()?;
+        let mut config = file.unwrap_or_default();
+        config.listen = self.listen.clone().unwrap_or(config.listen);
+        config.database = self.database.clone().unwrap_or(config.database);
+        config.interval_seconds = self.interval.unwrap_or(config.interval_seconds);
+        let password = std::env::var(PASSWORD_VARIABLE).ok();
+        config.admin_password = password.filter(|password| !password.is_empty());
+        if !config.clusters.is_empty() {
+            ensure!(
+                self.bootstrap_server.is_none() && self.metrics_url.is_empty(),
+                "--bootstrap-server and --metrics-url cannot be combined with [[clusters]] in the \
+                 configuration file"
+            );
+            return Ok(config);
+        }
+        let servers = self.bootstrap_server.as_deref();
+        let mut cluster = ClusterConfig::new("default", servers.unwrap_or("127.0.0.1:9092"));
+        cluster.metrics_urls = self.metrics_url.clone();
+        if servers.is_none() && cluster.metrics_urls.is_empty() {
+            cluster.metrics_urls = vec!["http://127.0.0.1:9640".to_owned()];
+        }
+        config.clusters.push(cluster);
+        Ok(config)
+    }
+}
+
+fn main() -> ExitCode {
+    let arguments = parse_arguments::<Arguments>();
+    let filter = EnvFilter::try_from_env("RINGLOG_LOG");
+    tracing_subscriber::fmt()
+        .with_env_filter(filter.unwrap_or_else(|_| "warn,sqlx=error,ringlog_monitor=info".into()))
+        .with_writer(std::io::stderr)
+        .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
+        .log_internal_errors(false)
+        .init();
+    match run(&arguments) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            let message = escape_control(&format!("{error:#}"));
+            let _ = writeln!(std::io::stderr(), "ringlog-monitor: {message}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+#[tokio::main(worker_threads = 4)]
+async fn run(arguments: &Arguments) -> Result<()> {
+    let config = arguments.config()?;
+    if let Some(name) = &arguments.reset_password {
+        let password = ringlog_monitor::reset_password(&config.database, name).await?;
+        return Ok(writeln!(std::io::stdout(), "{password}")?);
+    }
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let monitor = Monitor::start(config).await?;
+    let address = monitor.address();
+    let _ = writeln!(std::io::stdout(), "The monitor is at http://{address}");
+    tokio::select! {
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+    }
+    monitor.stop().await;
+    Ok(())
+}

@@ -1,0 +1,10 @@
+//! Authentication: passwords, sessions and the limit on login attempts.
+
+mod attempts;
+mod passwords;
+mod sessions;
+
+pub use passwords::reset_password;
+pub(crate) use passwords::verify_password;
+pub(crate) use passwords::{create_first_user, hash_password, is_acceptable_password};
+pub(crate) use sessions::{Auth, SESSION_LIFETIME_MS, Session};

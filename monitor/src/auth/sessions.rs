@@ -1,0 +1,128 @@
+//! Sessions. The database holds only a hash of each token.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Mutex;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use ring::digest::{SHA256, digest};
+
+use super::attempts::Attempts;
+use super::passwords::random_text;
+use crate::clock::now_ms;
+use crate::store::{Role, Store, StoreError, User};
+
+pub(crate) const SESSION_LIFETIME_MS: i64 = 7 * 24 * 3600 * 1000;
+const CACHED_SESSIONS_MAX: usize = 10_000;
+
+#[derive(Clone)]
+pub(crate) struct Session {
+    pub(crate) user: String,
+    pub(crate) role: Role,
+    /// Forms must send it back. It is derived from the token, which other sites cannot read.
+    pub(crate) csrf: String,
+    token_hash: String,
+    expires_ms: i64,
+}
+
+impl Session {
+    pub(crate) fn accepts_csrf(&self, given: &str) -> bool {
+        // Comparing hashes keeps the time independent of the common prefix.
+        hash("compare", given) == hash("compare", &self.csrf)
+    }
+}
+
+struct Cached {
+    session: Session,
+    /// A message for the session's next page.
+    notice: Option<String>,
+}
+
+#[derive(Default)]
+pub(crate) struct Auth {
+    /// The sessions as last read, by token hash. They keep pages readable during a database outage.
+    cache: Mutex<BTreeMap<String, Cached>>,
+    attempts: Mutex<Attempts>,
+    /// Held while a user is changed, so that two admins cannot remove each other at once.
+    pub(crate) user_changes: tokio::sync::Mutex<()>,
+}
+
+fn hash(purpose: &str, token: &str) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, format!("{purpose}:{token}").as_bytes()))
+}
+
+impl Auth {
+    /// Counts a password attempt. The error is the number of seconds to wait.
+    pub(crate) fn begin_attempt(&self, name: &str, address: IpAddr) -> Result<(), i64> {
+        self.attempts.lock().unwrap().begin(name, address, now_ms())
+    }
+
+    pub(crate) fn attempt_succeeded(&self, name: &str, address: IpAddr) {
+        self.attempts.lock().unwrap().succeed(name, address);
+    }
+
+    /// Returns the token of a new session.
+    pub(crate) async fn log_in(&self, store: &Store, user: &User) -> Result<String, StoreError> {
+        let (token, now) = (random_text::<32>(), now_ms());
+        let token_hash = hash("session", &token);
+        (store.add_session(&token_hash, user, now, now + SESSION_LIFETIME_MS)).await?;
+        self.session(store, &token).await?;
+        Ok(token)
+    }
+
+    pub(crate) async fn log_out(&self, store: &Store, session: &Session) -> Result<(), StoreError> {
+        store.delete_session(&session.token_hash).await?;
+        self.cache.lock().unwrap().remove(&session.token_hash);
+        Ok(())
+    }
+
+    /// Must follow a change to a user, so that an outage does not bring back the old rights.
+    pub(crate) fn forget_user(&self, name: &str) {
+        let mut cache = self.cache.lock().unwrap();
+        cache.retain(|_, cached| cached.session.user != name);
+    }
+
+    /// Returns the session of a token, if it is valid.
+    pub(crate) async fn session(
+        &self,
+        store: &Store,
+        token: &str,
+    ) -> Result<Option<Session>, StoreError> {
+        let token_hash = hash("session", token);
+        let stored = store.session(&token_hash).await;
+        let (mut cache, now) = (self.cache.lock().unwrap(), now_ms());
+        let session = match stored {
+            Ok(Some((user, expires_ms))) => Session {
+                user: user.name,
+                role: user.role,
+                csrf: hash("csrf", token),
+                token_hash: token_hash.clone(),
+                expires_ms,
+            },
+            Ok(None) => {
+                cache.remove(&token_hash);
+                return Ok(None);
+            }
+            Err(error) => cache.get(&token_hash).ok_or(error)?.session.clone(),
+        };
+        let notice = cache.remove(&token_hash).and_then(|cached| cached.notice);
+        if session.expires_ms <= now {
+            return Ok(None);
+        }
+        if cache.len() >= CACHED_SESSIONS_MAX {
+            cache.pop_first();
+        }
+        let cached = Cached {
+            session: session.clone(),
+            notice,
+        };
+        cache.insert(token_hash, cached);
+        Ok(Some(session))
+    }
+
+    /// Replaces the message for the session's next page, and returns the previous one.
+    pub(crate) fn swap_notice(&self, session: &Session, notice: Option<String>) -> Option<String> {
+        let mut cache = self.cache.lock().unwrap();
+        std::mem::replace(&mut cache.get_mut(&session.token_hash)?.notice, notice)
+    }
+}

@@ -1,0 +1,273 @@
+//! The monitor's settings and the TOML file that holds them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use serde::{Deserialize, Deserializer};
+use url::Url;
+
+const FILE_SIZE_MAX: u64 = 1 << 20;
+const CLUSTER_COUNT_MAX: usize = 64;
+
+/// The settings of a monitor. The fields are the keys of the configuration file.
+#[derive(Clone, Deserialize, PartialEq)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Config {
+    /// The `host:port` of the HTTP server.
+    pub listen: String,
+    /// An `sqlite:`, `mysql://` or `postgres://` URL.
+    pub database: String,
+    /// The address at which users reach the monitor, if a proxy is in front of it.
+    pub public_url: Option<String>,
+    /// The proxies whose `X-Forwarded-For` header is believed.
+    pub trusted_proxies: Vec<IpAddr>,
+    /// The time between two snapshots of a cluster.
+    pub interval_seconds: f64,
+    /// How long charts and resolved alerts are kept.
+    pub history_days: u32,
+    /// How long the audit log is kept.
+    pub audit_days: u32,
+    pub clusters: Vec<ClusterConfig>,
+    /// The password that `admin` gets in an empty database. Without it, a random one is printed.
+    #[serde(skip)]
+    pub admin_password: Option<String>,
+}
+
+/// One monitored cluster.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ClusterConfig {
+    /// Identifies the cluster in URLs, history and alert rules.
+    pub name: String,
+    #[serde(deserialize_with = "list")]
+    pub bootstrap_servers: Vec<String>,
+    /// The `metrics.listener` of each Ringlog broker, as `http://host:port`.
+    #[serde(default, deserialize_with = "list")]
+    pub metrics_urls: Vec<String>,
+    /// Kafka client properties.
+    #[serde(default, deserialize_with = "properties")]
+    pub properties: BTreeMap<String, String>,
+}
+
+impl Default for Config {
+    fn default() -> Config {
+        Config {
+            listen: "127.0.0.1:8048".to_owned(),
+            database: "sqlite:ringlog-monitor.db".to_owned(),
+            public_url: None,
+            trusted_proxies: Vec::new(),
+            interval_seconds: 10.0,
+            history_days: 15,
+            audit_days: 365,
+            clusters: Vec::new(),
+            admin_password: None,
+        }
+    }
+}
+
+impl Config {
+    /// Reads a configuration file. [`Monitor::start`](crate::Monitor::start) checks the values.
+    pub fn load(path: &Path) -> Result<Config> {
+        let read = || -> Result<Config> {
+            let mut bytes = Vec::new();
+            let file = std::fs::File::open(path)?;
+            file.take(FILE_SIZE_MAX + 1).read_to_end(&mut bytes)?;
+            ensure!(bytes.len() as u64 <= FILE_SIZE_MAX, "it exceeds 1 MiB");
+            Config::parse(&decode(bytes)?)
+        };
+        read().with_context(|| format!("cannot read {}", path.display()))
+    }
+
+    /// Parses the text of a configuration file.
+    pub fn parse(text: &str) -> Result<Config> {
+        let text = text.trim_start_matches('\u{feff}');
+        // The parser's own message quotes the line, which can hold a password.
+        toml::from_str(text).map_err(|error| {
+            let start = error.span().map_or(0, |span| span.start);
+            let line = text.bytes().take(start).filter(|&b| b == b'\n').count() + 1;
+            anyhow!("line {line}: {}", error.message())
+        })
+    }
+
+    pub(crate) fn interval(&self) -> Duration {
+        Duration::from_secs_f64(self.interval_seconds)
+    }
+
+    /// Fails on the first invalid value.
+    pub fn check(&self) -> Result<()> {
+        ensure!(
+            (0.1..=300.0).contains(&self.interval_seconds),
+            "interval_seconds must be between 0.1 and 300"
+        );
+        for (key, days) in [
+            ("history_days", self.history_days),
+            ("audit_days", self.audit_days),
+        ] {
+            ensure!(
+                (1..=3650).contains(&days),
+                "{key} must be between 1 and 3650"
+            );
+        }
+        if let Some(url) = &self.public_url {
+            ensure!(
+                http_url(url).is_some_and(|url| url.path() == "/"),
+                "public_url {url:?} must be like https://monitor.example.com, without a path"
+            );
+        }
+        ensure!(
+            (1..=CLUSTER_COUNT_MAX).contains(&self.clusters.len()),
+            "the configuration must have between 1 and {CLUSTER_COUNT_MAX} [[clusters]]"
+        );
+        let mut names = BTreeSet::new();
+        for cluster in &self.clusters {
+            let name = &cluster.name;
+            ensure!(names.insert(name), "two clusters are named {name:?}");
+            (cluster.check()).with_context(|| format!("cluster {name:?}"))?;
+        }
+        Ok(())
+    }
+}
+
+impl ClusterConfig {
+    /// Takes the bootstrap servers as `host:port` pairs separated by commas.
+    pub fn new(name: &str, bootstrap_servers: &str) -> ClusterConfig {
+        ClusterConfig {
+            name: name.to_owned(),
+            bootstrap_servers: split(bootstrap_servers).collect(),
+            ..ClusterConfig::default()
+        }
+    }
+
+    fn check(&self) -> Result<()> {
+        ensure!(
+            (1..=64).contains(&self.name.chars().count())
+                && self.name.starts_with(char::is_alphanumeric)
+                && (self.name.chars()).all(|c| c.is_alphanumeric() || "._-".contains(c)),
+            "a name has 1 to 64 letters, digits, '.', '_' or '-', and starts with a letter or digit"
+        );
+        ensure!(
+            !self.bootstrap_servers.is_empty(),
+            "bootstrap_servers is empty"
+        );
+        for server in &self.bootstrap_servers {
+            let is_valid = server.rsplit_once(':').is_some_and(|(host, port)| {
+                let is_host = |c: char| c.is_ascii_alphanumeric() || "._-:[]%".contains(c);
+                !host.is_empty() && host.chars().all(is_host) && port.parse::<u16>().is_ok()
+            });
+            ensure!(is_valid, "bootstrap server {server:?} must be HOST:PORT");
+        }
+        match self.metrics_urls.iter().find(|url| http_url(url).is_none()) {
+            Some(url) => bail!("metrics URL {url:?} must be like http://HOST:9640"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Parses an `http` or `https` URL.
+pub(crate) fn http_url(text: &str) -> Option<Url> {
+    let url = Url::parse(text).ok()?;
+    matches!(url.scheme(), "http" | "https").then_some(url)
+}
+
+/// Decodes UTF-8, or the UTF-16 with a byte order mark that Windows tools write.
+fn decode(bytes: Vec<u8>) -> Result<String> {
+    let unit = match bytes.get(..2) {
+        Some([0xff, 0xfe]) => u16::from_le_bytes,
+        Some([0xfe, 0xff]) => u16::from_be_bytes,
+        _ => return String::from_utf8(bytes).context("it is not UTF-8 text"),
+    };
+    let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
+    String::from_utf16(&units).context("it is not UTF-16 text")
+}
+
+fn split(text: &str) -> impl Iterator<Item = String> {
+    let items = text.split(',').map(str::trim);
+    items.filter(|item| !item.is_empty()).map(str::to_owned)
+}
+
+/// Accepts an array, or one string with commas as in Kafka's properties.
+fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a string or an array of strings")]
+    enum List {
+        One(String),
+        Many(Vec<String>),
+    }
+    Ok(match List::deserialize(deserializer)? {
+        List::One(text) => split(&text).collect(),
+        List::Many(items) => items.iter().flat_map(|item| split(item)).collect(),
+    })
+}
+
+/// Accepts unquoted keys and values, although TOML reads `client.id` as a nested table.
+fn properties<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
+    let mut pending: Vec<_> = toml::Table::deserialize(deserializer)?
+        .into_iter()
+        .collect();
+    let mut properties = BTreeMap::new();
+    while let Some((key, value)) = pending.pop() {
+        let text = match value {
+            toml::Value::Table(table) => {
+                pending.extend(table.into_iter().map(|(k, v)| (format!("{key}.{k}"), v)));
+                continue;
+            }
+            toml::Value::String(text) => text,
+            toml::Value::Integer(number) => number.to_string(),
+            toml::Value::Boolean(flag) => flag.to_string(),
+            _ => {
+                let message = format!("property {key} must be a string, an integer or a boolean");
+                return Err(serde::de::Error::custom(message));
+            }
+        };
+        properties.insert(key, text);
+    }
+    Ok(properties)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EXAMPLE: &str = include_str!("../monitor.example.toml");
+
+    #[test]
+    fn the_example_is_valid_in_every_encoding() {
+        let config = Config::parse(EXAMPLE).unwrap();
+        config.check().unwrap();
+        assert_eq!(config.clusters[0].bootstrap_servers.len(), 3);
+        assert_eq!(config.clusters[1].properties["request.timeout.ms"], "10000");
+        let windows = format!("\u{feff}{}", EXAMPLE.replace('\n', "\r\n"));
+        let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [utf16, windows.into_bytes()] {
+            assert!(Config::parse(&decode(bytes).unwrap()).unwrap() == config);
+        }
+    }
+
+    #[test]
+    fn errors_name_the_cause_and_hide_the_password() {
+        let cluster = "[[clusters]]\nname = 'a'\nbootstrap_servers = 'h:1'\n";
+        let cases = [
+            ("\nlisen = 'x'".to_owned(), "line 2: unknown field `lisen`"),
+            ("database = mysql://u:secret@h".to_owned(), "line 1"),
+            (cluster.repeat(2), "two clusters are named"),
+            (cluster.replace("h:1", "h"), "must be HOST:PORT"),
+            (cluster.replace("'a'", "'a/b'"), "a name has 1 to 64"),
+            (format!("interval_seconds = nan\n{cluster}"), "between 0.1"),
+            (format!("{cluster}metrics_urls = 'h:9640'"), "metrics URL"),
+        ];
+        for (text, expected) in cases {
+            let error = Config::parse(&text).and_then(|it| it.check()).unwrap_err();
+            let message = format!("{error:#}");
+            assert!(message.contains(expected), "{message}");
+            assert!(!message.contains("secret"), "{message}");
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The quantities that have a history.
+
+use ring::digest::{SHA256, digest};
+
+use crate::store::Summary;
+use crate::web::Unit;
+
+/// A series is a metric of a subject. The empty subject is the whole cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Metric {
+    /// Part of the series ID in the database, so it must not change.
+    name: &'static str,
+    pub(super) unit: Unit,
+    reduction: Reduction,
+}
+
+/// How the samples of one step become one value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reduction {
+    Mean,
+    Peak,
+    /// Like `Mean` and `Peak`, but zeros are not stored, so idle topics and groups take no space.
+    SparseMean,
+    SparsePeak,
+}
+
+const fn metric(name: &'static str, unit: Unit, reduction: Reduction) -> Metric {
+    Metric {
+        name,
+        unit,
+        reduction,
+    }
+}
+
+use Reduction::{Mean, Peak, SparseMean, SparsePeak};
+
+impl Metric {
+    /// Has a value for every successful snapshot, which tells a zero from a gap.
+    pub(crate) const BROKERS: Metric = metric("brokers", Unit::Count, Mean);
+    pub(crate) const PARTITIONS: Metric = metric("partitions", Unit::Count, SparsePeak);
+    pub(crate) const UNDER_REPLICATED: Metric = metric("under_replicated", Unit::Count, SparsePeak);
+    pub(crate) const OFFLINE: Metric = metric("offline", Unit::Count, SparsePeak);
+
+    // Of the cluster or a topic.
+    pub(crate) const RECORDS_IN: Metric = metric("records_in", Unit::PerSecond, SparseMean);
+    pub(crate) const BYTES_IN: Metric = metric("bytes_in", Unit::BytesPerSecond, SparseMean);
+    pub(crate) const SIZE: Metric = metric("size", Unit::Bytes, SparsePeak);
+
+    // Of the cluster or a group.
+    pub(crate) const LAG: Metric = metric("lag", Unit::Count, SparsePeak);
+    pub(crate) const LAG_SECONDS: Metric = metric("lag_seconds", Unit::Seconds, SparsePeak);
+    pub(crate) const CONSUMED: Metric = metric("consumed", Unit::PerSecond, SparseMean);
+
+    // Of a broker, by ID.
+    pub(crate) const DISK_USED: Metric = metric("disk_used", Unit::Ratio, Peak);
+
+    pub(super) fn is_sparse(self) -> bool {
+        matches!(self.reduction, SparseMean | SparsePeak)
+    }
+
+    /// Hashing the names keeps rows small and independent of the length of a group ID.
+    pub(crate) fn series(self, cluster: &str, subject: &str) -> i64 {
+        let hash = digest(
+            &SHA256,
+            format!("{cluster}/{}/{subject}", self.name).as_bytes(),
+        );
+        i64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+
+    /// `snapshots` is the number of successful snapshots in the same step.
+    pub(super) fn value(self, summary: Summary, snapshots: f64) -> Option<f64> {
+        let count = match self.is_sparse() {
+            true => snapshots.max(summary.samples),
+            false => summary.samples,
+        };
+        (count > 0.0).then(|| match self.reduction {
+            Mean | SparseMean => summary.total / count,
+            Peak | SparsePeak => summary.peak,
+        })
+    }
+}

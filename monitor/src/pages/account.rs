@@ -1,0 +1,163 @@
+//! Login, logout, the user's own password, and display preferences.
+
+use askama::Template;
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{get, post};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::auth::{SESSION_LIFETIME_MS, hash_password, is_acceptable_password, verify_password};
+use crate::store::{Outcome, Role, User};
+use crate::web::{Context, Error, Input, Result, Routes};
+
+const COOKIE: &str = "ringlog_session";
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/", get(home))
+        .route("/clusters", get(home))
+        .route("/login", get(login_page).post(log_in))
+        .route("/logout", post(log_out))
+        .route("/account", get(account_page).post(change_password))
+        .route("/preferences", get(set_preferences))
+}
+
+async fn home(cx: Context) -> Response {
+    if !cx.is_api {
+        return Redirect::to(&cx.link("")).into_response();
+    }
+    let names: Vec<&str> = cx.app.clusters.iter().map(|it| it.name()).collect();
+    Json(json!({ "version": env!("CARGO_PKG_VERSION"), "clusters": names })).into_response()
+}
+
+/// Returns `url` if it is a path on this site, and otherwise the home page.
+fn local_url(url: &str) -> &str {
+    let is_plain = url.bytes().all(|b| b.is_ascii_graphic() && b != b'\\');
+    match is_plain && url.starts_with('/') && !url.starts_with("//") {
+        true => url,
+        false => "/",
+    }
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "users/login.html")]
+struct LoginPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+}
+
+async fn login_page(cx: Context) -> Result<Response> {
+    cx.render(&LoginPage { cx: &cx })
+}
+
+#[derive(Deserialize)]
+struct Login {
+    name: String,
+    password: String,
+    #[serde(default)]
+    next: String,
+}
+
+/// Returns the user if the password is right and the rate limit allows the attempt.
+async fn authenticate(cx: &Context, name: &str, password: &str) -> Result<Option<User>> {
+    let user = cx.app.store.user(name).await?;
+    cx.app
+        .auth
+        .begin_attempt(name, cx.address)
+        .map_err(|wait| {
+            Error::new(StatusCode::TOO_MANY_REQUESTS, "users.too_many_attempts").with(wait)
+        })?;
+    if !verify_password(user.as_ref(), password).await {
+        // An unknown name is not recorded, because it may be a password in the wrong field.
+        let name = user.map(|user| user.name).unwrap_or_default();
+        let entry = cx.audit_entry("login", &name, "", Outcome::Denied);
+        cx.app.store.add_audit_entry(&entry).await?;
+        return Ok(None);
+    }
+    cx.app.auth.attempt_succeeded(name, cx.address);
+    Ok(user)
+}
+
+async fn log_in(cx: Context, Input(login): Input<Login>) -> Result<Response> {
+    let user = authenticate(&cx, &login.name.trim().to_lowercase(), &login.password).await?;
+    let user = user.ok_or(Error::new(StatusCode::UNAUTHORIZED, "users.wrong_login"))?;
+    let mut entry = cx.audit_entry("login", &user.name, "", Outcome::Succeeded);
+    entry.user = user.name.clone();
+    cx.app.store.add_audit_entry(&entry).await?;
+    let token = cx.app.auth.log_in(&cx.app.store, &user).await?;
+    if cx.is_api {
+        return Ok(Json(json!({ "token": token, "role": user.role })).into_response());
+    }
+    let mut response = cx.done(local_url(&login.next), String::new())?;
+    cx.set_cookie(&mut response, COOKIE, &token, SESSION_LIFETIME_MS / 1000);
+    Ok(response)
+}
+
+async fn log_out(cx: Context) -> Result<Response> {
+    if let Some(session) = &cx.session {
+        cx.app.auth.log_out(&cx.app.store, session).await?;
+    }
+    let mut response = cx.done("/login", String::new())?;
+    cx.set_cookie(&mut response, COOKIE, "", 0);
+    Ok(response)
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "users/account.html")]
+struct AccountPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    name: &'a str,
+    role: Role,
+}
+
+async fn account_page(cx: Context) -> Result<Response> {
+    cx.render(&AccountPage {
+        cx: &cx,
+        name: cx.user(),
+        role: cx.session.as_ref().map_or(Role::Viewer, |it| it.role),
+    })
+}
+
+#[derive(Deserialize)]
+struct PasswordChange {
+    current: String,
+    password: String,
+    repeated: Option<String>,
+}
+
+async fn change_password(cx: Context, Input(change): Input<PasswordChange>) -> Result<Response> {
+    if !is_acceptable_password(&change.password) {
+        return Err(Error::invalid("users.password_rule"));
+    }
+    if change.repeated.is_some_and(|it| it != change.password) {
+        return Err(Error::invalid("users.passwords_differ"));
+    }
+    let user = authenticate(&cx, cx.user(), &change.current).await?;
+    let mut user = user.ok_or(Error::new(StatusCode::FORBIDDEN, "users.wrong_password"))?;
+    user.password_hash = hash_password(&change.password).await;
+    let (auth, store) = (&cx.app.auth, &cx.app.store);
+    let update = async { Ok(store.set_password(&user.name, &user.password_hash).await?) };
+    cx.audited("user.password", &user.name, "", update).await?;
+    auth.forget_user(&user.name);
+    // All of the user's sessions have ended, so this browser needs a new one.
+    let token = auth.log_in(store, &user).await?;
+    let mut cx = cx.clone();
+    cx.session = auth.session(store, &token).await?;
+    let mut response = cx.done("/account", cx.t("users.password_changed"))?;
+    cx.set_cookie(&mut response, COOKIE, &token, SESSION_LIFETIME_MS / 1000);
+    Ok(response)
+}
+
+async fn set_preferences(cx: Context) -> Response {
+    let mut response = Redirect::to(local_url(cx.param("next"))).into_response();
+    if let language @ ("en" | "zh") = cx.param("language") {
+        cx.set_preference(&mut response, "ringlog_language", language);
+    }
+    if let theme @ ("light" | "dark" | "auto") = cx.param("theme") {
+        cx.set_preference(&mut response, "ringlog_theme", theme);
+    }
+    response
+}

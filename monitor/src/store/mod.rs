@@ -1,0 +1,15 @@
+//! The monitor's database. The same statements run on SQLite, MySQL and PostgreSQL.
+
+mod audit;
+mod connection;
+mod migrations;
+mod queries;
+mod row;
+mod samples;
+mod users;
+
+pub(crate) use audit::{AuditEntry, Outcome};
+pub(crate) use connection::{Store, StoreError, new_id};
+pub(crate) use queries::SavedQuery;
+pub(crate) use samples::{Summary, TIERS};
+pub(crate) use users::{Role, User};

@@ -1,0 +1,147 @@
+//! Time series, with roll-ups and retention.
+//!
+//! Single samples are summarised into 5-minute rows, and those into hourly rows. A tier is complete
+//! up to the end of its newest row, so a read takes the rest from the finer tiers.
+
+use super::row::{Statement, sql};
+use super::{Store, StoreError};
+
+/// The step of each tier in seconds, and for how long it is kept at most. Step 0 holds single
+/// samples.
+pub(crate) const TIERS: [(i64, i64); 3] = [(0, 3 * 3600), (300, 3 * 86_400), (3600, i64::MAX)];
+
+/// Rows per INSERT. Few distinct sizes keep the cache of prepared statements small.
+const BATCH_SIZES: [usize; 3] = [256, 16, 1];
+
+/// A row is rolled up this long after its end, when no sample for it can still be on its way.
+const ROLL_UP_DELAY_S: i64 = 60;
+
+/// Bounds the work of one call after a long pause.
+const STEPS_PER_CALL_MAX: usize = 100;
+
+const INSERT: &str = "INSERT INTO monitor_samples (step_s, series, time_s, total, peak, samples)";
+
+/// The samples of one series within one step of a chart.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Summary {
+    pub(crate) total: f64,
+    pub(crate) peak: f64,
+    pub(crate) samples: f64,
+}
+
+impl Store {
+    /// Adds one value to each series. Fails with `Duplicate` if one has a value in that second.
+    pub(crate) async fn add_samples(
+        &self,
+        time_s: i64,
+        samples: &[(i64, f64)],
+    ) -> Result<(), StoreError> {
+        let (mut rest, mut statements) = (samples, Vec::new());
+        while let Some(&size) = BATCH_SIZES.iter().find(|&&size| size <= rest.len()) {
+            let (batch, next) = rest.split_at(size);
+            let rows = vec!["(0, ?, ?, ?, ?, 1)"; size].join(", ");
+            let values = batch.iter().flat_map(|&(series, value)| {
+                [series.into(), time_s.into(), value.into(), value.into()]
+            });
+            statements.push(Statement {
+                text: format!("{INSERT} VALUES {rows}"),
+                values: values.collect(),
+            });
+            rest = next;
+        }
+        self.execute_all(statements).await
+    }
+
+    /// Returns `count` summaries of `step_s` seconds each for every series. `tier` indexes
+    /// [`TIERS`]; its step must divide `step_s` and `start_s`.
+    pub(crate) async fn summaries(
+        &self,
+        series: &[i64],
+        tier: usize,
+        start_s: i64,
+        step_s: i64,
+        count: usize,
+    ) -> Result<Vec<Vec<Summary>>, StoreError> {
+        let mut summaries = vec![vec![Summary::default(); count]; series.len()];
+        let (mut from, end) = (start_s, start_s + step_s * count as i64);
+        for &(step, _) in TIERS[..=tier].iter().rev() {
+            let until = match step {
+                0 => end,
+                _ => self.end_of_tier(step).await?.clamp(from, end),
+            };
+            for (&id, summaries) in series.iter().zip(&mut summaries) {
+                let text = "SELECT time_s, total, peak, samples FROM monitor_samples \
+                            WHERE step_s = ? AND series = ? AND time_s >= ? AND time_s < ?";
+                for row in self.query(sql!(text, step, id, from, until)).await? {
+                    let summary = &mut summaries[((row.integer(0)? - start_s) / step_s) as usize];
+                    summary.total += row.real(1)?;
+                    summary.peak = summary.peak.max(row.real(2)?);
+                    summary.samples += row.real(3)?;
+                }
+            }
+            from = until;
+        }
+        Ok(summaries)
+    }
+
+    /// Summarises every finished step, then deletes the rows that are summarised and old enough.
+    pub(crate) async fn roll_up(&self, now_s: i64, retention_s: i64) -> Result<(), StoreError> {
+        let mut complete_until = now_s - ROLL_UP_DELAY_S;
+        for pair in TIERS.windows(2) {
+            let [(source, kept_s), (step, _)] = [pair[0], pair[1]];
+            complete_until = self.roll_up_tier(source, step, complete_until).await?;
+            let before = (now_s - kept_s.min(retention_s)).min(complete_until);
+            self.expire_samples(source, before).await?;
+        }
+        self.expire_samples(TIERS[2].0, now_s - retention_s).await
+    }
+
+    /// Returns the time before which no row of `source` is left to summarise.
+    async fn roll_up_tier(&self, source: i64, step: i64, until: i64) -> Result<i64, StoreError> {
+        let mut done = self.end_of_tier(step).await?;
+        for _ in 0..STEPS_PER_CALL_MAX {
+            let next = self.first_time(source, done).await?.unwrap_or(until);
+            let start = next.min(until) / step * step;
+            if start + step > until {
+                return Ok(start);
+            }
+            done = start + step;
+            let text = format!(
+                "{INSERT} SELECT ?, series, ?, SUM(total), MAX(peak), SUM(samples) \
+                 FROM monitor_samples WHERE step_s = ? AND time_s >= ? AND time_s < ? \
+                 GROUP BY series + 0, series"
+            );
+            // `series + 0` keeps SQLite from scanning the whole tier in the order of the series.
+            self.execute(sql!(text, step, start, source, start, done))
+                .await?;
+        }
+        Ok(done)
+    }
+
+    /// Deletes in slices, so that no statement holds its locks for long.
+    async fn expire_samples(&self, step: i64, before: i64) -> Result<(), StoreError> {
+        for _ in 0..STEPS_PER_CALL_MAX {
+            let Some(first) = self.first_time(step, 0).await?.filter(|&it| it < before) else {
+                break;
+            };
+            let end = before.min(first + step.max(30) * 10);
+            let text = "DELETE FROM monitor_samples WHERE step_s = ? AND time_s < ?";
+            self.execute(sql!(text, step, end)).await?;
+        }
+        Ok(())
+    }
+
+    async fn first_time(&self, step: i64, from: i64) -> Result<Option<i64>, StoreError> {
+        let text = "SELECT time_s FROM monitor_samples WHERE step_s = ? AND time_s >= ? \
+                    ORDER BY time_s LIMIT 1";
+        let rows = self.query(sql!(text, step, from)).await?;
+        rows.first().map(|row| row.integer(0)).transpose()
+    }
+
+    async fn end_of_tier(&self, step: i64) -> Result<i64, StoreError> {
+        let text = "SELECT time_s FROM monitor_samples WHERE step_s = ? \
+                    ORDER BY time_s DESC LIMIT 1";
+        let rows = self.query(sql!(text, step)).await?;
+        rows.first().map_or(Ok(0), |row| Ok(row.integer(0)? + step))
+    }
+}

@@ -1,0 +1,201 @@
+//! The checks that every request passes before its handler runs.
+//!
+//! A request needs a session unless its path is public. Any method other than GET and HEAD is a
+//! change: it needs a CSRF token and, unless it concerns the user's own account, the operator
+//! role. A new route is therefore protected without any code of its own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::Json;
+use axum::body::{Body, to_bytes};
+use axum::extract::{FromRequestParts, RawPathParams, Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use serde_json::json;
+
+use super::context::{cookie, header_text};
+use super::input::Fields;
+use super::{Context, Error, Language, Result, encode};
+use crate::app::App;
+use crate::config::http_url;
+use crate::store::{Outcome, Role};
+
+const BODY_SIZE_MAX: usize = 4 << 20;
+const PUBLIC_BODY_SIZE_MAX: usize = 16 << 10;
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+const PUBLIC_PATHS: &[&str] = &["/login", "/preferences"];
+const OWN_ACCOUNT_PATHS: &[&str] = &["/logout", "/account"];
+/// These paths, and those below them, need the admin role for every method.
+const ADMIN_PATHS: &[&str] = &["/users", "/audit", "/alerts/channels"];
+
+const CONTENT_SECURITY_POLICY: &str = "default-src 'self'; object-src 'none'; base-uri 'none'; \
+                                       form-action 'self'; frame-ancestors 'none'";
+
+pub(super) async fn guard(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let path_params = RawPathParams::from_request_parts(&mut parts, &()).await;
+    let mut cx = Context::new(app, &parts, path_params.as_ref().ok());
+    let mut response = match admit(&mut cx, &mut parts, body).await {
+        Err(error) => error.into_response(),
+        Ok(()) if path_params.is_err() && parts.uri.path().contains('%') => {
+            Error::new(StatusCode::NOT_FOUND, "error.no_page").into_response()
+        }
+        Ok(()) => {
+            parts.extensions.insert(cx.clone());
+            let is_change = !parts.method.is_safe();
+            let handler = next.run(Request::from_parts(parts, Body::empty()));
+            match is_change {
+                // A change and its audit entry must finish even if the client disconnects.
+                true => (tokio::spawn(handler).await)
+                    .unwrap_or_else(|error| Error::internal(error).into_response()),
+                false => handler.await,
+            }
+        }
+    };
+    if let Some(error) = response.extensions_mut().remove::<Error>() {
+        return render_error(&cx, &error);
+    }
+    cx.remember_cluster(&mut response);
+    response
+}
+
+async fn admit(cx: &mut Context, parts: &mut Parts, body: Body) -> Result<()> {
+    let is_change = !parts.method.is_safe();
+    if is_change && is_cross_origin(&cx.app, parts) {
+        return Err(Error::new(StatusCode::FORBIDDEN, "error.csrf"));
+    }
+    if PUBLIC_PATHS.contains(&cx.path.as_str()) {
+        let fields = read_fields(parts, body, PUBLIC_BODY_SIZE_MAX).await?;
+        parts.extensions.insert(fields);
+        return Ok(());
+    }
+    let bearer = header_text(&parts.headers, "authorization").strip_prefix("Bearer ");
+    let is_bearer = bearer.is_some();
+    if let Some(token) = bearer.or(cookie(&parts.headers, "ringlog_session")) {
+        cx.session = cx.app.auth.session(&cx.app.store, token).await?;
+    }
+    let Some(session) = &cx.session else {
+        return Err(Error::new(StatusCode::UNAUTHORIZED, "error.login"));
+    };
+    let needed = needed_role(&cx.path, is_change);
+    if session.role < needed {
+        if is_change {
+            let target = format!("{} {}", parts.method, cx.path);
+            let entry = cx.audit_entry("request", &target, "", Outcome::Denied);
+            let _ = cx.app.store.add_audit_entry(&entry).await;
+        }
+        let role = cx.t(&format!("users.{}", needed.name()));
+        return Err(Error::new(StatusCode::FORBIDDEN, "error.role").with(role));
+    }
+    if is_change {
+        let fields = read_fields(parts, body, BODY_SIZE_MAX).await?;
+        let given = (fields.get("csrf")).unwrap_or(header_text(&parts.headers, "x-csrf-token"));
+        // A browser never adds a bearer token by itself.
+        if !is_bearer && !session.accepts_csrf(given) {
+            return Err(Error::new(StatusCode::FORBIDDEN, "error.csrf"));
+        }
+        parts.extensions.insert(fields);
+    }
+    match cx.path_param("cluster") {
+        "" => Ok(()),
+        name => cx.app.cluster(name).map(drop).ok_or(Error::not_found(name)),
+    }
+}
+
+fn needed_role(path: &str, is_change: bool) -> Role {
+    let is_below = |prefix: &&str| {
+        let rest = path.strip_prefix(prefix);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    if ADMIN_PATHS.iter().any(is_below) {
+        Role::Admin
+    } else if is_change && !OWN_ACCOUNT_PATHS.contains(&path) {
+        Role::Operator
+    } else {
+        Role::Viewer
+    }
+}
+
+/// Returns whether a browser says that another site caused the request. This also protects the
+/// login form, which has no CSRF token.
+fn is_cross_origin(app: &App, parts: &Parts) -> bool {
+    let header = |name| header_text(&parts.headers, name);
+    match (header("sec-fetch-site"), header("origin")) {
+        ("same-origin" | "none", _) | ("", "") => false,
+        ("", origin) => {
+            let public = app.config.public_url.as_deref().and_then(http_url);
+            origin.split_once("://").map(|it| it.1) != Some(header("host"))
+                && public.is_none_or(|url| url.origin().ascii_serialization() != origin)
+        }
+        _ => true,
+    }
+}
+
+async fn read_fields(parts: &Parts, body: Body, size_max: usize) -> Result<Fields> {
+    let bytes = tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, size_max)).await;
+    let too_large = Error::new(StatusCode::PAYLOAD_TOO_LARGE, "error.too_large");
+    let bytes = bytes
+        .map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "error.timeout"))?
+        .map_err(|_| too_large.with(size_max >> 10))?;
+    let is_json = header_text(&parts.headers, "content-type").starts_with("application/json");
+    match is_json && !bytes.is_empty() {
+        true => Fields::from_json(&bytes),
+        false => Ok(Fields::from_form(&bytes)),
+    }
+}
+
+#[derive(Template)]
+#[template(path = "error.html")]
+struct ErrorPage<'a> {
+    cx: &'a Context,
+    status: u16,
+    message: String,
+}
+
+fn render_error(cx: &Context, error: &Error) -> Response {
+    if cx.is_api || cx.is_scripted {
+        let language = if cx.is_api {
+            Language::English
+        } else {
+            cx.language
+        };
+        return (
+            error.status,
+            Json(json!({ "error": error.message(language) })),
+        )
+            .into_response();
+    }
+    if error.status == StatusCode::UNAUTHORIZED && cx.path != "/login" {
+        let next = if cx.is_change {
+            "/".to_owned()
+        } else {
+            cx.url()
+        };
+        return Redirect::to(&format!("/login?next={}", encode(next))).into_response();
+    }
+    let page = ErrorPage {
+        cx,
+        status: error.status.as_u16(),
+        message: error.message(cx.language),
+    };
+    (error.status, Html(page.render().unwrap_or_default())).into_response()
+}
+
+pub(super) async fn add_security_headers(mut response: Response) -> Response {
+    let defaults = [
+        (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::REFERRER_POLICY, "same-origin"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    for (name, value) in defaults {
+        let entry = response.headers_mut().entry(name);
+        entry.or_insert(HeaderValue::from_static(value));
+    }
+    response
+}

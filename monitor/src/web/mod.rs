@@ -1,0 +1,20 @@
+//! The HTTP server, the access checks, and the components that pages share.
+
+mod assets;
+mod chart;
+mod context;
+mod error;
+pub(crate) mod format;
+mod guard;
+mod i18n;
+mod input;
+mod server;
+mod table;
+
+pub(crate) use chart::{Chart, Series, Unit};
+pub(crate) use context::{Context, encode};
+pub(crate) use error::{Error, Result};
+pub(crate) use i18n::Language;
+pub(crate) use input::Input;
+pub(crate) use server::{Routes, serve};
+pub(crate) use table::{Key, Table};

@@ -1,0 +1,90 @@
+//! Accepts connections and assembles the router.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{ConnectInfo, State};
+use axum::http::StatusCode;
+use axum::routing::get;
+use axum::{Router, middleware};
+use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+use super::{Error, assets, guard};
+use crate::app::App;
+use crate::pages;
+
+const CONNECTION_COUNT_MAX: usize = 512;
+/// Also the time after which an idle connection is closed.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+const HEADER_SIZE_MAX: usize = 128 << 10;
+
+/// The routes of one area of the site.
+pub(crate) type Routes = Router<Arc<App>>;
+
+fn router(app: Arc<App>) -> Router {
+    let routes = pages::routes();
+    Router::new()
+        .nest("/api", routes.clone())
+        .merge(routes)
+        .fallback(async || Error::new(StatusCode::NOT_FOUND, "error.no_page"))
+        .method_not_allowed_fallback(async || {
+            Error::new(StatusCode::METHOD_NOT_ALLOWED, "error.method")
+        })
+        .layer(middleware::from_fn_with_state(app.clone(), guard::guard))
+        .route("/static/{name}", get(assets::serve))
+        .route("/healthz", get(async || "ok\n"))
+        .route("/readyz", get(readiness))
+        .layer(middleware::map_response(guard::add_security_headers))
+        .with_state(app)
+}
+
+async fn readiness(State(app): State<Arc<App>>) -> (StatusCode, &'static str) {
+    match app.store.outage() {
+        None => (StatusCode::OK, "ok\n"),
+        Some(_) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the database is unavailable\n",
+        ),
+    }
+}
+
+/// Serves until it is cancelled, which closes all connections.
+pub(crate) async fn serve(app: Arc<App>, listener: TcpListener) {
+    let router = TowerToHyperService::new(router(app));
+    let mut connections = JoinSet::new();
+    loop {
+        while connections.try_join_next().is_some() {}
+        if connections.len() >= CONNECTION_COUNT_MAX {
+            connections.join_next().await;
+        }
+        let (stream, peer) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!("cannot accept a connection: {error}");
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                continue;
+            }
+        };
+        let _ = stream.set_nodelay(true);
+        let router = router.clone();
+        let service = service_fn(move |mut request: hyper::Request<_>| {
+            request.extensions_mut().insert(ConnectInfo(peer));
+            router.call(request)
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .max_buf_size(HEADER_SIZE_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        connections.spawn(async move {
+            if let Err(error) = connection.await {
+                tracing::debug!("connection from {peer}: {error}");
+            }
+        });
+    }
+}

@@ -1,0 +1,258 @@
+// Behaviour that all pages share. Pages are rendered on the server, and this script only
+// sends forms, refreshes elements marked `data-live`, and makes charts interactive.
+
+const all = (selector, root = document) => [...root.querySelectorAll(selector)];
+
+function element(tag, className, text = "") {
+  return Object.assign(document.createElement(tag), { className, textContent: text });
+}
+
+// Times
+
+function localTime(date, style) {
+  const shifted = new Date(date.getTime() - date.getTimezoneOffset() * 60_000);
+  const text = shifted.toISOString().replace("T", " ");
+  const parts = { second: [11, 19], minute: [11, 16], day: [5, 16], exact: [0, 23] };
+  return text.slice(...(parts[style] ?? [0, 19]));
+}
+
+/** Shows the `<time>` elements under `root` in the browser's time zone. */
+function localise(root) {
+  for (const time of all("time[datetime]", root)) {
+    const date = new Date(time.dateTime);
+    if (date.getFullYear() >= 1 && date.getFullYear() <= 9998) {
+      time.textContent = localTime(date, time.dataset.style);
+      time.title = time.dateTime;
+    }
+  }
+}
+
+localise(document);
+// Other scripts send this event after they have added elements.
+document.addEventListener("content-added", (event) => localise(event.target));
+
+// Live updates
+
+let latestRefresh = 0;
+
+function isInUse(part) {
+  const selection = getSelection();
+  return (
+    part.querySelector("dialog[open], details[open], :is(input, select, textarea):focus, .tip") ||
+    part.querySelector(":focus-visible, :active") ||
+    (!selection.isCollapsed && part.contains(selection.anchorNode))
+  );
+}
+
+async function refresh() {
+  const number = ++latestRefresh;
+  const headers = { "x-requested-with": "refresh" };
+  const response = await fetch(location.href, { headers, signal: AbortSignal.timeout(30_000) });
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  if (number !== latestRefresh) return;
+  if (response.redirected || (response.ok && document.querySelector("[data-retry]"))) {
+    location.reload();
+    return;
+  }
+  localise(page);
+  for (const part of all("[data-live][id]")) {
+    const fresh = page.getElementById(part.id);
+    if (!fresh || fresh.innerHTML === part.innerHTML || isInUse(part)) continue;
+    const offsets = all(".scroll", part).map((box) => box.scrollLeft);
+    part.replaceWith(fresh);
+    for (const [index, box] of all(".scroll", fresh).entries()) box.scrollLeft = offsets[index];
+  }
+}
+
+async function tryRefresh() {
+  const succeeded = await refresh().then(
+    () => true,
+    () => false,
+  );
+  document.getElementById("offline").hidden = succeeded;
+}
+
+async function keepFresh() {
+  const pause = Math.min(Math.max(Number(document.body.dataset.interval), 1), 10) * 1000;
+  // Pages without live content, such as query results, must not be requested again.
+  const live = "[data-live]:not(#outages, .sidebar *), [data-retry], .login .banner";
+  while (document.querySelector(live)) {
+    await new Promise((resolve) => setTimeout(resolve, pause));
+    if (!document.hidden) await tryRefresh();
+  }
+}
+
+keepFresh();
+
+// Forms
+
+function showError(form, message) {
+  const banner = element("p", "banner bad form-error", message);
+  banner.role = "alert";
+  const buttons = form.querySelector(":scope > .buttons");
+  if (buttons) {
+    buttons.before(banner);
+  } else {
+    document.getElementById("outages").after(banner);
+  }
+  banner.scrollIntoView({ block: "nearest" });
+}
+
+// A form is sent in the background, so that an error leaves the user's input in place.
+document.addEventListener("submit", async (event) => {
+  const { target: form, submitter } = event;
+  const method = submitter?.getAttribute("formmethod") ?? form.getAttribute("method");
+  if (method !== "post" || event.defaultPrevented) return;
+  event.preventDefault();
+  const action = submitter?.getAttribute("formaction") ?? form.getAttribute("action") ?? "";
+  const body = new URLSearchParams(new FormData(form, submitter));
+  for (const banner of all(".form-error")) banner.remove();
+  if (submitter) submitter.disabled = true;
+  try {
+    const headers = { "x-requested-with": "form" };
+    const result = await (await fetch(action, { method, headers, body })).json();
+    if (result.location) {
+      location.assign(result.location);
+    } else {
+      showError(form, result.error);
+    }
+  } catch {
+    showError(form, document.body.dataset.noResponse);
+  }
+  if (submitter) submitter.disabled = false;
+});
+
+// `data-when="kind=a b"` shows an element only while the form's field `kind` is `a` or `b`.
+function updateForm(form) {
+  for (const part of all("[data-when]", form)) {
+    const [name, values] = part.dataset.when.split("=");
+    part.hidden = !values.split(" ").includes(form.elements[name].value);
+    for (const field of all("input, select, textarea", part)) field.disabled = part.hidden;
+  }
+  for (const field of all("[data-confirm]", form)) {
+    const button = form.querySelector(".buttons > :last-child");
+    if (button) button.disabled = field.value !== field.dataset.confirm;
+  }
+}
+
+let searchTimer;
+
+document.addEventListener("input", ({ target }) => {
+  if (!target.form) return;
+  updateForm(target.form);
+  if (target.form.matches(".search")) {
+    clearTimeout(searchTimer);
+    searchTimer = setTimeout(() => {
+      history.replaceState(null, "", `?${new URLSearchParams(new FormData(target.form))}`);
+      tryRefresh();
+    }, 150);
+  }
+});
+
+document.addEventListener("change", ({ target }) => {
+  if (target.matches("[data-submit]")) target.form.requestSubmit();
+});
+
+for (const form of document.forms) updateForm(form);
+
+document.addEventListener("click", ({ target }) => {
+  const dialog = document.getElementById(target.closest("[data-open]")?.dataset.open);
+  if (dialog) {
+    for (const form of all("form", dialog)) updateForm(form);
+    dialog.showModal();
+  }
+  if (target.closest("[data-close]")) target.closest("dialog").close();
+  if (!target.closest(".switcher")) document.querySelector(".switcher")?.removeAttribute("open");
+});
+
+document.addEventListener("keydown", (event) => {
+  const { key, target } = event;
+  const search = document.querySelector("input[type=search]");
+  if (key === "/" && search && !target.matches("input, select, textarea")) {
+    event.preventDefault();
+    search.select();
+  } else if (key === "Enter" && (event.ctrlKey || event.metaKey) && target.matches("textarea")) {
+    target.form?.requestSubmit();
+  } else if (key === "Escape") {
+    document.querySelector(".switcher")?.removeAttribute("open");
+  } else if (target.matches(".plot") && (key === "ArrowLeft" || key === "ArrowRight")) {
+    const last = stepCount(target);
+    const index = Number(target.dataset.index ?? last) + (key === "ArrowLeft" ? -1 : 1);
+    showTip(target, Math.min(Math.max(index, 0), last));
+  }
+});
+
+// Charts: a tooltip under the pointer, and zooming by dragging.
+
+let drag = null;
+
+const labelsOf = (line) => line.dataset.labels.split("|");
+const stepCount = (plot) => Math.max(labelsOf(plot.querySelector("g")).length - 1, 1);
+
+function timeAt(plot, index) {
+  const { start, step } = plot.closest(".chart").dataset;
+  return Number(start) + Number(step) * index;
+}
+
+function indexAt(plot, event) {
+  const box = plot.getBoundingClientRect();
+  const share = Math.min(Math.max((event.clientX - box.left) / box.width, 0), 1);
+  return Math.round(share * stepCount(plot));
+}
+
+function hideTip() {
+  for (const part of all(".tip, .cursor")) part.remove();
+}
+
+function showTip(plot, index) {
+  hideTip();
+  plot.dataset.index = index;
+  const percent = (steps) => `${(100 * steps) / stepCount(plot)}%`;
+  const anchor = drag?.plot === plot ? drag.index : index;
+  const cursor = element("div", "cursor");
+  cursor.style.left = percent(Math.min(anchor, index));
+  cursor.style.width = percent(Math.abs(anchor - index));
+  const tip = element("ul", "tip", localTime(new Date(timeAt(plot, index))));
+  for (const line of all("g", plot)) {
+    const item = element("li", line.getAttribute("class"));
+    item.append(element("span", "", line.dataset.name));
+    item.append(element("b", "", labelsOf(line)[index] || "–"));
+    tip.append(item);
+  }
+  if (index < stepCount(plot) / 2) {
+    tip.style.left = percent(index);
+  } else {
+    tip.style.right = percent(stepCount(plot) - index);
+  }
+  plot.append(cursor, tip);
+}
+
+document.addEventListener("pointermove", (event) => {
+  const plot = drag?.plot ?? event.target.closest?.(".plot");
+  if (plot) {
+    showTip(plot, indexAt(plot, event));
+  } else {
+    hideTip();
+  }
+});
+
+document.addEventListener("pointerdown", (event) => {
+  const plot = event.target.closest(".plot");
+  const canZoom = plot && event.button === 0 && event.pointerType === "mouse";
+  drag = canZoom ? { plot, index: indexAt(plot, event) } : null;
+});
+
+document.addEventListener("pointerup", (event) => {
+  if (!drag) return;
+  const { plot, index } = drag;
+  const [from, to] = [index, indexAt(plot, event)].sort((a, b) => a - b);
+  drag = null;
+  if (to - from < 3) return;
+  const url = new URL(location.href);
+  url.searchParams.set("from", timeAt(plot, from));
+  url.searchParams.set("to", timeAt(plot, to));
+  location.assign(url);
+});
+
+document.addEventListener("focusout", hideTip);
+document.documentElement.addEventListener("pointerleave", hideTip);

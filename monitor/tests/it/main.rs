@@ -1,0 +1,4 @@
+//! Tests of a monitor and an embedded broker over HTTP, on loopback.
+
+mod access;
+mod harness;
