@@ -61,12 +61,17 @@ impl Record {
         }
     }
 
-    /// Returns the approximate memory that the record takes.
-    pub fn size(&self) -> usize {
+    /// Returns the bytes of the key, the value and the headers.
+    pub fn data_size(&self) -> usize {
         let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let headers = self.headers.iter();
-        let headers = headers.map(|(key, value)| 48 + key.len() + size(value));
-        size_of::<Record>() + size(&self.key) + size(&self.value) + headers.sum::<usize>()
+        let headers = headers.map(|(key, value)| key.len() + size(value));
+        size(&self.key) + size(&self.value) + headers.sum::<usize>()
+    }
+
+    /// Returns the approximate memory that the record takes.
+    pub fn size(&self) -> usize {
+        size_of::<Record>() + size_of_val(self.headers.as_slice()) + self.data_size()
     }
 }
 

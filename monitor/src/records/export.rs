@@ -1,0 +1,76 @@
+//! Writes records as JSON, which is exact, or as CSV, which is safe to open in a spreadsheet.
+
+use serde_json::{Value, json};
+
+use super::text::{Encoding, Payload, time_text};
+use crate::cluster::Record;
+
+/// The byte order mark makes Excel read the file as UTF-8.
+pub const CSV_HEADER: &str = "\u{feff}partition,offset,timestamp,time,key,value,headers\r\n";
+
+pub fn json_record(record: &Record) -> Value {
+    let payload = |bytes: &Option<Vec<u8>>| bytes.as_deref().map(Payload::new);
+    let headers = record.headers.iter();
+    let headers = headers
+        .map(|(key, value)| json!({"key": String::from_utf8_lossy(key), "value": payload(value)}));
+    json!({
+        "partition": record.partition,
+        "offset": record.offset,
+        "timestamp": record.timestamp,
+        "key": payload(&record.key),
+        "value": payload(&record.value),
+        "headers": headers.collect::<Vec<_>>(),
+    })
+}
+
+/// Returns a line under [`CSV_HEADER`]. Binary data has the prefix `base64:`.
+pub fn csv_record(record: &Record) -> String {
+    let text = |bytes: &Option<Vec<u8>>| match bytes.as_deref().map(Payload::new) {
+        None => Value::Null,
+        Some(payload) if payload.encoding == Encoding::Utf8 => payload.data.into(),
+        Some(payload) => format!("base64:{}", payload.data).into(),
+    };
+    let headers = record.headers.iter();
+    let headers = headers.map(|(key, value)| json!([String::from_utf8_lossy(key), text(value)]));
+    csv_line(&[
+        record.partition.into(),
+        record.offset.into(),
+        record.timestamp.into(),
+        time_text(record.timestamp).into(),
+        text(&record.key),
+        text(&record.value),
+        Value::Array(headers.collect()),
+    ])
+}
+
+/// Returns one line of CSV. Text that a spreadsheet would evaluate gets a leading apostrophe.
+pub fn csv_line(cells: &[Value]) -> String {
+    let cells = cells.iter().map(|cell| match cell {
+        Value::Null => String::new(),
+        Value::Number(number) => number.to_string(),
+        Value::String(text) => quoted(text),
+        other => quoted(&other.to_string()),
+    });
+    cells.collect::<Vec<_>>().join(",") + "\r\n"
+}
+
+fn quoted(text: &str) -> String {
+    let signs = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+    let is_formula = text.starts_with(['\t', '\r', '\n']) || text.trim_start().starts_with(signs);
+    let guard = if is_formula { "'" } else { "" };
+    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn formulas_stay_text_and_numbers_stay_numbers() {
+        for formula in ["=1+1", "+1", "-1", "@A1", "\tx", "\rx", "  =1", "＝1"] {
+            assert_eq!(csv_line(&[formula.into()]), format!("\"'{formula}\"\r\n"));
+        }
+        let cells = [json!(-1), Value::Null, json!("a\",=1")];
+        assert_eq!(csv_line(&cells), "-1,,\"a\"\",=1\"\r\n");
+    }
+}

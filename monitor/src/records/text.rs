@@ -1,0 +1,188 @@
+//! Converts between record bytes or timestamps and text.
+
+use std::fmt::Write;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use chrono::{DateTime, NaiveDate, NaiveDateTime};
+use ringlog::types::Timestamp;
+use serde::Serialize;
+use serde::de::IgnoredAny;
+
+/// Deeper levels of JSON get no further indentation, which bounds the size of the result.
+const INDENT_DEPTH_MAX: usize = 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Encoding {
+    Utf8,
+    Base64,
+}
+
+/// Bytes in a form that JSON can hold without loss.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Payload {
+    pub encoding: Encoding,
+    pub data: String,
+}
+
+impl Payload {
+    pub fn new(bytes: &[u8]) -> Payload {
+        let (encoding, data) = match Payload::text(bytes) {
+            Some(text) => (Encoding::Utf8, text.to_owned()),
+            None => (Encoding::Base64, BASE64_STANDARD.encode(bytes)),
+        };
+        Payload { encoding, data }
+    }
+
+    /// Returns the bytes as text if they are UTF-8 without control characters other than spacing.
+    pub fn text(bytes: &[u8]) -> Option<&str> {
+        let is_binary = |byte: &u8| *byte < b' ' && !b"\t\n\r".contains(byte);
+        let text = std::str::from_utf8(bytes).ok();
+        text.filter(|_| !bytes.iter().any(is_binary))
+    }
+}
+
+/// Formats bytes as `hexdump -C` does.
+pub fn hex_dump(bytes: &[u8]) -> String {
+    let mut out = String::new();
+    for (line, chunk) in bytes.chunks(16).enumerate() {
+        _ = write!(out, "{:08x} ", line * 16);
+        for column in 0..16 {
+            out.push_str(if column == 8 { "  " } else { " " });
+            match chunk.get(column) {
+                Some(byte) => _ = write!(out, "{byte:02x}"),
+                None => out.push_str("  "),
+            }
+        }
+        let printable = |&byte: &u8| match byte {
+            b' '..=b'~' => char::from(byte),
+            _ => '.',
+        };
+        out.push_str("  |");
+        out.extend(chunk.iter().map(printable));
+        out.push_str("|\n");
+    }
+    out
+}
+
+/// Parses pairs of hexadecimal digits, ignoring white space.
+pub fn parse_hex(text: &str) -> Option<Vec<u8>> {
+    let digits = text.chars().filter(|c| !c.is_whitespace());
+    let digits: Vec<u32> = digits.map(|c| c.to_digit(16)).collect::<Option<_>>()?;
+    let pairs = digits.chunks(2);
+    let bytes = pairs.map(|pair| u8::try_from(pair[0] * 16 + pair.get(1)?).ok());
+    bytes.collect()
+}
+
+/// Indents a JSON object or array. Unlike parsing and printing, this keeps the order of keys,
+/// repeated keys and the digits of large numbers.
+pub fn indent_json(text: &str) -> Option<String> {
+    if !text.trim_start().starts_with(['{', '[']) {
+        return None;
+    }
+    serde_json::from_str::<IgnoredAny>(text).ok()?;
+    let (mut out, mut depth, mut chars) = (String::new(), 0, text.chars().peekable());
+    let new_line = |out: &mut String, depth: usize| {
+        out.push('\n');
+        out.push_str(&"  ".repeat(depth.min(INDENT_DEPTH_MAX)));
+    };
+    while let Some(c) = chars.next() {
+        if matches!(c, '}' | ']') {
+            depth -= 1;
+            new_line(&mut out, depth);
+        }
+        out.extend(Some(c).filter(|c| !c.is_whitespace()));
+        match c {
+            '"' => {
+                while let Some(c) = chars.next() {
+                    out.push(c);
+                    match c {
+                        '\\' => out.extend(chars.next()),
+                        '"' => break,
+                        _ => {}
+                    }
+                }
+            }
+            '{' | '[' => {
+                while chars.next_if(|c| c.is_whitespace()).is_some() {}
+                if let Some(end) = chars.next_if(|c| matches!(c, '}' | ']')) {
+                    out.push(end);
+                } else {
+                    depth += 1;
+                    new_line(&mut out, depth);
+                }
+            }
+            ',' => new_line(&mut out, depth),
+            ':' => out.push(' '),
+            _ => {}
+        }
+    }
+    Some(out)
+}
+
+/// Formats a record's timestamp in UTC, in the form that SQLite's date functions use.
+pub fn time_text(timestamp: Timestamp) -> Option<String> {
+    /// 10000-01-01, from which the text would no longer sort by time.
+    const END: Timestamp = 253_402_300_800_000;
+    let time = DateTime::from_timestamp_millis(timestamp).filter(|_| (0..END).contains(&timestamp));
+    Some(time?.format("%Y-%m-%d %H:%M:%S%.3f").to_string())
+}
+
+/// Parses milliseconds since 1970, or an ISO 8601 date with an optional time and offset. Without
+/// an offset the time is UTC.
+pub fn parse_time(text: &str) -> Option<Timestamp> {
+    let text = text.trim().replace(' ', "T");
+    let with_offset = || Some(DateTime::parse_from_rfc3339(&text).ok()?.naive_utc());
+    let local = |format| NaiveDateTime::parse_from_str(&text, format).ok();
+    let date = || text.parse::<NaiveDate>().ok()?.and_hms_opt(0, 0, 0);
+    let time = with_offset()
+        .or_else(|| local("%Y-%m-%dT%H:%M:%S%.f"))
+        .or_else(|| local("%Y-%m-%dT%H:%M"))
+        .or_else(date);
+    let time = time.map(|time| time.and_utc().timestamp_millis());
+    time.or_else(|| text.parse().ok()).filter(|time| *time >= 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn indenting_changes_only_white_space() {
+        let text = r#" {"z":12345678901234567890123,"a":[ ],"z":["x\", {",{}]}"#;
+        let expected = "{\n  \"z\": 12345678901234567890123,\n  \"a\": [],\n  \"z\": [\n    \
+                        \"x\\\", {\",\n    {}\n  ]\n}";
+        assert_eq!(indent_json(text).as_deref(), Some(expected));
+        for text in ["", "12", "{", "[1]]", "plain"] {
+            assert_eq!(indent_json(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn binary_data_is_base64_and_hex_is_strict() {
+        assert_eq!(Payload::new("é\n".as_bytes()).encoding, Encoding::Utf8);
+        assert_eq!(Payload::new(b"\0\0\0\x01").data, "AAAAAQ==");
+        assert_eq!(parse_hex("00 fF\n10"), Some(vec![0, 255, 16]));
+        assert_eq!((parse_hex("0"), parse_hex("0g")), (None, None));
+        assert!(hex_dump(b"A\xff").starts_with("00000000  41 ff "));
+        assert!(hex_dump(b"A\xff").ends_with(" |A.|\n"));
+    }
+
+    #[test]
+    fn times_parse_in_each_form() {
+        let forms = [
+            "86400000",
+            "1970-01-02",
+            "1970-01-02T00:00",
+            "1970-01-02 00:00:00.000",
+            "1970-01-02T08:00:00+08:00",
+        ];
+        for text in forms {
+            assert_eq!(parse_time(text), Some(86_400_000), "{text}");
+        }
+        assert_eq!((parse_time("-1"), parse_time("noon")), (None, None));
+        assert_eq!(time_text(1).as_deref(), Some("1970-01-01 00:00:00.001"));
+        assert_eq!((time_text(-1), time_text(i64::MAX)), (None, None));
+    }
+}

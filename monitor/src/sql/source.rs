@@ -1,0 +1,87 @@
+//! Where a query's records come from.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use ringlog::types::{Offset, PartitionIndex, Timestamp};
+use tokio::runtime::Handle;
+
+use crate::cluster::{KafkaError, Record};
+use crate::records::{Ranges, Reader};
+
+/// Bounds the decoded records of one read, apart from one record of each partition.
+const READ_BYTES_MAX: usize = 8 << 20;
+
+/// One topic. The calls block.
+pub(super) trait Source: Send {
+    /// Returns the offsets of the selected partitions. A partition's range is the same throughout
+    /// a query.
+    fn ranges(&mut self, select: &dyn Fn(PartitionIndex) -> bool) -> Result<Ranges, KafkaError>;
+
+    /// Returns the first offset at `time` or later of each partition that has one.
+    fn offsets_at(
+        &mut self,
+        partitions: &[PartitionIndex],
+        time: Timestamp,
+    ) -> Result<BTreeMap<PartitionIndex, Offset>, KafkaError>;
+
+    /// Returns some records from the starts of the ranges, and advances the ranges past them.
+    fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Record>, KafkaError>;
+}
+
+/// A topic of a cluster.
+pub(super) struct TopicSource {
+    pub(super) reader: Reader,
+    pub(super) runtime: Handle,
+    pub(super) known: Ranges,
+}
+
+impl Source for TopicSource {
+    fn ranges(&mut self, select: &dyn Fn(PartitionIndex) -> bool) -> Result<Ranges, KafkaError> {
+        let all = self.reader.topic().partitions.iter().map(|it| it.index);
+        let missing = all.filter(|index| select(*index) && !self.known.contains_key(index));
+        let missing: Vec<_> = missing.collect();
+        let found = self.runtime.block_on(self.reader.ranges(&missing))?;
+        self.known.extend(found);
+        let mut ranges = self.known.clone();
+        ranges.retain(|index, _| select(*index));
+        Ok(ranges)
+    }
+
+    fn offsets_at(
+        &mut self,
+        partitions: &[PartitionIndex],
+        time: Timestamp,
+    ) -> Result<BTreeMap<PartitionIndex, Offset>, KafkaError> {
+        self.runtime.block_on(self.reader.offsets(partitions, time))
+    }
+
+    fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Record>, KafkaError> {
+        let positions = ranges.iter().map(|(index, range)| (*index, range.start));
+        let fetch = self.runtime.block_on(self.reader.fetch(&positions.collect()));
+        let (mut records, mut size, mut has_advanced) = (Vec::new(), 0, false);
+        for fetched in fetch? {
+            let Some(range) = ranges.get_mut(&fetched.partition) else {
+                continue;
+            };
+            let count = records.len();
+            let next = fetched.read(|record| {
+                if record.offset >= range.end || (size >= READ_BYTES_MAX && records.len() > count) {
+                    return ControlFlow::Break(());
+                }
+                let record = Record::copy(fetched.partition, record);
+                size += record.size();
+                records.push(record);
+                ControlFlow::Continue(())
+            })?;
+            has_advanced |= std::mem::replace(&mut range.start, next) < next;
+        }
+        match has_advanced {
+            true => Ok(records),
+            false => Err(KafkaError::Unavailable(format!(
+                "the brokers returned no records of topic `{}`; try again",
+                self.reader.topic().name
+            ))),
+        }
+    }
+}

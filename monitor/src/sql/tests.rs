@@ -1,0 +1,183 @@
+//! Queries over a topic in memory.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ringlog::types::{Offset, PartitionIndex, Timestamp};
+use serde_json::{Value, json};
+
+use super::engine::{Limit, Limits, Outcome, SqlError, execute};
+use super::source::Source;
+use super::table::LATE_RECORDS_MAX;
+use crate::cluster::{KafkaError, Record};
+use crate::records::{Ranges, time_text};
+
+const LIMITS: Limits = Limits {
+    rows: 10_000,
+    scan_bytes: u64::MAX,
+    query_time: Duration::from_secs(600),
+};
+
+/// Three partitions with this many records each.
+struct Fake(Offset);
+
+/// Timestamps rise by a second, but every seventh record is a minute ahead.
+fn record(partition: PartitionIndex, offset: Offset) -> Record {
+    Record {
+        partition,
+        offset,
+        timestamp: offset * 1000 + if offset % 7 == 3 { 60_000 } else { 0 },
+        key: Some(format!("k{}", offset % 2).into_bytes()),
+        value: match offset {
+            0 => None,
+            1 => Some(vec![0, 255]),
+            2 => Some(b"plain".to_vec()),
+            _ => Some(format!(r#"{{"n":{offset},"tags":["a","b"]}}"#).into_bytes()),
+        },
+        headers: vec![(b"trace".to_vec(), Some(b"t".to_vec()))],
+    }
+}
+
+impl Source for Fake {
+    fn ranges(&mut self, select: &dyn Fn(PartitionIndex) -> bool) -> Result<Ranges, KafkaError> {
+        let selected = (0..3).filter(|index| select(*index));
+        Ok(selected.map(|index| (index, 0..self.0)).collect())
+    }
+
+    fn offsets_at(
+        &mut self,
+        partitions: &[PartitionIndex],
+        time: Timestamp,
+    ) -> Result<BTreeMap<PartitionIndex, Offset>, KafkaError> {
+        let first = (0..self.0).find(|offset| record(0, *offset).timestamp >= time);
+        let offsets = partitions.iter().filter_map(|index| Some((*index, first?)));
+        Ok(offsets.collect())
+    }
+
+    fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Record>, KafkaError> {
+        let mut records = Vec::new();
+        for (index, range) in ranges {
+            records.extend(range.by_ref().take(10).map(|offset| record(*index, offset)));
+        }
+        Ok(records)
+    }
+}
+
+fn run(query: &str, limits: Limits) -> Result<Outcome, SqlError> {
+    execute(query, limits, &|name| match name {
+        "t" | "a.b-c" => Some(Box::new(Fake(100))),
+        "large" => Some(Box::new(Fake(1_000_000))),
+        _ => None,
+    })
+}
+
+fn rows(query: &str) -> Value {
+    json!(run(query, LIMITS).unwrap().rows)
+}
+
+#[test]
+fn columns_hold_text_blobs_and_json() {
+    let query = "SELECT value, json->>'n', headers->>'trace', size FROM \"a.b-c\" \
+                 WHERE partition = 1 AND offset < 4";
+    let json = r#"{"n":3,"tags":["a","b"]}"#;
+    let expected = json!([
+        [null, null, "t", 2],
+        ["x'00ff'", null, "t", 4],
+        ["plain", null, "t", 7],
+        [json, 3, "t", 26],
+    ]);
+    assert_eq!(rows(query), expected);
+    let query = "SELECT tag.value, count(*) FROM t, json_each(t.json, '$.tags') tag GROUP BY 1;";
+    assert_eq!(rows(query), json!([["a", 291], ["b", 291]]));
+    let query = "SELECT count(*) FROM t JOIN \"a.b-c\" u USING (partition, offset)";
+    assert_eq!(rows(query), json!([[300]]));
+}
+
+#[test]
+fn pushed_conditions_select_the_same_rows_as_unpushed_ones() {
+    let mut random = fastrand::Rng::with_seed(38);
+    for _ in 0..200 {
+        let (mut pushed, mut unpushed) = (String::new(), String::new());
+        for position in 0..random.usize(1..5) {
+            let time = time_text(random.i64(0..170) * 1000).unwrap();
+            let (column, value) = match random.u8(0..5) {
+                0 => ("partition", random.i64(-1..4).to_string()),
+                1 => ("offset", random.i64(-1..110).to_string()),
+                2 => ("offset", format!("{}.5", random.i64(0..100))),
+                3 => ("timestamp", (random.i64(-1..170) * 1000).to_string()),
+                _ => ("time", format!("'{}'", &time[..random.usize(1..=time.len())])),
+            };
+            let operator = ["=", "<", "<=", ">", ">=", "!="][random.usize(0..6)];
+            let joint = if position > 0 && random.u8(0..4) == 0 { "OR" } else { "AND" };
+            pushed += &format!(" {joint} {column} {operator} {value}");
+            // SQLite passes no condition on an expression to the table.
+            unpushed += &format!(" {joint} coalesce({column}, 0) {operator} {value}");
+        }
+        let select = |it: &str| format!("SELECT partition, offset FROM t WHERE 1{it} ORDER BY 1, 2");
+        assert_eq!(rows(&select(&pushed)), rows(&select(&unpushed)), "{pushed}");
+    }
+}
+
+#[test]
+fn conditions_on_partition_offset_and_time_limit_the_scan() {
+    let scanned = |condition: &str| {
+        let query = format!("SELECT count(*) FROM large WHERE {condition}");
+        run(&query, LIMITS).unwrap().scanned_records
+    };
+    assert_eq!(scanned("partition IN (0, 2) AND offset BETWEEN 500 AND 509"), 20);
+    let minute = "partition = 0 AND time >= '1970-01-01 01:00' AND time < '1970-01-01 01:01'";
+    assert!(scanned(minute) < LATE_RECORDS_MAX as u64 + 200);
+    assert_eq!(scanned("timestamp > 5 AND timestamp < 5"), 0);
+}
+
+#[test]
+fn a_query_reaches_no_file_and_changes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("monitor.db");
+    let file = file.display();
+    let queries = [
+        format!("ATTACH '{file}' AS m"),
+        format!("VACUUM INTO '{file}'"),
+        format!("SELECT 1; ATTACH '{file}' AS m"),
+        format!("SELECT load_extension('{file}')"),
+        format!("SELECT readfile('{file}')"),
+        "SELECT * FROM users".to_owned(),
+        "SELECT * FROM sqlite_schema".to_owned(),
+        "SELECT * FROM pragma_database_list".to_owned(),
+        "SELECT count(*) FROM pragma_database_list".to_owned(),
+        "SELECT * FROM dbstat".to_owned(),
+        "PRAGMA temp_store = FILE".to_owned(),
+        "CREATE TABLE x(a)".to_owned(),
+        "DELETE FROM t".to_owned(),
+        "BEGIN".to_owned(),
+        "-- nothing".to_owned(),
+        format!("SELECT '{}'", "x".repeat(super::QUERY_SIZE_MAX)),
+    ];
+    for query in queries {
+        assert!(run(&query, LIMITS).is_err(), "{query}");
+    }
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    let error = run("SELECT * FROM users", LIMITS).unwrap_err();
+    assert_eq!(error, SqlError::UnknownTopic("users".to_owned()));
+}
+
+#[test]
+fn each_limit_is_reported() {
+    let few_rows = Limits { rows: 5, ..LIMITS };
+    let outcome = run("SELECT * FROM large", few_rows).unwrap();
+    assert_eq!(outcome.rows.len(), 5);
+    assert_eq!(outcome.limited_by, Some(Limit::ResultSize));
+    let outcome = run("SELECT * FROM large LIMIT 5", few_rows).unwrap();
+    assert_eq!(outcome.limited_by, None);
+
+    let scan_bytes = 10_000;
+    let outcome = run("SELECT count(*) FROM large", Limits { scan_bytes, ..LIMITS }).unwrap();
+    assert_eq!(outcome.limited_by, Some(Limit::ScanBytes));
+    assert_eq!(outcome.rows, [[json!(outcome.scanned_records)]]);
+
+    let query_time = Duration::ZERO;
+    let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
+                   SELECT count(*) FROM n";
+    let error = run(endless, Limits { query_time, ..LIMITS }).unwrap_err();
+    assert_eq!(error, SqlError::Timeout);
+}
