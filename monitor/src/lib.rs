@@ -3,6 +3,8 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `cluster` | The client's thread, and a snapshot of each cluster that pages read |
+//! | `records` | Searches of a topic, and the text and export formats of records |
+//! | `sql` | Read-only SQL over topics |
 //! | `store` | The monitor's database: SQLite, MySQL or PostgreSQL |
 //! | `auth` | Passwords, sessions and the login rate limit |
 //! | `history` | Samples from snapshots and broker metrics, and charts of them |
@@ -20,6 +22,8 @@ pub mod cluster;
 mod config;
 mod history;
 mod pages;
+mod records;
+mod sql;
 mod store;
 mod web;
 

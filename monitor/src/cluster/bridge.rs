@@ -102,9 +102,10 @@ impl Bridge {
         R: Request + 'static,
         R::Response: Send + 'static,
     {
+        let api = api_of::<R>()?;
         self.submit(move |session| async move {
             let connection = session.connection(node, lane).await?;
-            let version = connection.api_version(Api::of::<R>(), version_max)?;
+            let version = connection.api_version(api, version_max)?;
             Ok(connection.call(version, &build(version)).await?)
         })
         .await
@@ -112,7 +113,7 @@ impl Bridge {
 
     /// Returns the newest version of request `R` that a broker and the client have in common.
     pub(super) async fn version<R: Request>(&self, node: NodeId) -> Result<i16, KafkaError> {
-        let api = Api::of::<R>();
+        let api = api_of::<R>()?;
         self.submit(move |session| async move {
             let connection = session.connection(node, Lane::Collector).await?;
             Ok(connection.api_version(api, i16::MAX)?)
@@ -168,6 +169,11 @@ impl Drop for Bridge {
     fn drop(&mut self) {
         self.mailbox.put(Mail::Stop);
     }
+}
+
+fn api_of<R: Request>() -> Result<Api, KafkaError> {
+    let unknown = || KafkaError::Rejected(format!("the client does not support API {}", R::KEY));
+    Api::from_code(R::KEY).ok_or_else(unknown)
 }
 
 async fn serve(reactor: Reactor, options: ClientOptions, mailbox: Mailbox<Mail>) {

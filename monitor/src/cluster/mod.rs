@@ -15,6 +15,7 @@ mod rate;
 mod records;
 mod snapshot;
 mod topics;
+mod transactions;
 
 pub use error::KafkaError;
 pub use handle::Cluster;
@@ -25,3 +26,4 @@ pub use snapshot::{
     Broker, CatchUp, Disk, Group, GroupPartition, Member, Move, Partition, Quorum, QuorumNode,
     Snapshot, Topic, Totals,
 };
+pub use transactions::Transaction;

@@ -29,7 +29,7 @@ static TURNS: Semaphore = Semaphore::const_new(4);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Order {
+pub(crate) enum Order {
     #[default]
     Newest,
     Oldest,
@@ -37,7 +37,7 @@ pub enum Order {
 
 /// Where a search begins. An offset or a time is inclusive in both directions.
 #[derive(Clone, Debug, Default)]
-pub enum Start {
+pub(crate) enum Start {
     /// The end of the log for [`Order::Newest`], otherwise its start.
     #[default]
     Edge,
@@ -49,7 +49,7 @@ pub enum Start {
 
 /// An offset for each partition, written as `0:15,1:20`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Cursor(BTreeMap<PartitionIndex, Offset>);
+pub(crate) struct Cursor(BTreeMap<PartitionIndex, Offset>);
 
 impl FromStr for Cursor {
     type Err = ();
@@ -74,28 +74,28 @@ impl fmt::Display for Cursor {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Search {
+pub(crate) struct Search {
     /// `None` means all that have a leader.
-    pub partition: Option<PartitionIndex>,
-    pub order: Order,
-    pub start: Start,
+    pub(crate) partition: Option<PartitionIndex>,
+    pub(crate) order: Order,
+    pub(crate) start: Start,
     /// Only records at these offsets or later. A live tail passes the previous [`Page::ends`].
-    pub after: Cursor,
-    pub filter: Filter,
-    pub limit: usize,
+    pub(crate) after: Cursor,
+    pub(crate) filter: Filter,
+    pub(crate) limit: usize,
 }
 
 #[derive(Debug, Default)]
-pub struct Page {
-    pub records: Vec<Record>,
+pub(crate) struct Page {
+    pub(crate) records: Vec<Record>,
     /// `None` if the search is finished.
-    pub next: Option<Cursor>,
+    pub(crate) next: Option<Cursor>,
     /// The end offsets when the search began.
-    pub ends: Cursor,
+    pub(crate) ends: Cursor,
     /// Records examined.
-    pub scanned: u64,
+    pub(crate) scanned: u64,
     /// Partitions that were skipped because they have no leader.
-    pub offline: Vec<PartitionIndex>,
+    pub(crate) offline: Vec<PartitionIndex>,
 }
 
 /// The search in one partition.
@@ -126,7 +126,7 @@ struct Scan {
     has_advanced: bool,
 }
 
-pub async fn browse(reader: &mut Reader, search: Search) -> Result<Page, KafkaError> {
+pub(crate) async fn browse(reader: &mut Reader, search: Search) -> Result<Page, KafkaError> {
     let _turn = TURNS.acquire().await;
     let deadline = Instant::now() + SEARCH_TIME_MAX;
     let mut scan = Scan::start(reader, search).await?;
@@ -161,7 +161,11 @@ impl Scan {
     async fn start(reader: &Reader, search: Search) -> Result<Scan, KafkaError> {
         let topic = reader.topic();
         let (mut partitions, mut page) = (Vec::from_iter(search.partition), Page::default());
-        for partition in topic.partitions.iter().filter(|_| search.partition.is_none()) {
+        for partition in topic
+            .partitions
+            .iter()
+            .filter(|_| search.partition.is_none())
+        {
             match partition.leader {
                 Some(_) => partitions.push(partition.index),
                 None => page.offline.push(partition.index),

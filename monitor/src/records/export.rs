@@ -6,9 +6,9 @@ use super::text::{Encoding, Payload, time_text};
 use crate::cluster::Record;
 
 /// The byte order mark makes Excel read the file as UTF-8.
-pub const CSV_HEADER: &str = "\u{feff}partition,offset,timestamp,time,key,value,headers\r\n";
+pub(crate) const CSV_HEADER: &str = "\u{feff}partition,offset,timestamp,time,key,value,headers\r\n";
 
-pub fn json_record(record: &Record) -> Value {
+pub(crate) fn json_record(record: &Record) -> Value {
     let payload = |bytes: &Option<Vec<u8>>| bytes.as_deref().map(Payload::new);
     let headers = record.headers.iter();
     let headers = headers
@@ -24,7 +24,7 @@ pub fn json_record(record: &Record) -> Value {
 }
 
 /// Returns a line under [`CSV_HEADER`]. Binary data has the prefix `base64:`.
-pub fn csv_record(record: &Record) -> String {
+pub(crate) fn csv_record(record: &Record) -> String {
     let text = |bytes: &Option<Vec<u8>>| match bytes.as_deref().map(Payload::new) {
         None => Value::Null,
         Some(payload) if payload.encoding == Encoding::Utf8 => payload.data.into(),
@@ -44,7 +44,7 @@ pub fn csv_record(record: &Record) -> String {
 }
 
 /// Returns one line of CSV. Text that a spreadsheet would evaluate gets a leading apostrophe.
-pub fn csv_line(cells: &[Value]) -> String {
+pub(crate) fn csv_line(cells: &[Value]) -> String {
     let cells = cells.iter().map(|cell| match cell {
         Value::Null => String::new(),
         Value::Number(number) => number.to_string(),

@@ -12,7 +12,7 @@ const COMPILED_SIZE_MAX: usize = 32 << 10;
 /// The part of a record that a filter searches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Field {
+pub(crate) enum Field {
     #[default]
     All,
     Key,
@@ -21,7 +21,7 @@ pub enum Field {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Filter {
+pub(crate) struct Filter {
     pattern: Pattern,
     field: Field,
 }
@@ -36,13 +36,17 @@ enum Pattern {
 
 impl Filter {
     /// `/text/` is a regular expression. Anything else is a substring in any case.
-    pub fn new(text: &str, field: Field) -> Result<Filter, String> {
+    pub(crate) fn new(text: &str, field: Field) -> Result<Filter, String> {
         if text.len() > PATTERN_SIZE_MAX {
-            return Err(format!("the filter is longer than {PATTERN_SIZE_MAX} bytes"));
+            return Err(format!(
+                "the filter is longer than {PATTERN_SIZE_MAX} bytes"
+            ));
         }
         let pattern = match text.strip_prefix('/').and_then(|it| it.strip_suffix('/')) {
             Some(regex) => {
-                let built = RegexBuilder::new(regex).size_limit(COMPILED_SIZE_MAX).build();
+                let built = RegexBuilder::new(regex)
+                    .size_limit(COMPILED_SIZE_MAX)
+                    .build();
                 Pattern::Regex(built.map_err(|error| error.to_string())?)
             }
             None if text.is_empty() => Pattern::Everything,

@@ -6,8 +6,8 @@ mod filter;
 mod reader;
 mod text;
 
-pub use browse::{Cursor, Order, Page, Search, Start, browse};
-pub use export::{CSV_HEADER, csv_line, csv_record, json_record};
-pub use filter::{Field, Filter};
-pub use reader::{Ranges, Reader};
-pub use text::{Encoding, Payload, hex_dump, indent_json, parse_hex, parse_time, time_text};
+pub(crate) use browse::{Cursor, Order, Page, Search, Start, browse};
+pub(crate) use export::{CSV_HEADER, csv_line, csv_record, json_record};
+pub(crate) use filter::{Field, Filter};
+pub(crate) use reader::{Ranges, Reader};
+pub(crate) use text::{Payload, hex_dump, indent_json, parse_hex, parse_time, time_text};

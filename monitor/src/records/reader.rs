@@ -16,16 +16,16 @@ const PARTITION_BYTES_MIN: usize = 64 << 10;
 const FETCH_BYTES_MAX: usize = 4 << 20;
 
 /// A range of offsets for each partition.
-pub type Ranges = BTreeMap<PartitionIndex, Range<Offset>>;
+pub(crate) type Ranges = BTreeMap<PartitionIndex, Range<Offset>>;
 
-pub struct Reader {
+pub(crate) struct Reader {
     cluster: Arc<Cluster>,
     topic: Topic,
     limits: FetchLimits,
 }
 
 impl Reader {
-    pub fn new(cluster: &Arc<Cluster>, topic: &Topic, is_committed_only: bool) -> Reader {
+    pub(crate) fn new(cluster: &Arc<Cluster>, topic: &Topic, is_committed_only: bool) -> Reader {
         Reader {
             cluster: Arc::clone(cluster),
             topic: topic.clone(),
@@ -37,12 +37,12 @@ impl Reader {
         }
     }
 
-    pub fn topic(&self) -> &Topic {
+    pub(crate) fn topic(&self) -> &Topic {
         &self.topic
     }
 
     /// Returns the offsets that can be read now.
-    pub async fn ranges(&self, partitions: &[PartitionIndex]) -> Result<Ranges, KafkaError> {
+    pub(crate) async fn ranges(&self, partitions: &[PartitionIndex]) -> Result<Ranges, KafkaError> {
         let end = match self.limits.is_committed_only {
             true => LAST_STABLE,
             false => LATEST,
@@ -57,7 +57,7 @@ impl Reader {
     }
 
     /// See [`Cluster::offsets`].
-    pub async fn offsets(
+    pub(crate) async fn offsets(
         &self,
         partitions: &[PartitionIndex],
         lookup: i64,
@@ -66,7 +66,7 @@ impl Reader {
     }
 
     /// Fetches once. A position that retention has passed moves to the start of the log.
-    pub async fn fetch(
+    pub(crate) async fn fetch(
         &mut self,
         positions: &BTreeMap<PartitionIndex, Offset>,
     ) -> Result<Vec<Fetched>, KafkaError> {

@@ -14,20 +14,20 @@ const INDENT_DEPTH_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Encoding {
+pub(crate) enum Encoding {
     Utf8,
     Base64,
 }
 
 /// Bytes in a form that JSON can hold without loss.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Payload {
-    pub encoding: Encoding,
-    pub data: String,
+pub(crate) struct Payload {
+    pub(crate) encoding: Encoding,
+    pub(crate) data: String,
 }
 
 impl Payload {
-    pub fn new(bytes: &[u8]) -> Payload {
+    pub(crate) fn new(bytes: &[u8]) -> Payload {
         let (encoding, data) = match Payload::text(bytes) {
             Some(text) => (Encoding::Utf8, text.to_owned()),
             None => (Encoding::Base64, BASE64_STANDARD.encode(bytes)),
@@ -36,7 +36,7 @@ impl Payload {
     }
 
     /// Returns the bytes as text if they are UTF-8 without control characters other than spacing.
-    pub fn text(bytes: &[u8]) -> Option<&str> {
+    pub(crate) fn text(bytes: &[u8]) -> Option<&str> {
         let is_binary = |byte: &u8| *byte < b' ' && !b"\t\n\r".contains(byte);
         let text = std::str::from_utf8(bytes).ok();
         text.filter(|_| !bytes.iter().any(is_binary))
@@ -44,7 +44,7 @@ impl Payload {
 }
 
 /// Formats bytes as `hexdump -C` does.
-pub fn hex_dump(bytes: &[u8]) -> String {
+pub(crate) fn hex_dump(bytes: &[u8]) -> String {
     let mut out = String::new();
     for (line, chunk) in bytes.chunks(16).enumerate() {
         _ = write!(out, "{:08x} ", line * 16);
@@ -67,7 +67,7 @@ pub fn hex_dump(bytes: &[u8]) -> String {
 }
 
 /// Parses pairs of hexadecimal digits, ignoring white space.
-pub fn parse_hex(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn parse_hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.chars().filter(|c| !c.is_whitespace());
     let digits: Vec<u32> = digits.map(|c| c.to_digit(16)).collect::<Option<_>>()?;
     let pairs = digits.chunks(2);
@@ -77,7 +77,7 @@ pub fn parse_hex(text: &str) -> Option<Vec<u8>> {
 
 /// Indents a JSON object or array. Unlike parsing and printing, this keeps the order of keys,
 /// repeated keys and the digits of large numbers.
-pub fn indent_json(text: &str) -> Option<String> {
+pub(crate) fn indent_json(text: &str) -> Option<String> {
     if !text.trim_start().starts_with(['{', '[']) {
         return None;
     }
@@ -122,7 +122,7 @@ pub fn indent_json(text: &str) -> Option<String> {
 }
 
 /// Formats a record's timestamp in UTC, in the form that SQLite's date functions use.
-pub fn time_text(timestamp: Timestamp) -> Option<String> {
+pub(crate) fn time_text(timestamp: Timestamp) -> Option<String> {
     /// 10000-01-01, from which the text would no longer sort by time.
     const END: Timestamp = 253_402_300_800_000;
     let time = DateTime::from_timestamp_millis(timestamp).filter(|_| (0..END).contains(&timestamp));
@@ -131,7 +131,7 @@ pub fn time_text(timestamp: Timestamp) -> Option<String> {
 
 /// Parses milliseconds since 1970, or an ISO 8601 date with an optional time and offset. Without
 /// an offset the time is UTC.
-pub fn parse_time(text: &str) -> Option<Timestamp> {
+pub(crate) fn parse_time(text: &str) -> Option<Timestamp> {
     let text = text.trim().replace(' ', "T");
     let with_offset = || Some(DateTime::parse_from_rfc3339(&text).ok()?.naive_utc());
     let local = |format| NaiveDateTime::parse_from_str(&text, format).ok();

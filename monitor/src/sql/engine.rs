@@ -19,7 +19,7 @@ use super::table;
 use crate::cluster::{Cluster, KafkaError, Record};
 use crate::records::Reader;
 
-pub const QUERY_SIZE_MAX: usize = 8000;
+pub(crate) const QUERY_SIZE_MAX: usize = 8000;
 
 /// After either limit, the tables end early and the query completes on what has been read.
 const SCAN_BYTES_MAX: u64 = 512 << 20;
@@ -46,7 +46,7 @@ static TURNS: Semaphore = Semaphore::const_new(2);
 /// The limit that made a result incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Limit {
+pub(crate) enum Limit {
     /// The rows are correct, but there are more.
     ResultSize,
     /// Only part of the topic was read.
@@ -55,18 +55,18 @@ pub enum Limit {
 }
 
 #[derive(Debug, Default, Serialize)]
-pub struct Outcome {
-    pub columns: Vec<String>,
+pub(crate) struct Outcome {
+    pub(crate) columns: Vec<String>,
     /// A blob is a string of the form `x'00ff'`.
-    pub rows: Vec<Vec<Value>>,
-    pub scanned_records: u64,
-    pub scanned_bytes: u64,
-    pub milliseconds: u64,
-    pub limited_by: Option<Limit>,
+    pub(crate) rows: Vec<Vec<Value>>,
+    pub(crate) scanned_records: u64,
+    pub(crate) scanned_bytes: u64,
+    pub(crate) milliseconds: u64,
+    pub(crate) limited_by: Option<Limit>,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SqlError {
+pub(crate) enum SqlError {
     #[error("{0}")]
     Invalid(String),
     #[error("only one SELECT statement over topics is allowed")]
@@ -138,7 +138,7 @@ impl Meter {
 }
 
 /// Runs a query over the cluster's topics, and returns at most `rows` rows.
-pub async fn run(
+pub(crate) async fn run(
     cluster: &Arc<Cluster>,
     query: &str,
     rows: usize,
@@ -319,7 +319,10 @@ impl From<rusqlite::Error> for SqlError {
             rusqlite::Error::SqlInputError { msg, .. } => msg.clone(),
             other => other.to_string(),
         };
-        match (error.sqlite_error_code(), message.strip_prefix("no such table: ")) {
+        match (
+            error.sqlite_error_code(),
+            message.strip_prefix("no such table: "),
+        ) {
             (_, Some(name)) => SqlError::UnknownTopic(name.to_owned()),
             (Some(ErrorCode::AuthorizationForStatementDenied), _) => SqlError::Forbidden,
             (Some(ErrorCode::OutOfMemory), _) => SqlError::Memory,

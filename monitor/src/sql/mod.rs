@@ -10,4 +10,4 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use engine::{Limit, Outcome, QUERY_SIZE_MAX, SqlError, run};
+pub(crate) use engine::{Limit, Outcome, QUERY_SIZE_MAX, SqlError, run};

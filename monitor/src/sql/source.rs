@@ -58,7 +58,9 @@ impl Source for TopicSource {
 
     fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Record>, KafkaError> {
         let positions = ranges.iter().map(|(index, range)| (*index, range.start));
-        let fetch = self.runtime.block_on(self.reader.fetch(&positions.collect()));
+        let fetch = self
+            .runtime
+            .block_on(self.reader.fetch(&positions.collect()));
         let (mut records, mut size, mut has_advanced) = (Vec::new(), 0, false);
         for fetched in fetch? {
             let Some(range) = ranges.get_mut(&fetched.partition) else {

@@ -105,15 +105,23 @@ fn pushed_conditions_select_the_same_rows_as_unpushed_ones() {
                 1 => ("offset", random.i64(-1..110).to_string()),
                 2 => ("offset", format!("{}.5", random.i64(0..100))),
                 3 => ("timestamp", (random.i64(-1..170) * 1000).to_string()),
-                _ => ("time", format!("'{}'", &time[..random.usize(1..=time.len())])),
+                _ => (
+                    "time",
+                    format!("'{}'", &time[..random.usize(1..=time.len())]),
+                ),
             };
             let operator = ["=", "<", "<=", ">", ">=", "!="][random.usize(0..6)];
-            let joint = if position > 0 && random.u8(0..4) == 0 { "OR" } else { "AND" };
+            let joint = if position > 0 && random.u8(0..4) == 0 {
+                "OR"
+            } else {
+                "AND"
+            };
             pushed += &format!(" {joint} {column} {operator} {value}");
             // SQLite passes no condition on an expression to the table.
             unpushed += &format!(" {joint} coalesce({column}, 0) {operator} {value}");
         }
-        let select = |it: &str| format!("SELECT partition, offset FROM t WHERE 1{it} ORDER BY 1, 2");
+        let select =
+            |it: &str| format!("SELECT partition, offset FROM t WHERE 1{it} ORDER BY 1, 2");
         assert_eq!(rows(&select(&pushed)), rows(&select(&unpushed)), "{pushed}");
     }
 }
@@ -124,7 +132,10 @@ fn conditions_on_partition_offset_and_time_limit_the_scan() {
         let query = format!("SELECT count(*) FROM large WHERE {condition}");
         run(&query, LIMITS).unwrap().scanned_records
     };
-    assert_eq!(scanned("partition IN (0, 2) AND offset BETWEEN 500 AND 509"), 20);
+    assert_eq!(
+        scanned("partition IN (0, 2) AND offset BETWEEN 500 AND 509"),
+        20
+    );
     let minute = "partition = 0 AND time >= '1970-01-01 01:00' AND time < '1970-01-01 01:01'";
     assert!(scanned(minute) < LATE_RECORDS_MAX as u64 + 200);
     assert_eq!(scanned("timestamp > 5 AND timestamp < 5"), 0);
@@ -171,13 +182,27 @@ fn each_limit_is_reported() {
     assert_eq!(outcome.limited_by, None);
 
     let scan_bytes = 10_000;
-    let outcome = run("SELECT count(*) FROM large", Limits { scan_bytes, ..LIMITS }).unwrap();
+    let outcome = run(
+        "SELECT count(*) FROM large",
+        Limits {
+            scan_bytes,
+            ..LIMITS
+        },
+    )
+    .unwrap();
     assert_eq!(outcome.limited_by, Some(Limit::ScanBytes));
     assert_eq!(outcome.rows, [[json!(outcome.scanned_records)]]);
 
     let query_time = Duration::ZERO;
     let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                    SELECT count(*) FROM n";
-    let error = run(endless, Limits { query_time, ..LIMITS }).unwrap_err();
+    let error = run(
+        endless,
+        Limits {
+            query_time,
+            ..LIMITS
+        },
+    )
+    .unwrap_err();
     assert_eq!(error, SqlError::Timeout);
 }

@@ -18,6 +18,11 @@ const FILES: &[(&str, &str, &str)] = &[
     ("icons.svg", SVG, include_str!("../../static/icons.svg")),
     ("logo.svg", SVG, include_str!("../../static/logo.svg")),
     ("pages.css", CSS, include_str!("../../static/pages.css")),
+    (
+        "pages.js",
+        JAVASCRIPT,
+        include_str!("../../static/pages.js"),
+    ),
 ];
 
 /// Returns a file's URL. It changes with the contents, so browsers may cache it forever.

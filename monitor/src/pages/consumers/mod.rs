@@ -1,0 +1,6 @@
+//! The Consumers section.
+
+mod reset;
+mod views;
+
+pub(super) use views::routes;

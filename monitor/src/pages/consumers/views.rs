@@ -1,0 +1,139 @@
+//! The group list, one group, and the deletion of a group.
+
+use askama::Template;
+use axum::response::Response;
+use axum::routing::{get, post};
+use ringlog::client::Admin;
+use serde::{Deserialize, Serialize};
+
+use super::reset;
+use crate::cluster::{Group, GroupPartition, Member, Snapshot};
+use crate::history::{Metric, chart};
+use crate::pages::shared;
+use crate::web::{Chart, Context, Input, Key, Result, Routes, Table, encode, format};
+
+/// Members that the page lists, and topics for each of them. The JSON has all.
+const MEMBERS_SHOWN_MAX: usize = 200;
+const TOPICS_SHOWN_MAX: usize = 10;
+
+pub(in crate::pages) fn routes() -> Routes {
+    let path = |rest: &str| format!("/clusters/{{cluster}}/consumers{rest}");
+    Routes::new()
+        .route(&path(""), get(list))
+        .route(&path("/group"), get(show))
+        .route(&path("/reset"), get(reset::preview).post(reset::apply))
+        .route(&path("/delete"), post(delete))
+}
+
+/// Returns the group that the query parameter `id` names.
+pub(super) fn group<'a>(cx: &Context, snapshot: &'a Snapshot) -> Result<&'a Group> {
+    let group = snapshot.groups.get(cx.param("id"));
+    group.ok_or_else(|| shared::missing(snapshot, cx.param("id")))
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "consumers/list.html")]
+struct GroupsPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    groups: Table<&'a Group>,
+}
+
+async fn list(cx: Context) -> Result<Response> {
+    let snapshot = cx.cluster.snapshot();
+    let groups = snapshot.groups.values().collect();
+    let groups = Table::new(&cx, groups, "-lag", |it: &&Group, column| match column {
+        "state" => Key::Text(&it.state),
+        "members" => Key::number(it.member_count),
+        "lag" => Key::number(it.lag),
+        "behind" => Key::number(it.lag_seconds),
+        "rate" => Key::number(it.consumed_per_second),
+        _ => Key::Text(&it.id),
+    });
+    cx.render(&GroupsPage { cx: &cx, groups })
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "consumers/group.html")]
+struct GroupPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    group: &'a Group,
+    members: &'a [Member],
+    partitions: Table<&'a GroupPartition>,
+    charts: [Chart; 2],
+}
+
+impl GroupPage<'_> {
+    fn owner(&self, partition: &GroupPartition) -> Option<&Member> {
+        self.members.get(partition.member?)
+    }
+
+    /// Returns the members to list, each with the lag of its partitions.
+    fn shown_members(&self) -> Vec<(&Member, i64)> {
+        let shown = self.members.iter().take(MEMBERS_SHOWN_MAX);
+        let mut shown: Vec<_> = shown.map(|member| (member, 0)).collect();
+        for partition in &self.group.partitions {
+            if let Some((_, lag)) = partition.member.and_then(|it| shown.get_mut(it)) {
+                *lag += partition.lag.unwrap_or(0);
+            }
+        }
+        shown
+    }
+
+    fn action(&self, name: &str) -> String {
+        let id = encode(&self.group.id);
+        self.cx.link(format!("/consumers/{name}?id={id}"))
+    }
+
+    /// Returns the link to the records that the group reads next.
+    fn next_records(&self, partition: &GroupPartition) -> String {
+        let (index, offset) = (partition.partition, partition.committed_offset.unwrap_or(0));
+        let link = self.cx.messages_link(&partition.topic);
+        format!("{link}&partition={index}&from=offset&offset={offset}&order=oldest")
+    }
+}
+
+async fn show(cx: Context) -> Result<Response> {
+    let snapshot = cx.cluster.snapshot();
+    let group = group(&cx, &snapshot)?;
+    let line = |key, metric| [(cx.t(key), metric, group.id.to_string())];
+    let lag = line("topics.records", Metric::LAG);
+    let behind = line("consumers.oldest_record", Metric::LAG_SECONDS);
+    let charts = [
+        chart(&cx, "consumers.lag", &lag).await,
+        chart(&cx, "consumers.behind", &behind).await,
+    ];
+    let rows: Vec<&GroupPartition> = group.partitions.iter().collect();
+    let partitions = Table::new(&cx, rows, "topic", |it, column| match column {
+        "lag" => Key::number(it.lag),
+        "behind" => Key::number(it.lag_seconds),
+        _ => Key::Text(&it.topic),
+    });
+    cx.render(&GroupPage {
+        cx: &cx,
+        group,
+        members: &group.members,
+        partitions,
+        charts,
+    })
+}
+
+#[derive(Deserialize)]
+struct Deletion {
+    #[serde(default)]
+    confirm: String,
+}
+
+async fn delete(cx: Context, Input(input): Input<Deletion>) -> Result<Response> {
+    let id = group(&cx, &cx.cluster.snapshot())?.id.clone();
+    cx.confirm(&input.confirm, &id)?;
+    let deleted = id.clone();
+    let delete = async move |admin: Admin| admin.delete_group(&deleted).await;
+    let delete = async { Ok(cx.cluster.admin(delete).await?) };
+    cx.audited("group.delete", &id, "", delete).await?;
+    cx.cluster
+        .refresh_until(|it| !it.groups.contains_key(&id))
+        .await;
+    cx.done(cx.link("/consumers"), cx.t1("ui.deleted", &id))
+}

@@ -1,0 +1,187 @@
+//! The dashboard and the wall display, which show the same data.
+
+use askama::Template;
+use axum::response::Response;
+use axum::routing::get;
+use serde::Serialize;
+
+use super::shared;
+use crate::cluster::{Broker, Group, Snapshot, Topic, Totals};
+use crate::history::{Metric, chart};
+use crate::web::{Chart, Context, Result, Routes, format};
+
+/// Rows in each ranking.
+const TOP_COUNT: usize = 6;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/clusters/{cluster}", get(dashboard))
+        .route("/clusters/{cluster}/wall", get(wall))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Health {
+    Healthy,
+    Degraded,
+    Critical,
+    Connecting,
+    Unreachable,
+}
+
+impl Health {
+    fn key(self) -> &'static str {
+        match self {
+            Health::Healthy => "dashboard.healthy",
+            Health::Degraded => "dashboard.degraded",
+            Health::Critical => "dashboard.critical",
+            Health::Connecting => "dashboard.connecting",
+            Health::Unreachable => "dashboard.unreachable",
+        }
+    }
+
+    fn tone(self) -> &'static str {
+        match self {
+            Health::Healthy => "ok",
+            Health::Degraded | Health::Connecting => "warn",
+            Health::Critical | Health::Unreachable => "bad",
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Problem {
+    severity: Health,
+    message: String,
+    link: String,
+}
+
+#[derive(Serialize)]
+struct Overview<'a> {
+    health: Health,
+    error: Option<&'a str>,
+    taken_at: i64,
+    cluster_id: Option<&'a str>,
+    problems: Vec<Problem>,
+    totals: &'a Totals,
+    brokers: Vec<&'a Broker>,
+    busiest_topics: Vec<&'a Topic>,
+    largest_topics: Vec<&'a Topic>,
+    lagging_groups: Vec<&'a Group>,
+    charts: [Chart; 2],
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "dashboard/dashboard.html")]
+struct DashboardPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    #[serde(flatten)]
+    view: Overview<'a>,
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "dashboard/wall.html")]
+struct WallPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    #[serde(flatten)]
+    view: Overview<'a>,
+}
+
+async fn dashboard(cx: Context) -> Result<Response> {
+    let snapshot = cx.cluster.snapshot();
+    let view = overview(&cx, &snapshot).await;
+    cx.render(&DashboardPage { cx: &cx, view })
+}
+
+async fn wall(cx: Context) -> Result<Response> {
+    let snapshot = cx.cluster.snapshot();
+    let view = overview(&cx, &snapshot).await;
+    cx.render(&WallPage { cx: &cx, view })
+}
+
+async fn overview<'a>(cx: &Context, snapshot: &'a Snapshot) -> Overview<'a> {
+    let line = |key, metric| (cx.t(key), metric, String::new());
+    let throughput = [
+        line("dashboard.produced", Metric::RECORDS_IN),
+        line("dashboard.consumed", Metric::CONSUMED),
+    ];
+    let lag = [line("dashboard.all_groups", Metric::LAG)];
+    let charts = [
+        chart(cx, "dashboard.throughput", &throughput).await,
+        chart(cx, "dashboard.lag", &lag).await,
+    ];
+    let problems = problems(cx, snapshot);
+    let worst = problems.iter().map(|problem| problem.severity).max();
+    let topics = || snapshot.topics.values().filter(|topic| !topic.is_internal);
+    Overview {
+        health: match (&snapshot.error, snapshot.taken_at) {
+            (Some(_), _) => Health::Unreachable,
+            (None, 0) => Health::Connecting,
+            (None, _) => worst.unwrap_or(Health::Healthy),
+        },
+        error: snapshot.error.as_deref(),
+        taken_at: snapshot.taken_at,
+        cluster_id: snapshot.cluster_id.as_deref(),
+        problems,
+        totals: &snapshot.totals,
+        brokers: snapshot.brokers.values().collect(),
+        busiest_topics: top(topics(), |topic| topic.records_per_second),
+        largest_topics: top(topics(), |topic| topic.size as f64),
+        lagging_groups: top(snapshot.groups.values(), |group| group.lag as f64),
+        charts,
+    }
+}
+
+/// Returns the items with the largest positive values.
+fn top<'a, T>(items: impl Iterator<Item = &'a T>, value: impl Fn(&T) -> f64) -> Vec<&'a T> {
+    let mut items: Vec<&T> = items.filter(|item| value(item) > 0.0).collect();
+    items.sort_by(|a, b| value(b).total_cmp(&value(a)));
+    items.truncate(TOP_COUNT);
+    items
+}
+
+fn problems(cx: &Context, snapshot: &Snapshot) -> Vec<Problem> {
+    let (totals, mut problems) = (&snapshot.totals, Vec::new());
+    let mut add = |severity, message, page| {
+        problems.push(Problem {
+            severity,
+            message,
+            link: cx.link(page),
+        });
+    };
+    if totals.offline > 0 {
+        let message = cx.t1("dashboard.offline", format::count(totals.offline));
+        add(Health::Critical, message, "/brokers/balance");
+    }
+    for broker in snapshot.brokers.values() {
+        if !broker.is_up {
+            let message = cx.t1("dashboard.broker_down", broker.id);
+            add(Health::Degraded, message, "/brokers");
+        }
+        for disk in &broker.disks {
+            let used = format::percent(disk.used_percent().map(|percent| percent / 100.0));
+            let full = cx.t3("dashboard.disk_full", broker.id, &disk.path, used);
+            match shared::disk_tone(disk.used_percent()) {
+                _ if !disk.is_online => {
+                    let message = cx.t2("dashboard.disk_offline", broker.id, &disk.path);
+                    add(Health::Critical, message, "/brokers");
+                }
+                "bad" => add(Health::Critical, full, "/brokers"),
+                "warn" => add(Health::Degraded, full, "/brokers"),
+                _ => {}
+            }
+        }
+    }
+    if totals.under_replicated > 0 {
+        let count = format::count(totals.under_replicated);
+        let message = cx.t1("dashboard.under_replicated", count);
+        add(Health::Degraded, message, "/brokers/balance");
+    }
+    for warning in &snapshot.warnings {
+        let message = cx.t1("dashboard.incomplete", warning);
+        add(Health::Degraded, message, "/brokers");
+    }
+    problems
+}

@@ -1,0 +1,339 @@
+//! Browses, tails and exports a topic's records.
+
+use std::io;
+use std::time::Duration;
+
+use askama::Template;
+use axum::Json;
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{Html, IntoResponse, Response};
+use axum::routing::get;
+use futures_util::{StreamExt, stream};
+use ringlog::types::{Offset, PartitionIndex};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::shared;
+use crate::cluster::{Record, Snapshot, Topic};
+use crate::records::{
+    self, Cursor, Field, Filter, Order, Page, Payload, Reader, Search, Start, browse,
+};
+use crate::web::{Context, Error, Key, Result, Routes, Table, format};
+
+const PAGE_SIZE: usize = 50;
+const PAGE_SIZE_MAX: usize = 1000;
+
+const EXPORT_RECORDS_MAX: usize = 100_000;
+const EXPORT_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// The bytes that a page shows, shared among its records.
+const SHOWN_BYTES_MAX: usize = 512 << 10;
+const PREVIEW_BYTES_MAX: usize = 240;
+const HEADERS_SHOWN_MAX: usize = 50;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/clusters/{cluster}/messages", get(show))
+        .route("/clusters/{cluster}/messages/export", get(export))
+        .route("/clusters/{cluster}/messages/value", get(download))
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum View {
+    /// Indented JSON where possible, otherwise text, and hexadecimal for binary data.
+    #[default]
+    Json,
+    Text,
+    Hex,
+}
+
+#[derive(Deserialize)]
+struct Query {
+    partition: Option<PartitionIndex>,
+    #[serde(default)]
+    order: Order,
+    offset: Option<Offset>,
+    time: Option<String>,
+    cursor: Option<String>,
+    #[serde(default)]
+    after: String,
+    #[serde(default)]
+    filter: String,
+    #[serde(default, rename = "in")]
+    field: Field,
+    #[serde(default)]
+    committed: bool,
+    #[serde(default)]
+    view: View,
+    limit: Option<usize>,
+}
+
+impl Query {
+    fn search(&self) -> Result<Search> {
+        let invalid = |name| Error::invalid("error.malformed").with(name);
+        let cursor = |text: &str| text.parse::<Cursor>().map_err(|()| invalid("cursor"));
+        let start = match (&self.cursor, self.offset, &self.time) {
+            (Some(text), _, _) => Start::Cursor(cursor(text)?),
+            (_, Some(offset), _) => Start::Offset(offset),
+            (_, _, Some(text)) => Start::Time(records::parse_time(text).ok_or(invalid("time"))?),
+            _ => Start::Edge,
+        };
+        let filter = Filter::new(&self.filter, self.field);
+        Ok(Search {
+            partition: self.partition,
+            order: self.order,
+            start,
+            after: cursor(&self.after)?,
+            filter: filter.map_err(|cause| Error::invalid("messages.filter_rule").with(cause))?,
+            limit: self.limit.unwrap_or(PAGE_SIZE).clamp(1, PAGE_SIZE_MAX),
+        })
+    }
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "messages/choose.html")]
+struct ChoicePage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    topics: Table<&'a Topic>,
+}
+
+#[derive(Template)]
+#[template(path = "messages/browse.html")]
+struct BrowsePage<'a> {
+    cx: &'a Context,
+    topic: &'a Topic,
+    page: Page,
+    view: View,
+    /// Why there are no records. The form stays, so that the user can correct it.
+    error: Option<String>,
+}
+
+/// A key, a value or a header value as the page shows it.
+struct Shown {
+    text: String,
+    is_json: bool,
+    is_cut: bool,
+}
+
+impl BrowsePage<'_> {
+    fn shown(&self, bytes: &[u8]) -> Shown {
+        let size_max = SHOWN_BYTES_MAX / self.page.records.len().max(1);
+        let (text, is_cut) = (Payload::text(bytes), bytes.len() > size_max);
+        let json = text.filter(|_| self.view == View::Json && !is_cut);
+        let json = json.and_then(records::indent_json);
+        let part = &bytes[..bytes.len().min(size_max)];
+        Shown {
+            is_json: json.is_some(),
+            text: json.unwrap_or_else(|| match (self.view, text) {
+                (View::Hex, _) | (View::Json, None) => records::hex_dump(part),
+                _ => String::from_utf8_lossy(part).into_owned(),
+            }),
+            is_cut,
+        }
+    }
+
+    /// Returns the start of the bytes on one line.
+    fn preview(&self, bytes: &[u8]) -> String {
+        match (self.view, Payload::text(bytes)) {
+            (View::Hex, _) | (View::Json, None) => {
+                let part = bytes.iter().take(PREVIEW_BYTES_MAX / 3);
+                part.map(|byte| format!("{byte:02x} ")).collect()
+            }
+            (_, Some(text)) => text[..text.floor_char_boundary(PREVIEW_BYTES_MAX)].to_owned(),
+            _ => String::from_utf8_lossy(&bytes[..bytes.len().min(PREVIEW_BYTES_MAX)]).into(),
+        }
+    }
+
+    fn headers(&self, record: &Record) -> Vec<(String, Option<String>)> {
+        let headers = record.headers.iter().take(HEADERS_SHOWN_MAX);
+        let headers = headers.map(|(key, value)| {
+            let key = String::from_utf8_lossy(&key[..key.len().min(PREVIEW_BYTES_MAX)]);
+            (key.into(), value.as_deref().map(|it| self.preview(it)))
+        });
+        headers.collect()
+    }
+
+    fn record_link(&self, record: &Record, page: &str) -> String {
+        let (topic, partition, offset) = (&self.topic.name, record.partition, record.offset);
+        let place = format!("topic={topic}&partition={partition}&offset={offset}");
+        self.cx
+            .link(format!("/messages{page}?{place}&order=oldest&limit=1"))
+    }
+
+    fn next_link(&self) -> Option<String> {
+        let cursor = self.page.next.as_ref()?.to_string();
+        Some(self.cx.url_with(&[("cursor", &cursor), ("live", "")]))
+    }
+
+    fn live_link(&self) -> String {
+        let cleared = ["cursor", "order", "from", "offset", "time"].map(|name| (name, ""));
+        let live = ("live", if self.is_live() { "" } else { "true" });
+        self.cx.url_with(&[&cleared[..], &[live]].concat())
+    }
+
+    fn export_link(&self, format: &str) -> String {
+        let url = self.cx.url_with(&[("format", format), ("limit", "")]);
+        url.replacen("/messages?", "/messages/export?", 1)
+    }
+
+    fn is_live(&self) -> bool {
+        self.cx.param("live") == "true"
+    }
+
+    /// Returns which of the fields `offset` and `time` the form shows.
+    fn start(&self) -> &str {
+        let mut names = ["offset", "time"].into_iter();
+        let name = names.find(|name| !self.cx.param(name).is_empty());
+        name.unwrap_or("edge")
+    }
+}
+
+fn choose(cx: &Context, snapshot: &Snapshot) -> Result<Response> {
+    let topics = snapshot.topics.values().filter(|it| !it.is_internal);
+    let topics: Vec<&Topic> = topics.collect();
+    let topics = Table::new(cx, topics, "name", |it, column| match column {
+        "records" => Key::number(it.records),
+        "rate" => Key::number(it.records_per_second),
+        _ => Key::Text(&it.name),
+    });
+    cx.render(&ChoicePage { cx, topics })
+}
+
+async fn show(cx: Context) -> Result<Response> {
+    let snapshot = cx.cluster.snapshot();
+    if cx.param("topic").is_empty() {
+        return choose(&cx, &snapshot);
+    }
+    let (topic, query) = (
+        shared::topic(&snapshot, cx.param("topic"))?,
+        cx.params::<Query>()?,
+    );
+    let mut reader = Reader::new(&cx.cluster, topic, query.committed);
+    let found = async { Ok::<_, Error>(browse(&mut reader, query.search()?).await?) }.await;
+    if cx.is_api {
+        let page = found?;
+        let body = json!({
+            "records": page.records.iter().map(records::json_record).collect::<Vec<_>>(),
+            "cursor": page.next.as_ref().map(Cursor::to_string),
+            "ends": page.ends.to_string(),
+            "scanned": page.scanned,
+            "offline_partitions": page.offline,
+        });
+        return Ok(Json(body).into_response());
+    }
+    let page = BrowsePage {
+        cx: &cx,
+        topic,
+        view: query.view,
+        error: found.as_ref().err().map(|it| it.message(cx.language)),
+        page: found.unwrap_or_default(),
+    };
+    Ok(Html(page.render().map_err(Error::internal)?).into_response())
+}
+
+/// Responds with a file to save. Topic names need no quoting.
+pub(super) fn attachment(name: &str, content_type: &str, body: impl Into<Body>) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, content_type.to_owned()),
+        (
+            header::CONTENT_DISPOSITION,
+            format!("attachment; filename=\"{name}\""),
+        ),
+    ];
+    (headers, body.into()).into_response()
+}
+
+async fn download(cx: Context) -> Result<Response> {
+    let (snapshot, query) = (cx.cluster.snapshot(), cx.params::<Query>()?);
+    let topic = shared::topic(&snapshot, cx.param("topic"))?;
+    let (partition, offset) = (query.partition.unwrap_or(0), query.offset.unwrap_or(0));
+    let search = Search {
+        partition: Some(partition),
+        order: Order::Oldest,
+        start: Start::Offset(offset),
+        limit: 1,
+        ..Search::default()
+    };
+    let page = browse(&mut Reader::new(&cx.cluster, topic, false), search).await?;
+    let name = format!("{}-{partition}-{offset}", topic.name);
+    let record = page.records.into_iter().find(|it| it.offset == offset);
+    let value = record
+        .ok_or(Error::not_found(&name))?
+        .value
+        .unwrap_or_default();
+    Ok(attachment(
+        &(name + ".bin"),
+        "application/octet-stream",
+        value,
+    ))
+}
+
+/// An export in progress. It reads one page at a time, as the client receives them.
+struct Export {
+    reader: Reader,
+    /// `None` at the end.
+    search: Option<Search>,
+    is_csv: bool,
+    remaining: usize,
+}
+
+impl Export {
+    async fn next(&mut self) -> Result<Option<String>> {
+        let Some(mut search) = self.search.take().filter(|_| self.remaining > 0) else {
+            return Ok(None);
+        };
+        search.limit = self.remaining.min(PAGE_SIZE_MAX);
+        let page = browse(&mut self.reader, search.clone()).await?;
+        if let [partition, ..] = page.offline[..] {
+            let name = &self.reader.topic().name;
+            return Err(Error::unreachable(format!(
+                "{name}-{partition} has no leader"
+            )));
+        }
+        self.remaining -= page.records.len();
+        self.search = page.next.map(|cursor| Search {
+            start: Start::Cursor(cursor),
+            ..search
+        });
+        let lines = page.records.iter().map(|record| match self.is_csv {
+            true => records::csv_record(record),
+            false => records::json_record(record).to_string() + "\n",
+        });
+        Ok(Some(lines.collect()))
+    }
+}
+
+async fn export(cx: Context) -> Result<Response> {
+    let (snapshot, query) = (cx.cluster.snapshot(), cx.params::<Query>()?);
+    let topic = shared::topic(&snapshot, cx.param("topic"))?;
+    let (extension, content_type, head) = match cx.param("format") {
+        "csv" => ("csv", "text/csv; charset=utf-8", records::CSV_HEADER),
+        "jsonl" | "" => ("jsonl", "application/jsonl", ""),
+        _ => return Err(Error::invalid("error.malformed").with("format")),
+    };
+    let mut export = Export {
+        reader: Reader::new(&cx.cluster, topic, query.committed),
+        search: Some(query.search()?),
+        is_csv: extension == "csv",
+        remaining: query
+            .limit
+            .unwrap_or(EXPORT_RECORDS_MAX)
+            .min(EXPORT_RECORDS_MAX),
+    };
+    // An error in the first page gets an error response. A later one aborts the download.
+    let first = head.to_owned() + &export.next().await?.unwrap_or_default();
+    let deadline = Instant::now() + EXPORT_TIME_MAX;
+    let rest = stream::try_unfold(export, move |mut export| async move {
+        match tokio::time::timeout_at(deadline, export.next()).await {
+            Ok(Ok(lines)) => Ok(lines.map(|lines| (lines, export))),
+            _ => Err(io::Error::other("the export failed or took too long")),
+        }
+    });
+    let body = Body::from_stream(stream::iter([Ok(first)]).chain(rest));
+    let name = format!("{}.{extension}", topic.name);
+    Ok(attachment(&name, content_type, body))
+}

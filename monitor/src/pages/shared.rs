@@ -1,0 +1,116 @@
+//! What the pages about a cluster have in common.
+
+use std::fmt::Display;
+
+use crate::cluster::{CatchUp, Group, Rate, Snapshot, Topic};
+use crate::web::format::{self, Number};
+use crate::web::{Context, Error, Result};
+
+impl Number for Rate {
+    fn value(&self) -> Option<f64> {
+        Some(self.get())
+    }
+}
+
+/// Returns the error for something that the snapshot lacks, which an outage may explain.
+pub(super) fn missing(snapshot: &Snapshot, name: impl Display) -> Error {
+    match &snapshot.error {
+        Some(cause) => Error::unreachable(cause),
+        None => Error::not_found(name),
+    }
+}
+
+pub(super) fn topic<'a>(snapshot: &'a Snapshot, name: &str) -> Result<&'a Topic> {
+    let topic = snapshot.topics.get(name);
+    topic.ok_or_else(|| missing(snapshot, name))
+}
+
+/// Returns the names that a topic selector offers, with internal topics last.
+pub(super) fn topic_names(snapshot: &Snapshot) -> Vec<&str> {
+    let mut topics: Vec<&Topic> = snapshot.topics.values().collect();
+    topics.sort_by_key(|topic| topic.is_internal);
+    topics.into_iter().map(|topic| &*topic.name).collect()
+}
+
+/// Formats sorted numbers with ranges, as in `0–3, 7`.
+pub(super) fn ranges(numbers: &[i32]) -> String {
+    let runs = numbers.chunk_by(|a, b| a.checked_add(1) == Some(*b));
+    let runs = runs.map(|run| match run {
+        [first, _, .., last] => format!("{first}–{last}"),
+        _ => list(run),
+    });
+    runs.collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn list(numbers: &[i32]) -> String {
+    let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
+    numbers.join(", ")
+}
+
+/// Returns the tone of a disk that is this full.
+pub(super) fn disk_tone(percent: impl Number) -> &'static str {
+    match percent.value() {
+        Some(95.0..) => "bad",
+        Some(85.0..) => "warn",
+        _ => "",
+    }
+}
+
+/// A translated label with its tone.
+pub(super) struct Label {
+    pub(super) text: String,
+    pub(super) tone: &'static str,
+}
+
+impl Context {
+    /// Returns `key`, unless a list is empty only because the cluster has never responded.
+    pub(super) fn empty_key(&self, key: &'static str) -> &'static str {
+        match self.cluster.snapshot().taken_at {
+            0 => "cluster.no_data",
+            _ => key,
+        }
+    }
+
+    pub(super) fn broker_link(&self, id: impl Display) -> String {
+        self.link(format!("/brokers/{id}"))
+    }
+
+    pub(super) fn messages_link(&self, topic: impl AsRef<str>) -> String {
+        self.link(format!("/messages?topic={}", crate::web::encode(topic)))
+    }
+
+    pub(super) fn catch_up(&self, group: &Group) -> Label {
+        let (text, tone) = match group.catch_up {
+            CatchUp::UpToDate => (self.t("consumers.up_to_date"), "ok"),
+            CatchUp::KeepingPace => (self.t("consumers.keeping_pace"), "ok"),
+            CatchUp::Unknown => (self.t("consumers.measuring"), ""),
+            CatchUp::FallingBehind => (self.t("consumers.falling_behind"), "warn"),
+            CatchUp::NotConsuming => (self.t("consumers.not_consuming"), "bad"),
+            CatchUp::CatchingUp(seconds) => {
+                let time = format::duration(seconds.ceil());
+                (self.t1("consumers.catching_up", time), "info")
+            }
+        };
+        Label { text, tone }
+    }
+
+    /// Kafka's names of group states are not translated.
+    pub(super) fn group_state(&self, group: &Group) -> Label {
+        let tone = match group.state.as_str() {
+            "Stable" => "ok",
+            "Empty" | "Dead" => "",
+            _ => "warn",
+        };
+        let text = group.state.clone();
+        Label { text, tone }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn runs_of_three_or_more_become_ranges() {
+        let numbers = [0, 1, 2, 3, 5, 7, 8, i32::MAX];
+        assert_eq!(super::ranges(&numbers), "0–3, 5, 7, 8, 2147483647");
+    }
+}

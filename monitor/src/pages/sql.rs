@@ -1,0 +1,207 @@
+//! The SQL page. A query is a GET request, so it has a URL and viewers can run it.
+
+use askama::Template;
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::routing::get;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::messages::attachment;
+use super::shared;
+use crate::clock::now_ms;
+use crate::records::csv_line;
+use crate::sql::{self, Limit, Outcome, QUERY_SIZE_MAX, SqlError};
+use crate::store::SavedQuery;
+use crate::web::{Context, Error, Result, Routes, encode, format};
+
+const ROWS_MAX: usize = 1000;
+const EXPORT_ROWS_MAX: usize = 100_000;
+
+/// Longer cells are cut on the page, but not in the JSON or in an export.
+const CELL_BYTES_MAX: usize = 1000;
+
+/// Catalogue keys and queries, with `{}` for the topic.
+const EXAMPLES: [(&str, &str); 5] = [
+    ("sql.example_first", "SELECT * FROM {}\nLIMIT 100"),
+    (
+        "sql.example_recent",
+        "SELECT * FROM {}\nWHERE time >= datetime('now', '-5 minutes')\n\
+         ORDER BY time DESC\nLIMIT 100",
+    ),
+    (
+        "sql.example_keys",
+        "SELECT key, count(*) AS records, sum(size) AS bytes\nFROM {}\n\
+         GROUP BY key\nORDER BY records DESC\nLIMIT 20",
+    ),
+    (
+        "sql.example_minutes",
+        "SELECT substr(time, 1, 16) AS minute, count(*) AS records\nFROM {}\n\
+         WHERE time >= datetime('now', '-1 hour')\nGROUP BY minute",
+    ),
+    (
+        "sql.example_fields",
+        "SELECT field.key AS field, field.type, count(*) AS records\n\
+         FROM {} AS record, json_each(record.json) AS field\nGROUP BY 1, 2",
+    ),
+];
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/clusters/{cluster}/sql", get(show))
+        .route("/clusters/{cluster}/sql/export", get(export))
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "sql/query.html")]
+struct SqlPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    query: String,
+    result: Option<Outcome>,
+    /// The JSON has an error status instead.
+    #[serde(skip)]
+    error: Option<String>,
+    /// The user's queries, newest first. Empty while the database is down.
+    history: Vec<SavedQuery>,
+    #[serde(skip)]
+    topics: Vec<&'a str>,
+    /// The topic of the examples.
+    #[serde(skip)]
+    topic: &'a str,
+}
+
+fn example(query: &str, topic: &str) -> String {
+    query.replace("{}", &format!("\"{topic}\""))
+}
+
+impl SqlPage<'_> {
+    fn examples(&self) -> Vec<(String, String)> {
+        let link = |(key, query)| (self.cx.t(key), self.link(&example(query, self.topic)));
+        EXAMPLES.map(link).into()
+    }
+
+    fn link(&self, query: &str) -> String {
+        let (topic, query) = (encode(self.topic), encode(query));
+        self.cx.link(format!("/sql?topic={topic}&query={query}"))
+    }
+
+    fn is_chosen(&self, topic: &str) -> bool {
+        topic == self.topic
+    }
+
+    fn export_link(&self) -> String {
+        self.cx.url().replacen("/sql?", "/sql/export?", 1)
+    }
+
+    fn cell(&self, value: &Value) -> String {
+        match value {
+            Value::String(text) if text.len() > CELL_BYTES_MAX => {
+                text[..text.floor_char_boundary(CELL_BYTES_MAX)].to_owned() + "…"
+            }
+            Value::String(text) => text.clone(),
+            Value::Null => "NULL".to_owned(),
+            other => other.to_string(),
+        }
+    }
+
+    /// Returns the CSS class of each column, which follows its first value.
+    fn classes(&self, result: &Outcome) -> Vec<&'static str> {
+        let class = |column: usize| {
+            let mut values = result.rows.iter().map(|row| &row[column]);
+            match values.find(|value| !value.is_null()) {
+                Some(Value::Number(_)) => "num",
+                Some(Value::String(text)) if text.len() > 40 => "wrap",
+                _ => "",
+            }
+        };
+        (0..result.columns.len()).map(class).collect()
+    }
+
+    fn warning(&self, result: &Outcome) -> Option<String> {
+        Some(self.cx.t(match result.limited_by? {
+            Limit::ResultSize => "sql.more_rows",
+            Limit::ScanBytes | Limit::ScanTime => "sql.partial",
+        }))
+    }
+
+    fn seconds(&self, result: &Outcome) -> f64 {
+        result.milliseconds as f64 / 1000.0
+    }
+}
+
+impl From<SqlError> for Error {
+    fn from(error: SqlError) -> Error {
+        match error {
+            SqlError::Invalid(cause) => Error::invalid("sql.invalid").with(cause),
+            SqlError::Forbidden => Error::invalid("sql.forbidden"),
+            SqlError::UnknownTopic(name) => Error::invalid("sql.unknown_topic").with(name),
+            SqlError::Timeout => Error::invalid("sql.timeout"),
+            SqlError::Memory => Error::invalid("sql.memory"),
+            SqlError::Busy => Error::new(StatusCode::TOO_MANY_REQUESTS, "sql.busy"),
+            SqlError::Kafka(error) => error.into(),
+        }
+    }
+}
+
+async fn run(cx: &Context, rows_max: usize) -> Result<Outcome> {
+    let (query, is_committed_only) = (cx.param("query"), cx.param("committed") == "true");
+    Ok(sql::run(&cx.cluster, query, rows_max, is_committed_only).await?)
+}
+
+async fn remember(cx: &Context, result: &Result<Outcome>) {
+    let (statement, outcome) = (cx.param("query").trim(), result.as_ref().ok());
+    let error = result.as_ref().err().map(|it| it.message(cx.language));
+    let query = SavedQuery {
+        time_ms: now_ms(),
+        cluster: cx.cluster.name().to_owned(),
+        statement: statement.to_owned(),
+        row_count: outcome.map_or(0, |it| it.rows.len() as i64),
+        duration_ms: outcome.map_or(0, |it| it.milliseconds as i64),
+        error: error.unwrap_or_default(),
+    };
+    if statement.len() <= QUERY_SIZE_MAX {
+        // Queries keep working while the database is down, and the page says that it is.
+        _ = cx.app.store.add_query(cx.user(), &query).await;
+    }
+}
+
+async fn show(cx: Context) -> Result<Response> {
+    let snapshot = cx.cluster.snapshot();
+    let topics = shared::topic_names(&snapshot);
+    let chosen = topics.iter().find(|name| **name == cx.param("topic"));
+    let topic = chosen.or(topics.first()).copied().unwrap_or("my-topic");
+    let (mut query, mut result) = (example(EXAMPLES[0].1, topic), Ok(None));
+    if !cx.param("query").trim().is_empty() {
+        let outcome = run(&cx, ROWS_MAX).await;
+        remember(&cx, &outcome).await;
+        (query, result) = (cx.param("query").to_owned(), outcome.map(Some));
+    }
+    let (result, error) = match result {
+        Ok(result) => (result, None),
+        Err(error) if cx.is_api => return Err(error),
+        Err(error) => (None, Some(error.message(cx.language))),
+    };
+    let history = cx.app.store.queries(cx.user(), cx.cluster.name()).await;
+    cx.render(&SqlPage {
+        cx: &cx,
+        query,
+        result,
+        error,
+        history: history.unwrap_or_default(),
+        topics,
+        topic,
+    })
+}
+
+async fn export(cx: Context) -> Result<Response> {
+    let outcome = run(&cx, EXPORT_ROWS_MAX).await?;
+    let columns: Vec<Value> = outcome.columns.into_iter().map(Value::from).collect();
+    let mut text = "\u{feff}".to_owned() + &csv_line(&columns);
+    text.extend(outcome.rows.iter().map(|row| csv_line(row)));
+    let name = match outcome.limited_by {
+        Some(_) => "query-incomplete.csv",
+        None => "query.csv",
+    };
+    Ok(attachment(name, "text/csv; charset=utf-8", text))
+}

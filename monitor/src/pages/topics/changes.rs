@@ -1,0 +1,173 @@
+//! Creates, configures, grows, empties and deletes topics.
+
+use std::collections::BTreeMap;
+
+use axum::response::Response;
+use ringlog::client::{Admin, ClientError, ConfigTarget, NewTopic, TopicResult};
+use serde::Deserialize;
+
+use crate::cluster::{Snapshot, Topic};
+use crate::pages::settings::{self, Change};
+use crate::pages::shared;
+use crate::web::{Context, Error, Input, Result};
+
+/// Guards against a typing error. The command line can create more.
+const PARTITION_COUNT_MAX: i32 = 10_000;
+
+/// Returns the topic in the path, unless it belongs to the brokers.
+pub(super) fn user_topic(cx: &Context) -> Result<Topic> {
+    let snapshot = cx.cluster.snapshot();
+    match shared::topic(&snapshot, cx.path_param("topic"))? {
+        topic if topic.is_internal => Err(Error::invalid("topics.is_internal").with(&topic.name)),
+        topic => Ok(topic.clone()),
+    }
+}
+
+fn check(results: Vec<TopicResult>) -> Result<(), ClientError> {
+    results.into_iter().try_for_each(|it| it.result.map(drop))
+}
+
+fn check_count(count: i32) -> Result<i32> {
+    match (1..=PARTITION_COUNT_MAX).contains(&count) {
+        true => Ok(count),
+        false => Err(Error::invalid("topics.count_rule").with(PARTITION_COUNT_MAX)),
+    }
+}
+
+/// Returns whether a topic has at least `count` partitions, and their offsets are known.
+fn is_ready(snapshot: &Snapshot, name: &str, count: usize) -> bool {
+    snapshot.topics.get(name).is_some_and(|topic| {
+        let mut partitions = topic.partitions.iter();
+        topic.partition_count >= count && partitions.all(|it| it.end_offset.is_some())
+    })
+}
+
+#[derive(Deserialize)]
+pub(super) struct Creation {
+    name: String,
+    partitions: Option<i32>,
+    replication_factor: Option<i16>,
+    cleanup_policy: Option<String>,
+    retention_ms: Option<i64>,
+    /// One `key=value` on each line.
+    #[serde(default)]
+    configuration: String,
+}
+
+pub(super) async fn create(cx: Context, Input(input): Input<Creation>) -> Result<Response> {
+    let mut configs = BTreeMap::new();
+    configs.extend(
+        input
+            .cleanup_policy
+            .map(|it| ("cleanup.policy".to_owned(), it)),
+    );
+    configs.extend(
+        input
+            .retention_ms
+            .map(|it| ("retention.ms".to_owned(), it.to_string())),
+    );
+    for line in input
+        .configuration
+        .lines()
+        .filter(|it| !it.trim().is_empty())
+    {
+        let pair = line.split_once('=');
+        let (key, value) = pair.ok_or(Error::invalid("topics.line_rule").with(line))?;
+        configs.insert(key.trim().to_owned(), value.trim().to_owned());
+    }
+    let name = input.name.trim();
+    let topic = NewTopic {
+        name: name.to_owned(),
+        partition_count: input.partitions.map(check_count).transpose()?,
+        replication_factor: input.replication_factor,
+        configs,
+    };
+    let counts = [
+        topic.partition_count.map(|it| format!("partitions={it}")),
+        topic.replication_factor.map(|it| format!("replicas={it}")),
+    ];
+    let configs = topic.configs.iter().map(|(key, it)| format!("{key}={it}"));
+    let detail: Vec<String> = counts.into_iter().flatten().chain(configs).collect();
+    let create = async move |admin: Admin| check(admin.create_topics(&[topic], false).await?);
+    let create = async { Ok(cx.cluster.admin(create).await?) };
+    cx.audited("topic.create", name, &detail.join(" "), create)
+        .await?;
+    cx.cluster.refresh_until(|it| is_ready(it, name, 1)).await;
+    let location = match cx.cluster.snapshot().topics.contains_key(name) {
+        true => cx.topic_link(name),
+        false => cx.link("/topics"),
+    };
+    cx.done(location, cx.t1("ui.created", name))
+}
+
+pub(super) async fn configure(cx: Context, Input(change): Input<Change>) -> Result<Response> {
+    let name = cx.path_param("topic");
+    let target = ConfigTarget::Topic(name.to_owned());
+    settings::change(&cx, target, ("topic.configure", name), &change).await?;
+    let location = cx.topic_link(name) + "/configuration";
+    cx.done(location, cx.t1("ui.saved", &change.name))
+}
+
+#[derive(Deserialize)]
+pub(super) struct Growth {
+    partitions: i32,
+    #[serde(default)]
+    confirm: String,
+}
+
+pub(super) async fn grow(cx: Context, Input(input): Input<Growth>) -> Result<Response> {
+    let (topic, count) = (user_topic(&cx)?, check_count(input.partitions)?);
+    let (name, detail) = (&topic.name, format!("{} → {count}", topic.partition_count));
+    // It cannot be undone, and it changes the partition of most keys.
+    cx.confirm(&input.confirm, name)?;
+    let grown = name.clone();
+    let grow =
+        async move |admin: Admin| check(admin.create_partitions(&[(&grown, count)], false).await?);
+    let grow = async { Ok(cx.cluster.admin(grow).await?) };
+    cx.audited("topic.grow", name, &detail, grow).await?;
+    cx.cluster
+        .refresh_until(|it| is_ready(it, name, count as usize))
+        .await;
+    cx.done(cx.topic_link(name), cx.t2("topics.grown", name, count))
+}
+
+#[derive(Deserialize)]
+pub(super) struct Confirmation {
+    #[serde(default)]
+    confirm: String,
+}
+
+pub(super) async fn empty(cx: Context, Input(input): Input<Confirmation>) -> Result<Response> {
+    let topic = user_topic(&cx)?;
+    let (name, emptied) = (&topic.name, topic.name.clone());
+    cx.confirm(&input.confirm, name)?;
+    let all: Vec<_> = topic.partitions.iter().map(|it| (it.index, None)).collect();
+    let empty = async move |client: ringlog::client::Client| {
+        // The client's cached metadata may lack new partitions.
+        client.refresh().await?;
+        let starts = Admin::new(&client).delete_records(&emptied, &all).await?;
+        starts.into_iter().collect::<Result<Vec<_>, ClientError>>()
+    };
+    let empty = async { Ok(cx.cluster.run(empty).await?) };
+    let starts = cx.audited("topic.empty", name, "", empty).await?;
+    let has_moved = |snapshot: &Snapshot| {
+        let partitions = snapshot.topics.get(name).into_iter();
+        let mut pairs = partitions.flat_map(|it| &it.partitions).zip(&starts);
+        pairs.all(|(partition, start)| partition.start_offset >= Some(*start))
+    };
+    cx.cluster.refresh_until(has_moved).await;
+    cx.done(cx.topic_link(name), cx.t1("topics.emptied", name))
+}
+
+pub(super) async fn delete(cx: Context, Input(input): Input<Confirmation>) -> Result<Response> {
+    let name = user_topic(&cx)?.name;
+    cx.confirm(&input.confirm, &name)?;
+    let deleted = name.clone();
+    let delete = async move |admin: Admin| check(admin.delete_topics(&[&deleted]).await?);
+    let delete = async { Ok(cx.cluster.admin(delete).await?) };
+    cx.audited("topic.delete", &name, "", delete).await?;
+    cx.cluster
+        .refresh_until(|it| !it.topics.contains_key(&name))
+        .await;
+    cx.done(cx.link("/topics"), cx.t1("ui.deleted", &name))
+}

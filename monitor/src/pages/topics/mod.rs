@@ -1,0 +1,7 @@
+//! The Topics section.
+
+mod changes;
+mod send;
+mod views;
+
+pub(super) use views::routes;

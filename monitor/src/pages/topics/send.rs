@@ -1,0 +1,140 @@
+//! Sends test records.
+
+use std::time::Duration;
+
+use axum::response::Response;
+use ringlog::batch::Header;
+use ringlog::client::{
+    Client, ClientError, Producer, ProducerOptions, ProducerRecord, RecordMetadata,
+};
+use ringlog::types::PartitionIndex;
+use serde::Deserialize;
+
+use super::changes::user_topic;
+use crate::records::parse_hex;
+use crate::web::{Context, Error, Input, Result, format};
+
+const COPIES_MAX: usize = 10_000;
+
+/// Bounds the keys, values and headers of all copies.
+const TOTAL_BYTES_MAX: usize = 16 << 20;
+
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Format {
+    #[default]
+    Text,
+    /// Text that must be valid JSON.
+    Json,
+    /// Both the key and the value are hexadecimal.
+    Hex,
+    /// A tombstone.
+    Null,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Form {
+    key: Option<String>,
+    #[serde(default)]
+    value: String,
+    #[serde(default)]
+    format: Format,
+    /// One `key=value` on each line.
+    #[serde(default)]
+    headers: String,
+    partition: Option<PartitionIndex>,
+    copies: Option<usize>,
+}
+
+struct Outgoing {
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+    headers: Vec<(String, String)>,
+    partition: Option<PartitionIndex>,
+    copies: usize,
+}
+
+impl Form {
+    fn parse(self) -> Result<Outgoing> {
+        let bytes = |text: &str| match self.format {
+            Format::Hex => parse_hex(text).ok_or(Error::invalid("topics.hex_rule")),
+            _ => Ok(text.as_bytes().to_vec()),
+        };
+        if self.format == Format::Json {
+            let parsed = serde_json::from_str::<serde::de::IgnoredAny>(&self.value);
+            parsed.map_err(|error| Error::invalid("topics.json_rule").with(error))?;
+        }
+        let lines = self.headers.lines().filter(|it| !it.trim().is_empty());
+        let headers = lines.map(|line| match line.split_once('=') {
+            Some((key, value)) => Ok((key.trim().to_owned(), value.to_owned())),
+            None => Err(Error::invalid("topics.line_rule").with(line)),
+        });
+        let copies = self.copies.unwrap_or(1);
+        let size = self.key.as_ref().map_or(0, String::len) + self.value.len() + self.headers.len();
+        if !(1..=COPIES_MAX).contains(&copies) || copies * size > TOTAL_BYTES_MAX {
+            let error = Error::invalid("topics.copies_rule").with(format::count(COPIES_MAX));
+            return Err(error.with(format::bytes(TOTAL_BYTES_MAX)));
+        }
+        let value = (self.format != Format::Null).then(|| bytes(&self.value));
+        Ok(Outgoing {
+            key: self.key.as_deref().map(bytes).transpose()?,
+            value: value.transpose()?,
+            headers: headers.collect::<Result<_>>()?,
+            partition: self.partition,
+            copies,
+        })
+    }
+}
+
+pub(super) async fn send(cx: Context, Input(form): Input<Form>) -> Result<Response> {
+    let (topic, outgoing) = (user_topic(&cx)?, form.parse()?);
+    let (name, copies) = (topic.name.clone(), outgoing.copies);
+    let send = async move |client: Client| produce(&client, &name, &outgoing).await;
+    let send = async { Ok(cx.cluster.run(send).await?) };
+    let detail = format!("records={copies}");
+    let last = cx.audited("topic.send", &topic.name, &detail, send).await?;
+    let message = match copies {
+        1 => cx.t2("topics.sent_one", last.partition, last.offset),
+        _ => cx.t1("topics.sent", format::count(copies)),
+    };
+    cx.done(cx.messages_link(&topic.name), message)
+}
+
+/// Returns where the last copy was written.
+async fn produce(
+    shared: &Client,
+    topic: &str,
+    outgoing: &Outgoing,
+) -> Result<RecordMetadata, ClientError> {
+    // A new client has current metadata, so keys go where other producers send them.
+    let client = Client::connect(shared.reactor(), shared.options().clone()).await?;
+    let options = ProducerOptions {
+        delivery_timeout: DELIVERY_TIMEOUT,
+        request_size_max: TOTAL_BYTES_MAX,
+        ..ProducerOptions::default()
+    };
+    let producer = Producer::new(&client, options)?;
+    let topic = producer.topic(topic).await?;
+    let headers = outgoing.headers.iter().map(|(key, value)| Header {
+        key: key.as_bytes(),
+        value: Some(value.as_bytes()),
+    });
+    let record = ProducerRecord {
+        partition: outgoing.partition,
+        key: outgoing.key.as_deref(),
+        value: outgoing.value.as_deref(),
+        headers: &headers.collect::<Vec<_>>(),
+        timestamp: None,
+    };
+    let mut earlier = Vec::new();
+    for _ in 1..outgoing.copies {
+        earlier.push(topic.send(&record).await?);
+    }
+    let last = topic.send(&record).await?;
+    for delivery in earlier {
+        delivery.wait().await?;
+    }
+    last.wait().await
+}

@@ -1,0 +1,170 @@
+//! The topic list, and a topic's partitions, consumers and configuration.
+
+use askama::Template;
+use axum::response::Response;
+use axum::routing::{get, post};
+use ringlog::client::ConfigTarget;
+use serde::Serialize;
+
+use super::{changes, send};
+use crate::cluster::{Group, Partition, Topic};
+use crate::history::{Metric, chart};
+use crate::pages::settings::{self, Setting};
+use crate::pages::shared;
+use crate::web::{Chart, Context, Key, Result, Routes, Table, format};
+
+pub(in crate::pages) fn routes() -> Routes {
+    let path = |rest: &str| format!("/clusters/{{cluster}}/topics/{{topic}}{rest}");
+    let configuration = get(configuration).post(changes::configure);
+    Routes::new()
+        .route(
+            "/clusters/{cluster}/topics",
+            get(list).post(changes::create),
+        )
+        .route(&path(""), get(overview))
+        .route(&path("/consumers"), get(consumers))
+        .route(&path("/configuration"), configuration)
+        .route(&path("/partitions"), post(changes::grow))
+        .route(&path("/records"), post(send::send))
+        .route(&path("/empty"), post(changes::empty))
+        .route(&path("/delete"), post(changes::delete))
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "topics/list.html")]
+struct TopicsPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    topics: Table<&'a Topic>,
+    #[serde(skip)]
+    shows_internal: bool,
+    #[serde(skip)]
+    broker_count: usize,
+}
+
+async fn list(cx: Context) -> Result<Response> {
+    let (snapshot, shows_internal) = (cx.cluster.snapshot(), cx.param("internal") == "true");
+    let topics = snapshot.topics.values();
+    let topics = topics
+        .filter(|it| shows_internal || !it.is_internal)
+        .collect();
+    let topics = Table::new(&cx, topics, "name", |it: &&Topic, column| match column {
+        "partitions" => Key::number(it.partition_count),
+        "replicas" => Key::number(it.replication_factor),
+        "records" => Key::number(it.records),
+        "size" => Key::number(it.size),
+        "rate" => Key::number(it.records_per_second),
+        "bytes" => Key::number(it.bytes_per_second),
+        "groups" => Key::number(it.group_count),
+        _ => Key::Text(&it.name),
+    });
+    cx.render(&TopicsPage {
+        cx: &cx,
+        topics,
+        shows_internal,
+        broker_count: snapshot.totals.brokers_up,
+    })
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "topics/overview.html")]
+struct OverviewPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    topic: &'a Topic,
+    partitions: Table<&'a Partition>,
+    charts: [Chart; 2],
+}
+
+async fn overview(cx: Context) -> Result<Response> {
+    let snapshot = cx.cluster.snapshot();
+    let topic = shared::topic(&snapshot, cx.path_param("topic"))?;
+    let line = |key, metric| [(cx.t(key), metric, topic.name.to_string())];
+    let rate = line("dashboard.produced", Metric::RECORDS_IN);
+    let size = line("topics.all_replicas", Metric::SIZE);
+    let charts = [
+        chart(&cx, "dashboard.throughput", &rate).await,
+        chart(&cx, "topics.size", &size).await,
+    ];
+    let rows = topic.partitions.iter().collect();
+    let partitions = Table::new(&cx, rows, "index", |it: &&Partition, column| match column {
+        "leader" => Key::number(it.leader),
+        "start" => Key::number(it.start_offset),
+        "end" => Key::number(it.end_offset),
+        "records" => Key::number(it.records()),
+        "size" => Key::number(it.size),
+        "rate" => Key::number(it.records_per_second),
+        _ => Key::number(it.index),
+    });
+    cx.render(&OverviewPage {
+        cx: &cx,
+        topic,
+        partitions,
+        charts,
+    })
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "topics/consumers.html")]
+struct ConsumersPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    topic: &'a Topic,
+    groups: Table<Reading<'a>>,
+}
+
+/// A group, with its lag in one topic.
+#[derive(Serialize)]
+struct Reading<'a> {
+    group: &'a Group,
+    lag: i64,
+    lag_seconds: Option<f64>,
+}
+
+async fn consumers(cx: Context) -> Result<Response> {
+    let snapshot = cx.cluster.snapshot();
+    let topic = shared::topic(&snapshot, cx.path_param("topic"))?;
+    let groups = snapshot.groups.values();
+    let rows = groups
+        .filter(|it| it.topics.contains(&topic.name))
+        .map(|group| {
+            let own = group.partitions.iter().filter(|it| it.topic == topic.name);
+            let lag = own.clone().filter_map(|it| it.lag).sum();
+            let measured = own.filter(|it| lag == 0 || it.lag > Some(0));
+            Reading {
+                group,
+                lag,
+                lag_seconds: measured.filter_map(|it| it.lag_seconds).reduce(f64::max),
+            }
+        });
+    let groups = Table::new(&cx, rows.collect(), "-lag", |it, column| match column {
+        "lag" => Key::number(it.lag),
+        "behind" => Key::number(it.lag_seconds),
+        _ => Key::Text(&it.group.id),
+    });
+    cx.render(&ConsumersPage {
+        cx: &cx,
+        topic,
+        groups,
+    })
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "topics/configuration.html")]
+struct ConfigurationPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    topic: &'a Topic,
+    configuration: Table<Setting>,
+}
+
+async fn configuration(cx: Context) -> Result<Response> {
+    let snapshot = cx.cluster.snapshot();
+    let topic = shared::topic(&snapshot, cx.path_param("topic"))?;
+    let configuration = settings::read(&cx, ConfigTarget::Topic(topic.name.to_string())).await?;
+    cx.render(&ConfigurationPage {
+        cx: &cx,
+        topic,
+        configuration,
+    })
+}
