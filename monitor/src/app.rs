@@ -1,5 +1,6 @@
 //! The state that all requests share, and the start and stop of a monitor.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +9,11 @@ use anyhow::{Context, Result};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use crate::alerts::{self, Alerts};
 use crate::auth::{self, Auth};
 use crate::cluster::Cluster;
 use crate::config::{ClusterConfig, Config};
+use crate::history::{self, History};
 use crate::store::{Store, StoreError};
 use crate::web;
 
@@ -22,6 +25,9 @@ pub(crate) struct App {
     pub(crate) clusters: Vec<Arc<Cluster>>,
     pub(crate) store: Store,
     pub(crate) auth: Auth,
+    pub(crate) alerts: Alerts,
+    /// By cluster name.
+    histories: BTreeMap<String, History>,
 }
 
 impl App {
@@ -29,16 +35,21 @@ impl App {
         self.clusters.iter().find(|it| it.name() == name)
     }
 
-    /// Migrates the database and creates the first user.
+    pub(crate) fn history(&self, cluster: &Cluster) -> &History {
+        &self.histories[cluster.name()]
+    }
+
+    /// Migrates the database, creates the first user and loads the alerts.
     async fn prepare_database(&self) -> Result<(), StoreError> {
         self.store.migrate().await?;
-        auth::create_first_user(self).await
+        auth::create_first_user(self).await?;
+        self.alerts.load(&self.store).await
     }
 }
 
 /// A running monitor. It needs a Tokio runtime, and dropping it ends its tasks.
 pub struct Monitor {
-    app: Arc<App>,
+    pub(crate) app: Arc<App>,
     address: SocketAddr,
     tasks: JoinSet<()>,
 }
@@ -64,6 +75,10 @@ impl Monitor {
             clusters: config.clusters.iter().map(start).collect::<Result<_>>()?,
             store,
             auth: Auth::default(),
+            alerts: Alerts::default(),
+            histories: (config.clusters.iter())
+                .map(|it| (it.name.clone(), History::new(&config, it)))
+                .collect(),
             config,
         });
         let mut monitor = Monitor {
@@ -79,6 +94,8 @@ impl Monitor {
         monitor
             .tasks
             .spawn(watch_database(app.clone(), is_prepared));
+        history::spawn_tasks(&app, &mut monitor.tasks);
+        alerts::spawn_tasks(&app, monitor.address, &mut monitor.tasks);
         monitor.tasks.spawn(web::serve(app, listener));
         Ok(monitor)
     }
@@ -91,6 +108,7 @@ impl Monitor {
     /// Ends the tasks and closes the database.
     pub async fn stop(mut self) {
         self.tasks.shutdown().await;
+        self.app.alerts.persist(&self.app.store).await;
         self.app.store.close().await;
     }
 }
@@ -109,7 +127,11 @@ async fn watch_database(app: Arc<App>, mut is_prepared: bool) {
             app.store.ping().await;
         } else {
             // The server can come back with an empty or an older database.
-            is_prepared = app.prepare_database().await.is_ok();
+            let result = app.prepare_database().await;
+            is_prepared = result.is_ok();
+            if let Err(error) = result {
+                app.store.set_outage(Some(error.cause()));
+            }
         }
     }
 }

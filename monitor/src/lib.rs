@@ -15,12 +15,15 @@
 //! Pages are rendered on the server from `templates/`, with the text in `locales/`. Every route is
 //! also served under `/api/`, where it returns the page's data as JSON.
 
+mod alerts;
 mod app;
 mod auth;
 mod clock;
 pub mod cluster;
 mod config;
+mod demo;
 mod history;
+mod outbound;
 mod pages;
 mod records;
 mod sql;
@@ -30,3 +33,4 @@ mod web;
 pub use app::Monitor;
 pub use auth::reset_password;
 pub use config::{ClusterConfig, Config};
+pub use demo::Demo;

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
-use ringlog::cli::{escape_control, parse_arguments};
-use ringlog_monitor::{ClusterConfig, Config, Monitor};
+use ringlog::cli::{LocalCluster, escape_control, parse_arguments};
+use ringlog_monitor::{ClusterConfig, Config, Demo, Monitor};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
@@ -44,8 +44,11 @@ struct Arguments {
     /// Seconds between two snapshots of a cluster [default: 10]
     #[arg(long, value_name = "SECONDS")]
     interval: Option<f64>,
+    /// Monitor a temporary cluster with traffic and a lagging group, using a temporary database
+    #[arg(long, conflicts_with_all = ["config", "bootstrap_server", "metrics_url"])]
+    demo: bool,
     /// Give a user a new random password, print it and exit
-    #[arg(long, value_name = "USER")]
+    #[arg(long, value_name = "USER", conflicts_with = "demo")]
     reset_password: Option<String>,
 }
 
@@ -78,6 +81,10 @@ impl Arguments {
 }
 
 fn main() -> ExitCode {
+    // The demo runs this program as its brokers, so that `ringlog` need not be installed.
+    if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {
+        return ringlog::cli::main();
+    }
     let arguments = parse_arguments::<Arguments>();
     let filter = EnvFilter::try_from_env("RINGLOG_LOG");
     tracing_subscriber::fmt()
@@ -98,14 +105,26 @@ fn main() -> ExitCode {
 
 #[tokio::main(worker_threads = 4)]
 async fn run(arguments: &Arguments) -> Result<()> {
-    let config = arguments.config()?;
+    let mut config = arguments.config()?;
     if let Some(name) = &arguments.reset_password {
         let password = ringlog_monitor::reset_password(&config.database, name).await?;
         return Ok(writeln!(std::io::stdout(), "{password}")?);
     }
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
+    // The brokers end with the thread that starts them, which is the main thread here.
+    let demo = arguments.demo.then(Demo::start).transpose()?;
+    if let Some(demo) = &demo {
+        config.clusters = vec![demo.cluster()];
+        config.database = demo.database();
+        config.interval_seconds = arguments.interval.unwrap_or(2.0);
+        let servers = config.clusters[0].bootstrap_servers.join(",");
+        let _ = writeln!(std::io::stdout(), "The demo cluster is at {servers}");
+    }
     let monitor = Monitor::start(config).await?;
+    if demo.is_some() {
+        Demo::add_alert_rules(&monitor).await?;
+    }
     let address = monitor.address();
     let _ = writeln!(std::io::stdout(), "The monitor is at http://{address}");
     tokio::select! {

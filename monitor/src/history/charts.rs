@@ -45,7 +45,7 @@ impl Range {
         let now = now_ms() / 1000;
         let span = parse_span(Range::chosen(cx)).unwrap_or_default();
         let (from, to) = zoomed(cx).unwrap_or((now - span, now));
-        Range::new(from, to, now, cx.app.config.interval_seconds.ceil() as i64)
+        Range::new(from, to, now, cx.app.history(&cx.cluster).interval_s())
     }
 
     fn new(from: i64, to: i64, now: i64, interval_s: i64) -> Range {

@@ -1,7 +1,13 @@
 //! History: samples of snapshots and of brokers' metrics, and charts of them.
 
 mod charts;
+mod exposition;
 mod metric;
+mod recorder;
+mod scraper;
 
 pub(crate) use charts::{Range, chart};
+pub(crate) use exposition::{Activity, Family};
 pub(crate) use metric::Metric;
+pub(crate) use recorder::{History, spawn_tasks};
+pub(crate) use scraper::{CHARTED_APIS, Node, subject};

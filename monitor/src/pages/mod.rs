@@ -1,10 +1,13 @@
 //! The pages, with one module for each area. Each module has a `routes` function.
 
 mod account;
+mod alerts;
 mod brokers;
 mod consumers;
 mod dashboard;
+mod latency;
 mod messages;
+mod metrics;
 mod routes;
 mod settings;
 mod shared;

@@ -105,7 +105,7 @@ impl Store {
         self.outage.lock().unwrap().clone()
     }
 
-    pub(super) fn set_outage(&self, cause: Option<String>) {
+    pub(crate) fn set_outage(&self, cause: Option<String>) {
         let mut outage = self.outage.lock().unwrap();
         match &cause {
             _ if *outage == cause => {}
@@ -180,7 +180,7 @@ impl Store {
 }
 
 impl StoreError {
-    pub(super) fn cause(&self) -> String {
+    pub(crate) fn cause(&self) -> String {
         match self {
             StoreError::Unavailable(cause) => cause.clone(),
             other => other.to_string(),

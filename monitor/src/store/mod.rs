@@ -1,11 +1,14 @@
 //! The monitor's database. The same statements run on SQLite, MySQL and PostgreSQL.
 
+mod alerts;
 mod audit;
 mod connection;
 mod migrations;
 mod queries;
 mod row;
 mod samples;
+#[cfg(test)]
+mod tests;
 mod users;
 
 pub(crate) use audit::{AuditEntry, Outcome};

@@ -178,7 +178,7 @@ mod tests {
             start_ms: 0,
             step_ms: 1000,
             series: vec![Series {
-                name: "<b>".to_owned(),
+                name: "<q>".to_owned(),
                 values,
             }],
             empty_text: String::new(),
@@ -186,6 +186,6 @@ mod tests {
         let line = chart.line(&chart.series[0]);
         assert_eq!(line.stroke, "M 0.0,200.0 400.0,0.0h0M 1000.0,100.0h0");
         assert_eq!(line.labels, "0||4|||2");
-        assert!(!chart.render().unwrap().contains("<b>"));
+        assert!(!chart.render().unwrap().contains("<q>"));
     }
 }

@@ -1,4 +1,7 @@
 //! Tests of a monitor and an embedded broker over HTTP, on loopback.
 
 mod access;
+mod alerts;
+mod database;
 mod harness;
+mod receivers;

@@ -1,0 +1,201 @@
+//! The message format and the transport of each kind of channel.
+
+use std::fmt::Write;
+
+use anyhow::{Context, Result, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use lettre::message::{Mailboxes, header};
+use lettre::transport::smtp::authentication::Credentials;
+use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
+use ring::hmac;
+use ringlog::cli::escape_control;
+use serde_json::{Value, json};
+use url::Url;
+
+use super::{Alert, Channel, ChannelKind, Event, Security};
+use crate::clock::now_ms;
+use crate::outbound;
+use crate::store::new_id;
+use crate::web::{Language, format};
+
+/// WeCom's limit for the text of a message, which is the lowest among the chat services.
+const CHAT_TEXT_SIZE_MAX: usize = 2048;
+const RESPONSE_SIZE_MAX: usize = 1 << 20;
+const ERROR_LENGTH_MAX: usize = 200;
+
+pub(crate) struct Notification<'a> {
+    /// `None` for a test, which has no alerts.
+    pub(crate) event: Option<Event>,
+    /// All of one rule and one cluster.
+    pub(crate) alerts: &'a [Alert],
+    /// The address of the alerts page, or empty.
+    pub(crate) link: &'a str,
+}
+
+impl Notification<'_> {
+    /// One line, without control characters.
+    fn title(&self, language: Language) -> String {
+        let key = match self.event {
+            Some(Event::Firing) => "alerts.title_firing",
+            Some(Event::Resolved) => "alerts.title_resolved",
+            None => "alerts.title_test",
+        };
+        let names = self
+            .alerts
+            .first()
+            .map(|it| [it.rule.clone(), it.cluster.clone()]);
+        escape_control(&language.format(key, &names.unwrap_or_default()))
+    }
+
+    /// Lists as many alerts as fit into `size_max` bytes after `escape`, and counts the rest.
+    fn text(&self, language: Language, size_max: usize, escape: fn(&str) -> String) -> String {
+        let mut text = escape(&self.title(language));
+        let room = size_max.saturating_sub(self.link.len() + 64);
+        for (index, alert) in self.alerts.iter().enumerate() {
+            let key = match self.event {
+                Some(Event::Resolved) => "alerts.line_resolved",
+                _ => "alerts.line_firing",
+            };
+            let line = language.format(key, &[escape_control(&alert.summary(language))]);
+            let line = escape(&line);
+            if text.len() + line.len() >= room {
+                let rest = (self.alerts.len() - index).to_string();
+                let _ = write!(text, "\n{}", language.format("alerts.more", &[rest]));
+                break;
+            }
+            let _ = write!(text, "\n{line}");
+        }
+        format!("{text}\n{}", self.link).trim_end().to_owned()
+    }
+
+    fn webhook_body(&self, language: Language) -> Value {
+        let alert = |it: &Alert| {
+            json!({
+                "id": it.id, "kind": it.kind, "subject": it.subject,
+                "value": it.value, "threshold": it.threshold, "summary": it.summary(language),
+                "started_at": format::iso_time(it.started_ms),
+                "resolved_at": it.resolved_ms.map(format::iso_time),
+            })
+        };
+        json!({
+            "status": self.event.map_or(json!("test"), |event| json!(event)),
+            "rule": self.alerts.first().map(|it| &it.rule),
+            "cluster": self.alerts.first().map(|it| &it.cluster),
+            "title": self.title(language),
+            "link": self.link,
+            "alerts": self.alerts.iter().map(alert).collect::<Vec<_>>(),
+        })
+    }
+
+    pub(super) fn body(&self, channel: &Channel) -> Value {
+        let text = |escape| self.text(channel.language, CHAT_TEXT_SIZE_MAX, escape);
+        match channel.kind {
+            ChannelKind::Slack => json!({ "text": text(escape_slack), "mrkdwn": false }),
+            ChannelKind::DingTalk | ChannelKind::WeCom => {
+                json!({ "msgtype": "text", "text": { "content": text(replace_brackets) } })
+            }
+            ChannelKind::Webhook | ChannelKind::Mail => self.webhook_body(channel.language),
+        }
+    }
+
+    pub(super) fn mail(&self, channel: &Channel) -> Result<Message> {
+        let from: lettre::message::Mailbox = channel.from.parse().context("invalid sender")?;
+        let to: Mailboxes = channel.to.parse().context("invalid recipients")?;
+        let message = Message::builder()
+            .message_id(Some(format!("<{}@{}>", new_id(), from.email.domain())))
+            .from(from)
+            .mailbox(header::To::from(to))
+            .subject(self.title(channel.language))
+            .header(header::ContentType::TEXT_PLAIN);
+        Ok(message.body(self.text(channel.language, usize::MAX, str::to_owned))?)
+    }
+}
+
+/// Keeps a name such as `<!channel>` from becoming a mention or a link.
+fn escape_slack(text: &str) -> String {
+    (text.replace('&', "&amp;").replace('<', "&lt;")).replace('>', "&gt;")
+}
+
+/// WeCom reads `<@user>` in plain text as a mention, and has no escape for it.
+fn replace_brackets(text: &str) -> String {
+    text.replace('<', "‹").replace('>', "›")
+}
+
+fn sign(secret: &str, text: &str) -> hmac::Tag {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
+    hmac::sign(&key, text.as_bytes())
+}
+
+pub(super) fn sign_dingtalk_url(url: &mut Url, secret: &str, now_ms: i64) {
+    let signature = BASE64_STANDARD.encode(sign(secret, &format!("{now_ms}\n{secret}")));
+    let mut query = url.query_pairs_mut();
+    query.append_pair("timestamp", &now_ms.to_string());
+    query.append_pair("sign", &signature);
+}
+
+/// Makes one attempt. The error is a short text without the channel's URL.
+pub(crate) async fn send(channel: &Channel, notification: &Notification<'_>) -> Result<(), String> {
+    let result = match channel.kind {
+        ChannelKind::Mail => send_mail(channel, notification).await,
+        _ => post(channel, notification).await,
+    };
+    result.map_err(|error| {
+        let text = escape_control(&error.to_string());
+        text.chars().take(ERROR_LENGTH_MAX).collect()
+    })
+}
+
+async fn post(channel: &Channel, notification: &Notification<'_>) -> Result<()> {
+    let (mut url, body) = (
+        Url::parse(&channel.url)?,
+        notification.body(channel).to_string(),
+    );
+    let is_signed = !channel.secret.is_empty();
+    if is_signed && channel.kind == ChannelKind::DingTalk {
+        sign_dingtalk_url(&mut url, &channel.secret, now_ms());
+    }
+    let mut request = outbound::client(&url, true)?.post(url);
+    if is_signed && channel.kind == ChannelKind::Webhook {
+        let tag = sign(&channel.secret, &body);
+        let hex: String = tag.as_ref().iter().map(|it| format!("{it:02x}")).collect();
+        request = request.header("x-ringlog-signature", format!("sha256={hex}"));
+    }
+    let request = request.header("content-type", "application/json; charset=utf-8");
+    let (status, text) = outbound::send(request.body(body), RESPONSE_SIZE_MAX).await?;
+    // Slack names the cause in one word. Other error pages can repeat the URL with its token.
+    let is_code = text.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
+    let cause = if is_code { text.as_str() } else { "" };
+    ensure!(
+        status.is_success(),
+        "{}",
+        format!("HTTP {status} {cause}").trim_end()
+    );
+    if matches!(channel.kind, ChannelKind::DingTalk | ChannelKind::WeCom) {
+        // These two report errors with status 200.
+        let response: Value = serde_json::from_str(&text).context("the response is not JSON")?;
+        let (code, message) = (&response["errcode"], &response["errmsg"]);
+        ensure!(*code == 0 || *code == "0", "error {code}: {message}");
+    }
+    Ok(())
+}
+
+async fn send_mail(channel: &Channel, notification: &Notification<'_>) -> Result<()> {
+    type Transport = AsyncSmtpTransport<Tokio1Executor>;
+    let mut builder = match channel.security {
+        Security::StartTls => Transport::starttls_relay(&channel.host)?,
+        Security::Tls => Transport::relay(&channel.host)?,
+        Security::None => Transport::builder_dangerous(&channel.host),
+    };
+    if let Some(port) = channel.port {
+        builder = builder.port(port);
+    }
+    if !channel.username.is_empty() {
+        let credentials = Credentials::new(channel.username.clone(), channel.secret.clone());
+        builder = builder.credentials(credentials);
+    }
+    let transport: Transport = builder.timeout(Some(outbound::TIMEOUT)).build();
+    let session = transport.send(notification.mail(channel)?);
+    let result = tokio::time::timeout(outbound::TIMEOUT * 3, session).await;
+    result.context("the mail server did not respond")??;
+    Ok(())
+}

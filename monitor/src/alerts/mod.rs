@@ -1,0 +1,21 @@
+//! Alerts: rules are evaluated against snapshots, and notifications go to channels.
+//!
+//! The open alerts live in memory and are written to the database afterwards, so alerts keep
+//! working while the database is down.
+
+mod channels;
+mod conditions;
+mod pattern;
+mod service;
+mod settings;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use channels::{Notification, send};
+pub(crate) use pattern::escape_pattern;
+pub(crate) use service::{Alerts, spawn_tasks};
+pub(crate) use settings::{
+    Channel, ChannelKind, Rule, RuleKind, Security, Setting, Settings, Silence,
+};
+pub(crate) use state::{Alert, Delivery, Event, OPEN_ALERTS_MAX, Progress};

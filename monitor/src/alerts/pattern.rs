@@ -1,0 +1,84 @@
+//! Name patterns: alternatives separated by commas, in which `*` matches any text. A backslash
+//! makes the next character literal, and an empty pattern matches every name.
+
+/// Each alternative is the literal text between its stars.
+pub(super) struct Pattern(Vec<Vec<String>>);
+
+/// Returns the pattern that matches only `name`.
+pub(crate) fn escape_pattern(name: &str) -> String {
+    let mut pattern = String::new();
+    for (index, c) in name.char_indices() {
+        let is_outer = index == 0 || index + c.len_utf8() == name.len();
+        if "\\*,".contains(c) || (c.is_whitespace() && is_outer) {
+            pattern.push('\\');
+        }
+        pattern.push(c);
+    }
+    pattern
+}
+
+impl Pattern {
+    pub(super) fn new(text: &str) -> Pattern {
+        let (mut chars, mut tokens) = (text.chars(), Vec::new());
+        while let Some(c) = chars.next() {
+            tokens.push(match c {
+                '\\' => (chars.next().unwrap_or(c), true),
+                _ => (c, false),
+            });
+        }
+        let alternatives = tokens.split(|token| *token == (',', false));
+        Pattern(alternatives.filter_map(literals).collect())
+    }
+
+    pub(super) fn matches(&self, name: &str) -> bool {
+        self.0.is_empty() || self.0.iter().any(|it| find(it, name).is_some())
+    }
+}
+
+/// A token is a character and whether it was escaped.
+fn literals(tokens: &[(char, bool)]) -> Option<Vec<String>> {
+    let is_kept = |&(c, is_escaped): &(char, bool)| is_escaped || !c.is_whitespace();
+    let trimmed = &tokens[tokens.iter().position(is_kept)?..=tokens.iter().rposition(is_kept)?];
+    let parts = trimmed.split(|token| *token == ('*', false));
+    Some(parts.map(|it| it.iter().map(|it| it.0).collect()).collect())
+}
+
+fn find(literals: &[String], name: &str) -> Option<()> {
+    let [first, middle @ .., last] = literals else {
+        return (literals.first()? == name).then_some(());
+    };
+    let mut rest = name.strip_prefix(first)?.strip_suffix(last)?;
+    for literal in middle {
+        rest = rest.split_once(literal)?.1;
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stars_and_commas() {
+        let matches = |pattern, name| Pattern::new(pattern).matches(name);
+        assert!(matches("", "a") && matches(" , ", "a") && matches("*", ""));
+        assert!(matches("x, a*b*c ", "a-b-b-c") && matches("a*a", "aa"));
+        assert!(!matches("a*a", "a") && !matches("a", "ab") && !matches("a\\*", "ab"));
+    }
+
+    #[test]
+    fn an_escaped_name_matches_only_itself() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut name = || -> String {
+            let length = random.usize(1..5);
+            let chars = (0..length).map(|_| random.choice(['a', '*', ',', '\\', ' ', '中']));
+            chars.flatten().collect()
+        };
+        for _ in 0..2000 {
+            let (own, other) = (name(), name());
+            let pattern = Pattern::new(&escape_pattern(&own));
+            assert!(pattern.matches(&own), "{own:?}");
+            assert_eq!(pattern.matches(&other), own == other, "{own:?} {other:?}");
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Rules, channels and silences. Their JSON form is part of the database format.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Alert;
+use super::pattern::Pattern;
+use crate::web::{Language, format};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RuleKind {
+    #[default]
+    Lag,
+    LagSeconds,
+    Stalled,
+    BrokerDown,
+    UnderReplicated,
+    Disk,
+}
+
+impl RuleKind {
+    pub(crate) const ALL: [RuleKind; 6] = [
+        RuleKind::Lag,
+        RuleKind::LagSeconds,
+        RuleKind::Stalled,
+        RuleKind::BrokerDown,
+        RuleKind::UnderReplicated,
+        RuleKind::Disk,
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            RuleKind::Lag => "lag",
+            RuleKind::LagSeconds => "lag_seconds",
+            RuleKind::Stalled => "stalled",
+            RuleKind::BrokerDown => "broker_down",
+            RuleKind::UnderReplicated => "under_replicated",
+            RuleKind::Disk => "disk",
+        }
+    }
+
+    pub(crate) fn has_threshold(self) -> bool {
+        !matches!(self, RuleKind::BrokerDown | RuleKind::UnderReplicated)
+    }
+
+    /// Formats a value or a threshold.
+    pub(crate) fn show(self, value: f64) -> String {
+        match self {
+            RuleKind::LagSeconds | RuleKind::Stalled => format::duration(value),
+            RuleKind::Disk => format::percent(value / 100.0),
+            _ => format::count(value),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Rule {
+    pub(crate) id: i64,
+    pub(crate) name: String,
+    pub(crate) kind: RuleKind,
+    /// Empty for all clusters.
+    pub(crate) cluster: String,
+    /// Selects groups, topics, brokers or disks.
+    pub(crate) pattern: String,
+    /// An alert needs a value above it.
+    pub(crate) threshold: f64,
+    /// For how long the condition must hold.
+    pub(crate) for_seconds: u32,
+    pub(crate) channels: Vec<i64>,
+    pub(crate) is_paused: bool,
+}
+
+impl Rule {
+    pub(super) fn watches(&self, cluster: &str) -> bool {
+        !self.is_paused && ["", cluster].contains(&self.cluster.as_str())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ChannelKind {
+    #[default]
+    Webhook,
+    Mail,
+    Slack,
+    DingTalk,
+    WeCom,
+}
+
+impl ChannelKind {
+    pub(crate) const ALL: [ChannelKind; 5] = [
+        ChannelKind::Webhook,
+        ChannelKind::Mail,
+        ChannelKind::Slack,
+        ChannelKind::DingTalk,
+        ChannelKind::WeCom,
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            ChannelKind::Webhook => "webhook",
+            ChannelKind::Mail => "mail",
+            ChannelKind::Slack => "slack",
+            ChannelKind::DingTalk => "dingtalk",
+            ChannelKind::WeCom => "wecom",
+        }
+    }
+
+    /// The time between two messages. Slack allows one a second, DingTalk and WeCom 20 a minute.
+    pub(super) fn pause_ms(self) -> i64 {
+        match self {
+            ChannelKind::Webhook => 0,
+            ChannelKind::Mail | ChannelKind::Slack => 1000,
+            ChannelKind::DingTalk | ChannelKind::WeCom => 3200,
+        }
+    }
+}
+
+/// How the connection to a mail server is encrypted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Security {
+    #[default]
+    StartTls,
+    Tls,
+    None,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Channel {
+    pub(crate) id: i64,
+    pub(crate) name: String,
+    pub(crate) kind: ChannelKind,
+    pub(crate) language: Language,
+    pub(crate) url: String,
+    /// The signing key of a webhook or a DingTalk robot, or the SMTP password.
+    pub(crate) secret: String,
+    pub(crate) host: String,
+    /// `None` for the usual port of `security`.
+    pub(crate) port: Option<u16>,
+    pub(crate) security: Security,
+    pub(crate) username: String,
+    pub(crate) from: String,
+    /// Addresses separated by commas.
+    pub(crate) to: String,
+}
+
+/// Holds back new notifications of the alerts that it matches.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Silence {
+    pub(crate) id: i64,
+    /// `None` for all rules.
+    pub(crate) rule: Option<i64>,
+    /// Empty for all clusters.
+    pub(crate) cluster: String,
+    pub(crate) pattern: String,
+    pub(crate) until_ms: i64,
+    pub(crate) user: String,
+    pub(crate) comment: String,
+}
+
+pub(crate) enum Setting {
+    Rule(Rule),
+    Channel(Channel),
+    Silence(Silence),
+}
+
+/// All settings, by ID. IDs are unique across the three kinds.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Settings {
+    pub(crate) rules: BTreeMap<i64, Rule>,
+    pub(crate) channels: BTreeMap<i64, Channel>,
+    pub(crate) silences: BTreeMap<i64, Silence>,
+}
+
+impl Settings {
+    pub(crate) fn insert(&mut self, setting: Setting) {
+        match setting {
+            Setting::Rule(it) => drop(self.rules.insert(it.id, it)),
+            Setting::Channel(it) => drop(self.channels.insert(it.id, it)),
+            Setting::Silence(it) => drop(self.silences.insert(it.id, it)),
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: i64) {
+        self.rules.remove(&id);
+        self.channels.remove(&id);
+        self.silences.remove(&id);
+    }
+
+    pub(crate) fn is_silenced(&self, alert: &Alert, now_ms: i64) -> bool {
+        self.silences.values().any(|silence| {
+            now_ms < silence.until_ms
+                && silence.rule.is_none_or(|rule| rule == alert.rule_id)
+                && (silence.cluster.is_empty() || silence.cluster == alert.cluster)
+                && Pattern::new(&silence.pattern).matches(&alert.subject)
+        })
+    }
+}

@@ -1,0 +1,300 @@
+//! The open alerts and their notifications. This state machine does no I/O and reads no clock.
+//!
+//! An alert is open until it has resolved and its last notification has ended. Each channel sends
+//! its notifications in order, so a recovery notice never overtakes the alert that it ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::conditions::{ALL_BROKERS, is_unknown, violations};
+use super::{Channel, Rule, RuleKind, Settings};
+use crate::cluster::Snapshot;
+use crate::store::new_id;
+use crate::web::Language;
+
+/// Further violations wait until alerts close.
+pub(crate) const OPEN_ALERTS_MAX: usize = 5000;
+/// The pauses between attempts double from 1 s to 5 minutes, which makes about 19 minutes in all.
+pub(super) const ATTEMPTS_MAX: u32 = 12;
+const BACKOFF_MAX_MS: i64 = 300_000;
+const ALERTS_PER_MESSAGE_MAX: usize = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Event {
+    Firing,
+    Resolved,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Progress {
+    Pending,
+    Sent,
+    Failed,
+}
+
+/// One notification of one alert to one channel.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Delivery {
+    /// Orders the deliveries of a channel.
+    pub(crate) id: i64,
+    pub(crate) channel_id: i64,
+    pub(crate) channel: String,
+    pub(crate) event: Event,
+    pub(crate) progress: Progress,
+    pub(crate) attempts: u32,
+    /// Of the latest attempt.
+    pub(crate) error: Option<String>,
+}
+
+/// Its JSON form is part of the database format.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Alert {
+    pub(crate) id: i64,
+    pub(crate) rule_id: i64,
+    pub(crate) rule: String,
+    pub(crate) kind: RuleKind,
+    pub(crate) cluster: String,
+    /// A group, a topic, a broker's ID, or `ID:PATH` of a disk.
+    pub(crate) subject: String,
+    /// The latest value above the threshold.
+    pub(crate) value: f64,
+    pub(crate) threshold: f64,
+    pub(crate) started_ms: i64,
+    pub(crate) resolved_ms: Option<i64>,
+    pub(crate) deliveries: Vec<Delivery>,
+}
+
+impl Alert {
+    pub(crate) fn is_open(&self) -> bool {
+        let is_pending = |it: &Delivery| it.progress == Progress::Pending;
+        self.resolved_ms.is_none() || self.deliveries.iter().any(is_pending)
+    }
+
+    /// Returns one sentence that says what is wrong.
+    pub(crate) fn summary(&self, language: Language) -> String {
+        if self.kind == RuleKind::BrokerDown && self.subject == ALL_BROKERS {
+            return language.text("alerts.summary_unreachable").to_owned();
+        }
+        let subject = self.subject.chars().take(250).collect();
+        let arguments = [
+            subject,
+            self.kind.show(self.value),
+            self.kind.show(self.threshold),
+        ];
+        language.format(&format!("alerts.summary_{}", self.kind.name()), &arguments)
+    }
+
+    fn delivery(&self, channel_id: i64, event: Event) -> Option<&Delivery> {
+        (self.deliveries.iter()).find(|it| it.channel_id == channel_id && it.event == event)
+    }
+
+    fn add_delivery(&mut self, channel: &Channel, event: Event) {
+        self.deliveries.push(Delivery {
+            id: new_id(),
+            channel_id: channel.id,
+            channel: channel.name.clone(),
+            event,
+            progress: Progress::Pending,
+            attempts: 0,
+            error: None,
+        });
+    }
+}
+
+/// Alerts of one rule and cluster that go to a channel in one message.
+pub(super) struct Batch {
+    pub(super) channel: Channel,
+    pub(super) event: Event,
+    pub(super) alerts: Vec<Alert>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) settings: Arc<Settings>,
+    pub(super) open: BTreeMap<i64, Alert>,
+    /// The alerts that have changed since they were last written.
+    pub(super) unsaved: BTreeSet<i64>,
+    /// Since when each subject has violated a rule, by rule ID and cluster.
+    violating: BTreeMap<(i64, String), BTreeMap<String, i64>>,
+    /// When each cluster's first snapshot was taken.
+    first_seen_ms: BTreeMap<String, i64>,
+    /// When each channel may send again. `i64::MAX` while it is sending.
+    ready_ms: BTreeMap<i64, i64>,
+}
+
+impl State {
+    pub(super) fn evaluate(&mut self, clusters: &[(&str, Arc<Snapshot>)], now_ms: i64) {
+        let settings = self.settings.clone();
+        let is_watched = |rule: &Rule, name: &str| {
+            rule.watches(name) && clusters.iter().any(|cluster| cluster.0 == name)
+        };
+        self.violating.retain(|(id, cluster), _| {
+            (settings.rules.get(id)).is_some_and(|rule| is_watched(rule, cluster))
+        });
+        for alert in self.open.values_mut().filter(|it| it.resolved_ms.is_none()) {
+            let rule = settings.rules.get(&alert.rule_id);
+            // Without its rule an alert ends, but nothing has recovered, so no notice is sent.
+            if !rule.is_some_and(|it| it.kind == alert.kind && is_watched(it, &alert.cluster)) {
+                alert.resolved_ms = Some(now_ms);
+                self.unsaved.insert(alert.id);
+            }
+        }
+        for (name, snapshot) in clusters {
+            if snapshot.taken_at > 0 {
+                let first = self.first_seen_ms.entry((*name).to_owned());
+                first.or_insert(snapshot.taken_at);
+            }
+            for rule in settings.rules.values().filter(|rule| rule.watches(name)) {
+                let mut found = violations(rule, snapshot);
+                self.update_alerts(rule, name, snapshot, &mut found, now_ms);
+                self.open_alerts(rule, name, found, now_ms);
+            }
+        }
+        self.plan_deliveries(now_ms);
+    }
+
+    /// Updates or resolves a rule's firing alerts, and removes their subjects from `found`.
+    fn update_alerts(
+        &mut self,
+        rule: &Rule,
+        cluster: &str,
+        snapshot: &Snapshot,
+        found: &mut BTreeMap<String, f64>,
+        now_ms: i64,
+    ) {
+        let first_ms = self.first_seen_ms.get(cluster).copied();
+        let observed = first_ms.map_or(0.0, |first| (snapshot.taken_at - first) as f64 / 1000.0);
+        let own = (self.open.values_mut()).filter(|it| it.rule_id == rule.id);
+        for alert in own.filter(|it| it.cluster == cluster && it.resolved_ms.is_none()) {
+            if let Some(value) = found.remove(&alert.subject) {
+                (alert.value, alert.threshold) = (value, rule.threshold);
+                alert.rule.clone_from(&rule.name);
+            } else if !is_unknown(rule, snapshot, &alert.subject, observed) {
+                alert.resolved_ms = Some(now_ms);
+                self.unsaved.insert(alert.id);
+                for channel in self.settings.channels.values() {
+                    // A failed notification may have arrived after all, so it gets a notice too.
+                    if alert.delivery(channel.id, Event::Firing).is_some() {
+                        alert.add_delivery(channel, Event::Resolved);
+                    }
+                }
+            }
+        }
+    }
+
+    fn open_alerts(&mut self, rule: &Rule, cluster: &str, found: BTreeMap<String, f64>, now: i64) {
+        let violating = self
+            .violating
+            .entry((rule.id, cluster.to_owned()))
+            .or_default();
+        violating.retain(|subject, _| found.contains_key(subject));
+        for (subject, value) in found {
+            let since = *violating.entry(subject.clone()).or_insert(now);
+            let is_due = now - since >= i64::from(rule.for_seconds) * 1000;
+            if is_due && self.open.len() < OPEN_ALERTS_MAX {
+                violating.remove(&subject);
+                let alert = Alert {
+                    id: new_id(),
+                    rule_id: rule.id,
+                    rule: rule.name.clone(),
+                    kind: rule.kind,
+                    cluster: cluster.to_owned(),
+                    subject,
+                    value,
+                    threshold: rule.threshold,
+                    started_ms: now,
+                    ..Alert::default()
+                };
+                self.unsaved.insert(alert.id);
+                self.open.insert(alert.id, alert);
+            }
+        }
+    }
+
+    /// Notifies the channels that a firing alert has not reached, also after a silence has ended.
+    fn plan_deliveries(&mut self, now_ms: i64) {
+        let settings = &self.settings;
+        for alert in self.open.values_mut() {
+            for delivery in &mut alert.deliveries {
+                let is_orphan = !settings.channels.contains_key(&delivery.channel_id);
+                if is_orphan && delivery.progress == Progress::Pending {
+                    delivery.progress = Progress::Failed;
+                    delivery.error = Some("the channel was deleted".to_owned());
+                    self.unsaved.insert(alert.id);
+                }
+            }
+            let rule = settings.rules.get(&alert.rule_id);
+            let ids = rule.filter(|_| alert.resolved_ms.is_none()).into_iter();
+            let ids = ids.flat_map(|rule| &rule.channels);
+            for channel in ids.filter_map(|id| settings.channels.get(id)) {
+                let is_new = alert.delivery(channel.id, Event::Firing).is_none();
+                if is_new && !settings.is_silenced(alert, now_ms) {
+                    alert.add_delivery(channel, Event::Firing);
+                    self.unsaved.insert(alert.id);
+                }
+            }
+        }
+    }
+
+    /// Returns the next message of every channel that is ready. [`State::finish`] must follow.
+    pub(super) fn take_batches(&mut self, now_ms: i64) -> Vec<Batch> {
+        let channels = self.settings.channels.values();
+        let ready = channels.filter(|it| self.ready_ms.get(&it.id).is_none_or(|&ms| ms <= now_ms));
+        let batches: Vec<Batch> = ready.filter_map(|it| self.next_batch(it)).collect();
+        let sending = batches.iter().map(|batch| (batch.channel.id, i64::MAX));
+        self.ready_ms.extend(sending);
+        batches
+    }
+
+    fn next_batch(&self, channel: &Channel) -> Option<Batch> {
+        let mut queue: Vec<(&Delivery, &Alert)> = (self.open.values())
+            .flat_map(|alert| alert.deliveries.iter().map(move |it| (it, alert)))
+            .filter(|(it, _)| it.channel_id == channel.id && it.progress == Progress::Pending)
+            .collect();
+        queue.sort_by_key(|(delivery, _)| delivery.id);
+        let (head, first) = *queue.first()?;
+        let mut subjects = BTreeSet::new();
+        let alerts = (queue.into_iter())
+            .filter(|(_, it)| it.rule_id == first.rule_id && it.cluster == first.cluster)
+            // Only a subject's oldest notification may be sent.
+            .filter(|(delivery, it)| subjects.insert(&it.subject) && delivery.event == head.event)
+            .take(ALERTS_PER_MESSAGE_MAX);
+        Some(Batch {
+            channel: channel.clone(),
+            event: head.event,
+            alerts: alerts.map(|(_, alert)| alert.clone()).collect(),
+        })
+    }
+
+    pub(super) fn finish(&mut self, batch: &Batch, error: Option<String>, now_ms: i64) {
+        let mut pause_ms = batch.channel.kind.pause_ms();
+        for id in batch.alerts.iter().map(|alert| alert.id) {
+            let alert = self.open.get_mut(&id).into_iter();
+            let own = alert.flat_map(|alert| &mut alert.deliveries);
+            for it in own.filter(|it| it.channel_id == batch.channel.id && it.event == batch.event)
+            {
+                it.attempts += 1;
+                it.error.clone_from(&error);
+                match &error {
+                    None => it.progress = Progress::Sent,
+                    Some(_) if it.attempts >= ATTEMPTS_MAX => it.progress = Progress::Failed,
+                    Some(_) => pause_ms = pause_ms.max(BACKOFF_MAX_MS.min(500 << it.attempts)),
+                }
+                self.unsaved.insert(id);
+            }
+        }
+        self.ready_ms.insert(batch.channel.id, now_ms + pause_ms);
+    }
+
+    /// Forgets the alerts that have ended and are in the database.
+    pub(super) fn forget_closed(&mut self) {
+        let unsaved = &self.unsaved;
+        self.open
+            .retain(|id, it| it.is_open() || unsaved.contains(id));
+    }
+}

@@ -1,0 +1,52 @@
+//! The monitor's own HTTP requests, to webhooks and to brokers' metrics listeners.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use reqwest::{Client, RequestBuilder, StatusCode, redirect};
+use url::{Host, Url};
+
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns a client for one URL. It does not follow redirects, so a request reaches only the
+/// configured target. With `may_use_proxy`, it honours `HTTPS_PROXY` and the like.
+pub(crate) fn client(url: &Url, may_use_proxy: bool) -> Result<Client> {
+    let mut builder = Client::builder()
+        .user_agent(concat!("ringlog-monitor/", env!("CARGO_PKG_VERSION")))
+        .redirect(redirect::Policy::none())
+        .timeout(TIMEOUT);
+    let is_loopback = match url.host() {
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        other => other == Some(Host::Domain("localhost")),
+    };
+    if is_loopback || !may_use_proxy {
+        builder = builder.no_proxy();
+    }
+    if url.scheme() == "http" {
+        // Plain HTTP must work on a host without CA certificates.
+        builder = builder.tls_certs_only([]);
+    }
+    Ok(builder.build()?)
+}
+
+/// Returns the response's status and text. Errors omit the URL, which can hold a token.
+pub(crate) async fn send(request: RequestBuilder, size_max: usize) -> Result<(StatusCode, String)> {
+    let cause = |error: reqwest::Error| match error.is_timeout() {
+        true => anyhow!("no response within {} s", TIMEOUT.as_secs()),
+        false => anyhow!("{}", anyhow!(error.without_url()).root_cause()),
+    };
+    let mut response = request.send().await.map_err(cause)?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(cause)? {
+        body.extend_from_slice(&chunk);
+        ensure!(
+            body.len() <= size_max,
+            "the response exceeds {size_max} bytes"
+        );
+    }
+    Ok((
+        response.status(),
+        String::from_utf8_lossy(&body).into_owned(),
+    ))
+}

@@ -1,0 +1,95 @@
+//! Checks that the forms of rules, channels and silences share.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::Deserialize;
+
+use crate::alerts::Setting;
+use crate::store::new_id;
+use crate::web::{Context, Error, Result};
+
+/// For each of rules, channels and silences.
+const SETTING_COUNT_MAX: usize = 200;
+const NAME_LENGTH_MAX: usize = 100;
+const TEXT_LENGTH_MAX: usize = 2000;
+
+#[derive(Deserialize)]
+pub(super) struct Deletion {
+    #[serde(default)]
+    pub(super) confirm: String,
+}
+
+/// Returns the setting whose ID is in the path.
+pub(super) fn existing<T: Clone>(cx: &Context, settings: &BTreeMap<i64, T>) -> Result<T> {
+    let id = cx.path_param("id");
+    let found = id.parse().ok().and_then(|id| settings.get(&id));
+    found.cloned().ok_or_else(|| Error::not_found(id))
+}
+
+/// Returns the setting in the path or, if the path has no ID, a default one with a new ID.
+pub(super) fn existing_or_new<T: Clone + Default>(
+    cx: &Context,
+    settings: &BTreeMap<i64, T>,
+) -> Result<(i64, T)> {
+    match cx.path_param("id") {
+        "" if settings.len() >= SETTING_COUNT_MAX => {
+            Err(Error::invalid("error.limit").with(SETTING_COUNT_MAX))
+        }
+        "" => Ok((new_id(), T::default())),
+        id => Ok((id.parse().unwrap_or_default(), existing(cx, settings)?)),
+    }
+}
+
+pub(super) fn checked_name<'a>(
+    name: &str,
+    mut others: impl Iterator<Item = &'a String>,
+) -> Result<String> {
+    let name = name.trim();
+    let length = name.chars().count();
+    if !(1..=NAME_LENGTH_MAX).contains(&length) || name.contains(char::is_control) {
+        return Err(Error::invalid("alerts.name_rule").with(NAME_LENGTH_MAX));
+    }
+    match others.any(|other| other == name) {
+        true => Err(Error::new(StatusCode::CONFLICT, "error.exists").with(name)),
+        false => Ok(name.to_owned()),
+    }
+}
+
+pub(super) fn check_lengths(texts: &[&String]) -> Result<()> {
+    match texts.iter().any(|it| it.chars().count() > TEXT_LENGTH_MAX) {
+        true => Err(Error::invalid("alerts.too_long").with(TEXT_LENGTH_MAX)),
+        false => Ok(()),
+    }
+}
+
+/// An empty name stands for all clusters.
+pub(super) fn check_cluster(cx: &Context, name: &str) -> Result<()> {
+    match name.is_empty() || cx.app.cluster(name).is_some() {
+        true => Ok(()),
+        false => Err(Error::invalid("error.not_found").with(name)),
+    }
+}
+
+/// `kind` is `rule`, `channel` or `silence`.
+pub(super) async fn save(
+    cx: &Context,
+    kind: &str,
+    (name, detail): (&str, &str),
+    setting: Setting,
+) -> Result<Response> {
+    let verb = match cx.path_param("id") {
+        "" => "create",
+        _ => "update",
+    };
+    let save = async { Ok(cx.app.alerts.save(&cx.app.store, setting).await?) };
+    (cx.audited(&format!("{kind}.{verb}"), name, detail, save)).await?;
+    cx.done(format!("/alerts/{kind}s"), cx.t1("ui.saved", name))
+}
+
+pub(super) async fn delete(cx: &Context, kind: &str, id: i64, name: &str) -> Result<Response> {
+    let delete = async { Ok(cx.app.alerts.delete(&cx.app.store, id).await?) };
+    (cx.audited(&format!("{kind}.delete"), name, "", delete)).await?;
+    cx.done(format!("/alerts/{kind}s"), cx.t1("ui.deleted", name))
+}

@@ -1,0 +1,123 @@
+//! The lists of firing and of resolved alerts.
+
+use askama::Template;
+use axum::response::Response;
+use axum::routing::get;
+use serde::Serialize;
+
+use super::{channels, rules, silences};
+use crate::alerts::{Alert, Delivery, Event, OPEN_ALERTS_MAX, Progress, RuleKind, escape_pattern};
+use crate::clock::now_ms;
+use crate::web::{Context, Key, Result, Routes, Table, encode, format};
+
+pub(in crate::pages) fn routes() -> Routes {
+    Routes::new()
+        .route("/alerts", get(firing))
+        .route("/alerts/history", get(history))
+        .merge(rules::routes())
+        .merge(silences::routes())
+        .merge(channels::routes())
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "alerts/list.html")]
+struct AlertsPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    #[serde(skip)]
+    is_history: bool,
+    alerts: Table<Row>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    #[serde(flatten)]
+    alert: Alert,
+    summary: String,
+    is_silenced: bool,
+}
+
+impl Row {
+    fn duration(&self) -> String {
+        let end = self.alert.resolved_ms.unwrap_or_else(now_ms);
+        format::duration((end - self.alert.started_ms) / 1000)
+    }
+
+    /// Returns the page of the alert's subject.
+    fn link(&self) -> String {
+        let subject = encode(&self.alert.subject);
+        let page = match self.alert.kind {
+            RuleKind::BrokerDown | RuleKind::Disk => "brokers".to_owned(),
+            RuleKind::UnderReplicated => format!("topics/{subject}"),
+            _ => format!("consumers/group?id={subject}"),
+        };
+        format!("/clusters/{}/{page}", encode(&self.alert.cluster))
+    }
+
+    fn silence_link(&self) -> String {
+        let (rule, cluster) = (self.alert.rule_id, encode(&self.alert.cluster));
+        let pattern = encode(escape_pattern(&self.alert.subject));
+        format!("/alerts/silences/new?rule={rule}&cluster={cluster}&pattern={pattern}")
+    }
+}
+
+impl AlertsPage<'_> {
+    fn new(cx: &Context, alerts: Table<Alert>, is_history: bool) -> AlertsPage<'_> {
+        let (settings, now) = (cx.app.alerts.settings(), now_ms());
+        let alerts = alerts.map(|alert| Row {
+            summary: alert.summary(cx.language),
+            is_silenced: !is_history && settings.is_silenced(&alert, now),
+            alert,
+        });
+        AlertsPage {
+            cx,
+            is_history,
+            alerts,
+        }
+    }
+
+    fn has_rules(&self) -> bool {
+        !self.cx.app.alerts.settings().rules.is_empty()
+    }
+
+    fn is_at_limit(&self) -> bool {
+        self.cx.app.alerts.firing_count() >= OPEN_ALERTS_MAX
+    }
+
+    /// Returns the text and the tone of a notification's badge.
+    fn badge(&self, delivery: &Delivery) -> (String, &'static str) {
+        let (key, tone) = match (delivery.progress, delivery.event) {
+            (Progress::Sent, Event::Firing) => ("alerts.sent", "ok"),
+            (Progress::Sent, Event::Resolved) => ("alerts.recovery_sent", "ok"),
+            (Progress::Failed, _) => ("alerts.failed", "bad"),
+            (Progress::Pending, _) if delivery.attempts > 0 => ("alerts.retrying", "warn"),
+            (Progress::Pending, _) => ("alerts.queued", ""),
+        };
+        (self.cx.t1(key, &delivery.channel), tone)
+    }
+}
+
+async fn firing(cx: Context) -> Result<Response> {
+    let alerts = (cx.app.alerts.firing().into_iter())
+        .map(|it| (format!("{}\n{}\n{}", it.rule, it.cluster, it.subject), it));
+    let alerts = Table::new(
+        &cx,
+        alerts.collect(),
+        "-started",
+        |it, column| match column {
+            "started" => Key::number(it.1.started_ms),
+            _ => Key::Text(&it.0),
+        },
+    );
+    cx.render(&AlertsPage::new(&cx, alerts.map(|it| it.1), false))
+}
+
+async fn history(cx: Context) -> Result<Response> {
+    let (offset, size) = Table::<Alert>::window(&cx);
+    let page = cx
+        .app
+        .store
+        .resolved_alerts(cx.param("q").trim(), offset, size);
+    let alerts = Table::from_page(&cx, page.await?);
+    cx.render(&AlertsPage::new(&cx, alerts, true))
+}

@@ -1,0 +1,214 @@
+//! Request latency, its stages, and the load of each core, from Ringlog's own metrics.
+
+use askama::Template;
+use axum::response::Response;
+use axum::routing::get;
+use serde::Serialize;
+
+use super::metrics::{LINES_MAX, Line, draw};
+use crate::history::{Activity, CHARTED_APIS, Family, Metric, Node, subject};
+use crate::web::{Chart, Context, Error, Result, Routes, format};
+
+/// The stages in the order of a request's path. Those of a newer broker follow them.
+const STAGES: &str = "read_frame admit decode validate session enqueue append write flush \
+                      replicate wait_high_watermark read_memory read_disk wait_records handle \
+                      reply_queue send";
+const CHARTED_STAGES: usize = 6;
+
+pub(super) fn routes() -> Routes {
+    Routes::new().route("/clusters/{cluster}/latency", get(page))
+}
+
+#[derive(Template, Serialize)]
+#[template(path = "latency.html")]
+struct LatencyPage<'a> {
+    #[serde(skip)]
+    cx: &'a Context,
+    is_configured: bool,
+    /// Empty for all brokers.
+    broker: &'a str,
+    brokers: Vec<String>,
+    failures: Vec<Failure>,
+    selected: Api,
+    flush_p99: Option<f64>,
+    stages: Vec<Stage>,
+    apis: Vec<Api>,
+    cores: Vec<Core>,
+    charts: Vec<Chart>,
+}
+
+#[derive(Serialize)]
+struct Failure {
+    address: String,
+    error: String,
+}
+
+/// Times are in seconds.
+#[derive(Serialize)]
+struct Api {
+    name: String,
+    requests_per_second: Option<f64>,
+    errors_per_second: Option<f64>,
+    p50: Option<f64>,
+    p99: Option<f64>,
+    p999: Option<f64>,
+}
+
+#[derive(Serialize)]
+struct Stage {
+    name: String,
+    description: String,
+    mean_seconds: f64,
+    share: f64,
+}
+
+#[derive(Serialize)]
+struct Core {
+    broker: String,
+    core: String,
+    connections: u64,
+    partitions: u64,
+    request_memory_bytes: u64,
+    records_per_second: Option<f64>,
+    produced_bytes_per_second: Option<f64>,
+    fetched_bytes_per_second: Option<f64>,
+    /// Of the bytes that all listed cores produce and fetch.
+    share: f64,
+}
+
+fn api(activity: &Activity, name: &str) -> Api {
+    let quantile = |quantile| activity.quantile(Family::RequestTime, name, quantile);
+    Api {
+        name: name.to_owned(),
+        requests_per_second: activity.rate(Family::Requests, name),
+        errors_per_second: activity.rate(Family::Errors, name),
+        p50: quantile(0.5),
+        p99: quantile(0.99),
+        p999: quantile(0.999),
+    }
+}
+
+fn stages(cx: &Context, activity: &Activity, api: &str) -> Vec<Stage> {
+    let position = |name: &str| STAGES.split(' ').position(|it| it == name);
+    let mut stages = activity.stages(api);
+    stages.sort_by_key(|stage| position(stage.0).unwrap_or(usize::MAX));
+    let total = stages.iter().fold(f64::MIN_POSITIVE, |sum, it| sum + it.1);
+    let stage = |(name, mean_seconds): (&str, f64)| Stage {
+        name: name.to_owned(),
+        description: (position(name).map(|_| cx.t(&format!("metrics.stage_{name}"))))
+            .unwrap_or_default(),
+        mean_seconds,
+        share: mean_seconds / total,
+    };
+    stages.into_iter().map(stage).collect()
+}
+
+fn cores(nodes: &[(String, Node)]) -> Vec<Core> {
+    let mut cores = Vec::new();
+    for (broker, node) in nodes {
+        let shards = node.status.iter().flat_map(|status| &status.shards);
+        for (index, shard) in shards.enumerate() {
+            let rate = |family| node.recent.rate(family, &index.to_string());
+            let (produced, fetched) = (rate(Family::ProducedBytes), rate(Family::FetchedBytes));
+            cores.push(Core {
+                broker: broker.clone(),
+                core: index.to_string(),
+                connections: shard.connections,
+                partitions: shard.partitions,
+                request_memory_bytes: shard.request_memory_bytes,
+                records_per_second: rate(Family::ProducedRecords),
+                produced_bytes_per_second: produced,
+                fetched_bytes_per_second: fetched,
+                share: produced.unwrap_or_default() + fetched.unwrap_or_default(),
+            });
+        }
+    }
+    let total = cores
+        .iter()
+        .fold(f64::MIN_POSITIVE, |sum, it| sum + it.share);
+    cores.iter_mut().for_each(|core| core.share /= total);
+    cores
+}
+
+/// Returns the `count` items with the highest shares, in their original order.
+fn largest<T>(items: &[T], count: usize, share: impl Fn(&T) -> f64) -> Vec<&T> {
+    let mut ranked: Vec<(usize, &T)> = items.iter().enumerate().collect();
+    ranked.sort_by(|a, b| share(b.1).total_cmp(&share(a.1)));
+    ranked.truncate(count);
+    ranked.sort_by_key(|it| it.0);
+    ranked.into_iter().map(|it| it.1).collect()
+}
+
+fn plan(page: &LatencyPage) -> Vec<(&'static str, Vec<Line>)> {
+    let (cx, api) = (page.cx, page.selected.name.as_str());
+    let own = |label: &str, metric| (label.to_owned(), metric, subject(page.broker, &[api]));
+    let by_broker = |metric, parts: &[&str]| {
+        let shown = (page.brokers.iter()).filter(|id| ["", id].contains(&page.broker));
+        let line = |id: &String| (cx.t1("metrics.broker_n", id), metric, subject(id, parts));
+        shown.take(LINES_MAX).map(line).collect()
+    };
+    let stage = |it: &Stage| {
+        let subject = subject(page.broker, &[api, &it.name]);
+        (it.name.clone(), Metric::STAGE_TIME, subject)
+    };
+    let core = |it: &Core| {
+        let label = cx.t2("metrics.core_n", &it.broker, &it.core);
+        (label, Metric::CORE_BYTES, subject(&it.broker, &[&it.core]))
+    };
+    let stages = largest(&page.stages, CHARTED_STAGES, |it| it.share);
+    let cores = largest(&page.cores, LINES_MAX, |it| it.share);
+    let times = vec![
+        own("p50", Metric::LATENCY_P50),
+        own("p99", Metric::LATENCY_P99),
+    ];
+    vec![
+        ("metrics.request_time", times),
+        (
+            "metrics.stage_time",
+            stages.into_iter().map(stage).collect(),
+        ),
+        ("metrics.requests", by_broker(Metric::REQUESTS, &[api])),
+        ("metrics.core_bytes", cores.into_iter().map(core).collect()),
+        ("metrics.flush", by_broker(Metric::FLUSH_P99, &[])),
+        ("metrics.stall", by_broker(Metric::STALL_P99, &[])),
+    ]
+}
+
+async fn page(cx: Context) -> Result<Response> {
+    let mut all = cx.app.history(&cx.cluster).nodes();
+    all.sort_by_key(|node| node.status.as_ref().map(|status| status.node_id));
+    let identify = |node: &Node| Some((node.status.as_ref()?.node_id.to_string(), node.clone()));
+    let mut nodes: Vec<(String, Node)> = all.iter().filter_map(identify).collect();
+    let brokers = nodes.iter().map(|node| node.0.clone()).collect();
+    let broker = cx.param("broker");
+    nodes.retain(|(id, node)| node.error.is_none() && ["", id].contains(&broker));
+    let mut activity = Activity::default();
+    nodes.iter().for_each(|node| activity.merge(&node.1.recent));
+    let name = match cx.param("api") {
+        "" => CHARTED_APIS[0],
+        name if CHARTED_APIS.contains(&name) => name,
+        name => return Err(Error::not_found(name)),
+    };
+    let failure = |node: &Node| {
+        let (address, error) = (node.address.clone(), node.error.clone()?);
+        Some(Failure { address, error })
+    };
+    let mut page = LatencyPage {
+        cx: &cx,
+        is_configured: !all.is_empty(),
+        broker,
+        brokers,
+        failures: all.iter().filter_map(failure).collect(),
+        selected: api(&activity, name),
+        flush_p99: activity.quantile(Family::FlushTime, "", 0.99),
+        stages: stages(&cx, &activity, name),
+        apis: activity.apis().map(|name| api(&activity, name)).collect(),
+        cores: cores(&nodes),
+        charts: Vec::new(),
+    };
+    if page.is_configured {
+        let plan = plan(&page);
+        page.charts = draw(&cx, plan).await;
+    }
+    cx.render(&page)
+}
