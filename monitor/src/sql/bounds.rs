@@ -77,7 +77,10 @@ impl Bounds {
 
 /// Parses a time only if it is written as the `time` column is, so that both sort alike.
 fn time_prefix(text: &[u8]) -> Option<i64> {
-    let text = std::str::from_utf8(text).ok()?;
+    // Digits alone would be read as milliseconds.
+    let text = std::str::from_utf8(text)
+        .ok()
+        .filter(|it| it.contains('-'))?;
     let time = parse_time(text)?;
     time_text(time)?.starts_with(text).then_some(time)
 }

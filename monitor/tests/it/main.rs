@@ -4,4 +4,5 @@ mod access;
 mod alerts;
 mod database;
 mod harness;
+mod pages;
 mod receivers;
