@@ -121,15 +121,6 @@ impl Bridge {
         .await
     }
 
-    /// Forgets the brokers, so that the next call starts from the bootstrap servers.
-    pub(super) fn reset(&self) {
-        self.mailbox.put(Mail::Job(Box::new(|session| {
-            session.client.take();
-            session.connections.take();
-            Box::pin(async {})
-        })));
-    }
-
     async fn submit<T, F>(
         &self,
         job: impl FnOnce(Rc<Session>) -> F + Send + 'static,

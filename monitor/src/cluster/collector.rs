@@ -67,7 +67,6 @@ impl Collector {
             let mut interval = interval;
             let snapshot = self.poll(Arc::clone(&previous)).await;
             let snapshot = snapshot.unwrap_or_else(|error| {
-                self.bridge.reset();
                 interval = interval.min(RETRY_INTERVAL);
                 Snapshot {
                     error: Some(error.to_string()),
@@ -130,7 +129,11 @@ impl Collector {
 /// Returns a snapshot with only the live brokers, and all topics.
 async fn metadata(bridge: &Bridge) -> Result<(Snapshot, Vec<TopicView>), KafkaError> {
     let read = |client: ringlog::client::Client| async move {
-        let view = client.refresh().await?;
+        // The second attempt asks another broker, so the failure of one is not an outage.
+        let view = match client.refresh().await {
+            Ok(view) => view,
+            Err(_) => client.refresh().await?,
+        };
         let brokers = view.brokers.iter().map(|(&id, address)| Broker {
             id,
             address: address.to_string(),

@@ -142,6 +142,7 @@ fn top<'a, T>(items: impl Iterator<Item = &'a T>, value: impl Fn(&T) -> f64) -> 
     items
 }
 
+/// Returns at most one problem of each kind, so that they fit above the figures.
 fn problems(cx: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     let (totals, mut problems) = (&snapshot.totals, Vec::new());
     let mut add = |severity, message, page| {
@@ -151,35 +152,40 @@ fn problems(cx: &Context, snapshot: &Snapshot) -> Vec<Problem> {
             link: cx.link(page),
         });
     };
+    let brokers = |key, is_affected: &dyn Fn(&Broker) -> bool| {
+        let affected = snapshot.brokers.values().filter(|it| is_affected(it));
+        let ids: Vec<_> = affected.map(|broker| broker.id).collect();
+        (!ids.is_empty()).then(|| cx.t1(key, shared::list(&ids)))
+    };
     if totals.offline > 0 {
         let message = cx.t1("dashboard.offline", format::count(totals.offline));
         add(Health::Critical, message, "/brokers/balance");
     }
-    for broker in snapshot.brokers.values() {
-        if !broker.is_up {
-            let message = cx.t1("dashboard.broker_down", broker.id);
-            add(Health::Degraded, message, "/brokers");
-        }
-        for disk in &broker.disks {
-            let used = format::percent(disk.used_percent().map(|percent| percent / 100.0));
-            let full = cx.t3("dashboard.disk_full", broker.id, &disk.path, used);
-            match shared::disk_tone(disk.used_percent()) {
-                _ if !disk.is_online => {
-                    let message = cx.t2("dashboard.disk_offline", broker.id, &disk.path);
-                    add(Health::Critical, message, "/brokers");
-                }
-                "bad" => add(Health::Critical, full, "/brokers"),
-                "warn" => add(Health::Degraded, full, "/brokers"),
-                _ => {}
-            }
-        }
+    let has_offline_disk = |broker: &Broker| broker.disks.iter().any(|disk| !disk.is_online);
+    if let Some(message) = brokers("dashboard.disk_offline", &has_offline_disk) {
+        add(Health::Critical, message, "/brokers");
+    }
+    if let Some(message) = brokers("dashboard.broker_down", &|broker| !broker.is_up) {
+        add(Health::Degraded, message, "/brokers");
     }
     if totals.under_replicated > 0 {
         let count = format::count(totals.under_replicated);
         let message = cx.t1("dashboard.under_replicated", count);
         add(Health::Degraded, message, "/brokers/balance");
     }
-    for warning in &snapshot.warnings {
+    let fullest = snapshot.brokers.values().flat_map(|broker| {
+        let used = broker.disks.iter().filter_map(|disk| disk.used_percent());
+        used.map(|used| (used, broker.id))
+    });
+    if let Some((used, id)) = fullest.max_by(|a, b| a.0.total_cmp(&b.0)) {
+        let message = cx.t2("dashboard.disk_full", id, format::percent(used / 100.0));
+        match shared::disk_tone(used) {
+            "bad" => add(Health::Critical, message, "/brokers"),
+            "warn" => add(Health::Degraded, message, "/brokers"),
+            _ => {}
+        }
+    }
+    if let Some(warning) = snapshot.warnings.first() {
         let message = cx.t1("dashboard.incomplete", warning);
         add(Health::Degraded, message, "/brokers");
     }

@@ -45,13 +45,15 @@ impl Setting {
     pub(super) fn readable(&self) -> String {
         let number = self.value.as_ref().and_then(|it| it.parse::<i64>().ok());
         match number.filter(|number| (1024..i64::MAX).contains(number)) {
-            Some(ms) if self.name.ends_with(".ms") => format::duration(ms as f64 / 1000.0),
-            Some(size) if self.name.ends_with(".bytes") => format::bytes(size),
+            Some(ms) if self.name.ends_with(".ms") => {
+                format!("({})", format::duration(ms as f64 / 1000.0))
+            }
+            Some(size) if self.name.ends_with(".bytes") => format!("({})", format::bytes(size)),
             _ => String::new(),
         }
     }
 
-    /// Returns the documentation without the HTML tags that Kafka puts into it.
+    /// Returns the documentation without Kafka's HTML tags and Ringlog's backticks.
     pub(super) fn help(&self) -> String {
         let text = self.documentation.as_deref().unwrap_or_default();
         let is_tag = |it: &str| it.starts_with(|c: char| c == '/' || c.is_ascii_alphabetic());
@@ -63,7 +65,7 @@ impl Setting {
                 None => help.extend(["<", part]),
             }
         }
-        help
+        help.replace('`', "")
     }
 }
 

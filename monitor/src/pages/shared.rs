@@ -51,7 +51,7 @@ pub(super) fn list(numbers: &[i32]) -> String {
 pub(super) fn disk_tone(percent: impl Number) -> &'static str {
     match percent.value() {
         Some(95.0..) => "bad",
-        Some(85.0..) => "warn",
+        Some(90.0..) => "warn",
         _ => "",
     }
 }

@@ -148,13 +148,18 @@ async fn a_topic_is_created_configured_grown_emptied_and_deleted() {
 async fn pages_of_a_search_return_every_match_once_and_in_order() {
     let site = Site::start().await;
     let admin = site.admin().await;
-    // Larger than the first fetches, and than one backward window.
-    fill(&site, &admin, EPOCH, 600, 9000).await;
+    // Larger than a fetch, a backward window and the records that one page may hold.
+    fill(&site, &admin, EPOCH, 600, 16_000).await;
     let rising: Vec<i64> = (0..600).collect();
     let falling: Vec<i64> = (0..600).rev().collect();
     let (oldest, newest) = (("order", "oldest"), ("order", "newest"));
     assert_eq!(search(&admin, &[oldest, ("limit", "97")]).await, rising);
     assert_eq!(search(&admin, &[newest, ("limit", "97")]).await, falling);
+    for order in [oldest, newest] {
+        let mut numbers = search(&admin, &[order, ("limit", "1000")]).await;
+        numbers.sort_unstable();
+        assert_eq!(numbers, rising);
+    }
 
     let sevens: Vec<i64> = (0..60).rev().map(|it| it * 10 + 7).collect();
     let by_key = [("filter", "kEY7"), ("in", "key"), ("limit", "25")];

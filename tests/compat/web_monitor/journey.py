@@ -174,6 +174,10 @@ class Journey:
         expect(user("main .banner.bad")).to_contain_text("There is no topic monitor_users")
         expect(user("#history tr")).to_have_count(len(examples) + 2)
         user.shoot("sql-error")
+        endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) "
+        endless += "SELECT randomblob(100000) FROM n ORDER BY -i"
+        user.submit(".editor", {"query": endless})
+        expect(user("main .banner.bad")).to_contain_text("exceeded its memory limit")
 
     def add_an_alert(self) -> None:
         user, form = self.admin, "main form.card"
@@ -327,7 +331,7 @@ class Journey:
         user = self.admin
         user.open(CLUSTER)
         self.nodes.stop(3)
-        expect(user("#problems")).to_contain_text("Broker 3 is down")
+        expect(user("#problems")).to_contain_text("out of the monitor's reach: 3.")
         expect(user("#problems")).to_contain_text("Under-replicated partitions")
         names = ("dashboard", "wall", "brokers", "brokers-balance", "topics")
         pages = {name: CLUSTER_PAGES[name] for name in names} | {"topic": TOPIC_PAGES["topic"]}
