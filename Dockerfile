@@ -1,4 +1,4 @@
-# An unprivileged image with `ringlog` and `bench`:
+# An unprivileged image with `ringlog`, `ringlog-monitor` and `bench`:
 #
 #     docker build -t ringlog .
 #     docker run --security-opt seccomp=tuning/seccomp.json \
@@ -19,9 +19,14 @@ COPY Cargo.toml Cargo.lock ./
 COPY .cargo .cargo
 COPY src src
 COPY bench bench
+COPY monitor monitor
 RUN cargo build --profile dist --locked --workspace --bins
 
 FROM debian:bookworm-slim
+# The monitor verifies the certificates of webhooks and mail servers.
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates \
+    && rm -rf /var/lib/apt/lists/*
 RUN groupadd --gid 10001 ringlog \
     && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /var/lib/ringlog \
         --shell /usr/sbin/nologin ringlog \
@@ -29,11 +34,14 @@ RUN groupadd --gid 10001 ringlog \
     && install -d /etc/ringlog \
     && printf '%s\n' log.dirs=/var/lib/ringlog listeners=PLAINTEXT://:9092 \
         >/etc/ringlog/server.properties
-COPY --from=build /src/target/dist/ringlog /src/target/dist/bench /usr/local/bin/
+COPY --from=build /src/target/dist/ringlog /src/target/dist/ringlog-monitor \
+    /src/target/dist/bench /usr/local/bin/
 USER 10001:10001
 # Logs need a real disk: the container's own layer is slow and is deleted with it.
 VOLUME /var/lib/ringlog
-EXPOSE 9092
+# The monitor's default database is a file in the working directory.
+WORKDIR /var/lib/ringlog
+EXPOSE 9092 8048
 # A clean shutdown finishes pending requests and flushes the logs. Allow it 60 s: docker stop -t 60.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/ringlog"]

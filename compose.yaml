@@ -1,7 +1,8 @@
-# A three-node cluster on one host. docs/containers.md explains it.
+# A three-node cluster and the web monitor on one host. docs/containers.md explains it.
 #
 #     docker compose up --build -d
 #     ringlog cluster status -b localhost:9092
+#     docker compose logs monitor    # the password of admin for http://localhost:8048
 
 x-settings: &settings
   # Generate your own with `ringlog cluster random-uuid`.
@@ -59,8 +60,22 @@ services:
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9094,INTERNAL://node-3:29092
     ports: ["127.0.0.1:9094:9092", "127.0.0.1:9642:9640"]
     volumes: ["node-3:/var/lib/ringlog"]
+  monitor:
+    build: .
+    command:
+      - monitor
+      - --listen=0.0.0.0:8048
+      - --bootstrap-server=node-1:29092,node-2:29092,node-3:29092
+      - --metrics-url=http://node-1:9640,http://node-2:9640,http://node-3:9640
+    # The monitor's Kafka client uses io_uring too.
+    security_opt: ["seccomp=tuning/seccomp.json"]
+    ulimits:
+      memlock: -1
+    ports: ["127.0.0.1:8048:8048"]
+    volumes: ["monitor:/var/lib/ringlog"]
 
 volumes:
+  monitor:
   node-1:
   node-2:
   node-3:

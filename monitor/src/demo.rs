@@ -1,6 +1,6 @@
 //! `--demo`: a temporary cluster with the traffic of a small shop.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use fastrand::Rng;
@@ -18,7 +18,7 @@ use crate::alerts::{Rule, RuleKind, Setting};
 use crate::store::new_id;
 use crate::{ClusterConfig, Monitor};
 
-const TICK: Duration = Duration::from_millis(200);
+const TICK: Duration = Duration::from_millis(500);
 
 /// Small segments and a size limit keep a forgotten demo below 2 GB.
 const BROKER_SETTINGS: &[&str] = &[
@@ -33,13 +33,13 @@ const BROKER_SETTINGS: &[&str] = &[
     "group.initial.rebalance.delay.ms=500",
 ];
 
-/// The name, the partitions and the mean records per tick.
+/// The name, the partitions and the mean records per second.
 const TOPICS: &[(&str, i32, f64)] = &[
-    ("orders", 6, 24.0),
-    ("payments", 3, 16.0),
-    ("page-views", 6, 70.0),
-    ("inventory", 3, 5.0),
-    ("shipments", 3, 2.0),
+    ("orders", 6, 120.0),
+    ("payments", 3, 80.0),
+    ("page-views", 6, 350.0),
+    ("inventory", 3, 25.0),
+    ("shipments", 3, 10.0),
 ];
 
 /// The group, its topic, and the most records that this member takes per tick.
@@ -49,7 +49,7 @@ const MEMBERS: &[(&str, &str, usize)] = &[
     ("fraud-detection", "payments", 500),
     ("warehouse", "inventory", 500),
     // Too slow for its topic, so its lag grows.
-    ("analytics", "page-views", 40),
+    ("analytics", "page-views", 100),
 ];
 
 /// Three brokers in child processes, with producers and consumers. Dropping it removes them.
@@ -188,11 +188,14 @@ async fn produce(client: &Client, (name, partitions, mean): (&str, i32, f64)) ->
         value: Some(b"application/json"),
     }];
     let mut phase = random.f64() * 6.0;
+    let mut previous = Instant::now();
     loop {
-        phase += 0.01;
+        let seconds = std::mem::replace(&mut previous, Instant::now()).elapsed();
+        let seconds = seconds.as_secs_f64().min(5.0);
+        phase += seconds / 20.0;
         let wave = 1.0 + 0.3 * phase.sin() + 0.15 * (phase * 2.7).sin();
         let mut last = None;
-        for _ in 0..(mean * wave + random.f64()) as usize {
+        for _ in 0..(mean * wave * seconds + random.f64()) as usize {
             let (key, value) = record(name, &mut random);
             let value = value.to_string();
             let record = ProducerRecord {

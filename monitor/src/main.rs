@@ -47,6 +47,9 @@ struct Arguments {
     /// Monitor a temporary cluster with traffic and a lagging group, using a temporary database
     #[arg(long, conflicts_with_all = ["config", "bootstrap_server", "metrics_url"])]
     demo: bool,
+    /// Check the configuration, print the clusters and exit
+    #[arg(long, conflicts_with = "demo")]
+    check: bool,
     /// Give a user a new random password, print it and exit
     #[arg(long, value_name = "USER", conflicts_with = "demo")]
     reset_password: Option<String>,
@@ -106,6 +109,14 @@ fn main() -> ExitCode {
 #[tokio::main(worker_threads = 4)]
 async fn run(arguments: &Arguments) -> Result<()> {
     let mut config = arguments.config()?;
+    if arguments.check {
+        config.check()?;
+        for cluster in &config.clusters {
+            let servers = cluster.bootstrap_servers.join(",");
+            writeln!(std::io::stdout(), "{}: {servers}", cluster.name)?;
+        }
+        return Ok(());
+    }
     if let Some(name) = &arguments.reset_password {
         let password = ringlog_monitor::reset_password(&config.database, name).await?;
         return Ok(writeln!(std::io::stdout(), "{password}")?);

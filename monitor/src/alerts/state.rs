@@ -93,6 +93,18 @@ impl Alert {
         (self.deliveries.iter()).find(|it| it.channel_id == channel_id && it.event == event)
     }
 
+    /// Gives up the selected pending deliveries, and returns whether there were any.
+    fn cancel_deliveries(&mut self, cause: &str, is_selected: impl Fn(&Delivery) -> bool) -> bool {
+        let mut has_changed = false;
+        for delivery in &mut self.deliveries {
+            if delivery.progress == Progress::Pending && is_selected(delivery) {
+                (delivery.progress, delivery.error) = (Progress::Failed, Some(cause.to_owned()));
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
     fn add_delivery(&mut self, channel: &Channel, event: Event) {
         self.deliveries.push(Delivery {
             id: new_id(),
@@ -141,6 +153,7 @@ impl State {
             // Without its rule an alert ends, but nothing has recovered, so no notice is sent.
             if !rule.is_some_and(|it| it.kind == alert.kind && is_watched(it, &alert.cluster)) {
                 alert.resolved_ms = Some(now_ms);
+                alert.cancel_deliveries("the rule has ended", |_| true);
                 self.unsaved.insert(alert.id);
             }
         }
@@ -171,6 +184,10 @@ impl State {
         let observed = first_ms.map_or(0.0, |first| (snapshot.taken_at - first) as f64 / 1000.0);
         let own = (self.open.values_mut()).filter(|it| it.rule_id == rule.id);
         for alert in own.filter(|it| it.cluster == cluster && it.resolved_ms.is_none()) {
+            if rule.kind == RuleKind::BrokerDown && alert.subject != ALL_BROKERS {
+                // A monitor that restarts during an outage must not report it a second time.
+                found.remove(ALL_BROKERS);
+            }
             if let Some(value) = found.remove(&alert.subject) {
                 (alert.value, alert.threshold) = (value, rule.threshold);
                 alert.rule.clone_from(&rule.name);
@@ -220,13 +237,9 @@ impl State {
     fn plan_deliveries(&mut self, now_ms: i64) {
         let settings = &self.settings;
         for alert in self.open.values_mut() {
-            for delivery in &mut alert.deliveries {
-                let is_orphan = !settings.channels.contains_key(&delivery.channel_id);
-                if is_orphan && delivery.progress == Progress::Pending {
-                    delivery.progress = Progress::Failed;
-                    delivery.error = Some("the channel was deleted".to_owned());
-                    self.unsaved.insert(alert.id);
-                }
+            let is_orphan = |it: &Delivery| !settings.channels.contains_key(&it.channel_id);
+            if alert.cancel_deliveries("the channel was deleted", is_orphan) {
+                self.unsaved.insert(alert.id);
             }
             let rule = settings.rules.get(&alert.rule_id);
             let ids = rule.filter(|_| alert.resolved_ms.is_none()).into_iter();

@@ -108,6 +108,18 @@ fn retries_back_off_and_end() {
 }
 
 #[test]
+fn deleting_a_rule_or_a_channel_ends_its_retries() {
+    for id in [1, 2] {
+        let (mut state, high) = (state(RuleKind::Lag, 0), lagging(&[("a", 11)]));
+        assert_eq!(step(&mut state, &high, 0, false), "Firing a");
+        Arc::make_mut(&mut state.settings).remove(id);
+        assert_eq!(step(&mut state, &high, 9, true), "");
+        let delivery = &state.open.values().next().unwrap().deliveries[0];
+        assert_eq!(delivery.progress, Progress::Failed);
+    }
+}
+
+#[test]
 fn notifications_of_a_flapping_subject_alternate_whatever_fails() {
     for seed in 0..20 {
         let (mut state, mut random) = (state(RuleKind::Lag, 0), fastrand::Rng::with_seed(seed));

@@ -11,6 +11,8 @@ use super::format;
 const WIDTH: f64 = 1000.0;
 const HEIGHT: f64 = 200.0;
 
+const BRIDGED_MS: i64 = 30_000;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Unit {
@@ -37,6 +39,7 @@ impl Unit {
     /// Returns the top of an axis whose four intervals end at round values.
     fn axis_top(self, peak: f64) -> f64 {
         let peak = match self {
+            Unit::Ratio if peak > 0.4 => return peak.max(1.0),
             Unit::Count | Unit::Bytes | Unit::BytesPerSecond => peak.max(4.0),
             _ if peak <= 0.0 => 1.0,
             _ => peak,
@@ -125,8 +128,13 @@ impl Chart {
         })
     }
 
+    /// Snapshots drift against the steps and can be slow, so a short pause is not a gap.
+    fn bridged_steps(&self) -> usize {
+        (BRIDGED_MS / self.step_ms.max(1)).max(2) as usize
+    }
+
     fn latest(&self, series: &Series) -> String {
-        let mut recent = series.values.iter().rev().take(3);
+        let mut recent = series.values.iter().rev().take(self.bridged_steps() + 1);
         self.unit.show(recent.find_map(|it| *it))
     }
 
@@ -135,8 +143,7 @@ impl Chart {
         let points = series.values.iter().enumerate();
         let points: Vec<_> = points.filter_map(|(i, it)| Some((i, (*it)?))).collect();
         let (mut stroke, mut area) = (String::new(), String::new());
-        // Snapshots drift against the steps, so a single empty step is not a gap.
-        for run in points.chunk_by(|a, b| b.0 - a.0 <= 2) {
+        for run in points.chunk_by(|a, b| b.0 - a.0 <= self.bridged_steps()) {
             let mut path = String::new();
             for (index, value) in run {
                 let y = HEIGHT * (1.0 - value.max(0.0) / top);
@@ -176,7 +183,7 @@ mod tests {
             title: String::new(),
             unit: Unit::Count,
             start_ms: 0,
-            step_ms: 1000,
+            step_ms: 60_000,
             series: vec![Series {
                 name: "<q>".to_owned(),
                 values,
