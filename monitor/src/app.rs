@@ -69,6 +69,10 @@ impl Monitor {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let listener = TcpListener::bind(&config.listen).await;
         let listener = listener.with_context(|| format!("cannot listen on {}", config.listen))?;
+        let is_https = (config.public_url.as_ref()).is_some_and(|url| url.starts_with("https:"));
+        if !is_https && !listener.local_addr()?.ip().is_loopback() {
+            tracing::warn!("logins are not encrypted; use a TLS proxy and set public_url");
+        }
         let store = Store::open(&config.database)?;
         let start = |cluster: &ClusterConfig| Cluster::start(cluster.clone(), config.interval());
         let app = Arc::new(App {
