@@ -21,7 +21,7 @@ LOG_LINE_COUNT = 30
 
 def build():
     """Builds the release binary, as a user would."""
-    command = ["cargo", "build", "--release", "--locked", "-p", "ringlog", "-p", "bench", "--bin", "ringlog"]
+    command = ["cargo", "build", "--release", "--locked", "-p", "ringlog", "-p", "bench"]
     subprocess.run(command, cwd=ROOT, check=True)
     return BINARY
 
