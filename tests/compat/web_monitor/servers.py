@@ -1,12 +1,16 @@
-"""The monitor's process, and a webhook and a mail server that record what they receive."""
+"""The cluster, the monitor, and a webhook and a mail server that record what they receive."""
 
+import argparse
 import email
 import email.policy
 import json
 import os
 import secrets
+import shutil
+import signal
 import socketserver
 import subprocess
+import sys
 import threading
 import time
 import urllib.request
@@ -17,7 +21,12 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any, TypeVar
 
+from driver import wire
 from driver.broker import free_port
+from driver.kafka import java
+from driver.network import Loopback
+from driver.nodes import START_TIMEOUT_S, Nodes
+from driver.records import check
 
 T = TypeVar("T")
 TIMEOUT_S = 60
@@ -31,6 +40,27 @@ def wait_for(what: str, probe: Callable[[], T], timeout_s: float = TIMEOUT_S) ->
             raise TimeoutError(f"timed out waiting for {what}")
         time.sleep(0.1)
     return value
+
+
+@contextmanager
+def cluster(arguments: argparse.Namespace, settings: dict[str, object]) -> Iterator[Nodes]:
+    """Runs three nodes. Unlike `nodes.started`, it lets the test stop them."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    nodes = Nodes(arguments, Loopback())
+    try:
+        nodes.format(settings if arguments.kafka else settings | {"shards": 1})
+        for node in nodes.all.values():
+            node.launch(java("kafka.Kafka") if arguments.kafka else [nodes.binary, "start", "-c"])
+        for node in nodes.all.values():
+            check(wire.wait_until_answers(node.address, START_TIMEOUT_S), "a node did not start")
+        yield nodes
+    except BaseException:
+        nodes.print_logs()
+        raise
+    finally:
+        for node in nodes.all.values():
+            node.kill()
+        shutil.rmtree(nodes.directory)
 
 
 class Monitor:
