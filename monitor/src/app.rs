@@ -1,0 +1,141 @@
+//! The state that all requests share, and the start and stop of a monitor.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+use crate::alerts::{self, Alerts};
+use crate::auth::{self, Auth};
+use crate::cluster::Cluster;
+use crate::config::{ClusterConfig, Config};
+use crate::history::{self, History};
+use crate::store::{Store, StoreError};
+use crate::web;
+
+const DATABASE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) struct App {
+    pub(crate) config: Config,
+    /// Never empty.
+    pub(crate) clusters: Vec<Arc<Cluster>>,
+    pub(crate) store: Store,
+    pub(crate) auth: Auth,
+    pub(crate) alerts: Alerts,
+    /// By cluster name.
+    histories: BTreeMap<String, History>,
+}
+
+impl App {
+    pub(crate) fn cluster(&self, name: &str) -> Option<&Arc<Cluster>> {
+        self.clusters.iter().find(|it| it.name() == name)
+    }
+
+    pub(crate) fn history(&self, cluster: &Cluster) -> &History {
+        &self.histories[cluster.name()]
+    }
+
+    /// Migrates the database, creates the first user and loads the alerts.
+    async fn prepare_database(&self) -> Result<(), StoreError> {
+        self.store.migrate().await?;
+        auth::create_first_user(self).await?;
+        self.alerts.load(&self.store).await
+    }
+}
+
+/// A running monitor. It needs a Tokio runtime, and dropping it ends its tasks.
+pub struct Monitor {
+    pub(crate) app: Arc<App>,
+    address: SocketAddr,
+    tasks: JoinSet<()>,
+}
+
+impl Monitor {
+    /// Starts the HTTP server and the background tasks. A cluster or a database server that cannot
+    /// be reached is not an error: the monitor keeps trying.
+    pub async fn start(config: Config) -> Result<Monitor> {
+        config.check()?;
+        if let Some(password) = &config.admin_password {
+            anyhow::ensure!(
+                auth::is_acceptable_password(password),
+                "the password of admin must have 8 to 256 characters"
+            );
+        }
+        // It fails only if a provider is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = TcpListener::bind(&config.listen).await;
+        let listener = listener.with_context(|| format!("cannot listen on {}", config.listen))?;
+        let is_https = (config.public_url.as_ref()).is_some_and(|url| url.starts_with("https:"));
+        if !is_https && !listener.local_addr()?.ip().is_loopback() {
+            tracing::warn!("logins are not encrypted; use a TLS proxy and set public_url");
+        }
+        let store = Store::open(&config.database)?;
+        let start = |cluster: &ClusterConfig| Cluster::start(cluster.clone(), config.interval());
+        let app = Arc::new(App {
+            clusters: config.clusters.iter().map(start).collect::<Result<_>>()?,
+            store,
+            auth: Auth::default(),
+            alerts: Alerts::default(),
+            histories: (config.clusters.iter())
+                .map(|it| (it.name.clone(), History::new(&config, it)))
+                .collect(),
+            config,
+        });
+        let mut monitor = Monitor {
+            app: app.clone(),
+            address: listener.local_addr()?,
+            tasks: JoinSet::new(),
+        };
+        let is_prepared = match app.prepare_database().await {
+            Ok(()) => true,
+            Err(StoreError::Unavailable(_)) if app.store.is_remote() => false,
+            Err(error) => return Err(error).context(app.store.description().to_owned()),
+        };
+        monitor
+            .tasks
+            .spawn(watch_database(app.clone(), is_prepared));
+        history::spawn_tasks(&app, &mut monitor.tasks);
+        alerts::spawn_tasks(&app, monitor.address, &mut monitor.tasks);
+        monitor.tasks.spawn(web::serve(app, listener));
+        Ok(monitor)
+    }
+
+    /// Returns the address of the HTTP server.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Ends the tasks and closes the database.
+    pub async fn stop(mut self) {
+        self.tasks.shutdown().await;
+        self.app.alerts.persist(&self.app.store).await;
+        self.app.store.close().await;
+    }
+}
+
+impl Drop for Monitor {
+    fn drop(&mut self) {
+        self.app.clusters.iter().for_each(|cluster| cluster.stop());
+    }
+}
+
+/// Notices an outage of the database, and its end.
+async fn watch_database(app: Arc<App>, mut is_prepared: bool) {
+    loop {
+        tokio::time::sleep(DATABASE_RETRY_INTERVAL).await;
+        if is_prepared && app.store.outage().is_none() {
+            app.store.ping().await;
+        } else {
+            // The server can come back with an empty or an older database.
+            let result = app.prepare_database().await;
+            is_prepared = result.is_ok();
+            if let Err(error) = result {
+                app.store.set_outage(Some(error.cause()));
+            }
+        }
+    }
+}

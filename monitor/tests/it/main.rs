@@ -1,0 +1,8 @@
+//! Tests of a monitor and an embedded broker over HTTP, on loopback.
+
+mod access;
+mod alerts;
+mod database;
+mod harness;
+mod pages;
+mod receivers;
