@@ -12,7 +12,7 @@ use clap::Args;
 
 use self::shrink::{Attempt, shrink};
 use super::output::Output;
-use crate::sim::{Fault, Outcome, SeedOptions, Tally, faults_of, run_seed};
+use crate::sim::{Fault, Outcome, SeedOptions, Tally, faults_of, run_seed, run_transaction_seed};
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct SimArgs {
@@ -25,7 +25,11 @@ pub(super) struct SimArgs {
     /// Simulate a cluster of three or five nodes instead of a single broker
     #[arg(long, conflicts_with = "without")]
     cluster: bool,
-    /// Client operations per seed (default: 600), or faults per seed with --cluster (default: 20)
+    /// Run transactional clients and check the guarantees of transactions
+    #[arg(long)]
+    transactions: bool,
+    /// Client operations or transactions per seed (default: 600), or faults per seed with --cluster
+    /// (default: 20)
     #[arg(long, value_name = "M")]
     steps: Option<u64>,
     /// Fault classes to disable, separated by commas
@@ -48,6 +52,14 @@ impl SimArgs {
             ..SeedOptions::new(seed)
         }
     }
+
+    /// The command that replays a seed of the single broker.
+    fn command(&self, options: &SeedOptions) -> String {
+        match self.transactions {
+            true => options.command() + " --transactions",
+            false => options.command(),
+        }
+    }
 }
 
 /// Plays the seeds; the first promise that is not kept ends it.
@@ -58,12 +70,15 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
     if args.cluster {
         return cluster::run(args);
     }
-    let mut tally = Tally::new();
+    let mut tally = Tally::default();
     let mut last = None;
     for seed in args.seed..args.seed.saturating_add(args.seeds) {
         let options = args.options(seed);
         exit_on_panic(args, options);
-        let outcome = run_seed(&options);
+        let outcome = match args.transactions {
+            true => run_transaction_seed(&options),
+            false => run_seed(&options),
+        };
         tally.merge(&outcome.tally);
         if let (Some(path), Some(trace)) = (&args.trace, &outcome.trace) {
             std::fs::write(path, trace)
@@ -109,7 +124,7 @@ fn print(tally: &Tally, args: &SimArgs, last: &Outcome) -> std::io::Result<()> {
 
 /// Prints the command that plays a failing seed, and the shortest one that does so.
 fn tell_how_to_replay(args: &SimArgs, options: SeedOptions) {
-    eprintln!("ringlog: to reproduce, run: {}", options.command());
+    eprintln!("ringlog: to reproduce, run: {}", args.command(&options));
     if args.no_shrink {
         return;
     }
@@ -123,18 +138,20 @@ fn tell_how_to_replay(args: &SimArgs, options: SeedOptions) {
         ..options
     };
     let faults = faults_of(&options);
-    let shortest = shrink(failing, faults.iter(), |attempt| fails(&with(attempt)));
+    let shortest = shrink(failing, faults.iter(), |attempt| {
+        fails(&args.command(&with(attempt)))
+    });
     let shortest = with(&shortest);
-    eprintln!("ringlog: shortest failing run: {}", shortest.command());
+    eprintln!("ringlog: shortest failing run: {}", args.command(&shortest));
 }
 
 /// Plays a seed in a process of its own, which a failing assertion may end.
-fn fails(options: &SeedOptions) -> bool {
+fn fails(command_line: &str) -> bool {
     let Ok(program) = std::env::current_exe() else {
         return false;
     };
     let mut command = Command::new(program);
-    command.args(options.command().split_whitespace().skip(1));
+    command.args(command_line.split_whitespace().skip(1));
     command.arg("--no-shrink");
     command.stdin(Stdio::null());
     command.stdout(Stdio::null()).stderr(Stdio::null());

@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -19,7 +20,8 @@ use super::run::{Outcome, SeedOptions};
 use super::scenario::Scenario;
 use super::small_files;
 use super::swarm::{Fault, Swarm};
-use super::tally::State;
+use super::tally::{State, Tally};
+use super::transactions::World;
 use crate::io::StopSignal;
 use crate::io::sim::{
     FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
@@ -70,6 +72,16 @@ const DISK_SIZE: u64 = 64 << 30;
 /// How much a wall clock gains or loses at most, in millionths.
 const DRIFT_PPM_MAX: u64 = 100_000;
 
+/// The clients of a seed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Workload {
+    Records,
+    /// Tests turn the broker's verification off to show that the checks notice.
+    Transactions {
+        verifies_partitions: bool,
+    },
+}
+
 /// One process of the broker.
 struct Life {
     process: ProcessId,
@@ -97,6 +109,7 @@ enum Ending {
 pub(super) struct Driver {
     sim: Simulation,
     ledger: Rc<Ledger>,
+    transactions: Option<Rc<World>>,
     chaos: Random,
     /// What befalls a second log directory.
     directories: Random,
@@ -122,8 +135,30 @@ pub(super) struct Driver {
 
 const BROKER: MachineId = MachineId::FIRST;
 
+fn draw_scenario(
+    sim: &Simulation,
+    options: &SeedOptions,
+    has_second_directory: bool,
+    fetch_path: &str,
+) -> Scenario {
+    let groups = GroupsPlan::draw(options.seed, &mut sim.random("groups"));
+    let mut cleaner = compaction::draw_settings(&mut sim.random("compaction"));
+    if options.broken != Broken::default() {
+        // Each of those flags must be caught by the checks of ordinary topics.
+        cleaner.clear();
+    }
+    let random = &mut sim.random("scenario");
+    let mut scenario = Scenario::draw(random, has_second_directory, fetch_path, groups, &cleaner);
+    scenario.draw_recycling(&mut sim.random("recycling"));
+    scenario
+}
+
 impl Driver {
     pub(super) fn new(options: &SeedOptions) -> Driver {
+        Driver::with_workload(options, Workload::Records)
+    }
+
+    pub(super) fn with_workload(options: &SeedOptions, workload: Workload) -> Driver {
         let sim = Simulation::new(SimOptions {
             keep_trace: options.keep_trace,
             step_count_max: STEP_COUNT_MAX,
@@ -132,30 +167,34 @@ impl Driver {
         let mut directories = sim.random("directories");
         let has_second = directories.below(SECOND_DIRECTORY_EVERY) == 0;
         let fetch_path = FETCH_PATHS[sim.random("fetch path").below(4) as usize];
-        let groups = GroupsPlan::draw(options.seed, &mut sim.random("groups"));
-        let mut cleaner = compaction::draw_settings(&mut sim.random("compaction"));
-        if options.broken != Broken::default() {
-            // Each of those flags must be caught by the checks of ordinary topics.
-            cleaner.clear();
-        }
-        let mut scenario = Scenario::draw(
-            &mut sim.random("scenario"),
-            has_second,
-            fetch_path,
-            groups,
-            &cleaner,
-        );
-        scenario.draw_recycling(&mut sim.random("recycling"));
+        let scenario = match workload {
+            Workload::Transactions {
+                verifies_partitions,
+            } => Scenario::draw_with_transactions(
+                &mut sim.random("scenario"),
+                has_second,
+                fetch_path,
+                verifies_partitions,
+            ),
+            Workload::Records => draw_scenario(&sim, options, has_second, fetch_path),
+        };
         if let Some(path) = scenario.second_directory() {
             sim.mount(BROKER, path);
         }
         let ledger = Ledger::new(scenario, sim.random("operations"));
         let client_machine = sim.add_machine();
-        let cast = Rc::clone(&ledger);
-        let clients = sim.start(client_machine, 1, |reactor| {
-            run_clients(Cast::new(reactor, Rc::clone(&cast)))
-        });
+        let plan = ledger.scenario.transactions.clone();
+        let world = plan.map(|plan| World::new(plan, ledger.clone(), sim.random("transactions")));
+        let clients = match &world {
+            Some(world) => sim.start(client_machine, 1, |reactor| {
+                transactions::run_clients(reactor, Rc::clone(&ledger), Rc::clone(world))
+            }),
+            None => sim.start(client_machine, 1, |reactor| {
+                run_clients(Cast::new(reactor, Rc::clone(&ledger)))
+            }),
+        };
         Driver {
+            transactions: world,
             chaos: sim.random("chaos"),
             directories,
             damages: sim.random("damages"),
@@ -197,14 +236,23 @@ impl Driver {
         }
     }
 
-    pub(super) fn outcome(&self) -> Outcome {
+    fn tally(&self) -> Tally {
+        if let Some(world) = &self.transactions {
+            let mut tally = world.tally();
+            tally.add_disk_faults(&self.sim.fault_counts());
+            return tally;
+        }
         let mut tally = self.ledger.tally();
         tally.add_faults(&self.sim.fault_counts());
         tally.add_landmarks(&self.ledger.landmarks);
+        tally
+    }
+
+    pub(super) fn outcome(&self) -> Outcome {
         Outcome {
             violation: self.ledger.violation(),
             faults: self.swarm.faults(),
-            tally,
+            tally: self.tally(),
             trace_hash: self.sim.trace_hash(),
             trace: self.sim.trace_text(),
             steps: self.ledger.steps(),
@@ -231,7 +279,7 @@ impl Driver {
         };
         let is_calm = self.chaos.below(5) < calm_lives;
         let pace = if is_calm { CALM_PACE } else { 1 };
-        self.ledger.pace.set(self.ledger.scenario.groups.pace(pace));
+        self.ledger.pace.set(self.ledger.scenario.pace(pace));
         let life = self.start();
         let ending = match self.chaos.below(6) {
             1..=3 if self.swarm.has(Fault::Kill) => Ending::Kill,
@@ -317,10 +365,15 @@ impl Driver {
         }
         let is_inspected = Rc::new(Cell::new(false));
         let (told, cast) = (Rc::clone(&is_inspected), Rc::clone(&self.ledger));
+        let world = self.transactions.clone();
         self.sim.start(self.client_machine, 1, move |reactor| {
             let (told, cast) = (Rc::clone(&told), Cast::new(reactor, Rc::clone(&cast)));
+            let world = world.clone();
             async move {
-                inspect(cast).await;
+                match world {
+                    Some(world) => super::transactions::inspect(cast.reactor, world).await,
+                    None => inspect(cast).await,
+                }
                 told.set(true);
             }
         });

@@ -17,6 +17,7 @@
 //! | `clients/` | who sends and reads what |
 //! | `compaction/` | a compacted topic with its own client and checks |
 //! | `cluster/` | a separate simulation of several nodes: [`run_cluster_seed`] |
+//! | `transactions/` | transactional clients and their checks, for one broker and for a cluster |
 //! | `wire` | frames made by hand |
 //! | `checker/` | the invariants |
 //! | `ledger` | what clients and driver share |
@@ -44,10 +45,11 @@ mod scenario;
 mod small_files;
 mod swarm;
 mod tally;
+mod transactions;
 mod wire;
 
 pub use checker::{Invariant, Violation};
 pub use cluster::{ClusterOptions, ClusterOutcome, run_cluster_seed};
-pub use run::{Outcome, SeedOptions, faults_of, run_seed};
+pub use run::{Outcome, SeedOptions, faults_of, run_seed, run_transaction_seed};
 pub use swarm::{Fault, FaultSet};
 pub use tally::Tally;

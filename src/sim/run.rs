@@ -1,7 +1,7 @@
 //! One seed, from its beginning to its verdict.
 
 use super::checker::Violation;
-use super::lives::Driver;
+use super::lives::{Driver, Workload};
 use super::swarm::{Fault, FaultSet, Swarm};
 use super::tally::Tally;
 use crate::io::sim::Random;
@@ -81,6 +81,19 @@ pub fn faults_of(options: &SeedOptions) -> FaultSet {
 /// Where the broker's own assertions do, with the seed on standard error.
 pub fn run_seed(options: &SeedOptions) -> Outcome {
     let mut driver = Driver::new(options);
+    driver.run(options.steps);
+    driver.outcome()
+}
+
+/// Like [`run_seed`], with transactional clients in place of the others. A step is a transaction.
+///
+/// # Panics
+/// If one of the broker's own assertions fails. The seed is written to standard error.
+pub fn run_transaction_seed(options: &SeedOptions) -> Outcome {
+    let workload = Workload::Transactions {
+        verifies_partitions: true,
+    };
+    let mut driver = Driver::with_workload(options, workload);
     driver.run(options.steps);
     driver.outcome()
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::group_plan::GroupsPlan;
+use super::transactions::TransactionPlan;
 use crate::client::NewTopic;
 use crate::config::BrokerConfig;
 use crate::io::sim::{MachineId, Random};
@@ -102,6 +103,8 @@ pub(super) struct Scenario {
     pub(super) reader_count: u64,
     pub(super) groups: GroupsPlan,
     pub(super) has_compaction: bool,
+    /// If set, transactional clients replace all others.
+    pub(super) transactions: Option<TransactionPlan>,
 }
 
 impl Scenario {
@@ -148,6 +151,45 @@ impl Scenario {
             reader_count: random.between(1, 2),
             groups,
             has_compaction: !cleaner_settings.is_empty(),
+            transactions: None,
+        }
+    }
+
+    /// A scenario with only transactional clients, in which the cleaner and retention run often.
+    pub(super) fn draw_with_transactions(
+        random: &mut Random,
+        has_second_directory: bool,
+        fetch_path: &str,
+        verifies_partitions: bool,
+    ) -> Scenario {
+        let plan = TransactionPlan::draw(random, false);
+        let mut settings = plan.broker_settings();
+        settings.extend([
+            format!("transaction.partition.verification.enable={verifies_partitions}"),
+            format!("log.cleaner.backoff.ms={}", random.between(30, 300)),
+            format!("log.cleaner.dedupe.buffer.size={}", random.below(2) << 20),
+            format!(
+                "log.retention.check.interval.ms={}",
+                random.between(100, 800)
+            ),
+            format!("log.segment.delete.delay.ms={}", random.below(300)),
+        ]);
+        let groups = GroupsPlan::default();
+        let mut scenario =
+            Scenario::draw(random, has_second_directory, fetch_path, groups, &settings);
+        if random.coin() {
+            scenario.config.log_segment_size_limit = random.between(8 << 10, 16 << 10);
+        }
+        scenario.transactions = Some(plan);
+        scenario
+    }
+
+    /// The factor by which a broker's run is stretched, given the usual one.
+    pub(super) fn pace(&self, usual: u32) -> u32 {
+        match self.transactions {
+            // A broker must last for several transactions, and sometimes for a timeout.
+            Some(_) => usual.clamp(5, 60),
+            None => self.groups.pace(usual),
         }
     }
 

@@ -6,6 +6,28 @@ use std::fmt;
 use crate::io::sim::FaultCounts;
 use crate::log::{Landmark, Landmarks};
 
+/// Defines an enum `Event` of named counters.
+macro_rules! events {
+    ($($variant:ident, $name:literal;)*) => {
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub(super) enum Event {
+            $($variant,)*
+        }
+
+        impl Event {
+            pub(super) const ALL: &[Event] = &[$(Event::$variant,)*];
+
+            pub(super) fn name(self) -> &'static str {
+                match self {
+                    $(Event::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+pub(super) use events;
+
 macro_rules! states {
     ($($(#[doc = $doc:literal])* $variant:ident, $name:literal;)*) => {
         /// What the driver and the clients see of rare states; the log's own are

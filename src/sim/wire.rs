@@ -1,5 +1,7 @@
 //! Frames made by hand, over one connection: what a client of its own making could send.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -7,8 +9,9 @@ use kafka_protocol::protocol::Request;
 
 use super::checker::{Invariant, Violation};
 use crate::io::{Closer, Reactor, Reader, Writer};
+use crate::protocol::messages::TopicName;
 use crate::protocol::{
-    FRAME_PREFIX_SIZE, decode_response, encode_request_frame, response_correlation_id,
+    FRAME_PREFIX_SIZE, StrBytes, decode_response, encode_request_frame, response_correlation_id,
     response_frame_size,
 };
 
@@ -42,10 +45,7 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    pub(super) async fn connect(
-        reactor: &Reactor,
-        address: std::net::SocketAddr,
-    ) -> Result<Wire, Lost> {
+    pub(super) async fn connect(reactor: &Reactor, address: SocketAddr) -> Result<Wire, Lost> {
         let stream = reactor.connect(address, CONNECT_TIME_MAX).await;
         let halves = stream.and_then(crate::io::Stream::split);
         let (reader, writer, closer) = halves.map_err(|_| Lost)?;
@@ -142,4 +142,49 @@ impl Wire {
             }
         }
     }
+}
+
+/// A client's open connections, at most one to each address.
+#[derive(Default)]
+pub(super) struct Connections(BTreeMap<SocketAddr, Wire>);
+
+impl Connections {
+    /// Pipelines the requests. Returns fewer responses if the connection fails or times out.
+    pub(super) async fn call_all<R: Request>(
+        &mut self,
+        reactor: &Reactor,
+        address: SocketAddr,
+        version: i16,
+        requests: &[R],
+    ) -> Result<Vec<R::Response>, Violation> {
+        let mut responses = Vec::new();
+        let wire = match self.0.remove(&address) {
+            Some(wire) => Ok(wire),
+            None => Wire::connect(reactor, address).await,
+        };
+        let Ok(mut wire) = wire else {
+            return Ok(responses);
+        };
+        for request in requests {
+            if wire.send(version, request).await.is_err() {
+                return Ok(responses);
+            }
+        }
+        for _ in requests {
+            match wire.receive::<R>(version).await? {
+                Ok(response) => responses.push(response),
+                Err(Lost) => return Ok(responses),
+            }
+        }
+        self.0.insert(address, wire);
+        Ok(responses)
+    }
+}
+
+pub(super) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+pub(super) fn topic_name(name: &str) -> TopicName {
+    TopicName(text(name))
 }

@@ -37,6 +37,7 @@ mod small_files;
 mod stages;
 mod stuck_names;
 mod takeover;
+mod transactions;
 mod two_crashes;
 mod wall_clock;
 mod zero_ahead;

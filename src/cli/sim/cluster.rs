@@ -15,6 +15,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
     for seed in seeds.clone() {
         let mut options = ClusterOptions::new(seed);
         options.steps = args.steps.unwrap_or(options.steps);
+        options.has_transactions = args.transactions;
         options.keep_trace = args.trace.is_some();
         std::panic::set_hook(Box::new(move |panic| {
             eprintln!("{panic}");

@@ -1,23 +1,6 @@
 //! The faults and recoveries that the cluster simulation counts.
 
-macro_rules! events {
-    ($($variant:ident, $name:literal;)*) => {
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        pub(super) enum Event {
-            $($variant,)*
-        }
-
-        impl Event {
-            pub(super) const ALL: &[Event] = &[$(Event::$variant,)*];
-
-            pub(super) fn name(self) -> &'static str {
-                match self {
-                    $(Event::$variant => $name,)*
-                }
-            }
-        }
-    };
-}
+use crate::sim::tally::events;
 
 events! {
     Kill, "fault: kill";

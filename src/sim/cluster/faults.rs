@@ -103,8 +103,7 @@ impl Cluster {
             Event::SlowDisk => self.slow_disk(id, 4 << self.shared.below(7), self.up_to(&[4_000])),
             Event::ClockStep => {
                 let step_ms = self.shared.below(120_000) as i64 - 60_000;
-                self.log(format_args!("stepping node {id}'s clock by {step_ms} ms"));
-                self.sim.jump_wall_clock(self.machine(id), step_ms);
+                self.step_clock(id, step_ms);
             }
             Event::DiskReplaced => self.replace_disk(id)?,
             Event::ReplicaRemoved => self.remove_replica()?,

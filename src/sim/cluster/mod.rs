@@ -13,6 +13,7 @@
 //! | `segments` | Reads replicas directly from the simulated disks |
 //! | `clients/` | Producers, consumers, offset commits and an administrator |
 //! | `checker/` | Invariants of records and metadata, and the rules for permissible loss |
+//! | `transactions` | Adds the transactional clients |
 //! | `shared`, `event` | State shared by the driver and the clients; the tally's counters |
 //!
 //! # Non-obvious
@@ -33,5 +34,6 @@ mod segments;
 mod shared;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 pub use run::{ClusterOptions, ClusterOutcome, run_cluster_seed};

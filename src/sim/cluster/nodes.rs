@@ -37,6 +37,8 @@ pub(super) struct Node {
     /// When the node starts again, provided that its process has ended.
     pub(super) restart_at: Option<Monotonic>,
     slow_until: Option<Monotonic>,
+    /// The sum of the steps of its wall clock.
+    clock_offset_ms: i64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,6 +66,8 @@ pub(super) struct Cluster {
     pub(super) is_rebuilding: bool,
     /// Blocked directions between machines, and when each opens again.
     blocked: BTreeMap<(MachineId, MachineId), Monotonic>,
+    /// The furthest that any wall clock has been ahead.
+    clock_offset_ms_max: i64,
     broken: Option<BrokenReplication>,
 }
 
@@ -78,6 +82,7 @@ impl Cluster {
             corruption: None,
             is_rebuilding: false,
             blocked: BTreeMap::new(),
+            clock_offset_ms_max: 0,
             broken,
         }
     }
@@ -186,6 +191,23 @@ impl Cluster {
         self.log(format_args!("node {id}'s disk is {factor}x slower"));
         self.sim.set_disk_slowness(self.machine(id), factor);
         self.node(id).slow_until = Some(self.sim.now() + duration);
+    }
+
+    pub(super) fn step_clock(&mut self, id: NodeId, step_ms: i64) {
+        self.log(format_args!("stepping node {id}'s clock by {step_ms} ms"));
+        self.sim.jump_wall_clock(self.machine(id), step_ms);
+        self.node(id).clock_offset_ms += step_ms;
+        self.clock_offset_ms_max = (self.clock_offset_ms_max).max(self.nodes[&id].clock_offset_ms);
+    }
+
+    /// Steps all clocks to the latest time that any has shown. Transaction timeouts use them.
+    pub(super) fn align_clocks(&mut self) {
+        for id in self.shared.plan.ids() {
+            self.step_clock(
+                id,
+                self.clock_offset_ms_max - self.nodes[&id].clock_offset_ms,
+            );
+        }
     }
 
     pub(super) fn block(&mut self, from: MachineId, to: MachineId, duration: Duration) {

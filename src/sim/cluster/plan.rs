@@ -7,7 +7,8 @@ use std::time::Duration;
 use super::event::Event;
 use crate::config::BrokerConfig;
 use crate::io::sim::{FaultPlan, MachineId, Random, Simulation};
-use crate::metadata::GROUP_METADATA_TOPIC;
+use crate::metadata::{GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC};
+use crate::sim::transactions::{Policy, TransactionPlan};
 use crate::types::{NodeId, PartitionIndex};
 
 pub(super) const LOG_DIRECTORY: &str = "/data/ringlog";
@@ -101,6 +102,9 @@ pub(super) struct Plan {
     pub(super) starts_as_single_node: bool,
     /// The first is never deleted. The last is `__consumer_offsets`.
     topics: Vec<TopicPlan>,
+    pub(super) transactions: Option<TransactionPlan>,
+    /// The topics that only the transactional clients use, and `__transaction_state`.
+    transactional_topics: Vec<TopicPlan>,
     pub(super) faults: Vec<Event>,
     pub(super) background_faults: FaultPlan,
     pub(super) session_timeout: Duration,
@@ -110,7 +114,7 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Also adds the nodes' machines to the simulation.
-    pub(super) fn draw(sim: &Simulation) -> Plan {
+    pub(super) fn draw(sim: &Simulation, has_transactions: bool) -> Plan {
         let random = &mut sim.random("cluster plan");
         let starts_as_single_node = random.below(6) == 0;
         let roles = match random.below(10) {
@@ -140,14 +144,50 @@ impl Plan {
             nodes: nodes.collect(),
             starts_as_single_node,
             topics: draw_topics(random),
+            transactions: None,
+            transactional_topics: Vec::new(),
             faults,
             background_faults: draw_background_faults(random),
             session_timeout: Duration::from_millis(random.between(600, 1_500)),
             segment_size: random.between(8 << 10, 24 << 10),
             settings: Vec::new(),
         };
+        if has_transactions {
+            plan.add_transactions(TransactionPlan::draw(random, true));
+        }
         plan.settings = plan.draw_settings(random);
+        let settings = plan.transactions.iter().flat_map(|it| it.broker_settings());
+        plan.settings.extend(settings);
         plan
+    }
+
+    /// Leaves the other clients only their first topic.
+    fn add_transactions(&mut self, transactions: TransactionPlan) {
+        let offsets = TopicPlan {
+            partition_count: transactions.internal_partition_count,
+            is_power_safe: transactions.is_internal_power_safe,
+            ..self.offsets_topic().clone()
+        };
+        let topics = transactions.topics.iter().map(|topic| TopicPlan {
+            name: topic.name,
+            cleanup: match topic.policy {
+                Policy::Keep => Cleanup::Never,
+                Policy::Retention => Cleanup::Retention,
+                Policy::Compaction => Cleanup::Compaction,
+            },
+            partition_count: topic.partition_count,
+            is_power_safe: topic.is_power_safe,
+            ..offsets.clone()
+        });
+        self.transactional_topics = topics.collect();
+        self.transactional_topics.push(TopicPlan {
+            name: TRANSACTION_STATE_TOPIC,
+            ..offsets.clone()
+        });
+        self.topics.truncate(1);
+        self.topics[0].partition_count = 1;
+        self.topics.push(offsets);
+        self.transactions = Some(transactions);
     }
 
     fn draw_settings(&self, random: &mut Random) -> Vec<String> {
@@ -272,7 +312,8 @@ impl Plan {
     }
 
     pub(super) fn topic(&self, name: &str) -> Option<&TopicPlan> {
-        self.topics.iter().find(|topic| topic.name == name)
+        let mut topics = self.topics.iter().chain(&self.transactional_topics);
+        topics.find(|topic| topic.name == name)
     }
 }
 

@@ -9,6 +9,7 @@ use super::nodes::{Cluster, Ending};
 use super::plan::Plan;
 use super::recovery::RECOVERY_TIME_MAX;
 use super::shared::Shared;
+use super::transactions::Transactions;
 use crate::io::sim::{FaultPlan, ProcessId, SimOptions, Simulation};
 use crate::shard::BrokenReplication;
 use crate::sim::Tally;
@@ -25,6 +26,8 @@ pub struct ClusterOptions {
     pub steps: u64,
     /// Whether to fill [`ClusterOutcome::trace`].
     pub keep_trace: bool,
+    /// Whether to add transactional clients, in place of most of the other topics.
+    pub has_transactions: bool,
     pub(super) broken: Option<BrokenReplication>,
 }
 
@@ -36,6 +39,7 @@ impl ClusterOptions {
             seed,
             steps: ClusterOptions::STEPS_DEFAULT,
             keep_trace: false,
+            has_transactions: false,
             broken: None,
         }
     }
@@ -43,7 +47,11 @@ impl ClusterOptions {
     /// The command that replays the seed.
     pub fn command(&self) -> String {
         let (seed, steps) = (self.seed, self.steps);
-        format!("ringlog sim --cluster --seed {seed} --steps {steps}")
+        let mode = match self.has_transactions {
+            true => "--cluster --transactions",
+            false => "--cluster",
+        };
+        format!("ringlog sim {mode} --seed {seed} --steps {steps}")
     }
 }
 
@@ -72,18 +80,20 @@ pub fn run_cluster_seed(options: &ClusterOptions) -> ClusterOutcome {
         keep_trace: options.keep_trace,
         ..SimOptions::with_seed(options.seed)
     });
-    let plan = Plan::draw(&sim);
+    let plan = Plan::draw(&sim, options.has_transactions);
     tracing::info!("{plan:?}");
     let shared = Shared::new(plan, sim.random("cluster"));
     let mut cluster = Cluster::new(sim, shared, options.broken);
     let workload = cluster.sim.start(cluster.client_machine, 1, |reactor| {
         run_workload(reactor, Rc::clone(&cluster.shared))
     });
+    let transactions = cluster.start_transactions();
     cluster.run_fault_phase(options.steps);
-    cluster.run_healed_phase(workload);
+    cluster.run_healed_phase(workload, transactions.as_ref());
+    let tally = cluster.shared.tally();
     ClusterOutcome {
         violation: cluster.shared.violation(),
-        tally: cluster.shared.tally(),
+        tally: transactions.map(|it| it.tally(&tally)).unwrap_or(tally),
         trace_hash: cluster.sim.trace_hash(),
         trace: cluster.sim.trace_text(),
         simulator_steps: cluster.sim.step_count(),
@@ -119,13 +129,16 @@ impl Cluster {
         }
     }
 
-    fn run_healed_phase(&mut self, workload: ProcessId) {
+    fn run_healed_phase(&mut self, workload: ProcessId, transactions: Option<&Transactions>) {
         let shared = Rc::clone(&self.shared);
         if shared.has_failed() {
             return;
         }
         self.sim.set_faults(FaultPlan::none());
         self.heal();
+        if transactions.is_some() {
+            self.align_clocks();
+        }
         shared.is_healed.set(true);
         let operator_arrives_at = self.sim.now() + OPERATOR_DELAY;
         self.eventually(|cluster| {
@@ -143,6 +156,9 @@ impl Cluster {
             .is_none()
         {
             shared.fail("the healed cluster did not serve all records".to_owned());
+        }
+        if let Some(transactions) = transactions {
+            self.finish_transactions(transactions);
         }
         self.eventually(|cluster| cluster.check_in_sync().and_then(|()| cluster.check_disks()));
         self.check_candidates();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::batch::{BatchIter, BatchView, CrcCheck, RecordIter};
+use crate::batch::{BatchIter, BatchView, ControlRecord, CrcCheck, RecordIter};
 use crate::io::sim::{MachineId, Simulation};
 use crate::types::Offset;
 
@@ -73,14 +73,30 @@ impl Replica {
         batches.map(|batch| batch.bytes()).collect()
     }
 
-    /// The offset and value of each key's latest record.
+    /// The offset and value of each key's latest record, without aborted and open transactions.
     pub(super) fn latest_values(&self) -> BTreeMap<Field<'_>, (Offset, Field<'_>)> {
-        let mut values = BTreeMap::new();
+        let mut committed = Vec::new();
+        let mut open: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for batch in self.segments.iter().flat_map(Segment::batches) {
-            for record in RecordIter::new(batch.header(), batch.payload()).flatten() {
-                values.insert(record.key, (record.offset, record.value));
+            let header = batch.header();
+            for record in RecordIter::new(header, batch.payload()).flatten() {
+                if header.is_control() {
+                    let ended = open.remove(&header.producer_id).unwrap_or_default();
+                    if let Ok(ControlRecord::EndTransaction {
+                        is_commit: true, ..
+                    }) = ControlRecord::parse(&record)
+                    {
+                        committed.extend(ended);
+                    }
+                } else if header.is_transactional() {
+                    open.entry(header.producer_id).or_default().push(record);
+                } else {
+                    committed.push(record);
+                }
             }
         }
-        values
+        committed.sort_by_key(|record| record.offset);
+        let values = committed.iter().map(|it| (it.key, (it.offset, it.value)));
+        values.collect()
     }
 }

@@ -1,6 +1,5 @@
 //! A client's connections to the brokers.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,11 +7,12 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 
 use crate::io::Reactor;
+use crate::protocol::from_uuid;
+use crate::protocol::messages::MetadataRequest;
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::{MetadataRequest, TopicName};
-use crate::protocol::{StrBytes, from_uuid};
 use crate::sim::cluster::shared::Shared;
-use crate::sim::wire::Wire;
+use crate::sim::wire::Connections;
+pub(super) use crate::sim::wire::{text, topic_name};
 use crate::types::{LeaderEpoch, NodeId, PartitionIndex, TopicIdPartition};
 
 /// The timeout in requests. It is shorter than the wait for their responses.
@@ -30,7 +30,7 @@ pub(super) struct Route {
 pub(in crate::sim::cluster) struct Link {
     pub(super) reactor: Reactor,
     pub(super) shared: Rc<Shared>,
-    wires: BTreeMap<NodeId, Wire>,
+    connections: Connections,
 }
 
 impl Link {
@@ -38,7 +38,7 @@ impl Link {
         Link {
             reactor: reactor.clone(),
             shared: Rc::clone(shared),
-            wires: BTreeMap::new(),
+            connections: Connections::default(),
         }
     }
 
@@ -49,31 +49,12 @@ impl Link {
         version: i16,
         requests: &[R],
     ) -> Vec<R::Response> {
-        let mut responses = Vec::new();
-        let wire = match self.wires.remove(&node) {
-            Some(wire) => Ok(wire),
-            None => Wire::connect(&self.reactor, self.shared.plan.address(node)).await,
-        };
-        let Ok(mut wire) = wire else {
-            return responses;
-        };
-        for request in requests {
-            if wire.send(version, request).await.is_err() {
-                return responses;
-            }
-        }
-        for _ in requests {
-            match wire.receive::<R>(version).await {
-                Ok(Ok(response)) => responses.push(response),
-                Ok(Err(_)) => return responses,
-                Err(violation) => {
-                    self.shared.fail(violation.to_string());
-                    return responses;
-                }
-            }
-        }
-        self.wires.insert(node, wire);
-        responses
+        let address = self.shared.plan.address(node);
+        let called = (self.connections).call_all(&self.reactor, address, version, requests);
+        called.await.unwrap_or_else(|violation| {
+            self.shared.fail(violation.to_string());
+            Vec::new()
+        })
     }
 
     pub(super) async fn call<R: Request>(
@@ -136,12 +117,4 @@ impl Link {
     pub(super) async fn back_off(&self) {
         self.sleep_up_to(200).await;
     }
-}
-
-pub(super) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
-pub(super) fn topic_name(name: &str) -> TopicName {
-    TopicName(text(name))
 }

@@ -1,0 +1,50 @@
+//! Runs the transactional clients against the single broker, in place of its other clients.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use crate::io::Reactor;
+use crate::sim::Violation;
+use crate::sim::ledger::Ledger;
+use crate::sim::transactions::{Host, Partition, World, run_workload};
+use crate::types::{LeaderEpoch, NodeId};
+
+pub(super) async fn run_clients(reactor: Reactor, ledger: Rc<Ledger>, world: Rc<World>) {
+    const NAME: &str = "transactional clients";
+    ledger.client_begins(NAME);
+    run_workload(reactor, world).await;
+    ledger.client_ends(NAME);
+}
+
+impl Host for Ledger {
+    fn brokers(&self) -> Vec<NodeId> {
+        vec![self.scenario.config.node_id]
+    }
+
+    fn address(&self, _: NodeId) -> SocketAddr {
+        self.scenario.address
+    }
+
+    fn is_healed(&self) -> bool {
+        self.is_over.get()
+    }
+
+    fn may_lose(&self, (topic, _): Partition) -> bool {
+        let is_kill_safe = self.scenario.transactions.as_ref().is_some_and(|plan| {
+            !(plan.topic(topic)).map_or(plan.is_internal_power_safe, |it| it.is_power_safe)
+        });
+        is_kill_safe && self.power_cut_count.get() > 0
+    }
+
+    fn epoch_led_by(&self, _: NodeId, _: Partition) -> Option<LeaderEpoch> {
+        Some(0)
+    }
+
+    fn step(&self) {
+        Ledger::step(self);
+    }
+
+    fn fail(&self, violation: Violation) {
+        self.violated(violation);
+    }
+}

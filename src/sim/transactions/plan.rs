@@ -1,0 +1,124 @@
+//! The transactional topics, IDs and broker settings of a seed.
+
+use crate::io::sim::Random;
+use crate::sim::compaction;
+
+/// The topic that keeps all records. Transactional ID `n` commits offsets for its partition `n`.
+pub(super) const KEPT_TOPIC: &str = "kept";
+pub(super) const ID_COUNT: usize = 3;
+pub(super) const GROUP_COUNT: usize = 2;
+
+/// How records leave a topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::sim) enum Policy {
+    Keep,
+    Retention,
+    Compaction,
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::sim) struct Topic {
+    pub(in crate::sim) name: &'static str,
+    pub(in crate::sim) policy: Policy,
+    pub(in crate::sim) partition_count: i32,
+    pub(in crate::sim) is_power_safe: bool,
+    pub(super) configs: Vec<(&'static str, String)>,
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::sim) struct TransactionPlan {
+    pub(in crate::sim) topics: Vec<Topic>,
+    /// The number of partitions of `__transaction_state`, and of `__consumer_offsets`.
+    pub(in crate::sim) internal_partition_count: i32,
+    pub(in crate::sim) is_internal_power_safe: bool,
+    /// Whether a second producer sometimes takes over each transactional ID.
+    pub(super) has_rival: [bool; ID_COUNT],
+    abort_interval_ms: u64,
+    load_buffer_size: u64,
+}
+
+impl TransactionPlan {
+    pub(in crate::sim) fn draw(random: &mut Random, is_cluster: bool) -> TransactionPlan {
+        let mut topics = Vec::new();
+        for (name, policy, partition_count) in [
+            (KEPT_TOPIC, Policy::Keep, ID_COUNT as i32),
+            ("expiring", Policy::Retention, 1),
+            (compaction::TOPIC, Policy::Compaction, 1),
+        ] {
+            if policy != Policy::Keep && random.below(3) == 0 {
+                continue;
+            }
+            let is_power_safe = random.below(6) > 0;
+            let mut configs = draw_configs(random, policy, is_cluster);
+            configs.push(("flush.before.ack", is_power_safe.to_string()));
+            topics.push(Topic {
+                name,
+                policy,
+                partition_count,
+                is_power_safe,
+                configs,
+            });
+        }
+        TransactionPlan {
+            topics,
+            internal_partition_count: random.between(1, 2) as i32,
+            is_internal_power_safe: random.below(8) > 0,
+            has_rival: [false, random.coin(), true],
+            abort_interval_ms: random.between(50, 400),
+            load_buffer_size: 1 << random.between(8, 20),
+        }
+    }
+
+    pub(in crate::sim) fn broker_settings(&self) -> Vec<String> {
+        let (count, interval) = (self.internal_partition_count, self.abort_interval_ms);
+        let buffer_size = self.load_buffer_size;
+        vec![
+            format!("offsets.topic.num.partitions={count}"),
+            format!("transaction.state.log.num.partitions={count}"),
+            format!("transaction.state.log.load.buffer.size={buffer_size}"),
+            format!("transaction.abort.timed.out.transaction.cleanup.interval.ms={interval}"),
+            format!("log.flush.before.ack={}", self.is_internal_power_safe),
+        ]
+    }
+
+    /// Returns `None` for an internal topic.
+    pub(in crate::sim) fn topic(&self, name: &str) -> Option<&Topic> {
+        self.topics.iter().find(|topic| topic.name == name)
+    }
+}
+
+fn draw_configs(
+    random: &mut Random,
+    policy: Policy,
+    is_cluster: bool,
+) -> Vec<(&'static str, String)> {
+    match policy {
+        Policy::Keep => Vec::new(),
+        Policy::Retention if random.coin() => {
+            vec![("retention.ms", random.between(200, 3_000).to_string())]
+        }
+        Policy::Retention => vec![("retention.bytes", random.between(1, 20_000).to_string())],
+        Policy::Compaction => {
+            let mut configs = vec![
+                ("cleanup.policy", "compact".to_owned()),
+                (
+                    "min.cleanable.dirty.ratio",
+                    format!("0.{}", random.below(5)),
+                ),
+            ];
+            // As in Kafka, a follower that is away for longer than this could miss a marker.
+            if !is_cluster {
+                configs.push(("delete.retention.ms", random.below(500).to_string()));
+            }
+            configs
+        }
+    }
+}
+
+pub(super) fn transactional_id(id: usize) -> String {
+    format!("application-{id}")
+}
+
+pub(super) fn group_id(group: usize) -> String {
+    format!("readers-{group}")
+}

@@ -1,0 +1,61 @@
+//! Creates the transactional topics and starts the clients.
+
+use std::rc::Rc;
+
+use kafka_protocol::ResponseError;
+
+use super::link::{Link, TIMEOUT_MS};
+use super::plan::{ID_COUNT, Topic};
+use super::world::World;
+use super::{producer, reader};
+use crate::io::Reactor;
+use crate::protocol::messages::CreateTopicsRequest;
+use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use crate::sim::wire::{text, topic_name};
+
+const READER_COUNT: usize = 2;
+
+/// Returns after the fault phase, once every transactional ID has committed again.
+pub(in crate::sim) async fn run_workload(reactor: Reactor, world: Rc<World>) {
+    let link = || Link::new(&reactor, &world);
+    for topic in &world.plan.topics {
+        create_topic(link(), topic).await;
+    }
+    let mut tasks = vec![reactor.spawn(producer::run_plain(link()))];
+    for id in 0..ID_COUNT {
+        tasks.push(reactor.spawn(producer::run(link(), id)));
+        if world.plan.has_rival[id] {
+            tasks.push(reactor.spawn(producer::run_rival(link(), id)));
+        }
+    }
+    tasks.extend((0..READER_COUNT).map(|_| reactor.spawn(reader::run(link()))));
+    for task in tasks {
+        task.await;
+    }
+}
+
+/// Retries until the topic exists.
+async fn create_topic(mut link: Link, topic: &Topic) {
+    let configs = topic.configs.iter().map(|(key, value)| {
+        CreatableTopicConfig::default()
+            .with_name(text(key))
+            .with_value(Some(text(value)))
+    });
+    let mut creatable = CreatableTopic::default()
+        .with_name(topic_name(topic.name))
+        .with_num_partitions(topic.partition_count)
+        .with_configs(configs.collect());
+    loop {
+        creatable.replication_factor = link.world.host.brokers().len().min(3) as i16;
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![creatable.clone()])
+            .with_timeout_ms(TIMEOUT_MS);
+        if let Some(response) = link.call(link.any_broker(), 7, &request).await
+            && [0, ResponseError::TopicAlreadyExists.code()]
+                .contains(&response.topics[0].error_code)
+        {
+            return;
+        }
+        link.back_off().await;
+    }
+}
