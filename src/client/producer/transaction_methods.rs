@@ -189,9 +189,11 @@ fn fatal_unless_retriable(state: &Transactions, error: TransactionError) -> Tran
 }
 
 fn commit_failure(state: &Transactions, error: TransactionError) -> TransactionError {
-    // The coordinator responds with INVALID_TXN_STATE if it has aborted after a timeout.
+    // After aborting on a timeout, Kafka 4.1 responds with INVALID_TXN_STATE, and Ringlog with
+    // INVALID_PRODUCER_EPOCH (KAFKA-20785).
     let is_rejected = error.has_code(ResponseError::TransactionAbortable)
-        || error.has_code(ResponseError::InvalidTxnState);
+        || error.has_code(ResponseError::InvalidTxnState)
+        || (state.is_v2.get() && error.has_code(ResponseError::InvalidProducerEpoch));
     if is_rejected {
         state.phase.set(Phase::Flushing);
         return state.fail(error);

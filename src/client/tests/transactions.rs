@@ -337,7 +337,6 @@ fn fatal_errors_are_permanent() {
         (Api::Produce, Code::ProducerFenced, Kind::Fenced),
         (Api::Produce, Code::InvalidProducerIdMapping, Kind::Fatal),
         (Api::EndTxn, Code::ProducerFenced, Kind::Fenced),
-        (Api::EndTxn, Code::InvalidProducerEpoch, Kind::Fenced),
         (Api::EndTxn, Code::UnknownServerError, Kind::Fatal),
     ];
     for (api, code, expected) in cases {
@@ -356,12 +355,23 @@ fn fatal_errors_are_permanent() {
 
 #[test]
 fn a_transaction_that_timed_out_can_be_aborted() {
-    run(&[2], lingering(), async |it| {
-        it.fail(Api::EndTxn, Some(Code::InvalidTxnState));
+    for code in [Code::InvalidTxnState, Code::InvalidProducerEpoch] {
+        run(&[2], lingering(), async move |it| {
+            it.fail(Api::EndTxn, Some(code));
+            it.send("a").await;
+            assert_eq!(kind(it.commit().await), Kind::Abortable);
+            it.abort().await.unwrap();
+            it.commit_another().await;
+        });
+    }
+}
+
+#[test]
+fn an_invalid_epoch_at_the_commit_means_fenced_in_protocol_1() {
+    run(&[1], lingering(), async |it| {
+        it.fail(Api::EndTxn, Some(Code::InvalidProducerEpoch));
         it.send("a").await;
-        assert_eq!(kind(it.commit().await), Kind::Abortable);
-        it.abort().await.unwrap();
-        it.commit_another().await;
+        assert_eq!(kind(it.commit().await), Kind::Fenced);
     });
 }
 
