@@ -3,6 +3,7 @@
 mod cluster_probes;
 mod group_probes;
 mod probes;
+mod transaction_probes;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -30,6 +31,8 @@ type Probe = fn(&mut Wire, &Topic) -> i32;
 const TOPIC: Resource = Resource::Topic("t");
 /// Does not exist when a probe starts.
 const NEW: Resource = Resource::Topic("new");
+/// Is in the open transaction.
+const OPEN: Resource = Resource::Topic("open");
 const GROUP: Resource = Resource::Group("g");
 /// Has a member.
 const ACTIVE: Resource = Resource::Group("active");
@@ -73,7 +76,6 @@ const CASES: &[(ApiKey, Rules, Probe, i32)] = {
     (A::DeleteRecords, &[(Delete, TOPIC)], p::delete_records, TOPIC_DENIED),
     (A::InitProducerId, &[(IdempotentWrite, Cluster), (Write, TOPIC)], p::init_producer,
         CLUSTER_DENIED),
-    (A::InitProducerId, &[(Write, TRANSACTION)], p::init_transactions, TRANSACTION_DENIED),
     (A::OffsetForLeaderEpoch, &[(ClusterAction, Cluster), (Describe, TOPIC)], p::epoch_end,
         TOPIC_DENIED),
     (A::DescribeConfigs, &[(DescribeConfigs, TOPIC)], p::describe_configs::<2>, TOPIC_DENIED),
@@ -122,6 +124,32 @@ const CASES: &[(ApiKey, Rules, Probe, i32)] = {
     ]
 };
 
+/// As [`CASES`]. Each starts while `x` has an open transaction.
+#[rustfmt::skip]
+const TRANSACTION_CASES: &[(ApiKey, Rules, Probe, i32)] = {
+    use ApiKey as A;
+    use transaction_probes as x;
+    &[
+    (A::InitProducerId, &[(Write, TRANSACTION)], probes::init_transactions, TRANSACTION_DENIED),
+    (A::Produce, &[(Write, TRANSACTION)], x::produce, TRANSACTION_DENIED),
+    (A::Produce, &[(Write, TOPIC)], x::produce, TOPIC_DENIED),
+    (A::AddPartitionsToTxn, &[(Write, TRANSACTION)], x::add_partition, TRANSACTION_DENIED),
+    (A::AddPartitionsToTxn, &[(Write, TOPIC)], x::add_partition, TOPIC_DENIED),
+    (A::AddPartitionsToTxn, &[(ClusterAction, Cluster)], x::add_as_broker, CLUSTER_DENIED),
+    (A::AddOffsetsToTxn, &[(Write, TRANSACTION)], x::add_group, TRANSACTION_DENIED),
+    (A::AddOffsetsToTxn, &[(Read, GROUP)], x::add_group, GROUP_DENIED),
+    (A::TxnOffsetCommit, &[(Write, TRANSACTION)], x::commit_offset, TRANSACTION_DENIED),
+    (A::TxnOffsetCommit, &[(Read, GROUP)], x::commit_offset, GROUP_DENIED),
+    (A::TxnOffsetCommit, &[(Read, TOPIC)], x::commit_offset, TOPIC_DENIED),
+    (A::EndTxn, &[(Write, TRANSACTION)], x::end, TRANSACTION_DENIED),
+    (A::WriteTxnMarkers, &[(Alter, Cluster), (ClusterAction, Cluster)], x::write_marker,
+        CLUSTER_DENIED),
+    (A::DescribeTransactions, &[(Describe, TRANSACTION)], x::describe_id, TRANSACTION_DENIED),
+    (A::DescribeTransactions, &[(Describe, OPEN)], x::described_topic_count, 0),
+    (A::ListTransactions, &[(Describe, TRANSACTION)], x::listed_id_count, 0),
+    ]
+};
+
 /// ApiVersions needs no permission.
 const WITHOUT_CASE: &[i16] = &[18];
 
@@ -158,19 +186,40 @@ fn fresh_topics(wire: &mut Wire, list: &DenyList) -> Topic {
 
 #[test]
 fn every_api_denies_as_kafka_does() {
+    check_cases(CASES, |_| {}, probes::state);
+}
+
+#[test]
+fn every_transaction_api_denies_as_kafka_does() {
+    check_cases(
+        TRANSACTION_CASES,
+        transaction_probes::prepare,
+        transaction_probes::state,
+    );
+}
+
+fn check_cases(
+    cases: &[(ApiKey, Rules, Probe, i32)],
+    prepare: fn(&mut Wire),
+    state: fn(&mut Wire) -> String,
+) {
     let list = Arc::new(DenyList::default());
-    let settings = ["offsets.topic.num.partitions=1"];
+    let settings = [
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+    ];
     let broker = TestBroker::start_with_authorizer(&settings, Some(list.clone()));
     let wire = &mut broker.connect();
-    for (index, &(api, rules, probe, expected)) in CASES.iter().enumerate() {
+    for (index, &(api, rules, probe, expected)) in cases.iter().enumerate() {
         let case = format!("case {index}, {api:?} without {rules:?}");
         for granted in 0..rules.len() {
             let topic = fresh_topics(wire, &list);
-            let before = probes::state(wire);
+            prepare(wire);
+            let before = state(wire);
             list.set(rules);
             assert_eq!(probe(wire, &topic), expected, "{case}");
             list.set(&[]);
-            assert_eq!(probes::state(wire), before, "{case}: something changed");
+            assert_eq!(state(wire), before, "{case}: something changed");
             let mut still_denied = rules.to_vec();
             still_denied.remove(granted);
             list.set(&still_denied);
@@ -183,7 +232,8 @@ fn every_api_denies_as_kafka_does() {
 fn every_advertised_api_has_a_case() {
     let broker = TestBroker::start(&[]);
     let advertised = broker.connect().call(0, &ApiVersionsRequest::default());
-    let covered: BTreeSet<i16> = CASES.iter().map(|case| case.0 as i16).collect();
+    let cases = CASES.iter().chain(TRANSACTION_CASES);
+    let covered: BTreeSet<i16> = cases.map(|case| case.0 as i16).collect();
     let keys = advertised.api_keys.iter().map(|api| api.api_key);
     let missing: Vec<i16> = keys.filter(|key| !covered.contains(key)).collect();
     assert_eq!(missing, WITHOUT_CASE);

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::messages::{
-    DescribeClusterRequest, FindCoordinatorRequest, InitProducerIdRequest,
-};
-use kafka_protocol::messages::{ProducerId, TransactionalId};
+use kafka_protocol::messages::ProducerId;
+use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest};
 use ringlog::protocol::ApiKey;
 use ringlog::types::ErrorCode;
 
 use crate::broker::TestBroker;
 use crate::topics::{code, init_producer_id, text, versions};
+use crate::transactor::{Protocol, Transactor};
 
 /// From this version on FindCoordinator has a list of keys.
 const KEY_LIST_VERSION_MIN: i16 = 4;
@@ -125,23 +124,16 @@ fn no_two_producers_get_the_same_id() {
 }
 
 #[test]
-fn transactional_ids_are_refused_as_long_as_there_are_no_transactions() {
-    let broker = TestBroker::start(&[]);
+fn a_transactional_id_keeps_its_producer_id_and_gets_a_new_epoch_in_every_version() {
+    let broker = TestBroker::start(&["transaction.state.log.num.partitions=1"]);
     let mut wire = broker.connect();
-    for version in versions(ApiKey::InitProducerId) {
-        for (id, error) in [
-            ("", ErrorCode::InvalidRequest),
-            ("mine", ErrorCode::UnsupportedVersion),
-        ] {
-            let request = InitProducerIdRequest::default()
-                .with_transaction_timeout_ms(60_000)
-                .with_transactional_id(Some(TransactionalId(text(id))));
-            let response = wire.call(version, &request);
-            assert_eq!(
-                response.error_code,
-                code(error),
-                "{id:?} in version {version}"
-            );
-        }
+    let first = Transactor::init(&mut wire, "mine", Protocol::Old, 60_000);
+    let request = |id| init_producer_id(60_000).with_transactional_id(Some(text(id).into()));
+    for (epoch, version) in (1..).zip(versions(ApiKey::InitProducerId)) {
+        let response = wire.call(version, &request("mine"));
+        let identity = (response.producer_id.0, response.producer_epoch);
+        assert_eq!(identity, (first.producer_id, epoch), "version {version}");
+        let error = wire.call(version, &request("")).error_code;
+        assert_eq!(error, code(ErrorCode::InvalidRequest), "version {version}");
     }
 }

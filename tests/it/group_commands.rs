@@ -21,31 +21,31 @@ use crate::wire::Wire;
 
 const HOUR_MS: i64 = 3_600_000;
 
-struct Ran {
+pub(crate) struct Ran {
     code: Option<i32>,
     stdout: String,
     stderr: String,
 }
 
 impl Ran {
-    fn done(self) -> String {
+    pub(crate) fn done(self) -> String {
         assert_eq!(self.code, Some(0), "{}", self.stderr);
         self.stdout
     }
 
-    fn objects(&self) -> Vec<Value> {
+    pub(crate) fn objects(&self) -> Vec<Value> {
         let lines = self.stdout.lines();
         lines.map(|it| serde_json::from_str(it).unwrap()).collect()
     }
 
-    fn failed(&self, message: &str) {
+    pub(crate) fn failed(&self, message: &str) {
         assert_eq!(self.code, Some(1), "{}", self.stderr);
         assert!(self.stderr.contains(message), "{}", self.stderr);
     }
 }
 
 /// Runs `ringlog` with the arguments in `line`, which are separated by spaces.
-fn ringlog(broker: &TestBroker, line: &str) -> Ran {
+pub(crate) fn ringlog(broker: &TestBroker, line: &str) -> Ran {
     let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .args(line.split(' '))
         .args(["--bootstrap-server", &broker.address().to_string()])

@@ -31,6 +31,7 @@ mod records;
 mod small_disk;
 mod topics;
 mod transactional_producer;
+mod transactor;
 mod wire;
 
 mod api_versions;
@@ -106,6 +107,8 @@ mod startup;
 mod stop;
 mod stored_batches;
 mod topic_commands;
+mod transaction_commands;
+mod transactions;
 mod waiting_members;
 mod zero_copy;
 
