@@ -28,6 +28,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Bounds the calls that need the controller, which may be down while brokers respond.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A request that fails after this long has timed out.
+const SLOW_FAILURE: Duration = Duration::from_secs(3);
+
 pub(super) struct Collector {
     name: String,
     bridge: Arc<Bridge>,
@@ -93,12 +96,14 @@ impl Collector {
         let mut led = led_partitions(&topics);
         let polls = async {
             // Committed offsets come first, so that none is newer than its end offset.
-            let groups = nodes.iter().map(|&node| groups::read(bridge, node));
+            let groups = nodes.iter().map(|&node| groups_of(bridge, node));
             let groups = join_all(groups.collect::<Vec<_>>()).await;
+            let (groups, timeouts): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
             let sampled_at = Instant::now();
             let mut logs = Vec::new();
-            for &node in &nodes {
-                logs.push(logs_of(bridge, node, led.remove(&node).unwrap_or_default()));
+            for (&node, timeout) in nodes.iter().zip(timeouts) {
+                let led = led.remove(&node).unwrap_or_default();
+                logs.push(logs_of(bridge, node, led, timeout));
             }
             (groups, sampled_at, join_all(logs).await)
         };
@@ -215,7 +220,26 @@ fn led_partitions(topics: &[TopicView]) -> BTreeMap<NodeId, Led> {
     leaders
 }
 
-async fn logs_of(bridge: &Bridge, node: NodeId, led: Led) -> Logs {
+/// Also returns the error if it was slow to arrive, so that the poll waits for a broker only once.
+async fn groups_of(
+    bridge: &Bridge,
+    node: NodeId,
+) -> (Result<Vec<groups::Listed>, KafkaError>, Option<KafkaError>) {
+    let started = Instant::now();
+    let groups = groups::read(bridge, node).await;
+    let is_slow = started.elapsed() >= SLOW_FAILURE;
+    let timeout = groups.as_ref().err().filter(|_| is_slow).cloned();
+    (groups, timeout)
+}
+
+async fn logs_of(bridge: &Bridge, node: NodeId, led: Led, timeout: Option<KafkaError>) -> Logs {
+    if let Some(error) = timeout {
+        return Logs {
+            starts: Err(error.clone()),
+            ends: Err(error.clone()),
+            directories: Err(error),
+        };
+    }
     let route = (node, Lane::Collector);
     let all_directories = |_| DescribeLogDirsRequest::default().with_topics(None);
     let (starts, ends, directories) = join3(

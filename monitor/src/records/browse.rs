@@ -204,7 +204,7 @@ impl Scan {
     /// Moves matches to the page. If `is_strict`, it stops at a partition that must be read first.
     fn merge(&mut self, is_strict: bool) {
         let is_newest = self.search.order == Order::Newest;
-        while !self.is_full() && !(is_strict && self.lanes.values().any(Lane::needs_records)) {
+        while !(self.is_full() || (is_strict && self.lanes.values().any(Lane::needs_records))) {
             let lanes = self.lanes.values_mut().filter(|it| !it.matches.is_empty());
             let first = lanes.min_by_key(|lane| match lane.matches[0].timestamp {
                 time if is_newest => time.saturating_neg(),

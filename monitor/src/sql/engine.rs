@@ -34,8 +34,8 @@ const TOPICS_MAX: usize = 8;
 
 /// SQLite counts memory for the whole process. Queries are interrupted at the first limit, which
 /// leaves room for the monitor's own database. The second stops what grows between two checks.
-const MEMORY_MAX: i64 = 64 << 20;
-const HEAP_MAX: i64 = 96 << 20;
+const MEMORY_MAX: i64 = 40 << 20;
+const HEAP_MAX: i64 = 64 << 20;
 
 /// SQLite instructions between checks of the time and the memory.
 const CHECK_INTERVAL: i32 = 500;

@@ -284,15 +284,14 @@ async fn record_contents_stay_text() {
     assert_eq!(value.bytes().await.unwrap(), [0, 255][..]);
 }
 
-#[tokio::test]
-async fn lag_is_measured_and_a_reset_commits_its_preview() {
-    const ID: &str = "../<b>g&?";
-    let site = Site::start().await;
-    let admin = site.admin().await;
+const ID: &str = "../<b>g&?";
+
+/// Creates a group that lags by 16 records from an hour ago. Returns the time of record 0.
+async fn add_lagging_group(site: &Site, admin: &Visitor) -> i64 {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
     let epoch = now - 3_600_000;
-    fill(&site, &admin, epoch, 60, 0).await;
-    with_client(&site, |client| async move {
+    fill(site, admin, epoch, 60, 0).await;
+    with_client(site, |client| async move {
         use ringlog::client::{Admin, GroupOffset};
         let key = |index| ringlog::types::TopicPartition::new("t", index);
         let offsets = [(0, 30), (1, 10), (2, 4)].map(|it| (key(it.0), GroupOffset::new(it.1)));
@@ -302,7 +301,15 @@ async fn lag_is_measured_and_a_reset_commits_its_preview() {
     });
     let is_measured = |it: &Value| it["groups"]["rows"][0]["lag_seconds"].as_f64() > Some(0.0);
     admin.json_when(&url("/consumers", &[]), is_measured).await;
-    let (id, group) = (("id", ID), url("/consumers/group", &[("id", ID)]));
+    epoch
+}
+
+#[tokio::test]
+async fn lag_is_measured_in_records_and_seconds() {
+    let site = Site::start().await;
+    let admin = site.admin().await;
+    add_lagging_group(&site, &admin).await;
+    let group = url("/consumers/group", &[("id", ID)]);
     let has_ages = |it: &Value| {
         it["partitions"]["rows"][1]["lag_seconds"].is_number()
             && it["partitions"]["rows"][2]["lag_seconds"].is_number()
@@ -321,7 +328,14 @@ async fn lag_is_measured_and_a_reset_commits_its_preview() {
         "{shown}"
     );
     assert!(!admin.html(&group).await.contains("<b>g&"));
+}
 
+#[tokio::test]
+async fn a_reset_commits_its_preview() {
+    let site = Site::start().await;
+    let admin = site.admin().await;
+    let epoch = add_lagging_group(&site, &admin).await;
+    let (id, group) = (("id", ID), url("/consumers/group", &[("id", ID)]));
     let time = (epoch + 55_000).to_string();
     let previews = [
         (vec![("to", "earliest")], "t:0:0,t:1:0,t:2:0"),

@@ -70,6 +70,12 @@ struct ResetPage<'a> {
     offsets: String,
 }
 
+impl ResetPage<'_> {
+    fn is_chosen(&self, topic: &str) -> bool {
+        topic == self.cx.param("topic")
+    }
+}
+
 impl Request {
     fn target(&self, strategy: Strategy) -> Result<Target> {
         let target = match strategy {
