@@ -45,7 +45,7 @@ mod listener;
 mod loader;
 mod memory;
 pub mod profiling;
-mod properties;
+pub(crate) mod properties;
 mod providers;
 mod replication;
 mod settings;

@@ -310,7 +310,8 @@ impl TransactionCoordinator {
         for id in self.ids_where(is_due).collect::<Vec<_>>() {
             let transaction = &mut self.entry(&id).expect("the ID exists").transaction;
             let timeout_ms = transaction.timeout_ms;
-            tracing::info!(transactional_id = ?&*id, timeout_ms, "aborting a timed-out transaction");
+            tracing::info!(transactional_id = ?&*id, timeout_ms,
+                "aborting a timed-out transaction");
             transaction.fence(now.wall);
             self.store(now, &id, output);
         }

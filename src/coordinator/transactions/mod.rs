@@ -4,8 +4,8 @@
 //! writes Kafka's record format. `docs/transactions.md` describes its behaviour and limits.
 //!
 //! A transaction ends in two steps. The coordinator commits its decision as a Prepare state, and
-//! responds. Then the shard writes a marker to each partition, and the state becomes Complete. A new
-//! coordinator that loads a Prepare state writes the markers again.
+//! responds. Then the shard writes a marker to each partition, and the state becomes Complete. A
+//! new coordinator that loads a Prepare state writes the markers again.
 //!
 //! # Non-obvious
 //! - A request that arrives between the two steps is held briefly. Kafka rejects it with
