@@ -113,7 +113,7 @@ fn a_transaction_that_times_out_is_aborted() {
         assert_eq!(committed(wire, "g"), None);
         let expected = match protocol {
             Protocol::Old => E::ProducerFenced,
-            Protocol::New => E::InvalidTxnState,
+            Protocol::New => E::InvalidProducerEpoch,
         };
         assert_eq!(producer.end(wire, true), expected.code());
     }
