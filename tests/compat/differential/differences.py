@@ -33,7 +33,7 @@ PURPOSE = (
         "a sentence where Kafka has none, and none where Kafka says that there was no error",
     ),
     Difference(
-        "ApiVersions: .*", r"\d\.(Supported|Finalized)Features\.",
+        "ApiVersions: .*", r"\d\.(Supported|Finalized)Features\.(eligible|share)",
         "a feature is told once it is built",
     ),
     Difference(
@@ -125,7 +125,16 @@ PURPOSE = (
         "next batch out of order",
     ),
     Difference(
-        rows("JoinGroup", "no protocols", "an empty protocol type"), r"\d\.Groups\.",
+        rows("InitProducerId", "transactions: the producer itself: Ongoing"), r"[1456]\.",
+        "a wrong epoch changes nothing; in Kafka it aborts the current producer's transaction",
+    ),
+    Difference(
+        rows("EndTxn", "after the timeout"), r"2\.ErrorCode$",
+        "a commit after a timeout gets INVALID_PRODUCER_EPOCH; Kafka's INVALID_TXN_STATE is fatal",
+    ),
+    Difference(
+        rows("JoinGroup", "no protocols", "an empty protocol type") + "|" +
+        rows("TxnOffsetCommit", "too much metadata"), r"\d\.Groups(\.|$)",
         "a rejected first request leaves no empty group behind",
     ),
     Difference(

@@ -90,7 +90,9 @@ class Producer:
 
     @cached_property
     def topic(self) -> str:
-        return self.world.topic(partitions=2)
+        name = self.world.topic(partitions=2)
+        self.world.temporary_topics.append(name)
+        return name
 
     def other(self, word: str = "other") -> "Producer":
         """Another producer of the same topic."""

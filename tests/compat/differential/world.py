@@ -92,6 +92,13 @@ class World:
         self.answers = []
         self.whole = False
         self.settled_count = 0
+        # Deleted after the row, because the topics of all rows would exceed the open file limit.
+        self.temporary_topics: list[str] = []
+
+    def delete_temporary_topics(self) -> None:
+        if self.temporary_topics:
+            body = {"TopicNames": self.temporary_topics, "TimeoutMs": 10_000}
+            self.call("DeleteTopics", 5, body)
 
     # ---- asking ----
 
