@@ -58,7 +58,7 @@ pub struct TransactionDescription {
     pub timeout: Duration,
     /// When the latest transaction started, by the coordinator's clock.
     pub start_timestamp_ms: Option<Timestamp>,
-    /// The partitions of the transaction that have no marker yet, in order.
+    /// The partitions of an open transaction, in order. Kafka omits those that have their marker.
     pub partitions: Vec<TopicPartition>,
 }
 
