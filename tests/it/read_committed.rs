@@ -12,17 +12,21 @@ use kafka_protocol::messages::write_txn_markers_request::{
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, DescribeProducersRequest, EndTxnRequest, FetchRequest,
     FindCoordinatorRequest, ListOffsetsRequest, TransactionalId, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
 };
 use nix::sys::signal::Signal;
 use ringlog::batch::{BatchBuilder, BatchOptions, Producer};
+use tempfile::TempDir;
 
 use crate::broker::directory;
+use crate::cluster_harness::wait_for;
 use crate::eventually;
-use crate::formats::{TIME, copy, copy_of, topic};
+use crate::formats::{TIME, copy_of, topic};
 use crate::log_files::log;
 use crate::metrics::{free_address, page};
 use crate::process::BrokerProcess;
 use crate::records::fetched;
+use crate::replication::{NO_TIMEOUTS, with_own_controller};
 use crate::topics::{
     FetchOptions, Topic, create, fetch_request, init_producer_id, list_offset_in, produce_request,
     text, topic_name,
@@ -31,7 +35,7 @@ use crate::wire::Wire;
 
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data");
 const KAFKAS: &str = "kafka-4.1.1-transactions";
-const SAMPLES: [&str; 1] = [KAFKAS];
+const SAMPLES: [&str; 2] = [KAFKAS, "format-2-transactions"];
 
 const TOPIC: &str = "orders";
 const TOPIC_SETTINGS: [(&str, &str); 3] = [
@@ -40,13 +44,7 @@ const TOPIC_SETTINGS: [(&str, &str); 3] = [
     ("segment.ms", "1000"),
 ];
 
-/// The open transaction of a sample has timed out long ago, but is not aborted during a test.
-const SETTINGS: [&str; 4] = [
-    "shards=1",
-    "transaction.state.log.num.partitions=1",
-    "transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000",
-    "transaction.remove.expired.transaction.cleanup.interval.ms=3600000",
-];
+const SETTINGS: [&str; 2] = ["shards=1", "transaction.state.log.num.partitions=1"];
 
 #[derive(Clone, Copy)]
 enum Step {
@@ -104,6 +102,15 @@ fn write(wire: &mut Wire, topic: &Topic, (index, producer): (usize, Producer), s
         let added = &wire.call(3, &add).results_by_topic_v3_and_below[0];
         (added.results_by_partition[0].partition_error_code == 0).then_some(())
     });
+    produce_in_transaction(wire, topic, (index, producer), second);
+}
+
+fn produce_in_transaction(
+    wire: &mut Wire,
+    topic: &Topic,
+    (index, producer): (usize, Producer),
+    second: i64,
+) {
     let options = BatchOptions {
         producer: Some(producer),
         is_transactional: true,
@@ -145,9 +152,9 @@ fn fill(wire: &mut Wire) {
 }
 
 #[test]
-#[ignore = "asks a Kafka to write what tests/data/kafka-4.1.1-transactions has"]
+#[ignore = "asks a broker to write what tests/data/*-transactions have"]
 fn write_a_kafka_sample() {
-    let address = std::env::var("RINGLOG_SAMPLE_KAFKA").expect("the address of a Kafka");
+    let address = std::env::var("RINGLOG_SAMPLE_KAFKA").expect("the address of a broker");
     fill(&mut Wire::connect(address.parse().unwrap()));
 }
 
@@ -211,13 +218,33 @@ fn check(wire: &mut Wire) {
     assert_eq!(list_offset_in(wire, 7, &topic, 0, -3).offset, 9);
 }
 
-/// Aborts the open transaction while a fetch waits at the last stable offset.
-fn abort_during_a_fetch(broker: &BrokerProcess) {
-    let (mut wire, mut reader) = (broker.connect(), broker.connect());
+fn describe_producers() -> DescribeProducersRequest {
     let partitions = TopicRequest::default()
         .with_name(topic_name(TOPIC))
         .with_partition_indexes(vec![0]);
-    let request = DescribeProducersRequest::default().with_topics(vec![partitions]);
+    DescribeProducersRequest::default().with_topics(vec![partitions])
+}
+
+fn marker(producer_id: i64, producer_epoch: i16, is_commit: bool) -> WriteTxnMarkersRequest {
+    let partitions = WritableTxnMarkerTopic::default()
+        .with_name(topic_name(TOPIC))
+        .with_partition_indexes(vec![0]);
+    let marker = WritableTxnMarker::default()
+        .with_producer_id(producer_id.into())
+        .with_producer_epoch(producer_epoch)
+        .with_transaction_result(is_commit)
+        .with_topics(vec![partitions]);
+    WriteTxnMarkersRequest::default().with_markers(vec![marker])
+}
+
+fn marker_error(response: &WriteTxnMarkersResponse) -> i16 {
+    response.markers[0].topics[0].partitions[0].error_code
+}
+
+/// Aborts the open transaction while a fetch waits at the last stable offset.
+fn abort_during_a_fetch(broker: &BrokerProcess) {
+    let (mut wire, mut reader) = (broker.connect(), broker.connect());
+    let request = describe_producers();
     let mut producers = wire.call(0, &request).topics.remove(0).partitions.remove(0);
     producers
         .active_producers
@@ -235,24 +262,40 @@ fn abort_during_a_fetch(broker: &BrokerProcess) {
     };
     let request = committed_fetch(&topic(&mut wire, TOPIC, 1), STABLE_END, waiting);
     let sent = reader.send(12, &request);
-    let partitions = WritableTxnMarkerTopic::default()
-        .with_name(topic_name(TOPIC))
-        .with_partition_indexes(vec![0]);
-    let marker = WritableTxnMarker::default()
-        .with_producer_id(open.producer_id)
-        .with_producer_epoch(open.producer_epoch as i16)
-        .with_topics(vec![partitions]);
-    let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
-    assert_eq!(
-        wire.call(1, &request).markers[0].topics[0].partitions[0].error_code,
-        0
-    );
+    let request = marker(open.producer_id.0, open.producer_epoch as i16, false);
+    assert_eq!(marker_error(&wire.call(1, &request)), 0);
     let data = &reader.receive(sent).responses[0].partitions[0];
     assert_eq!(data.last_stable_offset, 12);
     assert_eq!(
         (offsets(data)[0], aborted_starts(data)),
         (STABLE_END, vec![STABLE_END])
     );
+}
+
+/// Copies a sample and empties its `__transaction_state`. The coordinator would otherwise abort the
+/// open transaction, which has timed out.
+fn without_coordinator(sample: &Path) -> TempDir {
+    let directory = copy_of(sample);
+    for entry in std::fs::read_dir(directory.path().join("__transaction_state-0")).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.to_str().unwrap();
+        if name.ends_with(".log") || name.ends_with("index") {
+            std::fs::write(&path, b"").unwrap();
+        } else if name.ends_with(".snapshot") || name.ends_with("ringlog-checkpoint") {
+            std::fs::remove_file(&path).unwrap();
+        }
+    }
+    let path = directory.path().join("recovery-point-offset-checkpoint");
+    let mut emptied = String::new();
+    for line in std::fs::read_to_string(&path).unwrap().lines() {
+        emptied += match line.starts_with("__transaction_state ") {
+            true => "__transaction_state 0 0",
+            false => line,
+        };
+        emptied.push('\n');
+    }
+    std::fs::write(&path, emptied).unwrap();
+    directory
 }
 
 fn start(directory: &Path, more: &[&str]) -> BrokerProcess {
@@ -271,7 +314,7 @@ fn index_path(directory: &Path, base_offset: i64) -> PathBuf {
 #[test]
 fn the_samples_are_read_on_every_fetch_path() {
     for sample in SAMPLES {
-        let directory = copy_of(&Path::new(DATA).join(sample));
+        let directory = without_coordinator(&Path::new(DATA).join(sample));
         for path in ["direct", "sendfile", "splice"] {
             let mut broker = start(directory.path(), &[&format!("fetch.path={path}")]);
             check(&mut broker.connect());
@@ -298,7 +341,7 @@ fn the_samples_are_read_on_every_fetch_path() {
 #[test]
 fn rebuilt_indexes_equal_kafkas_and_verify_finds_wrong_ones() {
     let sample = Path::new(DATA).join(KAFKAS);
-    let directory = copy_of(&sample);
+    let directory = without_coordinator(&sample);
     stop(start(directory.path(), &[]));
     let [first, second] = [3, 7].map(|base_offset| index_path(directory.path(), base_offset));
     std::fs::rename(&first, &second).unwrap();
@@ -316,7 +359,6 @@ fn rebuilt_indexes_equal_kafkas_and_verify_finds_wrong_ones() {
     }
 }
 
-/// `RINGLOG_SAMPLE` keeps a copy of the directory that this release writes.
 #[test]
 fn transactions_are_read_from_the_tail_cache_and_after_a_kill() {
     let directory = directory();
@@ -327,7 +369,67 @@ fn transactions_are_read_from_the_tail_cache_and_after_a_kill() {
     let broker = start(directory.path(), &[]);
     check(&mut broker.connect());
     stop(broker);
-    if let Some(to) = std::env::var_os("RINGLOG_SAMPLE") {
-        copy(directory.path(), Path::new(&to));
+}
+
+/// Waits until a replica has `high_watermark`, and returns its last stable offset. The records
+/// below that and their aborted transaction at offset 0 must be there.
+fn stable_end_on(mut wire: Wire, topic: &Topic, high_watermark: i64) -> i64 {
+    let data = wait_for("the high watermark", || {
+        let request = committed_fetch(topic, 0, FetchOptions::default());
+        let data = wire
+            .call(12, &request)
+            .responses
+            .remove(0)
+            .partitions
+            .remove(0);
+        (data.high_watermark == high_watermark).then_some(data)
+    });
+    assert!(offsets(&data).into_iter().eq(0..data.last_stable_offset));
+    assert_eq!(aborted_starts(&data), [0]);
+    data.last_stable_offset
+}
+
+#[test]
+fn every_replica_waits_for_the_high_watermark_to_pass_a_marker() {
+    let unverified = "transaction.partition.verification.enable=false";
+    let mut cluster = with_own_controller(&[NO_TIMEOUTS[0], NO_TIMEOUTS[1], unverified]);
+    let topic = cluster.create_topic(TOPIC, &[&[1, 2, 3]], &TOPIC_SETTINGS);
+    let mut wire = cluster.leader(&topic, 0);
+    for id in [0, 1] {
+        let producer = Producer {
+            id,
+            epoch: 0,
+            base_sequence: 0,
+        };
+        produce_in_transaction(&mut wire, &topic, (id as usize, producer), 0);
+    }
+    assert_eq!(marker_error(&wire.call(1, &marker(0, 0, false))), 0);
+    for id in 1..=3 {
+        assert_eq!(stable_end_on(cluster.connect(id), &topic, 3), 1);
+    }
+    cluster.pause(3);
+    let _unanswered = wire.send(1, &marker(1, 0, true));
+    let open_count = |id| {
+        let described = cluster.connect(id).call(0, &describe_producers());
+        let producers = described.topics[0].partitions[0].active_producers.iter();
+        producers
+            .filter(|it| it.current_txn_start_offset >= 0)
+            .count()
+    };
+    wait_for("the marker", || (open_count(1) == 0).then_some(()));
+    let copy = cluster.data(2).join(format!("{TOPIC}-0"));
+    wait_for("its copy", || {
+        let dumped = log("dump", &["--records"], &copy.join(format!("{:020}.log", 0)));
+        dumped.stdout.contains("COMMIT").then_some(())
+    });
+    for id in 1..=2 {
+        assert_eq!(stable_end_on(cluster.connect(id), &topic, 3), 1);
+    }
+    cluster.kill(1);
+    cluster.resume(3);
+    assert_eq!(stable_end_on(cluster.connect(2), &topic, 4), 4);
+    cluster.start_nodes(&[1]);
+    for id in [1, 3] {
+        assert_eq!(stable_end_on(cluster.connect(id), &topic, 4), 4);
     }
 }

@@ -112,6 +112,7 @@ fn properties_line(properties: &MetaProperties) -> Line {
 }
 
 pub(super) fn checkpoint_line(slot: usize, checkpoint: &RecoveryCheckpoint) -> Line {
+    let transactions = &checkpoint.state.producers.transactions;
     Line::new("checkpoint")
         .with("slot", slot)
         .with("number", checkpoint.number)
@@ -127,6 +128,7 @@ pub(super) fn checkpoint_line(slot: usize, checkpoint: &RecoveryCheckpoint) -> L
         .with("maxTimestampOffset", checkpoint.max_timestamp_offset)
         .with("unflushedBytesMax", checkpoint.unflushed_bytes_max)
         .with("producers", checkpoint.state.producers.len())
+        .with("transactionIndexes", transactions.summaries.len())
 }
 
 pub(super) fn manifest_line(manifest: &SegmentManifest) -> Line {

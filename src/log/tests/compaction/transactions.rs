@@ -2,6 +2,7 @@
 
 use super::committed::*;
 use super::fixture::*;
+use crate::config::CleanerConfig;
 use crate::log::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log_state::{AbortedTransaction, RecoveryCheckpoint};
 
@@ -125,6 +126,68 @@ fn a_restart_and_retention_delete_the_indexes() {
     });
 }
 
+async fn markers(log: &Log) -> Vec<Offset> {
+    let mut all = headers(log).await;
+    all.retain(BatchHeader::is_control);
+    all.iter().map(|it| it.base_offset).collect()
+}
+
+#[test]
+fn a_marker_stays_while_a_snapshot_has_its_transaction_open() {
+    for (segment_size_max, expected) in [(200, &[2, 3][..]), (4096, &[3])] {
+        run(&formatted(4), |reactor| async move {
+            let (_directory, log) = open(&reactor, config()).await;
+            put(&log, &[(1, Some(1))]);
+            write(&log, 2, (2, Some(2)));
+            seal(&log).await;
+            end(&log, 2, false);
+            end(&log, 2, false);
+            seal(&log).await;
+            log.set_config(LogConfig {
+                segment_size_max,
+                ..config()
+            });
+            for _ in 0..2 {
+                clean(&log).await;
+                reactor.sleep(Duration::from_secs(2)).await;
+            }
+            assert_eq!(markers(&log).await, expected);
+        });
+    }
+}
+
+#[test]
+fn a_checkpoint_from_before_a_merge_loses_no_aborted_transaction() {
+    let (sim, path) = (formatted(5), || Path::new(LOG_PATH).join(CHECKPOINT_FILE));
+    let plain: Vec<Pair> = (0..200).map(|key| (key, Some(0))).collect();
+    let expected = plain.clone();
+    run(&sim, |reactor| async move {
+        let (_directory, log) = open(&reactor, config()).await;
+        for pairs in [&[][..], &plain] {
+            put(&log, pairs);
+            write(&log, 1, (1, Some(1)));
+            end(&log, 1, false);
+            seal(&log).await;
+        }
+        checkpoint::advance(&log.inner).await.unwrap();
+        let before = reactor.disk().read_file(&path(), 1 << 20).await.unwrap();
+        // The pass ends before the second aborted record.
+        let cleaner = CleanerConfig {
+            key_map_size: 0,
+            ..CLEANER
+        };
+        let report = clean_with(&log, EAGER, cleaner).await.unwrap().unwrap();
+        assert!(report.is_partial);
+        assert_eq!(log.inner.core.borrow().segments.len(), 2);
+        log.stop().await.unwrap();
+        reactor.disk().write_file(&path(), before).await.unwrap();
+    });
+    run(&sim, |reactor| async move {
+        let (_directory, log) = open(&reactor, config()).await;
+        assert_eq!(committed_pairs(&log).await, expected);
+    });
+}
+
 #[test]
 fn a_marker_is_removed_one_retention_period_after_its_records() {
     run(&formatted(2), |reactor| async move {
@@ -134,18 +197,13 @@ fn a_marker_is_removed_one_retention_period_after_its_records() {
             end(&log, 2, value % 2 == 0);
         }
         seal(&log).await;
-        let markers = async || {
-            let mut all = headers(&log).await;
-            all.retain(BatchHeader::is_control);
-            all.iter().map(|it| it.base_offset).collect::<Vec<_>>()
-        };
         clean(&log).await.unwrap();
-        assert_eq!(markers().await, [1, 3, 5, 7, 9, 11]);
+        assert_eq!(markers(&log).await, [1, 3, 5, 7, 9, 11]);
         assert_eq!(clean(&log).await, None);
         reactor.sleep(Duration::from_secs(2)).await;
         clean(&log).await.unwrap();
         // The first still has a record, and the second has the producer's epoch.
-        assert_eq!(markers().await, [9, 11]);
+        assert_eq!(markers(&log).await, [9, 11]);
         assert_eq!(clean(&log).await, None);
         assert_eq!(committed_pairs(&log).await, [(1, Some(4))]);
         let path = file_path(0, extension::TXN_INDEX);
