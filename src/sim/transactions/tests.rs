@@ -1,10 +1,13 @@
-//! Shows that the checker accepts correct histories and rejects each kind of anomaly.
+//! Shows that the checker accepts correct histories and rejects anomalies and broken brokers.
 
 use std::collections::BTreeMap;
 
 use super::history::{History, Identity, Verdict};
 use super::plan::Policy;
 use super::world::Partition;
+use crate::shard::{Broken, BrokenPromise};
+use crate::sim::lives::{Driver, Workload};
+use crate::sim::{Invariant, SeedOptions};
 use crate::types::Offset;
 
 const FIRST: Partition = ("kept", 0);
@@ -144,4 +147,44 @@ fn only_committed_records_replace_others_in_compaction() {
     };
     assert_eq!(compacted(true), Ok(()));
     assert_rejected(compacted(false), "is not visible");
+}
+
+/// Requires a seed that violates one of the `expected` invariants before any other.
+fn assert_caught(broken: Broken, verifies_partitions: bool, expected: &[Invariant]) {
+    let found = (0..40).find_map(|seed| {
+        let options = SeedOptions {
+            broken,
+            ..SeedOptions::new(seed)
+        };
+        let workload = Workload::Transactions {
+            verifies_partitions,
+        };
+        let mut driver = Driver::with_workload(&options, workload);
+        driver.run(200);
+        Some((seed, driver.outcome().violation?))
+    });
+    let (seed, violation) = found.expect("no seed noticed the broken rule");
+    assert!(
+        expected.contains(&violation.invariant),
+        "seed {seed}: {violation}"
+    );
+}
+
+#[test]
+fn late_writes_without_verification_are_caught() {
+    // The write hangs, or the producer's next transaction commits it.
+    assert_caught(
+        Broken::default(),
+        false,
+        &[Invariant::Liveness, Invariant::Sent],
+    );
+}
+
+#[test]
+fn skipped_batches_are_caught() {
+    let broken = Broken {
+        promise: Some(BrokenPromise::SkipsBatches),
+        ..Broken::default()
+    };
+    assert_caught(broken, true, &[Invariant::Kept, Invariant::Sent]);
 }
