@@ -118,8 +118,8 @@ impl Controller {
             _ => return topic,
         };
         let number = |suffix| settings.number(&format!("{prefix}.{suffix}"));
-        let factor = self.internal_replication_factor(&format!("{prefix}.replication.factor"));
-        topic.replication_factor = factor;
+        topic.replication_factor =
+            self.internal_replication_factor(&format!("{prefix}.replication.factor"));
         topic.partition_count = number("num.partitions") as i32;
         let segment_size = number("segment.bytes").max(SEGMENT_SIZE_MIN);
         let mut configs = vec![
@@ -127,7 +127,8 @@ impl Controller {
             ("segment.bytes", segment_size.to_string()),
         ];
         if topic.name == TRANSACTION_STATE_TOPIC {
-            let min_isr = number("min.isr").min(factor.into());
+            // Not capped at the factor, which may be raised later. Leaders apply the cap.
+            let min_isr = number("min.isr");
             configs.extend([
                 ("compression.type", "uncompressed".to_owned()),
                 ("min.insync.replicas", min_isr.to_string()),

@@ -51,8 +51,8 @@ pub(in crate::config) const KEYS: &[Key] = &[
              like `offsets.topic.replication.factor`.",
         ),
     positive("transaction.state.log.min.isr", "2").doc(
-        "The `min.insync.replicas` with which `__transaction_state` is created. Unlike in Kafka, \
-         it is capped at the topic's replication factor.",
+        "The `min.insync.replicas` with which `__transaction_state` is created. A partition with \
+         fewer replicas needs all of them.",
     ),
     positive("transaction.state.log.segment.bytes", "104857600").doc(
         "The `segment.bytes` with which `__transaction_state` is created. Values below 1 MiB are \

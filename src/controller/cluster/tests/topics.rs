@@ -167,10 +167,10 @@ fn only_the_default_factor_of_the_offsets_topic_is_capped() {
 }
 
 #[test]
-fn the_transaction_state_topic_fits_the_number_of_brokers() {
+fn the_transaction_state_topic_fits_the_brokers_but_keeps_its_min_isr() {
     let strict = ["transaction.state.log.min.isr=5"];
     for (brokers, settings, factor, min_isr) in
-        [(1, &[][..], 1, "1"), (5, &[], 3, "2"), (5, &strict, 3, "3")]
+        [(1, &[][..], 1, "2"), (5, &[], 3, "2"), (5, &strict, 3, "5")]
     {
         let mut cluster = Cluster::with(brokers, settings);
         let name = crate::metadata::TRANSACTION_STATE_TOPIC.to_owned();
