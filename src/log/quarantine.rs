@@ -4,7 +4,7 @@
 //! Its name alone identifies it, because any file in it may be corrupt.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
@@ -125,13 +125,13 @@ impl LogDirectory {
         quarantines.contains_key(&key(name, topic_id))
     }
 
-    /// Deletes the copies of topics that were deleted while the broker was down.
-    pub(crate) async fn release_quarantines_of(
+    /// Deletes the copies of replicas that were deleted or reassigned while the broker was down.
+    pub(crate) async fn release_quarantines_where(
         &self,
-        topics: &BTreeSet<TopicId>,
+        is_gone: impl Fn(&TopicIdPartition) -> bool,
     ) -> Result<(), LogError> {
         let all: Vec<_> = self.quarantines().borrow().keys().copied().collect();
-        for partition in all.into_iter().filter(|it| topics.contains(&it.topic_id)) {
+        for partition in all.into_iter().filter(is_gone) {
             self.release_quarantine_of(partition).await?;
         }
         Ok(())

@@ -7,6 +7,7 @@ use kafka_protocol::messages::fetch_request::ReplicaState;
 use kafka_protocol::messages::{BrokerId, DeleteTopicsRequest, FindCoordinatorRequest};
 use ringlog::types::ErrorCode;
 
+use crate::cluster_admin::{reassign, reassignments};
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
 use crate::group_coordinator::{commit, committed};
 use crate::records::{batch, sequenced};
@@ -271,6 +272,20 @@ fn a_corrupt_replica_is_rebuilt_and_its_quarantine_deleted() {
     wait_for_copy(&cluster, 1, &topic, &["first", "second"]);
     cluster.wait_for_log(1, "rebuilding the corrupt replica");
     cluster.wait_for_log(1, "deleted the corrupt copy");
+    assert_eq!(quarantined(&cluster.data(1)), 0);
+}
+
+#[test]
+fn a_quarantined_copy_is_deleted_if_its_replica_was_reassigned_while_the_broker_was_down() {
+    let mut cluster = TestCluster::start(3, &[]);
+    let topic = cluster.create_topic("t", &[&[2, 1]], &[]);
+    cluster.stop(1);
+    let copy = format!("t-0.{:032x}.0-corrupt", topic.id.as_u128());
+    fs::create_dir(cluster.data(1).join(copy)).unwrap();
+    let wire = &mut cluster.connect(2);
+    assert_eq!(reassign(wire, "t", 0, Some(&[2])), 0);
+    assert!(reassignments(wire).is_empty());
+    cluster.start_nodes(&[1]);
     assert_eq!(quarantined(&cluster.data(1)), 0);
 }
 

@@ -101,6 +101,14 @@ async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, Sha
         }
         survey.forget(&partition);
     }
+    let is_reassigned = |of: &TopicIdPartition| {
+        let state = image.partition(*of);
+        state.is_some_and(|it| !it.replicas.contains(&core.config.node_id))
+    };
+    for (_, directory) in core.online_directories() {
+        let released = directory.release_quarantines_where(is_reassigned).await;
+        released.map_err(storage)?;
+    }
     Ok(survey)
 }
 

@@ -227,7 +227,9 @@ impl Core {
         let fail = |error: std::io::Error| failed(path, error);
         let disk = self.reactor.disk();
         let mut renamed = false;
-        let released = directory.release_quarantines_of(known.deleted).await;
+        let released = directory
+            .release_quarantines_where(|it| known.deleted.contains(&it.topic_id))
+            .await;
         released.map_err(Trouble::Disk)?;
         for entry in disk.list_dir(path).await.map_err(fail)? {
             let below = path.join(&entry.name);
