@@ -4,7 +4,7 @@ use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Parser;
 use ringlog::cli::{LocalCluster, escape_control, parse_arguments};
 use ringlog_monitor::{ClusterConfig, Config, Demo, Monitor};
@@ -73,6 +73,10 @@ impl Arguments {
             return Ok(config);
         }
         let servers = self.bootstrap_server.as_deref();
+        if let Some(path) = self.config.as_ref().filter(|_| servers.is_none()) {
+            let path = path.display();
+            bail!("{path} has no [[clusters]]; add one, or use --bootstrap-server");
+        }
         let mut cluster = ClusterConfig::new("default", servers.unwrap_or("127.0.0.1:9092"));
         cluster.metrics_urls = self.metrics_url.clone();
         if servers.is_none() && cluster.metrics_urls.is_empty() {
