@@ -42,6 +42,7 @@ CREATE TABLE IF NOT EXISTS monitor_queries (
 
 -- A row summarises `samples` values of one series from `time_s` on. `step_s` is 0 for a single
 -- value, or the length of a roll-up. `series` is a hash of the cluster, the metric and the subject.
+-- Charts read by the primary key. The UNIQUE constraint is the index for roll-ups and retention.
 CREATE TABLE IF NOT EXISTS monitor_samples (
     step_s BIGINT NOT NULL,
     series BIGINT NOT NULL,
@@ -49,8 +50,8 @@ CREATE TABLE IF NOT EXISTS monitor_samples (
     total DOUBLE PRECISION NOT NULL,
     peak DOUBLE PRECISION NOT NULL,
     samples DOUBLE PRECISION NOT NULL,
-    PRIMARY KEY (step_s, time_s, series),
-    UNIQUE (step_s, series, time_s)
+    PRIMARY KEY (step_s, series, time_s),
+    UNIQUE (step_s, time_s, series)
 ) $OPTIONS;
 
 -- Channels, rules and silences, with `definition` in JSON.

@@ -170,8 +170,7 @@ fn a_restart_does_not_resolve_a_stalled_group() {
     );
 }
 
-#[test]
-fn each_kind_of_rule_finds_its_subjects() {
+fn unhealthy_cluster() -> Snapshot {
     let mut snapshot = lagging(&[("g", 1)]);
     snapshot.groups.get_mut("g").unwrap().lag_seconds = Some(90.0);
     let disk = |path: &str, usable, is_online| Disk {
@@ -217,6 +216,12 @@ fn each_kind_of_rule_finds_its_subjects() {
             ..Topic::default()
         },
     );
+    snapshot
+}
+
+#[test]
+fn each_kind_of_rule_finds_its_subjects() {
+    let mut snapshot = unhealthy_cluster();
     let found = |snapshot: &Snapshot, kind, threshold| {
         format!(
             "{:?}",

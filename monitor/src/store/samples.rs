@@ -21,6 +21,10 @@ const STEPS_PER_CALL_MAX: usize = 100;
 
 const INSERT: &str = "INSERT INTO monitor_samples (step_s, series, time_s, total, peak, samples)";
 
+pub(super) const SELECT_SERIES: &str = "SELECT time_s, total, peak, samples FROM monitor_samples \
+                                        WHERE step_s = ? AND series = ? \
+                                        AND time_s >= ? AND time_s < ?";
+
 /// The samples of one series within one step of a chart.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Summary {
@@ -70,9 +74,10 @@ impl Store {
                 _ => self.end_of_tier(step).await?.clamp(from, end),
             };
             for (&id, summaries) in series.iter().zip(&mut summaries) {
-                let text = "SELECT time_s, total, peak, samples FROM monitor_samples \
-                            WHERE step_s = ? AND series = ? AND time_s >= ? AND time_s < ?";
-                for row in self.query(sql!(text, step, id, from, until)).await? {
+                for row in self
+                    .query(sql!(SELECT_SERIES, step, id, from, until))
+                    .await?
+                {
                     let summary = &mut summaries[((row.integer(0)? - start_s) / step_s) as usize];
                     summary.total += row.real(1)?;
                     summary.peak = summary.peak.max(row.real(2)?);

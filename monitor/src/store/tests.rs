@@ -191,6 +191,21 @@ async fn roll_ups_preserve_what_was_written() {
     );
 }
 
+/// SQLite has no statistics here, so its choice of an index does not depend on the table's size.
+#[tokio::test]
+async fn sqlite_reads_one_series_without_scanning_the_others() {
+    let directory = TempDir::new().unwrap();
+    let store = Store::open(&format!("sqlite:{}/db", directory.path().display())).unwrap();
+    store.migrate().await.unwrap();
+    let explain = format!("EXPLAIN QUERY PLAN {}", samples::SELECT_SERIES);
+    let plan = store.query(sql!(explain, 0_i64, 1_i64, 2_i64, 3_i64)).await;
+    let plan = plan.unwrap()[0].text(3).unwrap();
+    assert!(
+        plan.contains("step_s=? AND series=? AND time_s>?"),
+        "{plan}"
+    );
+}
+
 #[tokio::test]
 async fn a_large_snapshot_is_written_completely_or_not_at_all() {
     let (store, _directory, _lock) = open().await;

@@ -2,6 +2,7 @@
 
 mod access;
 mod alerts;
+mod command;
 mod database;
 mod harness;
 mod pages;

@@ -42,7 +42,7 @@ impl Inbox {
         self.0.lock().unwrap().is_empty()
     }
 
-    /// Returns the server's URL. `/flaky` fails once, `/refusing` reports an error as DingTalk does,
+    /// Returns the URL. `/flaky` fails once, `/refusing` reports an error as DingTalk does,
     /// and `/moved` redirects.
     pub(crate) async fn serve_http(&self) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,0 +1,83 @@
+//! The `ringlog-monitor` program.
+
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+fn monitor(directory: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog-monitor"));
+    command.current_dir(directory).env_clear().args(arguments);
+    command
+}
+
+/// Starts the monitor, stops it with SIGTERM, and returns the lines before its address.
+fn start_and_stop(directory: &Path) -> Vec<String> {
+    let silent_broker = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = silent_broker.local_addr().unwrap().to_string();
+    let mut command = monitor(directory, &["--listen", "127.0.0.1:0", "-b", &server]);
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut child = command.spawn().unwrap();
+    let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let lines = lines.map(Result::unwrap);
+    let lines = lines.take_while(|line| !line.starts_with("The monitor is at http://127.0.0.1:"));
+    let lines = lines.collect();
+    let script = format!("kill {}", child.id());
+    Command::new("sh").args(["-c", &script]).status().unwrap();
+    assert!(child.wait().unwrap().success());
+    lines
+}
+
+#[test]
+fn only_the_first_start_prints_a_random_password() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [first, other] = directories.each_ref().map(|it| start_and_stop(it.path()));
+    assert!(first[0].starts_with("Log in as admin") && first != other);
+    assert_eq!(start_and_stop(directories[0].path()), [""; 0]);
+    let file = directories[0].path().join("ringlog-monitor.db");
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let password = first[0].rsplit(' ').next().unwrap();
+    assert!(!String::from_utf8_lossy(&std::fs::read(file).unwrap()).contains(password));
+}
+
+#[test]
+fn bad_settings_end_with_one_message() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("empty.toml"), "").unwrap();
+    std::fs::write(directory.path().join("text"), "not a database".repeat(99)).unwrap();
+    for (arguments, expected) in [
+        ("--check -c empty.toml", "empty.toml has no [[clusters]]"),
+        ("--check -c missing.toml", "cannot read missing.toml"),
+        ("--check -b host", "must be HOST:PORT"),
+        ("--check --interval 0", "between 0.1 and 300"),
+        ("--reset-password a", "has no user \"a\""),
+        (
+            "--reset-password a --database sqlite:text",
+            "not a database",
+        ),
+        (
+            "--reset-password a --database sqlite:no/db",
+            "cannot create",
+        ),
+        (
+            "--reset-password a --database oracle://u:secret@h/d",
+            "must start with sqlite:",
+        ),
+        (
+            "--reset-password a --database mysql://u:secret@h",
+            "must name a database",
+        ),
+        (
+            "--reset-password a --database mysql://u:secret/@h/d",
+            "percent-encode",
+        ),
+    ] {
+        let arguments: Vec<&str> = arguments.split(' ').collect();
+        let output = monitor(directory.path(), &arguments).output().unwrap();
+        let text = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{text}");
+        assert!(text.lines().last().unwrap().contains(expected), "{text}");
+        assert!(!text.contains("secret"), "{text}");
+    }
+}
