@@ -17,6 +17,8 @@ x-settings: &settings
   KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
   KAFKA_MIN_INSYNC_REPLICAS: "2"
   KAFKA_METRICS_LISTENER: 0.0.0.0:9640
+  # Lets the monitor read the slow requests.
+  KAFKA_METRICS_PROFILING_REMOTE_ENABLE: "true"
   # The nodes have different host names, so they cannot tell that they share the host's resources.
   KAFKA_SHARDS: "2"
   KAFKA_SHARD_CPUS: none

@@ -10,4 +10,4 @@ pub(crate) use charts::{Range, chart};
 pub(crate) use exposition::{Activity, Family};
 pub(crate) use metric::Metric;
 pub(crate) use recorder::{History, spawn_tasks};
-pub(crate) use scraper::{CHARTED_APIS, Node, subject};
+pub(crate) use scraper::{CHARTED_APIS, Node, SlowRequest, subject};

@@ -1,4 +1,4 @@
-//! Reads `/status` and `/metrics` of Ringlog brokers.
+//! Reads `/status`, `/metrics` and `/slow-requests` of Ringlog brokers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::join_all;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::time::MissedTickBehavior;
 use url::Url;
 
@@ -22,6 +22,7 @@ pub(crate) const CHARTED_APIS: [&str; 2] = ["Produce", "Fetch"];
 
 /// The tables on the latency page cover at least this long.
 const WINDOW_SECONDS: f64 = 60.0;
+const SLOW_REQUESTS_MAX: usize = 50;
 const RESPONSE_SIZE_MAX: usize = 16 << 20;
 
 /// What is known about the broker behind one metrics URL.
@@ -34,6 +35,32 @@ pub(crate) struct Node {
     pub(crate) status: Option<Status>,
     /// Of the last minute.
     pub(crate) recent: Arc<Activity>,
+    /// The slowest first.
+    pub(crate) slow_requests: Arc<Vec<SlowRequest>>,
+    /// Why the slow requests cannot be read, although the metrics can.
+    pub(crate) slow_requests_error: Option<String>,
+}
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct SlowRequest {
+    pub(crate) finished_at_ms: i64,
+    pub(crate) api: String,
+    pub(crate) client_id: String,
+    pub(crate) client_address: String,
+    pub(crate) shard: u32,
+    pub(crate) topic: Option<String>,
+    pub(crate) partition_count: u32,
+    pub(crate) total_us: u64,
+    /// The total without a fetch's wait for records.
+    pub(crate) delay_us: u64,
+    pub(crate) stages: Vec<StageTime>,
+}
+
+#[derive(Clone, Deserialize, Serialize)]
+pub(crate) struct StageTime {
+    pub(crate) stage: String,
+    pub(crate) us: u64,
 }
 
 #[derive(Clone, Deserialize)]
@@ -110,11 +137,24 @@ impl Scraper {
         Ok(())
     }
 
+    async fn slow_requests(&mut self) -> Result<Vec<SlowRequest>> {
+        #[derive(Deserialize)]
+        struct Page {
+            requests: Vec<SlowRequest>,
+        }
+        let page: Page = serde_json::from_str(&self.get("/slow-requests").await?)?;
+        Ok(page.requests.into_iter().take(SLOW_REQUESTS_MAX).collect())
+    }
+
     async fn update(&mut self, cluster_id: Option<&str>) {
         self.node.error = self.scrape(cluster_id).await.err().map(|it| it.to_string());
         if self.node.error.is_some() {
             self.counters = None;
             self.periods.clear();
+        } else {
+            let requests = self.slow_requests().await;
+            self.node.slow_requests_error = requests.as_ref().err().map(ToString::to_string);
+            self.node.slow_requests = Arc::new(requests.unwrap_or_default());
         }
         let mut recent = Activity::default();
         self.periods.retain(|period| {

@@ -6,6 +6,7 @@ use axum::routing::get;
 use serde::Serialize;
 
 use super::metrics::{LINES_MAX, Line, draw};
+use super::slow_requests::SlowRequests;
 use crate::history::{Activity, CHARTED_APIS, Family, Metric, Node, subject};
 use crate::web::{Chart, Context, Error, Result, Routes, format};
 
@@ -32,6 +33,7 @@ struct LatencyPage<'a> {
     selected: Api,
     flush_p99: Option<f64>,
     stages: Vec<Stage>,
+    slow_requests: SlowRequests,
     apis: Vec<Api>,
     cores: Vec<Core>,
     charts: Vec<Chart>,
@@ -204,6 +206,7 @@ async fn page(cx: Context) -> Result<Response> {
         stages: stages(&cx, &activity, name),
         apis: activity.apis().map(|name| api(&activity, name)).collect(),
         cores: cores(&nodes),
+        slow_requests: SlowRequests::new(&nodes),
         charts: Vec::new(),
     };
     if page.is_configured {

@@ -11,6 +11,7 @@ mod metrics;
 mod routes;
 mod settings;
 mod shared;
+mod slow_requests;
 mod sql;
 mod topics;
 mod users;

@@ -37,13 +37,28 @@ async fn snapshots_and_broker_metrics_become_charts() {
         admin.html(&format!("/clusters/test/metrics?{query}")).await;
     }
 
-    let has_samples = |page: &Value| !values(page, "Reactor stall, p99").is_empty();
+    let has_samples = |page: &Value| {
+        !values(page, "Reactor stall, p99").is_empty()
+            && page["apis"].to_string().contains("Metadata")
+            && page["slow_requests"]["rows"][0].is_object()
+    };
     let page = admin.json_when("/clusters/test/latency", has_samples).await;
     let mut apis = page["apis"].as_array().unwrap().iter();
     let metadata = apis.find(|api| api["name"] == "Metadata").unwrap();
     assert!(metadata["p99"].as_f64() >= metadata["p50"].as_f64());
     assert!(metadata["p50"].as_f64() > Some(0.0));
     assert_eq!(page["cores"][0]["broker"], "1");
+    let slowest = &page["slow_requests"]["rows"][0];
+    assert_eq!(
+        [&slowest["broker"], &slowest["client_id"]],
+        ["1", "ringlog-monitor"]
+    );
+    assert!(
+        admin
+            .html("/clusters/test/latency")
+            .await
+            .contains("<rect class=\"c0\"")
+    );
 
     site.stop_broker();
     admin

@@ -1,0 +1,154 @@
+//! The table of slow requests on the latency page.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::history::{Node, SlowRequest};
+use crate::web::format;
+
+const ROWS_MAX: usize = 20;
+
+/// Further stages share the next colour, which is grey.
+const COLOURED_STAGES: usize = 8;
+
+#[derive(Serialize)]
+pub(super) struct SlowRequests {
+    /// The slowest first.
+    pub(super) rows: Vec<Row>,
+    /// Why a broker's requests are missing, by its ID.
+    pub(super) errors: BTreeMap<String, String>,
+    /// The stages that take the most time, in the order of their colours.
+    #[serde(skip)]
+    pub(super) coloured: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Row {
+    pub(super) broker: String,
+    #[serde(flatten)]
+    pub(super) request: SlowRequest,
+    #[serde(skip)]
+    pub(super) parts: Vec<Part>,
+}
+
+/// One stage in a request's bar, which is 100 wide.
+pub(super) struct Part {
+    pub(super) label: String,
+    pub(super) colour: usize,
+    pub(super) start: f64,
+    pub(super) width: f64,
+}
+
+/// Returns the seconds of each stage that counts as a delay.
+fn delays(request: &SlowRequest) -> Vec<(&str, f64)> {
+    let stages = request.stages.iter();
+    let stages = stages.filter(|it| it.us > 0 && it.stage != "wait_records");
+    stages
+        .map(|it| (it.stage.as_str(), it.us as f64 / 1e6))
+        .collect()
+}
+
+fn parts(request: &SlowRequest, coloured: &[String]) -> Vec<Part> {
+    let stages = delays(request);
+    let total: f64 = stages.iter().map(|it| it.1).sum();
+    let (mut parts, mut start) = (Vec::new(), 0.0);
+    for (name, seconds) in stages {
+        let width = 100.0 * seconds / total;
+        let colour = coloured.iter().position(|it| it == name);
+        parts.push(Part {
+            label: format!("{name} {}", format::duration(seconds)),
+            colour: colour.unwrap_or(COLOURED_STAGES),
+            start,
+            width,
+        });
+        start += width;
+    }
+    parts
+}
+
+impl SlowRequests {
+    /// Takes the brokers with their IDs.
+    pub(super) fn new(nodes: &[(String, Node)]) -> SlowRequests {
+        let (mut slowest, mut errors) = (Vec::new(), BTreeMap::new());
+        for (id, node) in nodes {
+            slowest.extend(node.slow_requests.iter().map(|request| (id, request)));
+            if let Some(error) = &node.slow_requests_error {
+                errors.insert(id.clone(), error.clone());
+            }
+        }
+        slowest.sort_by_key(|it| Reverse(it.1.delay_us));
+        slowest.truncate(ROWS_MAX);
+        let mut totals: BTreeMap<&str, f64> = BTreeMap::new();
+        for (name, seconds) in slowest.iter().flat_map(|it| delays(it.1)) {
+            *totals.entry(name).or_default() += seconds;
+        }
+        let mut ranked: Vec<(&str, f64)> = totals.into_iter().collect();
+        ranked.sort_by(|a, b| b.1.total_cmp(&a.1));
+        ranked.truncate(COLOURED_STAGES);
+        let coloured: Vec<String> = ranked.iter().map(|it| it.0.to_owned()).collect();
+        let rows = slowest.into_iter().map(|(broker, request)| Row {
+            broker: broker.clone(),
+            request: request.clone(),
+            parts: parts(request, &coloured),
+        });
+        let rows = rows.collect();
+        SlowRequests {
+            rows,
+            errors,
+            coloured,
+        }
+    }
+}
+
+impl Row {
+    pub(super) fn delay(&self) -> String {
+        format::duration(self.request.delay_us as f64 / 1e6)
+    }
+
+    pub(super) fn slowest_stage(&self) -> &str {
+        let widest = self.parts.iter().max_by(|a, b| a.width.total_cmp(&b.width));
+        widest.map_or("", |part| &part.label)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn brokers_are_merged_and_waiting_for_records_is_not_drawn() {
+        let node = |read_us: u64| {
+            let stages = [
+                ("read_disk", read_us),
+                ("wait_records", 9),
+                ("send", 500_000),
+            ];
+            let stages = stages.map(|(stage, us)| json!({ "stage": stage, "us": us }));
+            let request = json!({ "delay_us": read_us + 500_000, "stages": stages });
+            Node {
+                slow_requests: Arc::new(vec![serde_json::from_value(request).unwrap()]),
+                ..Node::default()
+            }
+        };
+        let refused = Node {
+            slow_requests_error: Some("404".to_owned()),
+            ..Node::default()
+        };
+        let nodes = [("1", node(0)), ("2", node(1_500_000)), ("3", refused)];
+        let table = SlowRequests::new(&nodes.map(|(id, node)| (id.to_owned(), node)));
+        let (row, parts) = (&table.rows[0], table.rows[0].parts.iter());
+        let parts: Vec<_> = parts.map(|it| (it.colour, it.start, it.width)).collect();
+        assert_eq!(parts, [(0, 0.0, 75.0), (1, 75.0, 25.0)]);
+        assert_eq!(
+            (row.broker.as_str(), row.slowest_stage()),
+            ("2", "read_disk 1.5 s")
+        );
+        assert_eq!((table.rows.len(), table.errors["3"].as_str()), (2, "404"));
+    }
+}
