@@ -2,10 +2,18 @@
 
 use std::net::SocketAddr;
 
-use super::core::Shard;
+use super::core::{Core, Shard};
 use super::message::{Command, Reply};
 use crate::metrics::{SlowRequest, StageClock};
 use crate::protocol::Api;
+
+impl Core {
+    pub(super) fn recent_slow_requests(&self) -> Vec<SlowRequest> {
+        self.slow_requests
+            .borrow()
+            .recent(self.reactor.wall_clock())
+    }
+}
 
 impl Shard {
     /// Considers a finished request for the slowest of its minute.

@@ -484,10 +484,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
             Command::StopLogs => Reply::Stopped(stop_logs(&serving).await),
             Command::HighWatermarks => Reply::HighWatermarks(serving.high_watermarks()),
             Command::ScrapeGroups(ends) => Reply::Groups(serving.scrape_groups(&ends).await),
-            Command::SlowRequests => {
-                let now = serving.reactor.wall_clock();
-                Reply::SlowRequests(serving.slow_requests.borrow().recent(now))
-            }
+            Command::SlowRequests => Reply::SlowRequests(serving.recent_slow_requests()),
             Command::Metrics => {
                 serving.set_gauges();
                 Reply::Metrics(Box::new(serving.metrics.snapshot()))
