@@ -7,27 +7,29 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use super::aborted::AbortCache;
-use super::cold_reads::ColdReads;
-use super::committer::Committer;
-use super::corruption::Corruptions;
+use super::aborts::aborted::AbortCache;
 use super::failed_flush::{check_failed_flush, note_failed_flush};
-use super::flush_file::{FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, make_device_flush};
 use super::format::FormatState;
-use super::high_watermarks::{HighWatermarkFile, REPLICATION_CHECKPOINT};
 use super::log::LogInner;
-use super::quarantine::Quarantines;
-use super::reader::AheadData;
-use super::removal::{self, Removals, Target};
+use super::read::cold_reads::ColdReads;
+use super::read::corruption::Corruptions;
+use super::read::reader::AheadData;
+use super::recovery::checkpoint;
+use super::replica::high_watermarks::{HighWatermarkFile, REPLICATION_CHECKPOINT};
+use super::replica::quarantine::Quarantines;
+use super::retention::removal::{self, Removals, Target};
 use super::segment::{LOCK_WAIT_MAX, Segment};
-use super::space_budget::{ShardSpace, SpaceBudget};
-use super::spare_buffers::SpareBuffers;
-use super::unwritten::{OwnUnwritten, UnwrittenBytes};
-use super::write_window::{SmallWrites, WindowShare, WriteWindow};
-use super::writer;
+use super::space::space_budget::{ShardSpace, SpaceBudget};
+use super::write::committer::Committer;
+use super::write::flush_file::{
+    FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, make_device_flush,
+};
+use super::write::spare_buffers::SpareBuffers;
+use super::write::unwritten::{OwnUnwritten, UnwrittenBytes};
+use super::write::write_window::{SmallWrites, WindowShare, WriteWindow};
+use super::write::writer;
 use super::{
     BrokenRule, DirectoryFault, DirectoryState, Landmark, Landmarks, Log, LogError, TailBudget,
-    checkpoint,
 };
 use crate::io::{
     BufferFiller, DeviceFlush, Disk, DiskFacts, DiskSpace, FileSystem, Notify, OpenOptions, Permit,

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use super::cut::remove_files;
+use super::recovery::cut::remove_files;
 use super::segment::{extension, segment_path};
 use super::segment_index::SegmentIndex;
-use super::space_wait::is_out_of_space;
+use super::space::space_wait::is_out_of_space;
 use super::{LogDirectory, LogError};
 use crate::io::Disk;
 use crate::types::Offset;

@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::aborted::TransactionState;
-use super::checkpoint::CheckpointFile;
+use super::aborts::aborted::TransactionState;
 use super::cleaner::CleanerState;
-use super::committer::FlushPhase;
-use super::open_error::OpenError;
-use super::reader::{ReadAhead, Turn};
-use super::replication::ReplicationState;
+use super::read::reader::{ReadAhead, Turn};
+use super::recovery::checkpoint::CheckpointFile;
+use super::recovery::open_error::OpenError;
+use super::replica::replication::ReplicationState;
 use super::segment::Segment;
-use super::spare::Spare;
-use super::tail::Tail;
-use super::write_window::WindowShare;
-use super::writer::WriteInFlight;
-use super::zero_ahead::Rate;
+use super::write::committer::FlushPhase;
+use super::write::spare::Spare;
+use super::write::tail::Tail;
+use super::write::write_window::WindowShare;
+use super::write::writer::WriteInFlight;
+use super::write::zero_ahead::Rate;
 use super::{
     AppendPlan, BatchToAppend, BrokenRule, LogConfig, LogDirectory, LogError, LogProgress,
     OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset, VerifyPace,
@@ -229,7 +229,7 @@ impl LogInner {
     /// Returns whether this is the copy of a log that is moving here.
     pub(super) fn is_future(&self) -> bool {
         let name = self.path.as_os_str().as_encoded_bytes();
-        name.ends_with(super::future::FUTURE_SUFFIX.as_bytes())
+        name.ends_with(super::replica::future::FUTURE_SUFFIX.as_bytes())
     }
 
     /// Class P.
@@ -345,7 +345,7 @@ impl Log {
         directory: &LogDirectory,
         options: OpenLog,
     ) -> Result<(Log, RecoveryReport), OpenError> {
-        let opened = super::recovery::open(directory, options).await;
+        let opened = super::recovery::open::open(directory, options).await;
         opened.inspect_err(|failure| directory.fail_if_flush(failure.error()))
     }
 
@@ -382,7 +382,7 @@ impl Log {
     /// the producer snapshot of a roll is that of the state before the batch.
     pub fn prepare_append(&self, plan: &AppendPlan, now: Timestamp) {
         if self.inner.check_open().is_ok() {
-            super::roll::roll_if_needed(&self.inner, plan, now);
+            super::write::roll::roll_if_needed(&self.inner, plan, now);
         }
     }
 
@@ -405,7 +405,7 @@ impl Log {
             "a batch continues the log {}",
             inner.partition
         );
-        super::transactional::appending(inner, &batch);
+        super::write::transactional::appending(inner, &batch);
         inner.push(batch);
     }
 
@@ -475,7 +475,7 @@ impl Log {
 
     /// Makes durable what is written now, also where the directory is full.
     pub async fn harden(&self) -> Result<(), LogError> {
-        super::hardening::harden(&self.inner).await
+        super::write::hardening::harden(&self.inner).await
     }
 
     /// Changes the settings; those of the flush class count once a checkpoint has recorded them.
@@ -503,7 +503,7 @@ impl Log {
 
     /// Reads what is in memory, without waiting.
     pub fn read(&self, request: ReadRequest) -> Result<ReadOutcome, LogError> {
-        super::reader::read(&self.inner, &request, usize::MAX)
+        super::read::reader::read(&self.inner, &request, usize::MAX)
     }
 
     /// As [`Log::read`], and of what it returns only whole batches up to `taken_size_max` bytes are
@@ -514,13 +514,13 @@ impl Log {
         request: ReadRequest,
         taken_size_max: usize,
     ) -> Result<ReadOutcome, LogError> {
-        super::reader::read(&self.inner, &request, taken_size_max)
+        super::read::reader::read(&self.inner, &request, taken_size_max)
     }
 
     /// Reads from disk if need be; any read may be given to it.
     pub async fn read_cold(&self, request: ReadRequest) -> Result<ReadBatches, LogError> {
         let mut turn = Turn::unbounded();
-        super::reader::read_cold(&self.inner, request, &mut turn).await
+        super::read::reader::read_cold(&self.inner, request, &mut turn).await
     }
 
     /// Waits until so many of the bytes are free that its directory reads for clients as the
@@ -538,7 +538,7 @@ impl Log {
         request: ReadRequest,
         mut turn: Turn<'_>,
     ) -> Result<(ReadBatches, Option<Permit>), LogError> {
-        let batches = super::reader::read_cold(&self.inner, request, &mut turn).await?;
+        let batches = super::read::reader::read_cold(&self.inner, request, &mut turn).await?;
         Ok((batches, turn.into_permit()))
     }
 
@@ -560,7 +560,7 @@ impl Log {
         end_bound: Offset,
     ) -> Result<Option<TimestampOffset>, LogError> {
         let _read = self.inner.directory.cold_reads().begin();
-        super::time_lookup::offset_for_timestamp(&self.inner, timestamp, end_bound).await
+        super::read::time_lookup::offset_for_timestamp(&self.inner, timestamp, end_bound).await
     }
 
     /// The record below `end_bound` with the largest timestamp, the first of several (ListOffsets
@@ -570,13 +570,13 @@ impl Log {
         end_bound: Offset,
     ) -> Result<Option<TimestampOffset>, LogError> {
         let _read = self.inner.directory.cold_reads().begin();
-        super::time_lookup::max_timestamp(&self.inner, end_bound).await
+        super::read::time_lookup::max_timestamp(&self.inner, end_bound).await
     }
 
     /// Reads all sealed segments again, no faster than `pace` allows: what is damaged is told and
     /// counted, once. The error is one of reading at all.
     pub async fn verify(&self, pace: VerifyPace) -> Result<(), LogError> {
-        super::verification::verify(&self.inner, pace).await
+        super::read::verification::verify(&self.inner, pace).await
     }
 
     /// Moves the log's start to the oldest segment that is to be kept by age and size, at most to
@@ -587,20 +587,20 @@ impl Log {
         high_watermark: Offset,
         now: Timestamp,
     ) -> Result<bool, LogError> {
-        super::retention::apply(&self.inner, high_watermark, now).await
+        super::retention::log_start::apply(&self.inner, high_watermark, now).await
     }
 
     /// Moves the log's start to `offset`, at most to its end, and never back; `true` if it moved.
     /// That it is there or behind is durable then. Reads below are refused from now on.
     pub async fn raise_log_start(&self, offset: Offset) -> Result<bool, LogError> {
-        super::retention::raise_log_start(&self.inner, offset).await
+        super::retention::log_start::raise_log_start(&self.inner, offset).await
     }
 
     /// Takes the segments wholly below the durable log start and `below` out of use; how many.
     /// Their files are renamed to `.deleted` and go after `file.delete.delay.ms`. Reads under way
     /// end well.
     pub async fn drop_old_segments(&self, below: Offset) -> Result<usize, LogError> {
-        super::retention::drop_old_segments(&self.inner, below).await
+        super::retention::log_start::drop_old_segments(&self.inner, below).await
     }
 
     /// Takes back the batch that contains `offset` and all behind it; gives the log's new end,
@@ -609,7 +609,7 @@ impl Log {
     /// Nothing may be appended until it returns. Readers get what is before the cut. Retries of
     /// the batches before the cut are still recognized.
     pub async fn truncate_to(&self, offset: Offset) -> Result<Offset, LogError> {
-        super::truncation::truncate_to(&self.inner, offset).await
+        super::replica::truncation::truncate_to(&self.inner, offset).await
     }
 
     /// Clean stop of this log: everything written and flushed, the active segment cut to its size,

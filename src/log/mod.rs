@@ -6,110 +6,51 @@
 //! [`LogProgress`] tells how far they are. The rules that this floor keeps are those of
 //! `docs/durability.md`; `docs/disk-format.md` draws the formats.
 //!
-//! | question | answered by |
-//! |---|---|
-//! | what is in memory, and what is still to be written? | `tail`, `tail_budget` |
-//! | which bytes go out in which write? | `writer` |
-//! | when is a write durable, and with which flush? | `committer` (rules 1, 5), `zero_ahead` (6) |
-//! | how does a segment end, and the next begin? | `roll`, `index_files` |
-//! | what need recovery not read? | `checkpoint` (9) |
-//! | what happens at start? | `recovery_start`, `recovery` (4, 7, 8), `replay` |
-//! | where is an offset, a time? | `reader`, `segment_index`, `sealed_index`, `time_lookup` |
-//! | what can be sent straight from a file? | `zero_copy` |
-//! | what need not be kept, and how does it go? | `retention`, `removal` |
-//! | how is it compacted? | `cleaner` (11), `format` |
-//! | which file does a segment take over, and what is old in it? | `spare`, `written_mark` (7) |
-//! | which transactions were aborted? | `aborted`, `aborted_files`, `aborted_recovery` |
-//! | what does a transactional append change? | `transactional` |
-//! | what if Kafka wrote it? | `adoption` |
-//! | how is its end taken back? | `truncation` (7), `cut_search`, `restart` |
-//! | how does a follower use it? | `replication`, `high_watermarks`, `quarantine` |
-//! | how does it move to another directory? | `future` |
-//! | a torn end, or corruption? | `remainder`, `judgement` (8) |
-//! | is what is read what was written? | `continuity`, `corruption`, `verification` |
-//! | what does the disk owe? | `unwritten`, `cold_reads` |
-//! | what if the disk fills up? | `space_budget`, `space_monitor`, `space_wait`, `trim` |
-//! | what if the disk fails? | `LogDirectory::fail`, `fault` (10) |
-//! | what may a simulation break, and count? | `broken_rule`, `landmark` |
+//! | Module | Job | Rules |
+//! |---|---|---|
+//! | `log`, `segment`, `directory` | The state of a log, a segment and a log directory | 10 |
+//! | `write` | The tail, segment writes, group commit, rolls and recycled files | 1-3, 5, 6 |
+//! | `read`, `zero_copy` | Reads by offset and time, verification, and sending from files | |
+//! | `recovery` | Checkpoints, opening a log, torn writes and corruption, imports | 4, 7-9 |
+//! | `retention` | The log start offset, and removal of files | 9 |
+//! | `cleaner` | Compaction | 11 |
+//! | `replica` | Appends of followers, truncation, moves and quarantine | 7 |
+//! | `aborts` | Aborted transactions | |
+//! | `space` | Free space and full disks | 10 |
+//! | `broken_rule`, `landmark` | What simulations break and count | |
 
-mod aborted;
-mod aborted_files;
-mod aborted_recovery;
-mod adoption;
-mod append_types;
+mod aborts;
 mod broken_rule;
-mod checkpoint;
 mod cleaner;
-mod cold_reads;
-mod committer;
 mod config;
-mod continuity;
-mod corruption;
-mod cut;
-mod cut_search;
 mod directory;
 mod error;
 mod failed_flush;
 mod fault;
-mod flush_file;
 mod foreign;
 mod format;
-mod future;
-mod hardening;
-mod high_watermarks;
 mod index_files;
-mod inventory;
-mod judgement;
 mod landmark;
 #[allow(
     clippy::module_inception,
     reason = "the type Log has a file of its own"
 )]
 mod log;
-mod lower_layer;
 mod offset_files;
-mod open_error;
-mod quarantine;
-mod read_types;
-mod reader;
+mod read;
 mod recovery;
-mod recovery_start;
-mod remainder;
-mod removal;
-mod replay;
-mod replication;
-mod restart;
+mod replica;
 mod retention;
-mod roll;
-mod sealed_index;
 mod segment;
 mod segment_index;
-mod space_budget;
-mod space_monitor;
-mod space_wait;
-mod spare;
-mod spare_buffers;
+mod space;
 mod stop;
-mod tail;
-mod tail_budget;
 #[cfg(test)]
 mod tests;
-mod time_lookup;
-mod transactional;
-mod trim;
-mod truncation;
-mod unwritten;
-mod verification;
-mod write_window;
-mod writer;
-mod written_mark;
-mod zero_ahead;
+mod write;
 mod zero_copy;
 
-pub use adoption::{AdoptionError, KafkasLog, adopt, examine};
-pub use append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
 pub use broken_rule::BrokenRule;
-pub use checkpoint::CHECKPOINT_FILE;
 pub(crate) use cleaner::{
     BrokenCleaning, CLEANED, CleanReport, CleanRequest, CleanerResources, SWAP_MANIFEST,
 };
@@ -119,30 +60,35 @@ pub use error::{LogError, may_be_of_flush};
 pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
 pub use fault::{DirectoryFault, DirectoryState, FlushFault};
 pub(crate) use foreign::is_foreign_entry;
-pub(crate) use future::{FutureLog, is_future_name, parse_moved_name};
-pub(crate) use high_watermarks::ReplicationOffsets;
-pub use judgement::Judgement;
 pub use landmark::{DamageReport, Landmark, Landmarks};
 pub use log::{Log, OpenLog, RecoveryReport};
-pub(crate) use lower_layer::move_by_entry;
 pub(crate) use offset_files::is_rewritten_file;
-pub(crate) use open_error::OpenError;
-pub use read_types::{ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset};
-pub use reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
-pub use recovery::PARTITION_METADATA;
-pub(crate) use remainder::end_of_nonzero;
-pub use remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
-pub(crate) use replay::replay_with_aborts;
-pub use replay::{ScanStop, discontinuity, replay_batch};
-pub(crate) use replication::ReplicateError;
+pub use read::read_types::{
+    ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset,
+};
+pub use read::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
+pub use read::verification::VerifyPace;
+pub use recovery::adoption::{AdoptionError, KafkasLog, adopt, examine};
+pub use recovery::checkpoint::CHECKPOINT_FILE;
+pub use recovery::judgement::Judgement;
+pub use recovery::open::PARTITION_METADATA;
+pub(crate) use recovery::open_error::OpenError;
+pub(crate) use recovery::remainder::end_of_nonzero;
+pub use recovery::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
+pub(crate) use recovery::replay::replay_with_aborts;
+pub use recovery::replay::{ScanStop, discontinuity, replay_batch};
+pub(crate) use replica::future::{FutureLog, is_future_name, parse_moved_name};
+pub(crate) use replica::high_watermarks::ReplicationOffsets;
+pub(crate) use replica::replication::ReplicateError;
+pub(crate) use retention::lower_layer::move_by_entry;
 pub use segment::{extension, parse_segment_name, segment_path};
-pub(crate) use space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, default_reserve};
-pub(crate) use space_monitor::RESERVE_FILE;
+pub(crate) use space::space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, default_reserve};
+pub(crate) use space::space_monitor::RESERVE_FILE;
 pub use stop::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
-pub(crate) use tail_budget::ProducedBytes;
-pub use tail_budget::TailBudget;
-pub use unwritten::UnwrittenBytes;
-pub use verification::VerifyPace;
-pub use write_window::SmallWrites;
-pub use written_mark::{mark_place, written_at_most};
+pub use write::append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
+pub(crate) use write::tail_budget::ProducedBytes;
+pub use write::tail_budget::TailBudget;
+pub use write::unwritten::UnwrittenBytes;
+pub use write::write_window::SmallWrites;
+pub use write::written_mark::{mark_place, written_at_most};
 pub(crate) use zero_copy::FileRecords;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::flush_file::is_replaceable_flush_file;
-use super::recovery::SMALL_FILE_SIZE_MAX;
+use super::recovery::open::SMALL_FILE_SIZE_MAX;
+use super::write::flush_file::is_replaceable_flush_file;
 use super::{CheckpointEntry, LogDirectory, LogError};
 use crate::io::DiskFacts;
 use crate::log_state::{decode_offsets, encode_offsets};

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::LogError;
-use super::aborted::AbortIndex;
+use super::aborts::aborted::AbortIndex;
 use super::log::LogInner;
 use super::segment_index::SegmentIndex;
-use super::written_mark::WrittenMark;
+use super::write::written_mark::WrittenMark;
 use super::zero_copy::CachedSegment;
 use crate::io::{File, Notify, WRITE_UNIT};
 use crate::log_state::SegmentManifest;

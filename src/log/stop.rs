@@ -3,11 +3,13 @@
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use super::committer::FlushPhase;
 use super::log::LogInner;
-use super::removal::Target;
+use super::recovery::checkpoint;
+use super::retention::removal::Target;
 use super::segment::{Segment, extension, segment_path};
-use super::{Landmark, LogDirectory, LogError, checkpoint, roll};
+use super::write::committer::FlushPhase;
+use super::write::roll;
+use super::{Landmark, LogDirectory, LogError};
 use crate::types::{FILE_NAME_SIZE_MAX, TopicPartition};
 
 /// What the name of a directory ends with that a deletion has put aside.
@@ -144,7 +146,7 @@ async fn put_aside(
     match renamed.await {
         Err(error) if error.kind() == std::io::ErrorKind::CrossesDevices => {
             directory.removals().forget_below(&path);
-            return super::lower_layer::remove_in_place(disk, &path).await;
+            return super::retention::lower_layer::remove_in_place(disk, &path).await;
         }
         renamed => renamed.map_err(failed)?,
     }

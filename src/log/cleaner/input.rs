@@ -5,12 +5,13 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::super::continuity::Continuity;
-use super::super::segment::{Segment, extension, segment_path};
-use super::super::{LogError, reader};
 use super::job::Job;
 use crate::batch::{BatchHeader, Codec, HEADER_SIZE};
 use crate::io::{File, IoClass};
+use crate::log::LogError;
+use crate::log::read::continuity::Continuity;
+use crate::log::read::reader;
+use crate::log::segment::{Segment, extension, segment_path};
 use crate::log_state::BatchDigest;
 use crate::metrics::ExtraCounter;
 

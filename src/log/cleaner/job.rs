@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::super::LogError;
-use super::super::log::LogInner;
 use super::resources::{BrokenCleaning, CleanerResources};
 use crate::config::{CleanerConfig, CompactionConfig};
+use crate::log::LogError;
+use crate::log::log::LogInner;
 use crate::metrics::ExtraCounter;
 use crate::types::{Monotonic, Offset};
 
@@ -17,7 +17,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Shorter pauses are saved up.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// The arguments of [`Log::clean`](super::super::Log::clean).
+/// The arguments of [`Log::clean`](crate::log::Log::clean).
 pub(crate) struct CleanRequest<'a> {
     pub(crate) config: CompactionConfig,
     /// The last stable offset. Records from here on are neither removed nor replace others.

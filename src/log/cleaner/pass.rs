@@ -2,8 +2,6 @@
 
 use std::rc::Rc;
 
-use super::super::segment::Segment;
-use super::super::{Log, LogError, aborted, aborted_files, checkpoint};
 use super::filter::{Fault, Filter};
 use super::input::{Input, Slice};
 use super::job::{CleanRequest, Job};
@@ -15,6 +13,10 @@ use super::resources::BrokenCleaning;
 use super::swap;
 use super::transactions::Transactions;
 use crate::batch::Decompressor;
+use crate::log::aborts::{aborted, aborted_files};
+use crate::log::recovery::checkpoint;
+use crate::log::segment::Segment;
+use crate::log::{Log, LogError};
 use crate::metrics::ExtraCounter;
 use crate::types::{Offset, Timestamp};
 

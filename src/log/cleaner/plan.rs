@@ -2,12 +2,14 @@
 
 use std::rc::Rc;
 
-use super::super::log::LogInner;
-use super::super::reader::{self, Turn};
-use super::super::segment::Segment;
-use super::super::{Log, LogError, ReadRequest, roll, stop, time_lookup};
 use super::job::Job;
 use crate::batch::BatchHeader;
+use crate::log::log::LogInner;
+use crate::log::read::reader::{self, Turn};
+use crate::log::read::time_lookup;
+use crate::log::segment::Segment;
+use crate::log::write::roll;
+use crate::log::{Log, LogError, ReadRequest, stop};
 use crate::types::{Offset, Timestamp};
 
 pub(super) struct Plan {

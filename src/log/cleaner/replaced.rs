@@ -4,13 +4,13 @@
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
-use super::super::log::LogInner;
-use super::super::reader::{self, Turn};
-use super::super::recovery::SMALL_FILE_SIZE_MAX;
-use super::super::segment::{Segment, extension, segment_path};
-use super::super::segment_index::SegmentIndex;
-use super::super::{Log, LogError, ReadBatches, ReadRequest};
 use crate::io::{OpenOptions, Permit};
+use crate::log::log::LogInner;
+use crate::log::read::reader::{self, Turn};
+use crate::log::recovery::open::SMALL_FILE_SIZE_MAX;
+use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment_index::SegmentIndex;
+use crate::log::{Log, LogError, ReadBatches, ReadRequest};
 use crate::types::Offset;
 
 /// A replaced segment and the new names of its files.

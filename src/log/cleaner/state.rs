@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::super::Log;
-use super::super::log::LogInner;
 use super::replaced::Replaced;
 use crate::io::{Permit, Semaphore};
+use crate::log::Log;
+use crate::log::log::LogInner;
 use crate::types::{Offset, Timestamp};
 
 /// Swaps whose offset ranges are remembered. A response older than these counts as changed.

@@ -15,16 +15,17 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use super::super::aborted::AbortIndex;
-use super::super::log::LogInner;
-use super::super::removal::Target;
-use super::super::segment::{Segment, extension, segment_path};
-use super::super::{LogDirectory, LogError, retention};
 use super::input::check_in_use;
 use super::job::Job;
 use super::output::{self, Cleaned};
 use super::replaced::Replaced;
 use super::state;
+use crate::log::aborts::aborted::AbortIndex;
+use crate::log::log::LogInner;
+use crate::log::retention::log_start;
+use crate::log::retention::removal::Target;
+use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::{LogDirectory, LogError};
 use crate::types::Offset;
 
 /// Added to the names of a cleaned segment's files until they are swapped in.
@@ -130,7 +131,7 @@ async fn rename_all(
     directory: &LogDirectory,
     names: &[(PathBuf, PathBuf)],
 ) -> Result<(), LogError> {
-    let outcomes = retention::rename_each(directory, names).await;
+    let outcomes = log_start::rename_each(directory, names).await;
     for ((from, to), outcome) in names.iter().zip(outcomes) {
         let is_retired = to.extension() == Some(extension::DELETED.as_ref());
         match outcome {

@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use super::super::reader::{self, Turn};
-use super::super::segment::{extension, segment_path};
-use super::super::{COLD_READ_SIZE_MIN, LogError, ReadRequest};
 use super::job::Job;
 use crate::batch::{
     BatchError, BatchHeader, BatchIter, BatchView, ControlRecord, CrcCheck, Decompressor,
     RecordIter,
 };
+use crate::log::read::reader::{self, Turn};
+use crate::log::segment::{extension, segment_path};
+use crate::log::{COLD_READ_SIZE_MIN, LogError, ReadRequest};
 use crate::metrics::ExtraCounter;
 use crate::types::{Offset, ProducerId};
 

@@ -24,6 +24,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::recovery::checkpoint;
+use super::write::{roll, spare};
 use super::*;
 use crate::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE, Producer};
 use crate::io::Reactor;

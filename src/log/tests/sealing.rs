@@ -1,7 +1,7 @@
 //! Segments that are rolled faster than they can be sealed.
 
 use super::*;
-use crate::log::writer::UNSEALED_SEGMENTS_MAX;
+use crate::log::write::writer::UNSEALED_SEGMENTS_MAX;
 
 const BATCHES: usize = 40;
 

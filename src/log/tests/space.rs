@@ -3,7 +3,7 @@
 use super::*;
 use crate::io::sim::DiskFault;
 use crate::io::{FileSystem, IoClass, OpenOptions};
-use crate::log::space_budget::ShardSpace;
+use crate::log::space::space_budget::ShardSpace;
 use crate::metrics::Counter;
 
 const MIB: u64 = 1 << 20;
@@ -244,7 +244,7 @@ fn a_segment_is_sealed_without_indexes_if_they_do_not_fit() {
         // Enough for the next segment's snapshot.
         leave_free(&world, &reactor, 4096).await;
         let active = Rc::clone(log.inner.core.borrow().active());
-        crate::log::roll::roll(&log.inner, &active, reactor.wall_clock());
+        crate::log::write::roll::roll(&log.inner, &active, reactor.wall_clock());
         reactor.sleep(SETTLE).await;
         assert!(active.is_sealed.get() && !directory.has_failed());
         assert_eq!(files(&reactor, "index").await, [""; 0]);

@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use super::super::log::LogInner;
-use super::super::segment::{Segment, extension, segment_path};
 use super::runs::VerifiedRuns;
 use crate::io::{CachedFile, FileStamp, Semaphore};
+use crate::log::log::LogInner;
+use crate::log::segment::{Segment, extension, segment_path};
 use crate::types::Monotonic;
 
 /// Verified runs that are remembered per directory and shard: about 16 MiB for 32 GiB of records.

@@ -5,16 +5,16 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::super::continuity::Continuity;
-use super::super::log::LogInner;
-use super::super::segment::Segment;
-use super::super::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Landmark, Log, ReadOutcome, ReadRequest};
-use super::super::{reader, sealed_index};
 use super::files::{self, CachedSegment};
 use super::runs::{self, BATCH_SIZE_MAX, Run};
 use super::scan::{ScanStart, scan};
 use crate::batch::HEADER_SIZE;
 use crate::io::{FileSlice, IoClass};
+use crate::log::log::LogInner;
+use crate::log::read::continuity::Continuity;
+use crate::log::read::{reader, sealed_index};
+use crate::log::segment::Segment;
+use crate::log::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Landmark, Log, ReadOutcome, ReadRequest};
 use crate::types::Offset;
 
 /// Bytes of one partition in a response, when they are already verified and resident.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::super::ReadRequest;
+use crate::log::ReadRequest;
 use crate::types::Offset;
 
 /// A run ends with the batch that crosses a multiple of this size. Readers that start at different

@@ -1,8 +1,8 @@
 //! Verifying the batches in a buffer. Runs off the reactor.
 
-use super::super::continuity::Continuity;
 use super::runs::Run;
 use crate::batch::{BatchHeader, HEADER_SIZE};
+use crate::log::read::continuity::Continuity;
 use crate::types::Offset;
 
 /// The valid batches at the start of a buffer.

@@ -3,7 +3,7 @@
 use super::committed::*;
 use super::fixture::*;
 use crate::config::CleanerConfig;
-use crate::log::aborted::ABORTED_PER_SEGMENT_MAX;
+use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log_state::{AbortedTransaction, RecoveryCheckpoint};
 
 /// Writes three segments. Producer 1 aborts across the first roll, and producer 3 stays open.
@@ -221,7 +221,7 @@ fn a_segment_rolls_when_its_index_is_full() {
         end(&log, 1, false);
         let entry = log.loaded_aborts(&(0..2)).unwrap()[0];
         for _ in 2..ABORTED_PER_SEGMENT_MAX {
-            crate::log::aborted::append(&log.inner, entry);
+            crate::log::aborts::aborted::append(&log.inner, entry);
         }
         for expected_count in [1, 2] {
             write(&log, 1, (1, Some(1)));

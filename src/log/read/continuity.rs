@@ -1,0 +1,164 @@
+//! Whether the batches that lie in a segment are those that were written there.
+//!
+//! The CRC of a batch covers neither its offset nor its length, and says nothing of batches that
+//! are missing: a write that was lost or went elsewhere leaves old batches that are whole. So each
+//! must begin where the one before it ends, and all must lie within the segment's offsets.
+//!
+//! A cleaned segment has gaps. There the batch after a gap counts only once the next header shows
+//! that it ends in time, so that a corrupt base offset cannot make a consumer skip records.
+
+use crate::batch::{BatchHeader, BatchView, HEADER_SIZE};
+use crate::log::BrokenRule;
+use crate::log::log::LogInner;
+use crate::log::segment::Segment;
+use crate::log::segment_index::IndexStart;
+use crate::log_state::SegmentManifest;
+use crate::types::Offset;
+
+/// What is known of the next batch in a segment, going forward.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::log) struct Continuity {
+    /// Its base offset, unless it is found through the index.
+    expected: Option<Offset>,
+    /// Its last offset, if it is.
+    indexed_last_offset: Option<Offset>,
+    /// Below this offset others may be missing (`RecoveryCheckpoint::gaps_end`).
+    gaps_end: Offset,
+    base_offset: Offset,
+    end_offset: Offset,
+    /// The end offset in the manifest, if the cleaner wrote the segment.
+    cleaned_end: Option<Offset>,
+    /// Offsets are missing before the last batch that was followed.
+    is_after_gap: bool,
+    /// [`BrokenRule::ServesUnchecked`]
+    believes_all: bool,
+}
+
+impl Continuity {
+    /// Where the index leads; the segment's first batch begins with the segment's offset.
+    pub(in crate::log) fn at_index(
+        log: &LogInner,
+        segment: &Segment,
+        start: IndexStart,
+    ) -> Continuity {
+        Continuity {
+            expected: (start.position == 0).then_some(segment.base_offset),
+            indexed_last_offset: start.last_offset,
+            ..Continuity::at(log, segment, segment.base_offset)
+        }
+    }
+
+    /// Where a batch begins whose base offset is known.
+    pub(in crate::log) fn at(log: &LogInner, segment: &Segment, expected: Offset) -> Continuity {
+        Continuity {
+            expected: Some(expected),
+            indexed_last_offset: None,
+            gaps_end: log.checkpoint.gaps_end(),
+            base_offset: segment.base_offset,
+            end_offset: segment.end_offset.get(),
+            cleaned_end: segment.manifest.get().map(|manifest| manifest.end_offset),
+            is_after_gap: false,
+            believes_all: log.directory.breaks(BrokenRule::ServesUnchecked),
+        }
+    }
+
+    /// The segment may have got more batches.
+    pub(in crate::log) fn extend_to(&mut self, end_offset: Offset) {
+        self.end_offset = end_offset;
+    }
+
+    /// Takes in the next header; what is wrong with it. Of a batch that is not wanted the CRC need
+    /// not be looked at: had its length or last offset changed, the next one would not fit.
+    pub(in crate::log) fn follow(&mut self, header: &BatchHeader) -> Result<(), String> {
+        if self.believes_all {
+            return Ok(());
+        }
+        let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+        if header.last_offset_delta < 0 {
+            return Err(format!(
+                "invalid last offset delta {}",
+                header.last_offset_delta
+            ));
+        }
+        if base_offset < self.base_offset || last_offset >= self.end_offset {
+            return Err(format!(
+                "batch offsets {base_offset} to {last_offset} are outside the segment's range of \
+                 {} to {}",
+                self.base_offset,
+                self.end_offset - 1
+            ));
+        }
+        if let Some(expected) = self.expected {
+            let is_gap = base_offset > expected && base_offset < self.gaps_end;
+            if base_offset != expected && !is_gap {
+                return Err(format!(
+                    "found base offset {base_offset}, expected {expected}"
+                ));
+            }
+        }
+        if let Some(indexed) = self.indexed_last_offset.take()
+            && last_offset != indexed
+        {
+            return Err(format!(
+                "the batch ends at offset {last_offset}, but the index has {indexed}"
+            ));
+        }
+        self.is_after_gap = self.expected.is_some_and(|expected| base_offset > expected);
+        self.expected = Some(last_offset + 1);
+        Ok(())
+    }
+
+    fn cleaned_batches_end(&self) -> Option<Offset> {
+        let batches_end = |end| SegmentManifest::batches_end(self.base_offset, end);
+        self.cleaned_end.map(batches_end)
+    }
+
+    /// Returns how many bytes after the followed batch [`Continuity::check_bytes`] needs.
+    pub(in crate::log) fn lookahead_size(&self) -> usize {
+        let has_successor = self.expected < self.cleaned_batches_end();
+        match self.is_after_gap && has_successor {
+            true => HEADER_SIZE,
+            false => 0,
+        }
+    }
+
+    /// No batch follows in a segment that takes no more; what is wrong with that.
+    pub(in crate::log) fn end(&self) -> Result<(), String> {
+        if self.believes_all {
+            return Ok(());
+        }
+        if let Some(indexed) = self.indexed_last_offset {
+            return Err(format!(
+                "the indexed batch ending at offset {indexed} is missing"
+            ));
+        }
+        let may_be_missing = match self.cleaned_end {
+            Some(end) => end == self.end_offset && self.expected >= self.cleaned_batches_end(),
+            None => self.end_offset <= self.gaps_end,
+        };
+        match self.expected {
+            Some(missing) if missing < self.end_offset && !may_be_missing => {
+                let last = self.end_offset - 1;
+                Err(format!("offsets {missing} to {last} are missing"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// What is wrong with the bytes of a batch whose header is sound, and with its lookahead.
+    pub(in crate::log) fn check_bytes(&self, bytes: &[u8]) -> Result<(), String> {
+        if self.believes_all {
+            return Ok(());
+        }
+        let batch = BatchView::parse(bytes).map_err(|error| error.to_string())?;
+        batch.check_crc().map_err(|error| error.to_string())?;
+        match BatchHeader::parse(&bytes[batch.size_in_bytes()..]) {
+            Ok(next) if next.base_offset <= batch.last_offset() => Err(format!(
+                "the batch ends at offset {}, but the next one begins at {}",
+                batch.last_offset(),
+                next.base_offset
+            )),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Sorts the files of a log that is being opened by their kind.
+
+use super::cut::remove_files;
+use super::open::Opening;
+use crate::io::DirEntry;
+use crate::log::segment::{extension, parse_segment_name, segment_path};
+use crate::log::{LogError, cleaner};
+use crate::types::Offset;
+
+impl Opening<'_> {
+    /// Completes interrupted swaps, then records the files. `entries` lists the log's directory.
+    pub(in crate::log) async fn take_inventory(
+        &mut self,
+        mut entries: Vec<DirEntry>,
+    ) -> Result<(), LogError> {
+        let mut names = entries.iter().filter_map(|it| parse_segment_name(&it.name));
+        if let Some((offset, _)) = names.find(|(_, kind)| *kind == extension::RESTART) {
+            self.restart = Some(offset);
+            return Ok(());
+        }
+        if cleaner::finish_swaps(self.directory, &self.path, &entries).await? {
+            let listed = self.directory.disk().list_dir(&self.path).await;
+            entries = listed.map_err(|error| LogError::io(&self.path, error))?;
+        }
+        for entry in &entries {
+            match parse_segment_name(&entry.name) {
+                Some((base_offset, extension::LOG)) => {
+                    self.files.insert(base_offset, entry.size);
+                }
+                Some((base_offset, extension::TXN_INDEX)) => {
+                    self.txn_indexes.insert(base_offset, entry.size);
+                }
+                Some((offset, extension::SNAPSHOT)) => self.snapshots.push(offset),
+                Some((_, other)) if other.ends_with(extension::DELETED) => {
+                    self.leftovers
+                        .push((self.path.join(&entry.name), entry.size));
+                }
+                _ => {}
+            }
+        }
+        self.manifests = cleaner::load_manifests(self.directory, &self.path, &entries).await?;
+        Ok(())
+    }
+
+    /// Returns the offset at which the cleaned segments end, or 0.
+    pub(in crate::log) fn cleaned_end(&self) -> Offset {
+        let manifests = self.manifests.values().flatten();
+        let present = manifests.filter(|manifest| self.files.contains_key(&manifest.base_offset));
+        present
+            .map(|manifest| manifest.end_offset)
+            .max()
+            .unwrap_or(0)
+    }
+
+    pub(in crate::log) async fn remove_manifests(&self, bases: &[Offset]) -> Result<(), LogError> {
+        if bases.is_empty() {
+            return Ok(());
+        }
+        let path = |&base_offset| segment_path(&self.path, base_offset, extension::MANIFEST);
+        remove_files(
+            self.directory.disk(),
+            &self.path,
+            bases.iter().map(path).collect(),
+        )
+        .await
+    }
+}

@@ -1,0 +1,12 @@
+//! Checkpoints, and opening a log after a clean shutdown, a crash or an import.
+
+pub(super) mod adoption;
+pub(super) mod checkpoint;
+pub(super) mod cut;
+pub(super) mod inventory;
+pub(super) mod judgement;
+pub(super) mod open;
+pub(super) mod open_error;
+pub(super) mod recovery_start;
+pub(super) mod remainder;
+pub(super) mod replay;

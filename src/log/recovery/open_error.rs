@@ -1,0 +1,37 @@
+//! Why a log could not be opened, in more detail than [`LogError`] gives.
+
+use crate::log::LogError;
+use crate::log::segment::extension;
+
+/// An error from opening a log, classified by the remedy that applies.
+#[derive(Debug)]
+pub(crate) enum OpenError {
+    /// Offsets are missing, and there is no checkpoint to say whether compaction removed them.
+    GapWithoutCheckpoint(LogError),
+    /// Any other failure.
+    Other(LogError),
+}
+
+impl OpenError {
+    /// Returns whether removing the checkpoint lets recovery truncate the log at the corruption.
+    pub(crate) fn can_be_cut(&self) -> bool {
+        match self {
+            OpenError::Other(LogError::Corrupt { path, .. }) => {
+                path.extension() == Some(extension::LOG.as_ref())
+            }
+            OpenError::Other(_) | OpenError::GapWithoutCheckpoint(_) => false,
+        }
+    }
+
+    /// Returns the underlying error.
+    pub(crate) fn error(&self) -> &LogError {
+        let (OpenError::GapWithoutCheckpoint(error) | OpenError::Other(error)) = self;
+        error
+    }
+}
+
+impl From<LogError> for OpenError {
+    fn from(error: LogError) -> OpenError {
+        OpenError::Other(error)
+    }
+}

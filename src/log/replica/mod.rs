@@ -1,0 +1,9 @@
+//! What replicas need: copying, truncating, moving and quarantining a log.
+
+pub(super) mod cut_search;
+pub(super) mod future;
+pub(super) mod high_watermarks;
+pub(super) mod quarantine;
+pub(super) mod replication;
+pub(super) mod restart;
+pub(super) mod truncation;

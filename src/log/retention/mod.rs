@@ -1,0 +1,5 @@
+//! Deletion of old segments and removal of unused files.
+
+pub(super) mod log_start;
+pub(super) mod lower_layer;
+pub(super) mod removal;

@@ -1,0 +1,58 @@
+//! Frees the blocks after the end of an active segment when disk space is low: zeros written ahead,
+//! and the rest of a recycled file, which can be a whole segment of deleted records.
+
+use std::rc::Rc;
+
+use crate::io::File;
+use crate::log::log::LogInner;
+use crate::log::segment::{Segment, align_up};
+use crate::log::write::zero_ahead;
+use crate::log::{Log, LogError};
+
+impl Log {
+    /// Truncates the active segment's file to its last used unit if disk space is low. Does nothing
+    /// while the segment has pending writes.
+    pub(crate) async fn trim_if_low_on_space(&self) -> Result<(), LogError> {
+        let log = &self.inner;
+        if !log.directory.is_low_on_space() {
+            return Ok(());
+        }
+        let _sealing = log.sealing.acquire(1).await;
+        log.check_open()?;
+        let segment = Rc::clone(log.core.borrow().active());
+        let size = align_up(segment.size.get());
+        let is_idle = segment.is_all_written()
+            && segment.names_synced.get()
+            && segment.zeroing.get().is_none()
+            && !log.is_truncating.get();
+        let file = segment.open_file();
+        let Some(file) = file.filter(|file| is_idle && file.size() > size) else {
+            return Ok(());
+        };
+        // Keeps the writer out of the whole file until the new size is durable.
+        segment.zeroing.set(Some((0, u64::MAX)));
+        let trimmed = trim(log, &segment, &file, size).await;
+        let trimmed = trimmed.inspect_err(|error| log.directory.fail(error));
+        segment.zeroing.set(None);
+        segment.changed.notify_all();
+        log.directory.mark_dirty(log);
+        trimmed
+    }
+}
+
+/// Truncates in one step, so that a recycled file loses its mark and its old batches together.
+async fn trim(log: &LogInner, segment: &Segment, file: &File, size: u64) -> Result<(), LogError> {
+    // Later writes allocate new blocks, which a device flush alone does not make durable (rule 5).
+    segment.update_covered(|covered| {
+        covered.synced_end = covered.synced_end.min(size);
+        covered.zeroed_from = covered.zeroed_from.min(size);
+        covered.zeroed_to = covered.zeroed_to.min(size);
+    });
+    zero_ahead::release(log, segment);
+    let truncated = file.set_size(size).await;
+    truncated.map_err(|error| LogError::io(file.path(), error))?;
+    let synced = file.sync_all().await;
+    synced.map_err(|error| LogError::flush(file.path(), error))?;
+    segment.mark.set(None);
+    Ok(())
+}

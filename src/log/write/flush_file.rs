@@ -1,0 +1,76 @@
+//! The file through which a shard flushes the device of a log directory (rule 5).
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::io::{DeviceFlush, Disk, DiskFacts, FileSystem, WRITE_UNIT};
+use crate::log::failed_flush::note_failed_flush;
+use crate::log::{DirectoryOptions, LogError};
+use crate::types::ShardId;
+
+/// The file whose fdatasync flushes the device (rule 5); the shard follows. One per log directory
+/// and shard: several at once could not replace the same.
+const FLUSH_FILE_PREFIX: &str = ".ringlog-flush-";
+
+/// How old the flush file may become. ext4 tells by the number of the transaction that last changed
+/// a file whether its sync has to flush the device, and the numbers come round: before Linux 6.14,
+/// 2^31 transactions later, it flushes nothing and reports success (`fs/jbd2/journal.c`,
+/// `jbd2_trans_will_send_data_barrier`). With a thousand transactions a second that is after 25
+/// days.
+pub(in crate::log) const FLUSH_FILE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// Makes the shard's flush file, and flushes for the first time since a crash.
+pub(in crate::log) async fn first_device_flush(
+    disk: &Disk,
+    shard: ShardId,
+    options: &DirectoryOptions,
+    facts: &DiskFacts,
+) -> Result<DeviceFlush, LogError> {
+    let path = flush_file(options, shard);
+    let mut made = make_device_flush(disk, &path).await;
+    if can_reuse_flush_file(facts) && made.as_ref().is_err_and(LogError::is_out_of_space) {
+        made = match open_and_flush(disk, &path).await {
+            Err(error) if error.is_not_found() => made,
+            reused => reused,
+        };
+    }
+    if let Err(error @ LogError::Flush { .. }) = &made {
+        // There is no directory yet that could fail.
+        options.fault.report(error);
+        note_failed_flush(disk, &options.path, facts).await;
+    }
+    made
+}
+
+/// Makes the flush file again, and flushes.
+pub(in crate::log) async fn make_device_flush(
+    disk: &Disk,
+    path: &Path,
+) -> Result<DeviceFlush, LogError> {
+    let written = disk.write_file(path, vec![0; WRITE_UNIT]).await;
+    written.map_err(|error| LogError::replacing(path, error))?;
+    open_and_flush(disk, path).await
+}
+
+/// Returns whether a full disk may use the flush file of an earlier process. XFS needs a few
+/// hundred KiB to create any file, and [`FLUSH_FILE_AGE_MAX`] applies only to ext4.
+fn can_reuse_flush_file(facts: &DiskFacts) -> bool {
+    facts.file_system == FileSystem::Xfs
+}
+
+/// Returns whether `name` is a flush file that startup can remove to free space.
+pub(in crate::log) fn is_replaceable_flush_file(name: &str, facts: &DiskFacts) -> bool {
+    name.starts_with(FLUSH_FILE_PREFIX) && !can_reuse_flush_file(facts)
+}
+
+async fn open_and_flush(disk: &Disk, path: &Path) -> Result<DeviceFlush, LogError> {
+    let opened = disk.device_flush(path).await;
+    let device_flush = opened.map_err(|error| LogError::io(path, error))?;
+    let flushed = device_flush.flush().await;
+    flushed.map_err(|error| LogError::flush(path, error))?;
+    Ok(device_flush)
+}
+
+pub(in crate::log) fn flush_file(options: &DirectoryOptions, shard: ShardId) -> PathBuf {
+    options.path.join(format!("{FLUSH_FILE_PREFIX}{shard}"))
+}

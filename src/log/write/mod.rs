@@ -1,0 +1,17 @@
+//! The write path: from the tail to durable segments.
+
+pub(super) mod append_types;
+pub(super) mod committer;
+pub(super) mod flush_file;
+pub(super) mod hardening;
+pub(super) mod roll;
+pub(super) mod spare;
+pub(super) mod spare_buffers;
+pub(super) mod tail;
+pub(super) mod tail_budget;
+pub(super) mod transactional;
+pub(super) mod unwritten;
+pub(super) mod write_window;
+pub(super) mod writer;
+pub(super) mod written_mark;
+pub(super) mod zero_ahead;

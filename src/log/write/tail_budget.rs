@@ -1,0 +1,132 @@
+//! The memory budget of a shard's tail cache.
+//!
+//! # Non-obvious
+//! - A cached batch keeps its whole request frame in memory, including batches that were rejected
+//!   or that other shards have already evicted. A shard therefore also evicts a batch once the
+//!   broker has received as many bytes after it as all tail caches hold together.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::log::log::LogInner;
+
+/// A shard adds to [`ProducedBytes`] in steps of this size, so that cores rarely share a write.
+const PUBLISHED_SIZE_MIN: usize = 256 << 10;
+
+/// The bytes of produce requests that all shards of a broker have received.
+#[derive(Clone, Default)]
+pub(crate) struct ProducedBytes(Arc<AtomicU64>);
+
+/// Bytes that the tails of all logs of a shard may keep after they were written. The oldest go
+/// first, whichever log they are of.
+#[derive(Clone)]
+pub struct TailBudget {
+    inner: Rc<RefCell<BudgetInner>>,
+}
+
+struct BudgetInner {
+    size_max: usize,
+    used: usize,
+    written: VecDeque<WrittenRun>,
+    produced: ProducedBytes,
+    /// Received by this shard and not yet added to `produced`.
+    unpublished_size: usize,
+    /// The budgets of all shards together.
+    total_size_max: u64,
+}
+
+/// Batches of one log that were written one after the other.
+struct WrittenRun {
+    log: Weak<LogInner>,
+    batch_count: usize,
+    charge: usize,
+    /// [`ProducedBytes`] when the first batch was written.
+    produced_before: u64,
+}
+
+/// A run ends at this charge, so that eviction is even.
+const RUN_CHARGE_MAX: usize = 64 << 10;
+
+impl TailBudget {
+    pub fn new(size_max: usize) -> TailBudget {
+        TailBudget::of_shard(size_max, 1, ProducedBytes::default())
+    }
+
+    /// Returns the budget of one of `shard_count` shards that share `produced`.
+    pub(crate) fn of_shard(
+        size_max: usize,
+        shard_count: usize,
+        produced: ProducedBytes,
+    ) -> TailBudget {
+        TailBudget {
+            inner: Rc::new(RefCell::new(BudgetInner {
+                size_max,
+                used: 0,
+                written: VecDeque::new(),
+                produced,
+                unpublished_size: 0,
+                total_size_max: size_max.saturating_mul(shard_count) as u64,
+            })),
+        }
+    }
+
+    /// Counts a produce request of `size` bytes that this shard has received.
+    pub(crate) fn request_received(&self, size: usize) {
+        let mut inner = self.inner.borrow_mut();
+        inner.unpublished_size += size;
+        if inner.unpublished_size >= PUBLISHED_SIZE_MIN {
+            let size = std::mem::take(&mut inner.unpublished_size);
+            inner.produced.0.fetch_add(size as u64, Ordering::Relaxed);
+        }
+    }
+
+    /// Bytes in use by batches that could be dropped.
+    pub fn used(&self) -> usize {
+        self.inner.borrow().used
+    }
+
+    /// The next unaccounted batch of `log` was written: from now on it may be dropped.
+    pub(in crate::log) fn batch_written(&self, log: &Rc<LogInner>, charge: usize) {
+        let mut inner = self.inner.borrow_mut();
+        inner.used += charge;
+        if let Some(last) = inner.written.back_mut()
+            && last.charge < RUN_CHARGE_MAX
+            && last.log.as_ptr() == Rc::as_ptr(log)
+        {
+            last.batch_count += 1;
+            last.charge += charge;
+            return;
+        }
+        let produced_before = inner.produced.0.load(Ordering::Relaxed);
+        inner.written.push_back(WrittenRun {
+            produced_before,
+            log: Rc::downgrade(log),
+            batch_count: 1,
+            charge,
+        });
+    }
+
+    /// Drops the oldest written batches that exceed the budget or are too old. No tail may be
+    /// borrowed.
+    pub(crate) fn evict(&self) {
+        loop {
+            let mut inner = self.inner.borrow_mut();
+            let is_full = inner.used > inner.size_max;
+            let produced = inner.produced.0.load(Ordering::Relaxed);
+            let oldest_kept = produced.saturating_sub(inner.total_size_max);
+            let is_evicted = |run: &mut WrittenRun| is_full || run.produced_before < oldest_kept;
+            let Some(run) = inner.written.pop_front_if(is_evicted) else {
+                return;
+            };
+            inner.used -= run.charge;
+            drop(inner);
+            if let Some(log) = run.log.upgrade() {
+                let mut core = log.core.borrow_mut();
+                (0..run.batch_count).for_each(|_| core.tail.evict_front());
+            }
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! How much a shard leaves to a disk at a time.
+//!
+//! A flush takes as long as what was written since the last one, whoever wrote it, and a write
+//! waits for those before it. A disk that is given more than keeps it busy makes nobody faster and
+//! everybody wait (docs/performance.md). So there is a window: logs that find it closed wait their
+//! turn, and write in one piece what they have gathered by then.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use super::writer::WRITE_SIZE_MAX;
+use crate::log::log::LogInner;
+use crate::log::segment::align_down;
+use crate::types::Monotonic;
+
+/// The window is to hold what the disk makes durable in this time.
+const HELD_TIME_WANTED: Duration = Duration::from_millis(10);
+
+/// ... and in this while somebody writes a little now and then, who would wait for all of it twice:
+/// for the flush that runs, and for the next.
+const HELD_TIME_BESIDE_SMALL: Duration = Duration::from_millis(5);
+
+/// So long after a small write that had to wait, another is expected.
+const SMALL_WRITES_EXPECTED: Duration = Duration::from_secs(1);
+
+/// Its size at first, and the least, bytes.
+const SIZE_INITIAL: usize = 4 << 20;
+const SIZE_MIN: usize = 1 << 20;
+
+/// It grows by so many bytes while it is turned over once, and shrinks by a part of itself:
+/// additive and multiplicative, so that the shards that share a disk come to have the same (Chiu
+/// and Jain, 1989).
+const GROWTH: usize = 256 << 10;
+const SHRINKING: usize = 4;
+
+/// So many writes have room at the same time.
+const WRITES_MIN: usize = 4;
+
+/// Writes up to this size, bytes, go ahead of larger ones that wait...
+pub(in crate::log) const SMALL_WRITE_SIZE_MAX: usize = 64 << 10;
+
+/// ... as long as so many bytes are with the disk beyond the window.
+const SMALL_WRITES_SIZE_MAX: usize = 4 << 20;
+
+/// After so many small writes in succession a log is one that writes a little at a time: a busy one
+/// does so now and then.
+pub(in crate::log) const SMALL_LOG_WRITES: u32 = 16;
+
+/// Room in the window, and since when.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::log) struct WindowShare {
+    pub(in crate::log) size: usize,
+    pub(in crate::log) since: Monotonic,
+    /// Of a log that writes a little at a time.
+    pub(in crate::log) is_of_small_log: bool,
+}
+
+impl WindowShare {
+    /// The share of several writes, since the first of them.
+    pub(in crate::log) fn and(self, other: Option<WindowShare>) -> WindowShare {
+        other.map_or(self, |other| WindowShare {
+            size: self.size + other.size,
+            since: self.since.min(other.since),
+            is_of_small_log: self.is_of_small_log,
+        })
+    }
+}
+
+/// When a small write last had to wait for what others had left to the disk, on any shard: each has
+/// a window of its own, but the disk is one. Clones are the same.
+#[derive(Clone, Debug, Default)]
+pub struct SmallWrites {
+    /// [`Monotonic`]; 0 is never.
+    last_waited: Arc<AtomicU64>,
+}
+
+impl SmallWrites {
+    fn waited(&self, now: Monotonic) {
+        self.last_waited.store(now.0, Ordering::Relaxed);
+    }
+
+    fn are_expected(&self, now: Monotonic) -> bool {
+        let last = self.last_waited.load(Ordering::Relaxed);
+        last > 0 && now.since(Monotonic(last)) < SMALL_WRITES_EXPECTED
+    }
+}
+
+/// A write is in it until it is as durable as its log's acknowledgements: until it was flushed in
+/// class P, until it has completed in class K.
+pub(in crate::log) struct WriteWindow {
+    size: Cell<usize>,
+    size_max: usize,
+    used: Cell<usize>,
+    small_writes: SmallWrites,
+    /// In the order in which they came, each once.
+    waiting: RefCell<VecDeque<Weak<LogInner>>>,
+}
+
+impl WriteWindow {
+    pub(in crate::log) fn new(size_max: usize, small_writes: SmallWrites) -> WriteWindow {
+        assert!(
+            size_max as u64 >= WRITE_SIZE_MAX,
+            "one write of {WRITE_SIZE_MAX} bytes must be possible"
+        );
+        WriteWindow {
+            size: Cell::new(SIZE_INITIAL.min(size_max)),
+            size_max,
+            used: Cell::new(0),
+            small_writes,
+            waiting: RefCell::default(),
+        }
+    }
+
+    /// Bytes of one write at most, so that others have room beside it.
+    pub(in crate::log) fn write_size_max(&self) -> u64 {
+        align_down((self.size.get() / WRITES_MIN) as u64).min(WRITE_SIZE_MAX)
+    }
+
+    /// Takes room for a write; `false` makes the log wait its turn. Small ones do not wait behind
+    /// large ones of others.
+    pub(in crate::log) fn take(&self, log: &Rc<LogInner>, size: usize) -> bool {
+        let beyond = match size <= SMALL_WRITE_SIZE_MAX {
+            true => SMALL_WRITES_SIZE_MAX,
+            false => 0,
+        };
+        let used = self.used.get();
+        if used > 0 && used + size > self.size.get() + beyond {
+            if !log.waits_for_window.replace(true) {
+                self.waiting.borrow_mut().push_back(Rc::downgrade(log));
+            }
+            return false;
+        }
+        self.used.set(used + size);
+        true
+    }
+
+    /// Gives room back; whether it is somebody's turn now.
+    pub(in crate::log) fn release(&self, share: WindowShare, now: Monotonic) -> bool {
+        self.used.set(self.used.get() - share.size);
+        let is_wanted = !self.waiting.borrow().is_empty();
+        let held = now.since(share.since);
+        if share.is_of_small_log && held > HELD_TIME_BESIDE_SMALL {
+            self.small_writes.waited(now);
+        }
+        let gives_way = !share.is_of_small_log && self.small_writes.are_expected(now);
+        let held_wanted = match gives_way {
+            true => HELD_TIME_BESIDE_SMALL,
+            false => HELD_TIME_WANTED,
+        };
+        self.adapt(share.size, held > held_wanted, is_wanted);
+        is_wanted && self.has_room()
+    }
+
+    fn adapt(&self, released: usize, is_late: bool, is_wanted: bool) {
+        let size = self.size.get();
+        let size = if is_late {
+            size.saturating_sub(released / SHRINKING)
+        } else if is_wanted {
+            size + GROWTH * released / size
+        } else {
+            size
+        };
+        self.size.set(size.clamp(SIZE_MIN, self.size_max));
+    }
+
+    /// Whether a write of any size has room, so that who waits is called only for something.
+    fn has_room(&self) -> bool {
+        let used = self.used.get();
+        used == 0 || used + self.write_size_max() as usize <= self.size.get()
+    }
+
+    /// The logs whose turn it is: as many as would fill the room. To be called again afterwards,
+    /// since not all of them may have something to write by now.
+    pub(in crate::log) fn next(&self) -> Vec<Rc<LogInner>> {
+        let mut next = Vec::new();
+        if !self.has_room() {
+            return next;
+        }
+        let mut room = self.size.get().saturating_sub(self.used.get()) as u64;
+        let mut waiting = self.waiting.borrow_mut();
+        while room > 0
+            && let Some(log) = waiting.pop_front()
+        {
+            if let Some(log) = log.upgrade() {
+                log.waits_for_window.set(false);
+                room = room.saturating_sub(log.core.borrow().unsubmitted_bytes());
+                next.push(log);
+            }
+        }
+        next
+    }
+}
