@@ -12,7 +12,7 @@ use super::host_share::HostShare;
 use super::inputs::Inputs;
 use super::listener::{self, HostPort, Listener};
 use super::settings::{Settings, Source};
-use super::topic::TopicConfig;
+use super::topic_config::TopicConfig;
 use super::{assignors, cluster_check, loader, security_check, together};
 
 /// `metrics.listener`.

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use super::dynamic::Overrides;
 use super::settings::Settings;
-use super::topic::TopicConfig;
 use super::value::Value;
 
 /// The cleaner pauses at least this long between rounds, whatever `log.cleaner.backoff.ms` says.
@@ -47,18 +45,13 @@ pub(crate) struct CompactionConfig {
 }
 
 impl CompactionConfig {
-    /// Returns `None` if the topic is not compacted or an override is invalid.
-    pub(crate) fn resolve(broker: &Settings, overrides: &Overrides) -> Option<CompactionConfig> {
-        let settings = TopicConfig::settings(broker, overrides).ok()?;
-        let mut policy = settings.list("cleanup.policy").iter();
-        policy
-            .any(|word| word == "compact")
-            .then(|| CompactionConfig {
-                delete_retention_ms: settings.number("delete.retention.ms"),
-                min_dirty_ratio: double(&settings, "min.cleanable.dirty.ratio"),
-                min_lag_ms: settings.number("min.compaction.lag.ms"),
-                max_lag_ms: settings.number("max.compaction.lag.ms"),
-            })
+    pub(super) fn of(topic: &Settings) -> CompactionConfig {
+        CompactionConfig {
+            delete_retention_ms: topic.number("delete.retention.ms"),
+            min_dirty_ratio: double(topic, "min.cleanable.dirty.ratio"),
+            min_lag_ms: topic.number("min.compaction.lag.ms"),
+            max_lag_ms: topic.number("max.compaction.lag.ms"),
+        }
     }
 }
 
@@ -72,6 +65,7 @@ fn double(settings: &Settings, name: &str) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::TopicSettings;
 
     fn broker(options: &[&str]) -> Settings {
         let options: Vec<_> = options.iter().map(|&option| option.to_owned()).collect();
@@ -113,15 +107,12 @@ mod tests {
         ]);
         let resolve = |pairs: &[(&str, &str)]| {
             let pairs = pairs.iter().map(|&(name, text)| (name.into(), text.into()));
-            let config = CompactionConfig::resolve(&broker, &pairs.collect())?;
+            let topic = TopicSettings::resolve(&broker, &pairs.collect()).unwrap();
+            let config = topic.compaction;
             let lags = config.min_lag_ms..config.max_lag_ms;
-            Some((config.delete_retention_ms, config.min_dirty_ratio, lags))
+            (config.delete_retention_ms, config.min_dirty_ratio, lags)
         };
-        assert_eq!(resolve(&[]), None);
-        assert_eq!(
-            resolve(&[("cleanup.policy", "compact")]),
-            Some((1, 0.2, 3..40))
-        );
+        assert_eq!(resolve(&[]), (1, 0.2, 3..40));
         let own = [
             ("cleanup.policy", "delete,compact"),
             ("delete.retention.ms", "5"),
@@ -129,6 +120,6 @@ mod tests {
             ("min.compaction.lag.ms", "7"),
             ("max.compaction.lag.ms", "8"),
         ];
-        assert_eq!(resolve(&own), Some((5, 0.6, 7..8)));
+        assert_eq!(resolve(&own), (5, 0.6, 7..8));
     }
 }

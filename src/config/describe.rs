@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use super::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
 use super::key::{Key, Kind, Scope, Synonym};
 use super::settings::{Setting, Settings, Source, default_of};
-use super::topic::TopicConfig;
+use super::topic::TopicSettings;
 use super::value::Value;
 use super::{ineffective, table};
 
@@ -115,7 +115,7 @@ impl TopicDescription {
         if overrides.is_empty() {
             return described;
         }
-        let (_, left_out) = TopicConfig::resolve_stored(&self.broker, overrides);
+        let (_, left_out) = TopicSettings::resolve_stored(&self.broker, overrides);
         for one in &mut described {
             let key = one.key;
             let text = overrides.get(key.name);
@@ -135,7 +135,7 @@ impl TopicDescription {
 impl DynamicBrokerConfig {
     /// What topics have by default now.
     pub fn describe_topics(&self) -> TopicDescription {
-        let settings = TopicConfig::settings(self.settings(), &Overrides::new());
+        let settings = TopicSettings::values(self.settings(), &Overrides::new());
         let settings = settings.expect("a topic without overrides has no wrong ones");
         let described = settings.iter().map(|setting| {
             let synonyms = match setting.key.scope {

@@ -11,7 +11,7 @@ use super::error::{InvalidBrokerConfig, InvalidTopicConfig};
 use super::key::{Key, Support};
 use super::per_listener::ListenerKey;
 use super::settings::{Setting, Settings, Source, default_of};
-use super::topic::TopicConfig;
+use super::topic_config::TopicConfig;
 use super::value::Value;
 use super::{ineffective, kafka_names, table, together, unknown};
 

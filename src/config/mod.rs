@@ -5,7 +5,8 @@
 //! - [`kafka_names`]: Kafka's other broker keys, with the reason why each has no effect.
 //! - [`decode_properties`] and [`properties`]: the encoding and syntax of `server.properties`.
 //! - [`Settings`]: the file, the environment and the `-o` overrides, validated against the table.
-//! - [`BrokerConfig`] and [`TopicConfig`]: the typed values that the rest of the broker reads.
+//! - [`BrokerConfig`] and `TopicSettings`: the typed values that the rest of the broker reads.
+//!   [`TopicConfig`] is the public subset of the latter.
 //! - [`DynamicBrokerConfig`]: the current settings of a running broker, and their description for
 //!   clients ([`Described`]).
 //!
@@ -61,6 +62,7 @@ pub mod table;
 mod tests;
 mod together;
 mod topic;
+mod topic_config;
 mod transactions;
 mod unknown;
 mod value;
@@ -81,12 +83,14 @@ pub(crate) use inputs::{Host, Inputs, Variables};
 pub use key::{Key, Kind, Scope, Support, Synonym, Valid};
 pub use listener::{HostPort, Listener};
 pub use memory::MemoryBudget;
-pub(crate) use replication::{ReplicationRates, Throttled, allows_unclean_election, throttled};
+pub(crate) use replication::{ReplicationRates, Throttled, allows_unclean_election};
 pub(crate) use security::{AuthorizerConfig, SecurityProperties, SecurityProtocol};
 pub use settings::{Setting, Settings, Source};
 pub(crate) use shard_cpus::ShardCpus;
 pub(crate) use share::{ShareGroupSettings, ShareOffsetReset, ShareSettings};
-pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType, TopicConfig};
+pub(crate) use topic::TopicSettings;
+pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType};
+pub use topic_config::TopicConfig;
 pub(crate) use transactions::TransactionSettings;
 pub(crate) use unknown::looks_like_a_key;
 pub use value::{Secret, VALUE_SIZE_MAX, Value};

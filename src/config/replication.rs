@@ -33,23 +33,54 @@ pub(crate) struct Throttled {
     pub(crate) as_follower: bool,
 }
 
-/// Looks up the replica of `partition` on `node_id` in the topic's lists of throttled replicas.
-pub(crate) fn throttled(
-    topic_overrides: &Overrides,
-    partition: PartitionIndex,
-    node_id: NodeId,
-) -> Throttled {
-    let matches = |entry: &str| match entry.split_once(':') {
-        Some((index, id)) => index.parse() == Ok(partition) && id.parse() == Ok(node_id),
-        None => entry == "*",
-    };
-    let is_listed = |name: &str| {
-        let list = topic_overrides.get(name);
-        list.is_some_and(|list| list.split(',').map(str::trim).any(matches))
-    };
-    Throttled {
-        as_leader: is_listed("leader.replication.throttled.replicas"),
-        as_follower: is_listed("follower.replication.throttled.replicas"),
+/// A topic's `leader.` and `follower.replication.throttled.replicas`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct ThrottledReplicas {
+    leaders: ReplicaList,
+    followers: ReplicaList,
+}
+
+impl ThrottledReplicas {
+    pub(super) fn of(topic: &Settings) -> ThrottledReplicas {
+        ThrottledReplicas {
+            leaders: ReplicaList::parse(topic.list("leader.replication.throttled.replicas")),
+            followers: ReplicaList::parse(topic.list("follower.replication.throttled.replicas")),
+        }
+    }
+
+    /// Returns the throttles of the replica of `partition` on `node_id`.
+    pub(crate) fn get(&self, partition: PartitionIndex, node_id: NodeId) -> Throttled {
+        Throttled {
+            as_leader: self.leaders.contains(partition, node_id),
+            as_follower: self.followers.contains(partition, node_id),
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum ReplicaList {
+    All,
+    Listed(Vec<(PartitionIndex, NodeId)>),
+}
+
+impl ReplicaList {
+    /// Parses a validated list. An entry with a number that is out of range matches no replica.
+    fn parse(entries: &[String]) -> ReplicaList {
+        if entries == ["*"] {
+            return ReplicaList::All;
+        }
+        let replicas = entries.iter().filter_map(|entry| {
+            let (partition, node_id) = entry.split_once(':')?;
+            Some((partition.parse().ok()?, node_id.parse().ok()?))
+        });
+        ReplicaList::Listed(replicas.collect())
+    }
+
+    fn contains(&self, partition: PartitionIndex, node_id: NodeId) -> bool {
+        match self {
+            ReplicaList::All => true,
+            ReplicaList::Listed(replicas) => replicas.contains(&(partition, node_id)),
+        }
     }
 }
 

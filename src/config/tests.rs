@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::key::{Key, Kind, Scope, Support, Valid};
 use super::value::Value;
 use super::{AckClass, StoredCompression, TimestampType};
-use super::{BrokerConfig, Settings, TopicConfig, kafka_names, properties, table};
+use super::{BrokerConfig, Settings, TopicConfig, TopicSettings, kafka_names, properties, table};
 
 fn load(text: &str) -> Result<BrokerConfig, String> {
     BrokerConfig::load(Some(("server.properties", text)), &[]).map_err(|e| e.to_string())
@@ -122,42 +122,34 @@ const CHECKED_ELSEWHERE: &[&str] = &[
 ];
 
 /// The tests in `compaction.rs` check these.
-const COMPACTION_KEYS: &[&str] = &[
+const CLEANER_KEYS: &[&str] = &[
     "log.cleaner.enable",
     "log.cleaner.threads",
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",
     "log.cleaner.io.max.bytes.per.second",
-    "log.cleaner.delete.retention.ms",
-    "log.cleaner.min.cleanable.ratio",
-    "log.cleaner.min.compaction.lag.ms",
-    "log.cleaner.max.compaction.lag.ms",
-    "delete.retention.ms",
-    "min.cleanable.dirty.ratio",
-    "min.compaction.lag.ms",
-    "max.compaction.lag.ms",
 ];
 
 #[test]
 fn every_key_that_is_honoured_reaches_a_field() {
     let shown = |config: &BrokerConfig| {
         let mut config = config.clone();
+        let topic = TopicSettings::defaults(&config.settings);
         config.settings = Settings::defaults();
-        format!("{config:?}")
+        format!("{config:?} {topic:?}")
     };
     let default = BrokerConfig::default();
+    let default_topic = TopicSettings::defaults(&default.settings);
     for key in table::keys() {
         let honoured = key.support == Support::Full && !CHECKED_ELSEWHERE.contains(&key.name);
         // The coordinators and the controller read these keys from the settings.
         let prefixes = ["group.", "offset", "share.", "transaction"];
         let is_of_coordinators = prefixes.iter().any(|it| key.name.starts_with(it));
         // `tests/cluster.rs` checks these.
-        let is_of_clusters =
-            table::is_cluster_key(key.name) || key.name.ends_with(".throttled.replicas");
+        let is_of_clusters = table::is_cluster_key(key.name);
         // `tests/security.rs` checks these.
         let honoured = honoured && !table::is_security_key(key.name);
-        if !honoured || is_of_coordinators || is_of_clusters || COMPACTION_KEYS.contains(&key.name)
-        {
+        if !honoured || is_of_coordinators || is_of_clusters || CLEANER_KEYS.contains(&key.name) {
             continue;
         }
         let value = another_value(key);
@@ -166,8 +158,8 @@ fn every_key_that_is_honoured_reaches_a_field() {
             assert_ne!(shown(&changed), shown(&default), "{}={value}", key.name);
         } else {
             let one = overrides(&[(key.name, &value)]);
-            let changed = TopicConfig::resolve(&default.settings, &one).unwrap();
-            assert_ne!(changed, default.topic_defaults, "{}={value}", key.name);
+            let changed = TopicSettings::resolve(&default.settings, &one).unwrap();
+            assert_ne!(changed, default_topic, "{}={value}", key.name);
         }
     }
 }

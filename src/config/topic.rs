@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::compaction::CompactionConfig;
 use super::error::InvalidTopicConfig;
 use super::key::{Key, Scope};
+use super::replication::ThrottledReplicas;
 use super::settings::{Setting, Settings, Source, default_of};
 use super::table;
 use super::value::Value;
@@ -49,49 +51,55 @@ pub struct CleanupPolicy {
 }
 
 /// A topic's settings, typed. Plain data: each shard keeps its own copy.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TopicConfig {
-    pub cleanup_policy: CleanupPolicy,
-    pub compression: StoredCompression,
+///
+/// The controller keeps no copy. It reads `unclean.leader.election.enable` and
+/// `min.insync.replicas` from the metadata image for each partition that it changes.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct TopicSettings {
+    pub(crate) cleanup_policy: CleanupPolicy,
+    /// Applies only if `cleanup_policy` includes compaction.
+    pub(crate) compaction: CompactionConfig,
+    pub(crate) compression: StoredCompression,
     /// 1 to 9; `None` is gzip's own default.
-    pub compression_gzip_level: Option<i32>,
-    pub compression_zstd_level: i32,
-    pub file_delete_delay: Duration,
-    /// `flush.before.ack`; see [`TopicConfig::ack_class`].
-    pub flush_before_ack: bool,
-    /// Records between two flushes of a class K log; `u64::MAX >> 1` is never.
-    pub flush_messages: u64,
-    /// Longest time that a record of a class K log stays unflushed; `None`: no limit.
-    pub flush_interval: Option<Duration>,
-    pub index_interval_bytes: u32,
-    pub max_message_bytes: u32,
-    pub message_timestamp_type: TimestampType,
+    pub(crate) compression_gzip_level: Option<i32>,
+    pub(crate) compression_zstd_level: i32,
+    pub(crate) file_delete_delay: Duration,
+    /// `flush.before.ack`; see [`TopicSettings::ack_class`].
+    pub(crate) flush_before_ack: bool,
+    /// Records between two flushes of a kill-safe log; `u64::MAX >> 1` is never.
+    pub(crate) flush_messages: u64,
+    /// Longest time that a record of a kill-safe log stays unflushed; `None`: no limit.
+    pub(crate) flush_interval: Option<Duration>,
+    pub(crate) index_interval_bytes: u32,
+    pub(crate) max_message_bytes: u32,
+    pub(crate) message_timestamp_type: TimestampType,
     /// How much earlier than the broker's clock a CreateTime may be; `i64::MAX`: any.
-    pub message_timestamp_before_max_ms: i64,
+    pub(crate) message_timestamp_before_max_ms: i64,
     /// How much later than the broker's clock a CreateTime may be; `i64::MAX`: any.
-    pub message_timestamp_after_max_ms: i64,
-    pub min_insync_replicas: u32,
+    pub(crate) message_timestamp_after_max_ms: i64,
+    pub(crate) min_insync_replicas: u32,
     /// Size above which old segments are deleted; `None`: no limit.
-    pub retention_bytes: Option<u64>,
+    pub(crate) retention_bytes: Option<u64>,
     /// Age at which segments are deleted; `None`: never.
-    pub retention: Option<Duration>,
-    pub segment_bytes: u32,
-    pub segment_index_bytes: u32,
+    pub(crate) retention: Option<Duration>,
+    pub(crate) segment_bytes: u32,
+    pub(crate) segment_index_bytes: u32,
     /// Age at which a segment is rolled, in the time of its records.
-    pub segment_ms: i64,
+    pub(crate) segment_ms: i64,
+    pub(crate) throttled_replicas: ThrottledReplicas,
 }
 
-impl TopicConfig {
+impl TopicSettings {
     /// A topic's settings from the broker's and the topic's overrides (name to text).
     ///
     /// The error is the message of an `INVALID_CONFIG` answer.
-    pub fn resolve(
+    pub(crate) fn resolve(
         broker: &Settings,
         overrides: &BTreeMap<String, String>,
-    ) -> Result<TopicConfig, InvalidTopicConfig> {
-        let settings = TopicConfig::settings(broker, overrides)?;
+    ) -> Result<TopicSettings, InvalidTopicConfig> {
+        let settings = TopicSettings::values(broker, overrides)?;
         check_lags(&settings)?;
-        let config = TopicConfig::from_settings(&settings);
+        let config = TopicSettings::from_settings(&settings);
         let unflushed_max = broker.number("log.unflushed.bytes.max");
         let max_message_bytes = settings.number("max.message.bytes");
         if broker.is_set("log.unflushed.bytes.max") && max_message_bytes > unflushed_max {
@@ -110,14 +118,14 @@ impl TopicConfig {
     /// The settings of a topic that is there already. Its overrides were checked when they were
     /// set; those that are not valid any more, since the broker's limits have changed, do not
     /// count, and are returned by name with the reason.
-    pub fn resolve_stored(
+    pub(crate) fn resolve_stored(
         broker: &Settings,
         overrides: &BTreeMap<String, String>,
-    ) -> (TopicConfig, BTreeMap<String, InvalidTopicConfig>) {
+    ) -> (TopicSettings, BTreeMap<String, InvalidTopicConfig>) {
         let mut counting = overrides.clone();
         let mut left_out = BTreeMap::new();
         loop {
-            let error = match TopicConfig::resolve(broker, &counting) {
+            let error = match TopicSettings::resolve(broker, &counting) {
                 Ok(config) => return (config, left_out),
                 Err(error) => error,
             };
@@ -130,8 +138,13 @@ impl TopicConfig {
         }
     }
 
+    /// Returns the settings of a topic without overrides.
+    pub(crate) fn defaults(broker: &Settings) -> TopicSettings {
+        TopicSettings::resolve_stored(broker, &BTreeMap::new()).0
+    }
+
     /// Every topic key with its value and where that came from.
-    pub fn settings(
+    pub(super) fn values(
         broker: &Settings,
         overrides: &BTreeMap<String, String>,
     ) -> Result<Settings, InvalidTopicConfig> {
@@ -152,13 +165,14 @@ impl TopicConfig {
         Ok(Settings::of(settings.into_iter()))
     }
 
-    fn from_settings(settings: &Settings) -> TopicConfig {
+    fn from_settings(settings: &Settings) -> TopicSettings {
         let policy = settings.list("cleanup.policy");
-        TopicConfig {
+        TopicSettings {
             cleanup_policy: CleanupPolicy {
                 compact: policy.iter().any(|word| word == "compact"),
                 delete: policy.iter().any(|word| word == "delete"),
             },
+            compaction: CompactionConfig::of(settings),
             compression: match settings.text("compression.type") {
                 "uncompressed" => StoredCompression::Uncompressed,
                 "gzip" => StoredCompression::Gzip,
@@ -194,13 +208,19 @@ impl TopicConfig {
             segment_bytes: size(settings, "segment.bytes"),
             segment_index_bytes: size(settings, "segment.index.bytes"),
             segment_ms: settings.number("segment.ms"),
+            throttled_replicas: ThrottledReplicas::of(settings),
         }
     }
 
-    /// When a record may be acknowledged: `flush.messages=1` asks for the same as
-    /// `flush.before.ack`.
-    pub fn ack_class(&self) -> AckClass {
-        if self.flush_before_ack || self.flush_messages == 1 {
+    pub(crate) fn ack_class(&self) -> AckClass {
+        AckClass::of(self.flush_before_ack, self.flush_messages)
+    }
+}
+
+impl AckClass {
+    /// `flush.messages=1` has the same effect as `flush.before.ack`.
+    pub(super) fn of(flush_before_ack: bool, flush_messages: u64) -> AckClass {
+        if flush_before_ack || flush_messages == 1 {
             AckClass::PowerSafe
         } else {
             AckClass::KillSafe

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::config::{DynamicBrokerConfig, allows_unclean_election, throttled};
+use crate::config::{DynamicBrokerConfig, allows_unclean_election};
 
 const COMBINED: &str = "node.id=2\nprocess.roles=broker,controller\n\
     controller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://b:9092,CONTROLLER://:9093\n\
@@ -216,10 +216,17 @@ fn the_lines_in_the_zookeeper_warning_form_a_cluster() {
 #[test]
 fn throttles_and_unclean_election_follow_the_overrides() {
     let topic = overrides(&[
-        ("leader.replication.throttled.replicas", "0:1, 2:3"),
+        (
+            "leader.replication.throttled.replicas",
+            "0:1, 2:3, 99999999999:1",
+        ),
         ("follower.replication.throttled.replicas", "*"),
         ("unclean.leader.election.enable", "FALSE"),
     ]);
+    let throttled = |overrides: &BTreeMap<String, String>, partition, node_id| {
+        let topic = TopicSettings::resolve(&Settings::defaults(), overrides).unwrap();
+        topic.throttled_replicas.get(partition, node_id)
+    };
     assert!(throttled(&topic, 2, 3).as_leader && !throttled(&topic, 2, 1).as_leader);
     assert!(throttled(&topic, 9, 9).as_follower);
     assert!(!throttled(&overrides(&[]), 0, 1).as_follower);

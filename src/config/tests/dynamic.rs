@@ -110,6 +110,7 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
         "replica.alter.log.dirs.io.max.bytes.per.second",
     ];
     let config = started(&[]);
+    let default_topic = TopicSettings::defaults(config.settings());
     for key in table::keys().filter(|key| key.scope == Scope::Broker && key.dynamic) {
         let text = another_value(key);
         let (changed, left_out) = changed(&config, &[], &[(key.name, &text)]);
@@ -127,11 +128,9 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
             "{}",
             key.name
         );
-        let shows_alone = of_topics
-            && !CHECKED_ELSEWHERE.contains(&key.name)
-            && !COMPACTION_KEYS.contains(&key.name);
+        let shows_alone = of_topics && !CHECKED_ELSEWHERE.contains(&key.name);
         let is_honoured = key.support == Support::Full && shows_alone;
-        let differs = changed.topic_defaults() != config.topic_defaults();
+        let differs = TopicSettings::defaults(changed.settings()) != default_topic;
         assert!(differs || !is_honoured, "{}={text}", key.name);
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::forward::{NodeReply, NodeRequest};
 use super::recovery_marker;
 use super::start::Starting;
-use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicConfig};
+use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicSettings};
 use crate::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
 use crate::metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker};
 use crate::shard::core::Core;
@@ -125,7 +125,7 @@ fn registration(
     }
     let incarnation = (u128::from(core.reactor.random()) << 64) | u128::from(core.reactor.random());
     let previous = image.broker_directories(node_id).first();
-    let defaults = TopicConfig::resolve_stored(&core.config.settings, &Overrides::new()).0;
+    let defaults = TopicSettings::defaults(&core.config.settings);
     Ok(Registration {
         broker: RegisterBroker {
             node_id,
@@ -166,7 +166,7 @@ fn faults(
     let kill_safe = image.topics().filter(|topic| {
         let overrides = image.config(&ConfigResource::topic(Arc::clone(&topic.name)));
         let overrides = overrides.map_or(&none, |it| &**it);
-        let config = TopicConfig::resolve_stored(dynamic.settings(), overrides).0;
+        let config = TopicSettings::resolve_stored(dynamic.settings(), overrides).0;
         config.ack_class() == AckClass::KillSafe
     });
     let kill_safe: BTreeSet<_> = kill_safe.map(|topic| topic.topic_id).collect();

@@ -12,7 +12,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::{AckClass, BrokerConfig, CompactionConfig, Overrides, TopicConfig};
+use super::state::ResolvedTopic;
+use crate::config::{AckClass, BrokerConfig, Overrides, TopicSettings};
 use crate::controller::LogsAhead;
 use crate::io::Task;
 use crate::log::{LogConfig, LogError};
@@ -228,7 +229,7 @@ impl Core {
         }
         self.cleaner.configure(dynamic.settings());
         self.replication.set_rates(dynamic.replication_rates());
-        let delay = dynamic.topic_defaults().file_delete_delay;
+        let delay = TopicSettings::defaults(dynamic.settings()).file_delete_delay;
         for (_, directory) in self.opened_directories() {
             directory.set_delete_delay(delay);
         }
@@ -247,24 +248,19 @@ impl Core {
         for topic in topics.iter().filter_map(|topic_id| image.topic(*topic_id)) {
             let resource = ConfigResource::topic(Arc::clone(&topic.name));
             let overrides = image.config(&resource).map_or(&none, |values| &**values);
-            let (config, left_out) = TopicConfig::resolve_stored(dynamic.settings(), overrides);
+            let (config, left_out) = TopicSettings::resolve_stored(dynamic.settings(), overrides);
             if self.tells() {
                 let topic = &topic.name;
                 for error in left_out.values() {
                     tracing::warn!(%topic, %error, "ignoring a stored topic setting");
                 }
             }
-            let compaction = config.cleanup_policy.compact.then(|| {
-                let mut valid = overrides.clone();
-                valid.retain(|name, _| !left_out.contains_key(name));
-                CompactionConfig::resolve(dynamic.settings(), &valid)
-            });
-            self.cleaner
-                .configure_topic(topic.topic_id, compaction.flatten());
+            let compaction = config.cleanup_policy.compact.then_some(config.compaction);
+            self.cleaner.configure_topic(topic.topic_id, compaction);
             let is_compacted = config.cleanup_policy.compact && !is_internal_topic(&topic.name);
             let mut configs = self.metadata.topic_configs.borrow_mut();
-            let before = configs.insert(topic.topic_id, Arc::new(config));
-            if is_compacted && before.is_none_or(|before| !before.cleanup_policy.compact) {
+            let before = configs.insert(topic.topic_id, ResolvedTopic::new(config));
+            if is_compacted && before.is_none_or(|before| !before.settings.cleanup_policy.compact) {
                 newly_compacted.push(&*topic.name);
             }
         }
@@ -366,7 +362,7 @@ impl Core {
     /// more than is durable, in class K: that is to be made so before the change is told, also to
     /// whoever asks for it again meanwhile.
     fn reconfigure(&self, image: &MetadataImage, topic_id: TopicId) -> Vec<Rc<Replica>> {
-        let config = self.metadata.topic_configs.borrow().get(&topic_id).cloned();
+        let config = self.topic_config(topic_id);
         let (Some(topic), Some(config)) = (image.topic(topic_id), config) else {
             return Vec::new();
         };
@@ -380,7 +376,7 @@ impl Core {
                     true => replica.log().written_end(),
                     false => replica.high_watermark(),
                 };
-                self.set_throttled(image, &replica);
+                self.set_throttled(&replica, &config);
                 let is_ahead = exposed_end > replica.log().durable_end();
                 if is_ahead && config.ack_class() == AckClass::PowerSafe {
                     hardened.push(replica);
@@ -437,7 +433,7 @@ fn partitions(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> + us
     })
 }
 
-pub(super) fn log_config(broker: &BrokerConfig, topic: &TopicConfig) -> LogConfig {
+pub(super) fn log_config(broker: &BrokerConfig, topic: &TopicSettings) -> LogConfig {
     let deletes = topic.cleanup_policy.delete;
     LogConfig {
         segment_size_max: u64::from(topic.segment_bytes).min(broker.log_segment_size_limit),

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::image::log_config;
-use crate::config::TopicConfig;
+use crate::config::TopicSettings;
 use crate::controller::ReplicaFault;
 use crate::io::{Notify, Semaphore, Task};
 use crate::log::{
@@ -163,13 +163,7 @@ impl Core {
             .topic(partition.topic_id)
             .expect("a partition's topic is in its image");
         let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
-        let config = self
-            .metadata
-            .topic_configs
-            .borrow()
-            .get(&partition.topic_id)
-            .cloned();
-        let Some(config) = config else {
+        let Some(config) = self.topic_config(partition.topic_id) else {
             // It has waited for a disk that hung, and its topic was deleted.
             return Ok(());
         };
@@ -198,7 +192,7 @@ impl Core {
         let replica = match self.is_cluster() {
             true => {
                 let replica = Replica::in_cluster(self, partition, log, &config);
-                self.set_throttled(image, &replica);
+                self.set_throttled(&replica, &config);
                 self.check_recovery(image, &replica, &directory, &report);
                 replica
             }
@@ -246,12 +240,11 @@ impl Core {
 
     /// What a topic's settings are now that a log of it is open with these: a change that was made
     /// meanwhile has not found the partition.
-    fn latest_config(&self, log: &Log, opened_with: Arc<TopicConfig>) -> Arc<TopicConfig> {
-        let configs = self.metadata.topic_configs.borrow();
-        match configs.get(&log.topic_id()) {
-            Some(latest) if !Arc::ptr_eq(latest, &opened_with) => {
-                log.set_config(log_config(&self.config, latest));
-                Arc::clone(latest)
+    fn latest_config(&self, log: &Log, opened_with: Arc<TopicSettings>) -> Arc<TopicSettings> {
+        match self.topic_config(log.topic_id()) {
+            Some(latest) if !Arc::ptr_eq(&latest, &opened_with) => {
+                log.set_config(log_config(&self.config, &latest));
+                latest
             }
             // The same, or the topic is deleted.
             _ => opened_with,
@@ -262,7 +255,7 @@ impl Core {
         self: &Rc<Core>,
         partition: TopicIdPartition,
         name: TopicPartition,
-        config: &TopicConfig,
+        config: &TopicSettings,
     ) -> OpenLog {
         let progressed = Rc::downgrade(self);
         OpenLog {

@@ -8,7 +8,7 @@ use super::controller_log::ControllerQueue;
 use super::opening::Opening;
 use super::producer_ids::ProducerIds;
 use super::published::Published;
-use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig};
+use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig, TopicSettings};
 use crate::metadata::MetadataImage;
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, Shard};
@@ -22,7 +22,7 @@ pub(in crate::shard) struct MetadataState {
     /// The broker's settings, with the image's overrides.
     pub(super) dynamic: RefCell<Arc<DynamicBrokerConfig>>,
     /// The resolved settings of the topics in the image.
-    pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicConfig>>>,
+    pub(super) topic_configs: RefCell<BTreeMap<TopicId, ResolvedTopic>>,
     /// Partitions that were not found at startup while a log directory was unreadable.
     pub(super) missing: RefCell<Arc<BTreeSet<TopicIdPartition>>>,
     pub(super) opening: Opening,
@@ -33,6 +33,22 @@ pub(in crate::shard) struct MetadataState {
     pub(super) producer_ids: ProducerIds,
     /// Set on shard 0 while the controller runs.
     pub(super) controller: RefCell<Option<ControllerQueue>>,
+}
+
+/// A shard's copy of one topic's settings.
+pub(super) struct ResolvedTopic {
+    pub(super) settings: Arc<TopicSettings>,
+    /// The public subset, converted once so that a [`TopicView`] needs no allocation.
+    config: Arc<TopicConfig>,
+}
+
+impl ResolvedTopic {
+    pub(super) fn new(settings: TopicSettings) -> ResolvedTopic {
+        ResolvedTopic {
+            config: Arc::new(TopicConfig::of(&settings)),
+            settings: Arc::new(settings),
+        }
+    }
 }
 
 impl MetadataState {
@@ -71,8 +87,9 @@ impl Core {
         Arc::clone(&self.metadata.dynamic.borrow())
     }
 
-    pub(in crate::shard) fn topic_config(&self, topic_id: TopicId) -> Option<Arc<TopicConfig>> {
-        self.metadata.topic_configs.borrow().get(&topic_id).cloned()
+    pub(in crate::shard) fn topic_config(&self, topic_id: TopicId) -> Option<Arc<TopicSettings>> {
+        let topics = self.metadata.topic_configs.borrow();
+        Some(Arc::clone(&topics.get(&topic_id)?.settings))
     }
 
     pub(in crate::shard) fn set_missing(&self, missing: Arc<BTreeSet<TopicIdPartition>>) {
@@ -112,10 +129,11 @@ impl Shard {
             true => image.topic(topic_id).or_else(|| image.topics().next())?,
         };
         let topic_id = topic.topic_id;
+        let resolved = self.core.metadata.topic_configs.borrow();
         Some(TopicView {
             topic_id,
             partition_count: i32::try_from(topic.partitions.len()).ok()?,
-            config: Arc::clone(self.core.metadata.topic_configs.borrow().get(&topic_id)?),
+            config: Arc::clone(&resolved.get(&topic_id)?.config),
         })
     }
 

@@ -9,7 +9,7 @@ use super::enlistment::Gate;
 use super::refused_producers::RefusedProducers;
 use super::role::Role;
 use crate::batch::{Producer, TimestampType, ValidatedBatch};
-use crate::config::{AckClass, TopicConfig};
+use crate::config::{AckClass, TopicSettings};
 use crate::io::Notify;
 use crate::log::{AppendPlan, BatchToAppend, Log, LogError, LogProgress};
 use crate::log_state::{LogState, ProducerBatch};
@@ -68,7 +68,7 @@ impl Replica {
         core: &Core,
         partition: TopicIdPartition,
         log: Log,
-        config: &TopicConfig,
+        config: &TopicSettings,
     ) -> Replica {
         let progress = ends(&log.progress());
         let leader = Leader::new(core.config.node_id, policy(config), progress, &log.state());
@@ -100,7 +100,7 @@ impl Replica {
         partition: TopicIdPartition,
         log: Log,
         image: &PartitionImage,
-        config: &TopicConfig,
+        config: &TopicSettings,
     ) -> Rc<Replica> {
         let latest = log.state().epochs.latest_epoch();
         // A log that is reopened after a move continues in its epoch.
@@ -133,7 +133,7 @@ impl Replica {
         self.timer.get()
     }
 
-    pub(in crate::shard) fn set_config(&self, core: &Core, config: &TopicConfig) {
+    pub(in crate::shard) fn set_config(&self, core: &Core, config: &TopicSettings) {
         self.role.policy.set(policy(config));
         self.step(core, Event::PolicyChanged(policy(config)));
     }
@@ -448,7 +448,7 @@ fn is_duplicate(effects: &[Effect]) -> bool {
     })
 }
 
-fn policy(config: &TopicConfig) -> LeaderPolicy {
+fn policy(config: &TopicSettings) -> LeaderPolicy {
     LeaderPolicy {
         ack_class: config.ack_class(),
         min_insync_replicas: config.min_insync_replicas,

@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use super::replica::{Replica, ends};
-use crate::config::{AckClass, Throttled, TopicConfig};
+use crate::config::{AckClass, Throttled, TopicSettings};
 use crate::log::Log;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::metrics::ExtraCounter;
@@ -86,7 +86,7 @@ impl Replica {
         core: &Core,
         partition: TopicIdPartition,
         log: Log,
-        config: &TopicConfig,
+        config: &TopicSettings,
     ) -> Rc<Replica> {
         let follower = Follower::new(log.checkpointed_high_watermark());
         log.set_high_watermark(follower.high_watermark());

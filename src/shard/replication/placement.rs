@@ -2,11 +2,10 @@
 //! reassignment takes away.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
-use crate::config::{Overrides, throttled};
+use crate::config::TopicSettings;
 use crate::io::Task;
-use crate::metadata::{ConfigResource, MetadataDelta, MetadataImage};
+use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::types::TopicIdPartition;
@@ -33,14 +32,10 @@ impl Core {
     }
 
     /// Applies a topic's `*.replication.throttled.replicas` to one of its replicas.
-    pub(in crate::shard) fn set_throttled(&self, image: &MetadataImage, replica: &Replica) {
-        let resource = ConfigResource::topic(Arc::clone(&replica.log().partition().topic));
-        let none = Overrides::new();
-        let overrides = image.config(&resource).map_or(&none, |it| &**it);
+    pub(in crate::shard) fn set_throttled(&self, replica: &Replica, config: &TopicSettings) {
         let (partition, node_id) = (replica.partition().partition, self.config.node_id);
-        replica
-            .role
-            .set_throttled(throttled(overrides, partition, node_id));
+        let throttled = config.throttled_replicas.get(partition, node_id);
+        replica.role.set_throttled(throttled);
     }
 
     /// Starts to delete the replicas that the shard's image assigns to this node and `next` does
