@@ -17,7 +17,7 @@ use super::dispatch::CloseReason;
 use super::node::Node;
 use crate::io::{FileSlice, Permit, Semaphore};
 use crate::protocol::{Api, FRAME_PREFIX_SIZE, FramePiece, throttle_time_position};
-use crate::shard::{DeferredRecords, GenerationRange, RangeItem, RangeQuery, RangeRead};
+use crate::shard::{DeferredRange, DeferredRecords, RangeChunk, RangeQuery};
 
 /// Bytes of records that a connection may hold at a time.
 pub(super) const WINDOW_SIZE_MAX: usize = 1 << 20;
@@ -31,7 +31,7 @@ const WINDOW_SIZE_MIN: usize = 64 << 10;
 /// A part of an answer.
 enum Piece {
     Bytes(Bytes),
-    Range(GenerationRange),
+    Range(DeferredRange),
     File(FileSlice),
 }
 
@@ -102,7 +102,7 @@ impl Answer {
     pub(super) fn size(&self) -> usize {
         let sizes = self.pieces.iter().map(|piece| match piece {
             Piece::Bytes(bytes) => bytes.len(),
-            Piece::Range(deferred) => deferred.range.size,
+            Piece::Range(deferred) => deferred.size,
             Piece::File(slice) => slice.size(),
         });
         sizes.sum()
@@ -176,13 +176,10 @@ impl Answer {
         let slots = self.take_slots(memory.size);
         let mut left = memory.size;
         let queries = slots.iter().filter_map(|slot| match *slot {
-            Piece::Range(GenerationRange { range, generation }) => {
+            Piece::Range(range) => {
                 let size_max = left.min(range.size);
                 left -= size_max;
-                Some(RangeQuery {
-                    item: RangeItem { range, size_max },
-                    generation: Some(generation),
-                })
+                Some(RangeQuery { range, size_max })
             }
             Piece::Bytes(_) | Piece::File(_) => None,
         });
@@ -202,7 +199,7 @@ impl Answer {
     /// What the next window is best to hold, bytes.
     fn window_size(&self, node: &Node) -> usize {
         let preferred_size = match self.pieces.front() {
-            Some(Piece::Range(deferred)) => deferred.range.preferred_size,
+            Some(Piece::Range(deferred)) => deferred.preferred_size,
             _ => 0,
         };
         let size_max = node.response_memory.capacity() / BUDGET_PART_OF_WINDOW;
@@ -228,7 +225,7 @@ impl Answer {
             Piece::Bytes(_) => size < size_max,
             Piece::Range(deferred) => {
                 let is_first = size == 0;
-                size += deferred.range.size;
+                size += deferred.size;
                 is_first || size <= size_max
             }
             Piece::File(_) => false,
@@ -241,20 +238,20 @@ impl Answer {
     fn fill(
         &mut self,
         slots: Vec<Piece>,
-        reads: Vec<Result<RangeRead, crate::types::ErrorCode>>,
+        reads: Vec<Result<RangeChunk, crate::types::ErrorCode>>,
     ) -> Result<Vec<Bytes>, CloseReason> {
         let mut reads = reads.into_iter();
         let mut pieces = Vec::new();
         let mut slots = slots.into_iter();
         while let Some(slot) = slots.next() {
-            let generation = match slot {
-                Piece::Range(deferred) => deferred.generation,
+            match slot {
+                Piece::Range(_) => {}
                 Piece::Bytes(bytes) => {
                     pieces.push(bytes);
                     continue;
                 }
                 Piece::File(_) => unreachable!("slots end before a file slice"),
-            };
+            }
             let read = reads.next().expect("a read for each range");
             let read = read.map_err(CloseReason::RecordsGone)?;
             pieces.extend(read.pieces);
@@ -263,8 +260,7 @@ impl Answer {
                 for piece in waiting.into_iter().rev() {
                     self.pieces.push_front(piece);
                 }
-                self.pieces
-                    .push_front(Piece::Range(GenerationRange { range, generation }));
+                self.pieces.push_front(Piece::Range(range));
                 break;
             }
         }

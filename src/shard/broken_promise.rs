@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::FetchOutcome;
+use super::PartitionRead;
 use super::core::Core;
 use crate::batch::BatchHeader;
 use crate::log::{BrokenRule, Log};
@@ -146,7 +146,7 @@ pub(super) fn at_acknowledgement(core: &Core, outcome: &mut ProduceOutcome) {
 }
 
 /// What a broken shard makes of batches that a fetch has read.
-pub(super) fn at_fetch(core: &Core, outcome: &mut FetchOutcome) {
+pub(super) fn at_fetch(core: &Core, outcome: &mut PartitionRead) {
     if core.breaks_one_in(BrokenPromise::FetchesOldEnds, 2) {
         outcome.high_watermark -= 1;
     }

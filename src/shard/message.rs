@@ -12,7 +12,7 @@ use super::activity::Sample;
 use super::coordinators::group_metrics::HighWatermarks;
 use super::directories::DirectoryPlan;
 use super::error::ShardError;
-use super::fetch::query::{FetchQuery, PartitionRead, RangeQuery};
+use super::fetch::query::{FetchQuery, PartitionRead, RangeChunk, RangeQuery};
 use super::metadata::controller_log::Job;
 use super::metadata::image::OpenedLogs;
 use super::profiling::{ProfileCommand, ProfileReply};
@@ -185,7 +185,7 @@ pub(super) enum Reply {
     Fetch(Vec<PartitionRead>),
     Share(ShareReply),
     FetchSession(Option<Box<FetchSession>>),
-    Ranges(Vec<Result<RangeRead, ErrorCode>>),
+    Ranges(Vec<Result<RangeChunk, ErrorCode>>),
     ListOffsets(Vec<ListedOffset>),
     LogSizes(Vec<LogSize>),
     Producers(Vec<Producers>),

@@ -46,7 +46,8 @@ pub(crate) use cluster::start::Sockets;
 pub use directories::LogDirState;
 pub use error::ShardError;
 pub(crate) use fetch::query::{
-    DeferredRecords, DiskPath, FetchQuery, FetchReader, GenerationRange, PartitionRead, RangeQuery,
+    DeferredRange, DeferredRecords, DiskPath, FetchQuery, FetchReader, PartitionQuery,
+    PartitionRead, RangeChunk, RangeQuery,
 };
 pub use fetch::wait::FetchWait;
 pub(crate) use image_log::ImageLog;

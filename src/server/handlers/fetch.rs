@@ -58,10 +58,10 @@ use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::quotas::throttle_time_ms;
 use crate::shard::{
-    DeferredRecords, DiskPath, FetchItem, FetchLimits, FetchOutcome, FetchQuery, FetchReader,
-    FetchWait, PartitionRead, TopicView,
+    DeferredRecords, DiskPath, FetchQuery, FetchReader, FetchWait, PartitionQuery, PartitionRead,
+    TopicView,
 };
-use crate::types::{ErrorCode, Offset, ShardId, TopicIdPartition};
+use crate::types::{ErrorCode, ShardId, TopicIdPartition};
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
@@ -141,9 +141,7 @@ fn session_error(call: &Call, error: ErrorCode, session_id: i32) -> Result<Answe
 struct Reading {
     reader: FetchReader,
     reads: Vec<PartitionRead>,
-    by_owner: BTreeMap<ShardId, Vec<(usize, FetchItem)>>,
-    /// A follower's log start offset for each of `reads`; empty for a consumer.
-    log_start_offsets: Vec<Offset>,
+    by_owner: BTreeMap<ShardId, Vec<(usize, PartitionQuery)>>,
     size_max: usize,
     /// A partition is malformed, or unknown to this broker but not to its follower, so the response
     /// does not wait.
@@ -229,7 +227,6 @@ impl Reading {
             reads: Vec::new(),
             by_owner: BTreeMap::new(),
             size_max: size_max.min(call.node.config.fetch_max_bytes),
-            log_start_offsets: Vec::new(),
             is_urgent: false,
             memory: None,
         };
@@ -243,13 +240,13 @@ impl Reading {
                 let item = view.and_then(|view| item(call, request, view, partition));
                 let error = item.as_ref().err().copied();
                 reading.is_urgent |= error == Some(ErrorCode::InvalidRequest);
-                if replicates {
-                    reading.is_urgent |= error.is_some();
-                    reading.log_start_offsets.push(partition.log_start_offset);
-                }
-                let unread = FetchOutcome::failed(error.unwrap_or(ErrorCode::UnknownServerError));
-                reading.reads.push(unread.into());
-                if let Ok(item) = item {
+                reading.is_urgent |= replicates && error.is_some();
+                let unread = PartitionRead::failed(error.unwrap_or(ErrorCode::UnknownServerError));
+                reading.reads.push(unread);
+                if let Ok(mut item) = item {
+                    if replicates {
+                        item.log_start_offset = partition.log_start_offset;
+                    }
                     let owner = call.node.shard.owner(item.partition);
                     reading
                         .by_owner
@@ -280,25 +277,20 @@ impl Reading {
         let extra_size = spare_size.min(self.size_max).min(EXTRA_HELD_SIZE_MAX);
         let granted = grant(budget, held_size_max + extra_size);
         let taken_size_max = (granted.size / 2).min(WINDOW_SIZE_MAX) + extra_size;
-        let limits = FetchLimits {
-            size_max: self.size_max / owner_count,
-            taken_size_max: taken_size_max / owner_count,
-            cold_size_max: (granted.size - taken_size_max) / owner_count,
-        };
         let asked: Vec<_> = owners
             .iter()
             .map(|owner| {
                 let items = self.by_owner[owner]
                     .iter()
-                    .map(|(_, item)| item.clone())
-                    .collect();
-                let starts = self.by_owner[owner].iter();
-                let starts = starts.filter_map(|(index, _)| self.log_start_offsets.get(*index));
+                    .map(|&(index, item)| PartitionQuery {
+                        earlier_size: self.reads[index].size_in_bytes(),
+                        ..item
+                    });
                 let query = FetchQuery {
-                    items,
-                    log_start_offsets: starts.copied().collect(),
-                    earlier_sizes: self.sizes_read(*owner),
-                    limits,
+                    items: items.collect(),
+                    size_max: self.size_max / owner_count,
+                    taken_size_max: taken_size_max / owner_count,
+                    cold_size_max: (granted.size - taken_size_max) / owner_count,
                     reader: self.reader.clone(),
                     disk_path: match call.session.security.tls {
                         // Records are encrypted in this process, so they must pass through it.
@@ -324,16 +316,6 @@ impl Reading {
         Ok(())
     }
 
-    /// Returns the bytes read from each partition of an owner, or nothing if all are zero.
-    fn sizes_read(&self, owner: ShardId) -> Vec<usize> {
-        let items = self.by_owner[&owner].iter();
-        let sizes = items.map(|(index, _)| self.reads[*index].size_in_bytes());
-        match sizes.clone().any(|size| size > 0) {
-            true => sizes.collect(),
-            false => Vec::new(),
-        }
-    }
-
     /// Each owner gives its first batch however large it is; in the answer only the first of all
     /// may go beyond the limit (KIP-74). Clients drop an answer that is much larger than what they
     /// asked for, and ask for the same again.
@@ -350,7 +332,7 @@ impl Reading {
     }
 
     fn is_cold(&self) -> bool {
-        self.reads.iter().any(|read| read.outcome.is_from_disk)
+        self.reads.iter().any(|read| read.is_from_disk)
     }
 
     fn is_enough(&self, min_bytes: usize) -> bool {
@@ -369,7 +351,7 @@ impl Reading {
                 .map(|(index, _)| &self.reads[*index])
         };
         let size = reads().map(PartitionRead::size_in_bytes).sum();
-        let ends = |read: &PartitionRead| read.outcome.ends_the_wait() || read.outcome.is_cut_short;
+        let ends = |read: &PartitionRead| read.ends_the_wait() || read.is_cut_short;
         (size, reads().any(ends))
     }
 }
@@ -420,7 +402,7 @@ fn item(
     request: &FetchRequest,
     view: &TopicView,
     partition: &FetchPartition,
-) -> Result<FetchItem, ErrorCode> {
+) -> Result<PartitionQuery, ErrorCode> {
     let key = TopicIdPartition {
         topic_id: view.topic_id,
         partition: partition.partition,
@@ -433,12 +415,14 @@ fn item(
     let (Ok(size_max), 0.., true) = (size_max, request.max_bytes, is_known) else {
         return Err(ErrorCode::InvalidRequest);
     };
-    Ok(FetchItem {
+    Ok(PartitionQuery {
         partition: key,
         fetch_offset: partition.fetch_offset,
         current_leader_epoch: partition.current_leader_epoch.max(NO_LEADER_EPOCH),
         last_fetched_epoch: partition.last_fetched_epoch,
+        log_start_offset: -1,
         size_max,
+        earlier_size: 0,
     })
 }
 
@@ -478,7 +462,7 @@ fn answer(
                 let preferred_replica = read.preferred_replica.unwrap_or(NO_REPLICA);
                 partitions.push(FetchedPartition {
                     data: data.with_preferred_read_replica(preferred_replica.into()),
-                    records: read.outcome.records,
+                    records: read.records,
                     gap_size: records.as_ref().map_or(0, DeferredRecords::size),
                 });
                 deferred.extend(records);
@@ -500,14 +484,13 @@ fn answer(
 
 /// What a session keeps of an answer.
 fn session_answer(read: &PartitionRead) -> PartitionAnswer {
-    let outcome = &read.outcome;
     PartitionAnswer {
         has_records: read.size_in_bytes() > 0,
-        is_error: outcome.error.is_error(),
+        is_error: read.error.is_error(),
         // A redirection is sent whatever the session knows, as a divergence is.
-        is_diverging: outcome.diverging_epoch.is_some() || read.preferred_replica.is_some(),
-        high_watermark: outcome.high_watermark,
-        log_start_offset: outcome.log_start_offset,
+        is_diverging: read.diverging_epoch.is_some() || read.preferred_replica.is_some(),
+        high_watermark: read.high_watermark,
+        log_start_offset: read.log_start_offset,
     }
 }
 
@@ -561,20 +544,19 @@ fn partition_data(
     index: i32,
     read: &PartitionRead,
 ) -> PartitionData {
-    let outcome = &read.outcome;
-    call.count_error(outcome.error);
-    let error = match outcome.error {
+    call.count_error(read.error);
+    let error = match read.error {
         ErrorCode::KafkaStorageError if call.header.api_version < STORAGE_ERROR_VERSION_MIN => {
             ErrorCode::NotLeaderOrFollower
         }
         error => error,
     };
     // Null where nobody asked for them, and with an error of the partition itself.
-    let has_aborted = match outcome.error {
+    let has_aborted = match read.error {
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::UnknownTopicId
         | ErrorCode::TopicAuthorizationFailed => true,
-        _ => request.isolation_level == READ_COMMITTED && !outcome.ends_the_wait(),
+        _ => request.isolation_level == READ_COMMITTED && !read.ends_the_wait(),
     };
     let aborted = read.aborted.iter().map(|aborted| {
         AbortedTransaction::default()
@@ -585,10 +567,10 @@ fn partition_data(
         .with_partition_index(index)
         .with_error_code(error.code())
         .with_aborted_transactions(has_aborted.then(|| aborted.collect()))
-        .with_high_watermark(outcome.high_watermark)
-        .with_last_stable_offset(outcome.last_stable_offset)
-        .with_log_start_offset(outcome.log_start_offset);
-    if let Some(diverging) = outcome.diverging_epoch {
+        .with_high_watermark(read.high_watermark)
+        .with_last_stable_offset(read.last_stable_offset)
+        .with_log_start_offset(read.log_start_offset);
+    if let Some(diverging) = read.diverging_epoch {
         data = data.with_diverging_epoch(
             EpochEndOffset::default()
                 .with_epoch(diverging.epoch)

@@ -320,7 +320,7 @@ fn respond(
     for (key, mut outcome) in outcomes {
         records.push(RecordPieces {
             pieces: std::mem::take(&mut outcome.records.batches),
-            gap_size: outcome.records.deferred.map_or(0, |it| it.range.size),
+            gap_size: outcome.records.deferred.map_or(0, |it| it.size),
         });
         deferred.extend(outcome.records.deferred.map(DeferredRecords::Range));
         let data = partition_data(call, &mut hints, key, outcome);

@@ -40,12 +40,12 @@ impl AbortLookup {
             Some(Err(error)) => {
                 core.report_unreadable(&error);
                 read.leave_out();
-                read.outcome.error = error.error_code();
+                read.error = error.error_code();
             }
             None => {
                 read.leave_out();
                 // Waiting for other partitions keeps the consumer from polling a hung disk.
-                read.outcome.is_cut_short = false;
+                read.is_cut_short = false;
             }
         }
     }

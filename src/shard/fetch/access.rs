@@ -1,44 +1,45 @@
 //! Decides how far a fetch may read in one partition, and records a follower's progress.
 
-use super::query::FetchQuery;
+use super::query::{FetchReader, PartitionQuery, PartitionRead};
 use crate::partition::{FollowerFetch, Isolation};
 use crate::shard::core::Core;
-use crate::shard::message::{FetchItem, FetchOutcome};
 use crate::shard::replicas::replica::{Replica, divergence};
 use crate::types::{ErrorCode, NodeId, Offset};
 
 pub(super) struct Access {
     /// The result without records.
-    pub(super) bounds: FetchOutcome,
+    pub(super) bounds: PartitionRead,
     /// Records at and above this offset are not returned.
     pub(super) end_bound: Offset,
     /// The size limit of a read that counts against the leader's replication throttle.
     pub(super) throttled_size_max: Option<usize>,
-    pub(super) preferred_replica: Option<NodeId>,
 }
 
 impl Access {
-    fn up_to(end_bound: Offset, bounds: FetchOutcome) -> Access {
+    fn up_to(end_bound: Offset, bounds: PartitionRead) -> Access {
         Access {
             bounds,
             end_bound,
             throttled_size_max: None,
-            preferred_replica: None,
         }
     }
 
-    fn without_records(bounds: FetchOutcome) -> Access {
+    fn without_records(bounds: PartitionRead) -> Access {
         Access::up_to(-1, bounds)
     }
 
     fn failed(error: ErrorCode) -> Access {
-        Access::without_records(FetchOutcome::failed(error))
+        Access::without_records(PartitionRead::failed(error))
     }
 }
 
-/// Checks item `index` of a query.
-pub(super) fn access(core: &Core, replica: &Replica, query: &FetchQuery, index: usize) -> Access {
-    let (reader, item) = (&query.reader, &query.items[index]);
+/// Checks one partition of a query.
+pub(super) fn access(
+    core: &Core,
+    replica: &Replica,
+    reader: &FetchReader,
+    item: &PartitionQuery,
+) -> Access {
     if !replica.is_leader() {
         return match reader.rack {
             Some(_) => {
@@ -54,27 +55,24 @@ pub(super) fn access(core: &Core, replica: &Replica, query: &FetchQuery, index: 
             .iter()
             .any(|it| it.node_id == sender.0)
     {
-        let log_start_offset = query.log_start_offsets.get(index).copied().unwrap_or(-1);
-        return replicate(core, replica, item, sender, log_start_offset);
+        return replicate(core, replica, item, sender);
     }
     let bounds = replica.fetch_bounds(item);
     let rack = reader.rack.as_deref().filter(|_| !bounds.ends_the_wait());
     match rack.and_then(|rack| follower_in_rack(core, replica, rack, item.fetch_offset)) {
         None => Access::up_to(replica.read_bound(reader.isolation), bounds),
-        preferred_replica => Access {
+        preferred_replica => Access::without_records(PartitionRead {
             preferred_replica,
-            ..Access::without_records(FetchOutcome {
-                is_cut_short: true,
-                ..bounds
-            })
-        },
+            is_cut_short: true,
+            ..bounds
+        }),
     }
 }
 
 /// A consumer reads from this broker, which does not lead the partition.
 fn read_from_follower(
     replica: &Replica,
-    item: &FetchItem,
+    item: &PartitionQuery,
     isolation: Isolation,
 ) -> Result<Access, ErrorCode> {
     let follower = replica
@@ -100,9 +98,8 @@ fn read_from_follower(
 fn replicate(
     core: &Core,
     replica: &Replica,
-    item: &FetchItem,
+    item: &PartitionQuery,
     (node_id, broker_epoch): (NodeId, i64),
-    log_start_offset: Offset,
 ) -> Access {
     let image = core.image();
     let registered_epoch = image.broker(node_id).map_or(0, |it| it.broker_epoch);
@@ -113,7 +110,7 @@ fn replicate(
     let checked = replica.fetch_bounds(item);
     if checked.error == ErrorCode::OffsetOutOfRange {
         // The follower needs the log start offset to begin again.
-        return Access::without_records(FetchOutcome {
+        return Access::without_records(PartitionRead {
             error: checked.error,
             ..replica.offsets(&replica.log().state())
         });
@@ -125,7 +122,7 @@ fn replicate(
         node_id,
         broker_epoch,
         offset: item.fetch_offset,
-        log_start_offset,
+        log_start_offset: item.log_start_offset,
         is_eligible: broker_epoch == registered_epoch && image.is_active(node_id),
     };
     let is_in_sync = replica.follower_fetched(core, fetch);

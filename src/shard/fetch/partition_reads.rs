@@ -11,7 +11,7 @@ use futures_lite::future;
 
 use super::aborted::AbortLookup;
 use super::access::{Access, access};
-use super::query::{DiskPath, FetchQuery, PartitionRead};
+use super::query::{DeferredRange, DiskPath, FetchQuery, PartitionQuery, PartitionRead};
 use super::ranges::{COPIED_SIZE_MAX, copied};
 use super::watchers::Watcher;
 use crate::io::{Notify, Task};
@@ -24,7 +24,7 @@ use crate::partition::Isolation;
 use crate::shard::broken_promise::{self, BrokenPromise};
 use crate::shard::core::{Core, ReplyTo};
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::shard::message::{FetchOutcome, RecordsRange, Reply};
+use crate::shard::message::Reply;
 use crate::types::{ErrorCode, Monotonic, Offset, ShardId, TopicIdPartition};
 
 /// The state of one partition after everything that needs no waiting.
@@ -50,7 +50,7 @@ enum Records {
 /// A partition's result before it has records.
 struct Target {
     partition: TopicIdPartition,
-    bounds: FetchOutcome,
+    bounds: PartitionRead,
     /// The offset up to which this client may read.
     end_bound: Offset,
     generation: u64,
@@ -81,7 +81,7 @@ pub(in crate::shard) fn start(
         }
     }
     let mut fetch = Fetch::new(core, &query);
-    let started: Vec<Started> = (0..query.items.len()).map(|it| fetch.read(it)).collect();
+    let started: Vec<Started> = query.items.iter().map(|it| fetch.read(it)).collect();
     let Some(answered) = fetch.answered else {
         let reads = started.into_iter().map(|one| match one {
             Started::Done(read) => read,
@@ -120,7 +120,7 @@ async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> Partitio
             read
         }
         Some(Err(error)) => cold.target.failed(error),
-        None => cold.target.bounds.into(),
+        None => cold.target.bounds,
     }
 }
 
@@ -149,36 +149,31 @@ fn spend(left: usize, size: usize) -> Option<usize> {
 
 impl<'a> Fetch<'a> {
     fn new(core: &'a Rc<Core>, query: &'a FetchQuery) -> Fetch<'a> {
-        let limits = query.limits;
         Fetch {
             core,
             query,
-            size_left: Some(limits.size_max),
-            taken_left: limits.taken_size_max,
-            direct_left: Some(limits.cold_size_max),
-            held_left: Rc::new(Cell::new(limits.cold_size_max)),
+            size_left: Some(query.size_max),
+            taken_left: query.taken_size_max,
+            direct_left: Some(query.cold_size_max),
+            held_left: Rc::new(Cell::new(query.cold_size_max)),
             answered: None,
             fits_page_cache: OnceCell::new(),
         }
     }
 
-    fn read(&mut self, index: usize) -> Started {
-        let (core, item) = (self.core, &self.query.items[index]);
+    fn read(&mut self, item: &PartitionQuery) -> Started {
+        let core = self.core;
         let replica = match core.serving(&item.partition) {
             Ok(replica) => replica,
-            Err(error) => return Started::Done(FetchOutcome::failed(error).into()),
+            Err(error) => return Started::Done(PartitionRead::failed(error)),
         };
         let Access {
             bounds,
             end_bound,
             throttled_size_max,
-            preferred_replica,
-        } = access(core, &replica, self.query, index);
+        } = access(core, &replica, &self.query.reader, item);
         if bounds.ends_the_wait() || item.fetch_offset >= end_bound {
-            return Started::Done(PartitionRead {
-                preferred_replica,
-                ..bounds.into()
-            });
+            return Started::Done(bounds);
         }
         let log = replica.log();
         let is_committed = self.query.reader.isolation == Isolation::ReadCommitted;
@@ -190,7 +185,7 @@ impl<'a> Fetch<'a> {
             is_throttled: throttled_size_max.is_some(),
             committed_from: is_committed.then_some(item.fetch_offset),
             traffic: Rc::clone(&replica.traffic),
-            counted_size: self.query.earlier_sizes.get(index).copied().unwrap_or(0),
+            counted_size: item.earlier_size,
         };
         let Some(size_left) = self.size_left else {
             return Started::Done(target.skipped());
@@ -238,7 +233,7 @@ impl<'a> Fetch<'a> {
             return self.done(target, log, Records::File(records));
         }
         if !log.may_read_cold(HANGS_AFTER) {
-            return Started::Done(target.bounds.into());
+            return Started::Done(target.bounds);
         }
         let is_loaded = is_zero_copy && self.fits_page_cache();
         if !is_loaded {
@@ -342,35 +337,36 @@ impl Target {
 
     /// The partition has more records, but the response has no room for them.
     fn skipped(self) -> PartitionRead {
-        PartitionRead::from(FetchOutcome {
+        PartitionRead {
             is_cut_short: true,
             ..self.bounds
-        })
+        }
     }
 
     fn failed(self, error: ErrorCode) -> PartitionRead {
-        PartitionRead::from(FetchOutcome {
+        PartitionRead {
             error,
             ..self.bounds
-        })
+        }
     }
 
     fn filled(self, core: &Core, records: Records) -> PartitionRead {
-        let (mut outcome, mut file) = (self.bounds, None);
+        let mut read = self.bounds;
+        read.generation = self.generation;
         match records {
             Records::File(records) => {
                 count_bytes(core, ReadSource::Disk, std::slice::from_ref(&records.tail));
-                outcome.is_from_disk = true;
-                outcome.is_cut_short = records.next_offset < self.end_bound;
-                file = Some(records);
+                read.is_from_disk = true;
+                read.is_cut_short = records.next_offset < self.end_bound;
+                read.file = Some(records);
             }
             Records::Batches(batches) => {
                 count_bytes(core, batches.source, &batches.pieces);
                 let is_from_disk = batches.source == ReadSource::Disk;
-                outcome.is_from_disk = is_from_disk;
-                outcome.is_cut_short = batches.size > 0 && batches.next_offset < self.end_bound;
-                outcome.records = batches.pieces;
-                outcome.rest = batches.rest.map(|rest| RecordsRange {
+                read.is_from_disk = is_from_disk;
+                read.is_cut_short = batches.size > 0 && batches.next_offset < self.end_bound;
+                read.records = batches.pieces;
+                read.rest = batches.rest.map(|rest| DeferredRange {
                     partition: self.partition,
                     offset: rest.offset,
                     skipped_size: 0,
@@ -378,19 +374,13 @@ impl Target {
                     size: rest.size,
                     // A direct read exceeds its usual size only for a single large batch.
                     preferred_size: if is_from_disk { rest.size } else { 0 },
+                    generation: Some(self.generation),
                 });
             }
         }
         if core.broken.promise.is_some() {
-            broken_promise::at_fetch(core, &mut outcome);
+            broken_promise::at_fetch(core, &mut read);
         }
-        let read = PartitionRead {
-            outcome,
-            generation: self.generation,
-            file,
-            preferred_replica: None,
-            aborted: Vec::new(),
-        };
         let new_size = read.size_in_bytes().saturating_sub(self.counted_size);
         self.traffic.add_out(new_size);
         if self.is_throttled {

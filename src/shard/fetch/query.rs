@@ -1,25 +1,46 @@
 //! What a fetch asks of the shard that owns its partitions, and what it gets back.
 //!
-//! These extend the public types in `message`, which cannot gain fields.
+//! The public fetch types in `message` cannot gain fields. `released` converts them to these.
 
 use std::sync::Arc;
+
+use bytes::Bytes;
 
 use crate::log::FileRecords;
 use crate::log_state::AbortedTransaction;
 use crate::partition::Isolation;
-use crate::shard::message::{FetchItem, FetchLimits, FetchOutcome, RangeItem, RecordsRange};
-use crate::types::{NodeId, Offset};
+use crate::shard::message::DivergingEpoch;
+use crate::types::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// A read of partitions that one shard owns.
 pub(crate) struct FetchQuery {
-    pub(crate) items: Vec<FetchItem>,
-    /// A follower's log start offset for each item; empty for a consumer.
-    pub(crate) log_start_offsets: Vec<Offset>,
-    /// The bytes that a waiting fetch has already read of each item; empty if it has read none.
-    pub(crate) earlier_sizes: Vec<usize>,
-    pub(crate) limits: FetchLimits,
+    pub(crate) items: Vec<PartitionQuery>,
+    /// Bytes of records that this owner may add to the response.
+    pub(crate) size_max: usize,
+    /// Bytes from the tail cache that the response may hold. Further records are deferred.
+    pub(crate) taken_size_max: usize,
+    /// Bytes from direct reads that the response may hold. A read that turns out larger is
+    /// deferred, and further partitions that are on disk return no records.
+    pub(crate) cold_size_max: usize,
     pub(crate) reader: FetchReader,
     pub(crate) disk_path: DiskPath,
+}
+
+/// A read of one partition.
+#[derive(Clone, Copy)]
+pub(crate) struct PartitionQuery {
+    pub(crate) partition: TopicIdPartition,
+    pub(crate) fetch_offset: Offset,
+    /// -1 if the client does not know it.
+    pub(crate) current_leader_epoch: LeaderEpoch,
+    /// -1 if the client does not know it.
+    pub(crate) last_fetched_epoch: LeaderEpoch,
+    /// A follower's log start offset; -1 for a consumer.
+    pub(crate) log_start_offset: Offset,
+    /// Bytes of records. A larger first batch is still returned.
+    pub(crate) size_max: usize,
+    /// Bytes that a waiting fetch has already read of this partition.
+    pub(crate) earlier_size: usize,
 }
 
 /// The client of a fetch, which decides how far it may read.
@@ -46,10 +67,23 @@ pub(crate) enum DiskPath {
 
 /// The result for one partition.
 pub(crate) struct PartitionRead {
-    pub(crate) outcome: FetchOutcome,
+    pub(crate) error: ErrorCode,
+    /// -1 with most errors, as are the next two.
+    pub(crate) high_watermark: Offset,
+    pub(crate) last_stable_offset: Offset,
+    pub(crate) log_start_offset: Offset,
+    /// Where the client's log diverges from the leader's.
+    pub(crate) diverging_epoch: Option<DivergingEpoch>,
+    /// Whole batches.
+    pub(crate) records: Vec<Bytes>,
+    /// Whole batches after `records`.
+    pub(in crate::shard) rest: Option<DeferredRange>,
+    pub(crate) is_from_disk: bool,
+    /// The read ended at a limit, not at the end of the log, so waiting would add nothing.
+    pub(crate) is_cut_short: bool,
     /// The log's generation before it was read.
     pub(in crate::shard) generation: u64,
-    /// If present, `outcome` has no records.
+    /// If present, `records` and `rest` are empty.
     pub(in crate::shard) file: Option<FileRecords>,
     /// The follower from which the consumer should read instead.
     pub(crate) preferred_replica: Option<NodeId>,
@@ -59,61 +93,96 @@ pub(crate) struct PartitionRead {
 
 /// Records that a response has announced and reads or sends later.
 pub(crate) enum DeferredRecords {
-    Range(GenerationRange),
+    Range(DeferredRange),
     File(FileRecords),
 }
 
 /// Batches by offset. They can be read until truncation or compaction changes them.
 #[derive(Clone, Copy)]
-pub(crate) struct GenerationRange {
-    pub(crate) range: RecordsRange,
-    pub(crate) generation: u64,
+pub(crate) struct DeferredRange {
+    pub(crate) partition: TopicIdPartition,
+    /// The offset of the first batch.
+    pub(crate) offset: Offset,
+    /// Bytes of the first batch that were already read.
+    pub(crate) skipped_size: usize,
+    /// The offset after the last batch.
+    pub(crate) end_offset: Offset,
+    /// Bytes of all batches, less `skipped_size`; never 0.
+    pub(crate) size: usize,
+    /// Bytes that are best read at once: the first batch, if it is known to be large.
+    pub(crate) preferred_size: usize,
+    /// The log's generation since which the batches must be unchanged; `None` accepts any.
+    pub(crate) generation: Option<u64>,
 }
 
 /// A read of the beginning of a range.
 pub(crate) struct RangeQuery {
-    pub(crate) item: RangeItem,
-    /// The generation since which the range must be unchanged; `None` accepts any.
-    pub(crate) generation: Option<u64>,
+    pub(crate) range: DeferredRange,
+    /// Bytes. A larger first batch is split.
+    pub(crate) size_max: usize,
 }
 
-impl From<FetchOutcome> for PartitionRead {
-    /// Wraps an outcome without records.
-    fn from(outcome: FetchOutcome) -> PartitionRead {
+/// The bytes that were read from the beginning of a range.
+pub(crate) struct RangeChunk {
+    pub(crate) pieces: Vec<Bytes>,
+    /// The unread part of the range.
+    pub(crate) rest: Option<DeferredRange>,
+}
+
+impl PartitionRead {
+    /// Returns a result without offsets and records.
+    pub(crate) fn failed(error: ErrorCode) -> PartitionRead {
         PartitionRead {
-            outcome,
+            error,
+            high_watermark: -1,
+            last_stable_offset: -1,
+            log_start_offset: -1,
+            diverging_epoch: None,
+            records: Vec::new(),
+            rest: None,
+            is_from_disk: false,
+            is_cut_short: false,
             generation: 0,
             file: None,
             preferred_replica: None,
             aborted: Vec::new(),
         }
     }
-}
 
-impl PartitionRead {
+    /// Returns whether a waiting fetch must respond at once.
+    pub(crate) fn ends_the_wait(&self) -> bool {
+        self.error.is_error() || self.diverging_epoch.is_some()
+    }
+
     /// Returns the size of all records, deferred ones included.
     pub(crate) fn size_in_bytes(&self) -> usize {
-        self.outcome.size_in_bytes() + self.file.as_ref().map_or(0, FileRecords::size)
+        let rest_size = self.rest.map_or(0, |rest| rest.size);
+        self.records_size() + rest_size + self.file.as_ref().map_or(0, FileRecords::size)
     }
 
     /// Returns the size of the records that are held in memory.
     pub(crate) fn taken_size(&self) -> usize {
-        self.outcome.taken_size() + self.file.as_ref().map_or(0, |file| file.tail.len())
+        self.records_size() + self.file.as_ref().map_or(0, |file| file.tail.len())
+    }
+
+    fn records_size(&self) -> usize {
+        self.records.iter().map(Bytes::len).sum()
     }
 
     /// Drops the records because the response has no room for them.
     pub(crate) fn leave_out(&mut self) {
-        self.outcome.is_cut_short |= self.file.take().is_some();
-        self.outcome.leave_out();
+        self.is_cut_short |= self.file.take().is_some();
+        if self.size_in_bytes() > 0 {
+            self.records = Vec::new();
+            self.rest = None;
+            self.is_cut_short = true;
+        }
         self.aborted = Vec::new();
     }
 
-    /// Takes the records that follow `outcome.records` in the response.
+    /// Takes the records that follow `records` in the response.
     pub(crate) fn take_deferred(&mut self) -> Option<DeferredRecords> {
-        let generation = self.generation;
-        let range = self.outcome.rest.take();
-        let range =
-            range.map(|range| DeferredRecords::Range(GenerationRange { range, generation }));
+        let range = self.rest.take().map(DeferredRecords::Range);
         range.or_else(|| self.file.take().map(DeferredRecords::File))
     }
 }
@@ -122,7 +191,7 @@ impl DeferredRecords {
     /// Size in bytes.
     pub(crate) fn size(&self) -> usize {
         match self {
-            DeferredRecords::Range(deferred) => deferred.range.size,
+            DeferredRecords::Range(range) => range.size,
             DeferredRecords::File(file) => file.size(),
         }
     }

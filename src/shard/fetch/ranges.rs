@@ -13,39 +13,27 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 
 use super::partition_reads::{count_bytes, read_in_turn};
-use super::query::RangeQuery;
+use super::query::{DeferredRange, RangeChunk, RangeQuery};
 use crate::log::{Log, ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{RangeItem, RangeRead, RecordsRange, Reply, Request};
+use crate::shard::message::{Reply, Request};
 use crate::types::{ErrorCode, ShardId};
 
 /// Up to this size, bytes, what is returned is a copy: a slice keeps all that was read with it.
 pub(in crate::shard) const COPIED_SIZE_MAX: usize = 64 << 10;
 
 impl Shard {
-    /// Reads the beginnings of ranges, wherever their partitions are: at least one byte of each,
-    /// in their order. The error of one says that it cannot be read any more: the partition was
-    /// deleted, or its records were. `None` when the broker stops.
-    pub fn read_ranges(
-        &self,
-        items: Vec<RangeItem>,
-    ) -> impl Future<Output = Option<Vec<Result<RangeRead, ErrorCode>>>> + use<> {
-        let query = |item| RangeQuery {
-            item,
-            generation: None,
-        };
-        self.query_ranges(items.into_iter().map(query).collect())
-    }
-
-    /// As [`Shard::read_ranges`]. It returns the batches of each query's generation, or an error.
+    /// Reads the beginning of each range from its owner: at least one byte of each, in order. An
+    /// error means that the batches of the range's generation can no longer be read. The future
+    /// yields `None` if the broker stops.
     pub(crate) fn query_ranges(
         &self,
         queries: Vec<RangeQuery>,
-    ) -> impl Future<Output = Option<Vec<Result<RangeRead, ErrorCode>>>> + use<> {
+    ) -> impl Future<Output = Option<Vec<Result<RangeChunk, ErrorCode>>>> + use<> {
         let count = queries.len();
         let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<RangeQuery>)> = BTreeMap::new();
         for (index, query) in queries.into_iter().enumerate() {
-            let owner = self.core.owner(query.item.range.partition);
+            let owner = self.core.owner(query.range.partition);
             let (indexes, queries) = by_owner.entry(owner).or_default();
             indexes.push(index);
             queries.push(query);
@@ -80,7 +68,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<RangeQu
     let reads: Vec<_> = queries
         .into_iter()
         .map(|query| {
-            let log = core.serving(&query.item.range.partition);
+            let log = core.serving(&query.range.partition);
             let log = log.map(|replica| replica.log().clone());
             core.reactor.spawn(read(Rc::clone(core), log, query))
         })
@@ -99,9 +87,9 @@ async fn read(
     core: Rc<Core>,
     log: Result<Log, ErrorCode>,
     query: RangeQuery,
-) -> Result<RangeRead, ErrorCode> {
+) -> Result<RangeChunk, ErrorCode> {
     let log = log?;
-    let RangeItem { range, size_max } = query.item;
+    let RangeQuery { range, size_max } = query;
     let request = ReadRequest {
         offset: range.offset,
         size_max: range.skipped_size + size_max.min(range.size),
@@ -110,7 +98,7 @@ async fn read(
     let failed = |error: crate::log::LogError| error.error_code();
     let changed_since = || {
         let offsets = range.offset..range.end_offset;
-        let generation = query.generation;
+        let generation = range.generation;
         generation.filter(|&generation| !log.is_unchanged_since(generation, offsets))
     };
     let take = |batches| match changed_since() {
@@ -139,9 +127,9 @@ async fn read(
 fn taken(
     core: &Core,
     batches: ReadBatches,
-    range: &RecordsRange,
+    range: &DeferredRange,
     size_max: usize,
-) -> Result<RangeRead, ErrorCode> {
+) -> Result<RangeChunk, ErrorCode> {
     // Within one generation, the measured batches are either unchanged or deleted.
     let size = batches.size.saturating_sub(range.skipped_size);
     if size == 0 || size > range.size {
@@ -155,7 +143,7 @@ fn taken(
 
 /// What is taken of batches that were read from the beginning of a range on: at most `size_max`
 /// bytes behind those that it skips.
-fn cut(batches: ReadBatches, range: &RecordsRange, size_max: usize) -> RangeRead {
+fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChunk {
     let available = batches.size - range.skipped_size;
     let taken = available.min(size_max);
     let is_cut = taken < available;
@@ -165,7 +153,7 @@ fn cut(batches: ReadBatches, range: &RecordsRange, size_max: usize) -> RangeRead
     };
     let size = range.size - taken;
     let rest = match is_cut {
-        true => RecordsRange {
+        true => DeferredRange {
             skipped_size: range.skipped_size + taken,
             size,
             // From disk the whole batch is read for every part of it: the fewer the better.
@@ -175,7 +163,7 @@ fn cut(batches: ReadBatches, range: &RecordsRange, size_max: usize) -> RangeRead
             },
             ..*range
         },
-        false => RecordsRange {
+        false => DeferredRange {
             offset: batches.next_offset,
             skipped_size: 0,
             size,
@@ -183,7 +171,7 @@ fn cut(batches: ReadBatches, range: &RecordsRange, size_max: usize) -> RangeRead
             ..*range
         },
     };
-    RangeRead {
+    RangeChunk {
         pieces,
         rest: (size > 0).then_some(rest),
     }

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::rc::Rc;
 
-use super::query::{DiskPath, FetchQuery, FetchReader, PartitionRead};
+use super::query::{FetchQuery, PartitionRead};
 use crate::io::Notify;
-use crate::partition::Isolation;
 use crate::shard::core::{Core, Shard};
-use crate::shard::message::{FetchItem, FetchLimits, FetchOutcome, Message, Reply, Request};
+use crate::shard::message::{Message, Reply, Request};
 use crate::types::{ShardId, TopicIdPartition};
 
 /// A fetch of this shard that waits for more. Dropping it takes its watches away.
@@ -80,33 +79,9 @@ impl Shard {
         self.core.owner(partition)
     }
 
-    /// Reads from partitions that one shard owns: one outcome an item, in their order. With `wait`,
-    /// the owner sets its watches before it reads. Asked when this returns; the future gives `None`
-    /// when the broker stops. It reads up to the high watermark, as `read_uncommitted` does.
-    pub fn fetch(
-        &self,
-        owner: ShardId,
-        items: Vec<FetchItem>,
-        limits: FetchLimits,
-        wait: Option<&FetchWait>,
-    ) -> impl Future<Output = Option<Vec<FetchOutcome>>> + use<> {
-        let query = FetchQuery {
-            items,
-            log_start_offsets: Vec::new(),
-            earlier_sizes: Vec::new(),
-            limits,
-            reader: FetchReader {
-                replica: None,
-                rack: None,
-                isolation: Isolation::ReadUncommitted,
-            },
-            disk_path: DiskPath::Direct,
-        };
-        let reads = self.read_partitions(owner, query, wait);
-        async move { Some(reads.await?.into_iter().map(|read| read.outcome).collect()) }
-    }
-
-    /// As [`Shard::fetch`], for any reader and with any path.
+    /// Reads partitions that one shard owns. With `wait`, the owner sets its watches before it
+    /// reads. The request is sent before this returns. The future yields one result per item, in
+    /// order, or `None` if the broker stops.
     pub(crate) fn read_partitions(
         &self,
         owner: ShardId,

@@ -21,7 +21,8 @@ use crate::partition::{
 use crate::shard::broken_promise;
 use crate::shard::core::Core;
 use crate::shard::hanging_disk::HANGS_AFTER;
-use crate::shard::message::{DivergingEpoch, FetchItem, FetchOutcome};
+use crate::shard::message::DivergingEpoch;
+use crate::shard::{PartitionQuery, PartitionRead};
 use crate::types::{ErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
 
 pub use crate::partition::ProduceOutcome;
@@ -365,13 +366,13 @@ impl Replica {
     }
 
     /// A Fetch result without records.
-    pub(in crate::shard) fn offsets(&self, state: &LogState) -> FetchOutcome {
+    pub(in crate::shard) fn offsets(&self, state: &LogState) -> PartitionRead {
         let high_watermark = self.high_watermark();
-        FetchOutcome {
+        PartitionRead {
             high_watermark,
             last_stable_offset: state.last_stable_offset(high_watermark),
             log_start_offset: state.log_start_offset,
-            ..FetchOutcome::failed(ErrorCode::None)
+            ..PartitionRead::failed(ErrorCode::None)
         }
     }
 
@@ -380,19 +381,19 @@ impl Replica {
     }
 
     /// What a fetch is told before anything is read: bounds, or why it may not read.
-    pub(in crate::shard) fn fetch_bounds(&self, item: &FetchItem) -> FetchOutcome {
+    pub(in crate::shard) fn fetch_bounds(&self, item: &PartitionQuery) -> PartitionRead {
         let leader = self.leader.borrow();
         let state = self.log.state();
         if let Err(error) = leader.check_serving(item.current_leader_epoch) {
-            return FetchOutcome::failed(error);
+            return PartitionRead::failed(error);
         }
         let bounds = self.offsets(&state);
         let diverging_epoch = match divergence(item, &state) {
             Ok(diverging_epoch) => diverging_epoch,
-            Err(error) => return FetchOutcome::failed(error),
+            Err(error) => return PartitionRead::failed(error),
         };
         if diverging_epoch.is_some() {
-            return FetchOutcome {
+            return PartitionRead {
                 diverging_epoch,
                 ..bounds
             };
@@ -401,7 +402,7 @@ impl Replica {
         match checked {
             Ok(_) => bounds,
             // Kafka leaves the offsets out of an error's answer.
-            Err(error) => FetchOutcome::failed(error),
+            Err(error) => PartitionRead::failed(error),
         }
     }
 
@@ -422,7 +423,7 @@ impl Replica {
 /// `Partition.readRecords`: `OFFSET_OUT_OF_RANGE` where the log does not know of the reader's
 /// epoch, and below the log's start in any case.
 pub(in crate::shard) fn divergence(
-    item: &FetchItem,
+    item: &PartitionQuery,
     state: &LogState,
 ) -> Result<Option<DivergingEpoch>, ErrorCode> {
     if item.last_fetched_epoch < 0 {

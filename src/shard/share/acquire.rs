@@ -11,8 +11,7 @@ use super::registry::{self, Hosted, HostedState, Waiter, Watcher, failure_of};
 use crate::coordinator::Failure;
 use crate::shard::core::Core;
 use crate::shard::fetch::partition_reads::count_bytes;
-use crate::shard::fetch::query::GenerationRange;
-use crate::shard::message::RecordsRange;
+use crate::shard::fetch::query::DeferredRange;
 use crate::shard::replicas::replica::Replica;
 use crate::share_partition::{Acquisition, Lock, SharePartition};
 use crate::types::{Offset, ShardId, TopicIdPartition};
@@ -230,16 +229,15 @@ impl<'a> Scan<'a> {
             return false;
         }
         if size > capacity.memory_size {
-            let range = RecordsRange {
+            self.records.deferred = Some(DeferredRange {
                 partition: self.replica.partition(),
                 offset: batch.header.base_offset.max(self.cursor),
                 skipped_size: 0,
                 end_offset: batch.header.next_offset(),
                 size,
                 preferred_size: size,
-            };
-            let generation = found.generation;
-            self.records.deferred = Some(GenerationRange { range, generation });
+                generation: Some(found.generation),
+            });
             capacity.size = 0;
         } else {
             if copy.is_empty() {
@@ -259,7 +257,7 @@ impl<'a> Scan<'a> {
         if self.acquisition.ranges.is_empty() {
             return result.map(|()| self.records);
         }
-        let deferred_size = self.records.deferred.map_or(0, |it| it.range.size);
+        let deferred_size = self.records.deferred.map_or(0, |it| it.size);
         let size: usize = self.records.batches.iter().map(Bytes::len).sum();
         self.replica.traffic.add_out(size + deferred_size);
         self.records.ranges = self.acquisition.ranges;

@@ -11,7 +11,7 @@ use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
 use crate::metrics::ShareScrape;
 use crate::shard::core::{Core, ReplyTo};
-use crate::shard::fetch::query::GenerationRange;
+use crate::shard::fetch::query::DeferredRange;
 use crate::shard::message::Reply;
 use crate::share_partition::{Acknowledgement, AcquiredRange, Holder};
 use crate::types::{ShardId, TopicIdPartition};
@@ -104,7 +104,7 @@ pub(crate) struct AcquiredRecords {
     /// Whole batches, which may also contain records that are not acquired.
     pub(crate) batches: Vec<Bytes>,
     /// Instead of `batches`: one batch that exceeds the granted memory.
-    pub(crate) deferred: Option<GenerationRange>,
+    pub(crate) deferred: Option<DeferredRange>,
 }
 
 pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: ShareRequest) {

@@ -1,8 +1,8 @@
 use super::*;
 use crate::types::{TopicId, TopicIdPartition};
 
-fn range(size: usize) -> RecordsRange {
-    RecordsRange {
+fn range(size: usize) -> DeferredRange {
+    DeferredRange {
         partition: TopicIdPartition {
             topic_id: TopicId([1; 16]),
             partition: 0,
@@ -12,6 +12,7 @@ fn range(size: usize) -> RecordsRange {
         end_offset: 30,
         size,
         preferred_size: 0,
+        generation: None,
     }
 }
 
