@@ -32,7 +32,7 @@ fn settings(broker_count: u8, args: &BrokerArgs) -> Vec<String> {
         format!("min.insync.replicas={min_insync}"),
     ];
     settings.extend(args.shards.map(|count| format!("shards={count}")));
-    settings.extend(target::overrides_with_small_cache(args));
+    settings.extend(args.overrides.iter().cloned());
     settings
 }
 

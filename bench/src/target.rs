@@ -14,10 +14,6 @@ use crate::local_cluster::Cluster;
 use crate::options::{AckClass, BrokerArgs};
 use crate::profiler;
 
-/// A cache that fills during the warm-up. With the default size a short run would measure the
-/// kernel supplying gigabytes of new pages instead of the steady state.
-pub(crate) const SMALL_TAIL_CACHE: &str = "shard.tail.cache.bytes=67108864";
-
 /// A broker that can be connected to.
 pub(crate) enum Target {
     Embedded(Box<Embedded>),
@@ -181,7 +177,7 @@ impl Embedded {
             // Shards and clients share cores: a shard that polls keeps a client from running.
             config.push("shard.spin.before.park.us=0".to_owned());
         }
-        config.extend(overrides_with_small_cache(args));
+        config.extend(args.overrides.iter().cloned());
         let mut overrides = vec![
             "listeners=PLAINTEXT://127.0.0.1:0".to_owned(),
             "metrics.listener=".to_owned(),
@@ -207,13 +203,6 @@ impl Embedded {
             class,
         })
     }
-}
-
-/// Returns the `-o` settings, after [`SMALL_TAIL_CACHE`] unless they set the memory total.
-pub(crate) fn overrides_with_small_cache(args: &BrokerArgs) -> Vec<String> {
-    let sets_total = |setting: &String| setting.starts_with("memory.total.bytes");
-    let cache = (!args.overrides.iter().any(sets_total)).then(|| SMALL_TAIL_CACHE.to_owned());
-    cache.into_iter().chain(args.overrides.clone()).collect()
 }
 
 pub(crate) fn load_config(overrides: &[String]) -> Result<BrokerConfig> {

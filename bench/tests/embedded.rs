@@ -121,20 +121,11 @@ fn a_run_on_tmpfs_warns_that_nothing_is_durable() {
 }
 
 #[test]
-fn the_embedded_broker_has_a_small_tail_cache_unless_a_total_is_given() {
+fn the_embedded_broker_has_the_default_tail_cache() {
     let directory = directory();
-    for (options, is_small) in [("", true), (" -o memory.total.bytes=1073741824", false)] {
-        let report = report(&mut bench(
-            directory.path(),
-            &format!("{SHORT_RUN}{options}"),
-        ));
-        let broker = report["broker"].as_str().unwrap();
-        assert_eq!(
-            broker.contains("tail.cache.bytes=67108864"),
-            is_small,
-            "{broker}"
-        );
-    }
+    let report = report(&mut bench(directory.path(), SHORT_RUN));
+    let broker = report["broker"].as_str().unwrap();
+    assert!(!broker.contains("tail.cache"), "{broker}");
 }
 
 #[test]

@@ -15,7 +15,6 @@ use super::process::{Process, cpu_time, find_program, wait_for};
 use super::results::{BrokerFacts, check_names};
 use super::setup::{Setup, create_acls};
 use crate::interrupt::Interrupt;
-use crate::target::SMALL_TAIL_CACHE;
 
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(180);
 /// A started broker's log directory, relative to its working directory.
@@ -23,7 +22,7 @@ pub(super) const DATA: &str = "data";
 /// How the names of the runs' topics begin.
 pub(super) const TOPIC_PREFIX: &str = "ringlog-bench";
 const KAFKA_NAME: &str = "Kafka";
-/// Ringlog only has to fill its buffers and its tail cache.
+/// Ringlog has no JIT compiler to warm up.
 const RINGLOG_WARMUP_SECONDS_MAX: f64 = 2.0;
 const RINGLOG_SETTINGS: [&str; 2] = [
     "log.segment.delete.delay.ms=0",
@@ -95,12 +94,8 @@ pub(super) fn candidates(args: &CompareArgs, interrupt: &Interrupt) -> Result<Ve
     for option in ringlog_options(args) {
         let program = ringlog_program(option.program.as_deref())?;
         let overrides = [args.overrides.clone(), option.overrides].concat();
-        let sets_memory = overrides
-            .iter()
-            .any(|it| it.starts_with("memory.total.bytes="));
-        let mut defaults = RINGLOG_SETTINGS.to_vec();
-        defaults.extend((!sets_memory).then_some(SMALL_TAIL_CACHE));
-        sources.push((Source::Ringlog(program), merge(&defaults, &overrides)));
+        let settings = merge(&RINGLOG_SETTINGS, &overrides);
+        sources.push((Source::Ringlog(program), settings));
     }
     for pid in &args.broker_pid {
         let (name, id) = (&pid.name, pid.value);
