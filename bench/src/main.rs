@@ -17,7 +17,7 @@
 //! | `target`, `workspace`, `clients` | the broker, its directory, the client threads |
 //! | `local_cluster` | the broker processes of `--brokers` |
 //! | `appends`, `raw`, `disk_baselines` | the disk limit; other disk and network baselines |
-//! | `host`, `timeline` | CPU times, rates over time |
+//! | `host`, `disk_bytes`, `timeline` | CPU times, bytes written to the disk, rates over time |
 //! | `latency_log`, `latencies` | histograms; their curves and the HdrHistogram log |
 //! | `stages`, `profiler`, `explanation` | the broker's time, and what it says about p99.9 |
 //! | `report`, `html` | the reports as text, JSON and HTML; the blocks of a page |
@@ -36,6 +36,7 @@ mod clients;
 mod compare;
 mod consume;
 mod disk_baselines;
+mod disk_bytes;
 mod end_to_end;
 mod explanation;
 mod fetch_paths;

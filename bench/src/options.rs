@@ -10,6 +10,7 @@ use ringlog::batch::Codec;
 use ringlog::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_seconds};
 use ringlog::client::ClientProperties;
 
+use crate::disk_bytes::DiskArgs;
 use crate::groups::GroupsArgs;
 use crate::payload::PAYLOAD_SIZE_MIN;
 use crate::sweep::SweepArgs;
@@ -281,6 +282,8 @@ pub(crate) struct ProduceArgs {
     /// Keep the data, or the topic on an external cluster, for `bench consume`
     #[arg(long, conflicts_with = "brokers")]
     pub(crate) keep: bool,
+    #[command(flatten)]
+    pub(crate) disk: DiskArgs,
     #[command(flatten)]
     pub(crate) report: ReportArgs,
     /// Also write the latencies as an HdrHistogram interval log

@@ -13,6 +13,7 @@ use crate::checker::Written;
 use crate::clients;
 use crate::consume::{self, Reading};
 use crate::disk_baselines::DiskBaselines;
+use crate::disk_bytes::DiskReport;
 use crate::end_to_end::{self, Consumed, Group};
 use crate::explanation::{ClientTail, Explanation};
 use crate::group_consume;
@@ -233,6 +234,7 @@ struct Loaded {
     measured_from: Duration,
     profiled: Profiled,
     consumed: Option<Consumed>,
+    disk: Option<DiskReport>,
 }
 
 /// Runs a producer or, on the threads after the producers', a member of `group`. All threads are
@@ -317,6 +319,7 @@ impl<'a> Run<'a> {
 
     fn load(&self, target: &Target, interrupt: &Interrupt) -> Result<Loaded> {
         let args = self.args;
+        let disk = args.disk.start()?;
         let mut meter = CpuMeter::new(target.cpu());
         let plan = self.plan(target);
         let state = Arc::clone(&plan.state);
@@ -357,6 +360,8 @@ impl<'a> Run<'a> {
         if let (Some(before), Some(after)) = (before, target.snapshot()) {
             loaded.stages = stages::of(&after.since(&before), ApiKey::Produce);
         }
+        let bytes = state.bytes();
+        loaded.disk = disk.map(|it| it.finish(bytes, interrupt)).transpose()?;
         Ok(loaded)
     }
 
@@ -380,6 +385,7 @@ impl<'a> Run<'a> {
             measured_from: Duration::ZERO,
             profiled: Profiled::default(),
             consumed: None,
+            disk: None,
         };
         for produced in all {
             loaded.written.counts.push(produced.counts);
@@ -451,6 +457,7 @@ impl<'a> Run<'a> {
             transactions: loaded.commits.as_ref().map(Commits::report),
             // The bytes of the same interval as the CPU time.
             cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent),
+            disk: loaded.disk,
             ended_by,
             broker_stages: loaded.stages,
             ..ProduceReport::default()

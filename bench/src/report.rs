@@ -10,6 +10,7 @@ use ringlog::cli::escape_control;
 
 use crate::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::checker::Faults;
+use crate::disk_bytes::DiskReport;
 use crate::end_to_end::EndToEndReport;
 use crate::explanation::Explanation;
 use crate::fetch_paths::FetchPathBytes;
@@ -107,6 +108,9 @@ pub(crate) struct ProduceReport {
     /// Where the embedded broker's time for Produce requests went, warm-up included.
     pub(crate) broker_stages: Vec<StageReport>,
     pub(crate) cpu: CpuReport,
+    /// Set with `--disk-bytes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) disk: Option<DiskReport>,
     pub(crate) raw: RawReport,
     /// The rate divided by the disk's rate for appends in the same mode.
     pub(crate) share_of_appends: Option<f64>,
@@ -374,6 +378,9 @@ impl ProduceReport {
                 "{limit:.0} MB/s of {mode} appends{per_copy}; this run reached {percent:.0} %"
             );
             line(f, "disk limit", text)?;
+        }
+        if let Some(disk) = self.disk {
+            line(f, "disk bytes", disk)?;
         }
         if let Some(reason) = &self.ended_by {
             line(f, "stopped by", reason)?;

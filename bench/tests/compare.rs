@@ -27,6 +27,9 @@ fn compare(directory: &Path, options: &str) -> Command {
     let mut command = Command::new(BENCH);
     command.current_dir(directory).arg("compare");
     command.args(options.split_whitespace());
+    if !options.contains("--from") {
+        command.arg("--drain-seconds=0");
+    }
     command
 }
 
@@ -94,6 +97,9 @@ fn two_brokers_are_compared_and_the_saved_result_renders_the_same() {
     for part in ["| two / one |", "disk limit (%)", "% of a core", "shards=2"] {
         assert!(document.contains(part), "{document}");
     }
+    let disk = result["workloads"][0]["reports"]["one"][0]["disk"]["bytes_per_byte"].as_f64();
+    let has_no_device = document.contains("cannot count disk bytes");
+    assert!(disk >= Some(1.0) || has_no_device, "{disk:?}");
     assert!(read("page.html").contains("Throughput: two relative to one"));
 
     fs::write(directory.join("again.md"), DOCUMENT).unwrap();

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 
+use crate::disk_bytes::DRAIN_SECONDS;
 use crate::options::seconds;
 
 const BROKERS: &str = "Brokers";
@@ -13,7 +14,7 @@ const NAME_LENGTH_MAX: usize = 32;
 /// Keys that keep a started broker on loopback and its data in the run's directory.
 const RESERVED_KEYS: [&str; 4] = ["listeners", "advertised.listeners", "log.dirs", "log.dir"];
 /// The options that only apply to a new measurement.
-const MEASURING: [&str; 18] = [
+const MEASURING: [&str; 19] = [
     "ringlog",
     "no_ringlog",
     "overrides",
@@ -28,6 +29,7 @@ const MEASURING: [&str; 18] = [
     "seconds",
     "warmup_seconds",
     "raw_seconds",
+    "drain_seconds",
     "properties",
     "dir",
     "max_bytes",
@@ -95,6 +97,10 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "TIME", default_value_t = 1.0, help_heading = LOAD)]
     #[arg(value_parser = seconds)]
     pub(super) raw_seconds: f64,
+    /// How long the count of disk bytes continues after each run, to include deferred writes
+    #[arg(long, value_name = "TIME", default_value_t = DRAIN_SECONDS, help_heading = LOAD)]
+    #[arg(value_parser = seconds)]
+    pub(super) drain_seconds: f64,
     /// Kafka client property for every run (repeatable)
     #[arg(short = 'X', long = "command-property", value_name = "KEY=VALUE", help_heading = LOAD)]
     #[arg(value_parser = setting)]

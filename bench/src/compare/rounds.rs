@@ -15,6 +15,7 @@ use super::setup::Setup;
 use super::statistics::rounded;
 use super::workloads::{self, Load, Workload};
 use crate::appends::{AppendPlan, Appends};
+use crate::disk_bytes;
 use crate::host;
 use crate::interrupt::Interrupt;
 use crate::options::AckClass;
@@ -117,6 +118,7 @@ struct Session<'a> {
     brokers: Vec<Broker>,
     workspace: Workspace,
     run_bytes_max: u64,
+    can_count_disk_bytes: bool,
     warnings: Vec<String>,
 }
 
@@ -131,6 +133,7 @@ impl<'a> Session<'a> {
         let default_bytes_max = RUN_BYTES_MAX.min(base.free_size()? / 2);
         let run_bytes_max = args.max_bytes.unwrap_or(default_bytes_max);
         let workspace = Workspace::create(base.path(), run_bytes_max)?;
+        let disk_error = disk_bytes::written_bytes(workspace.path()).err();
         let mut session = Session {
             args,
             interrupt,
@@ -140,7 +143,11 @@ impl<'a> Session<'a> {
             warnings: workspace.durability_warning().into_iter().collect(),
             workspace,
             run_bytes_max,
+            can_count_disk_bytes: disk_error.is_none(),
         };
+        if let Some(error) = disk_error.filter(|_| workloads.iter().any(Workload::has_disk_bytes)) {
+            session.warn(error.to_string());
+        }
         if cfg!(debug_assertions) {
             session.warn("bench is a debug build, so the client limits every figure".to_owned());
         }
@@ -237,7 +244,7 @@ impl<'a> Session<'a> {
             for figure in workload.figures {
                 let (label, value) = (figure.label(), figure.read(&report));
                 ensure!(
-                    value.is_some() || figure.is_cpu(),
+                    value.is_some() || figure.is_optional(),
                     "the report of {run} lacks the figure `{label}`"
                 );
                 figures.extend(value.map(|value| format!("; {label} {}", rounded(value, value))));
@@ -293,7 +300,12 @@ impl<'a> Session<'a> {
         if !matches!(workload.load, Load::Latency | Load::IdleWorkers) {
             command.arg(format!("--max-bytes={}", self.run_bytes_max));
         }
-        let time_max = Duration::from_secs_f64(seconds * RUN_TIME_FACTOR) + TOPIC_TIME_MAX;
+        if workload.has_disk_bytes() && broker.facts.is_started && self.can_count_disk_bytes {
+            command.arg("--disk-bytes").arg(self.workspace.path());
+            command.arg(format!("--drain-seconds={}", self.args.drain_seconds));
+        }
+        let seconds_max = seconds * RUN_TIME_FACTOR + self.args.drain_seconds;
+        let time_max = Duration::from_secs_f64(seconds_max) + TOPIC_TIME_MAX;
         let mut process = Process::spawn(command, self.workspace.path())?;
         let finished = process.finish(time_max, self.interrupt);
         // If the broker has crashed, its last words explain more than the client's.

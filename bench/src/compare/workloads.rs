@@ -34,6 +34,7 @@ pub(super) enum Figure {
     AcceptedPerS,
     AcceptedCpuUs,
     ResidentExtraMb,
+    DiskBytesPerByte,
 }
 
 impl Figure {
@@ -51,6 +52,7 @@ impl Figure {
             Figure::AcceptedPerS => "Accepted records/s",
             Figure::AcceptedCpuUs => "Broker CPU (µs/record)",
             Figure::ResidentExtraMb => "Extra resident memory (MB)",
+            Figure::DiskBytesPerByte => "Disk bytes per byte",
         }
     }
 
@@ -61,14 +63,15 @@ impl Figure {
         )
     }
 
-    /// Returns whether the figure needs the broker's process ID.
-    pub(super) fn is_cpu(self) -> bool {
+    /// Returns whether the figure needs access to the broker's process or disk.
+    pub(super) fn is_optional(self) -> bool {
         matches!(
             self,
             Figure::CpuMsPerMb
                 | Figure::FetchCpuMsPerMb
                 | Figure::AcceptedCpuUs
                 | Figure::IdleCpuPercent
+                | Figure::DiskBytesPerByte
         )
     }
 
@@ -90,6 +93,7 @@ impl Figure {
             // A megabyte holds 10,000 of the queue workloads' records.
             Figure::AcceptedCpuUs => ("/verified/cpu/broker_ms_per_mb", 10.0),
             Figure::ResidentExtraMb => ("/resident_extra_mb", 1.0),
+            Figure::DiskBytesPerByte => ("/disk/bytes_per_byte", 1.0),
         };
         Some(report.pointer(pointer)?.as_f64()? / divisor)
     }
@@ -131,7 +135,7 @@ const POWER_SAFE: Workload = Workload {
     setup: Setup::Open,
     options: "--partitions 16",
     ramp_share: 1.0 / 3.0,
-    figures: &[Figure::MbPerS, Figure::CpuMsPerMb],
+    figures: &[Figure::MbPerS, Figure::CpuMsPerMb, Figure::DiskBytesPerByte],
     reference: None,
     is_default: false,
 };
@@ -242,7 +246,12 @@ pub(super) const WORKLOADS: &[Workload] = &[
         name: "kill-safe-20mb",
         title: "Kill-safe, 20 MB/s",
         options: AT_20_MB_PER_S,
-        figures: &[Figure::BatchP50Ms, Figure::BatchP99Ms, Figure::CpuMsPerMb],
+        figures: &[
+            Figure::BatchP50Ms,
+            Figure::BatchP99Ms,
+            Figure::CpuMsPerMb,
+            Figure::DiskBytesPerByte,
+        ],
         is_default: true,
         ..KILL_SAFE
     },
@@ -289,6 +298,10 @@ pub(super) const WORKLOADS: &[Workload] = &[
 impl Workload {
     pub(super) fn is_at_full_speed(&self) -> bool {
         self.figures.contains(&Figure::MbPerS)
+    }
+
+    pub(super) fn has_disk_bytes(&self) -> bool {
+        self.figures.contains(&Figure::DiskBytesPerByte)
     }
 
     /// Returns the arguments of `bench` for a run of `seconds`, or `None` if nothing runs.
@@ -364,6 +377,7 @@ pub(super) fn warm_up(selected: &[Workload], seconds: f64) -> Vec<(Workload, f64
     }
     let step = |(mut workload, share): (Workload, f64)| {
         workload.ramp_share = 0.0;
+        workload.figures = &[];
         (workload, share * seconds)
     };
     let steps = steps.into_iter().map(step);

@@ -7,6 +7,7 @@ use ringlog::client::{Acks, ClientProperties};
 
 use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult};
 use super::search::{End, Limits, Search};
+use crate::disk_bytes::DiskArgs;
 use crate::interrupt::Interrupt;
 use crate::options::{
     FormatArgs, LoadArgs, ProduceArgs, ReportArgs, record_size, seconds, thread_count,
@@ -206,6 +207,7 @@ impl Sweep<'_> {
             seconds: self.args.seconds,
             records: None,
             keep: false,
+            disk: DiskArgs::default(),
             report: ReportArgs::default(),
             hdr_log: None,
         };
