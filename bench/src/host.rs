@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use anyhow::{Result, ensure};
 use nix::sys::statfs::statfs;
 use nix::unistd::{SysconfVar, sysconf};
 
@@ -130,6 +131,22 @@ pub(crate) enum BrokerCpu {
     /// The sum over these processes of this machine.
     Processes(Vec<u32>),
     Unknown,
+}
+
+impl BrokerCpu {
+    /// Checks the values of `--broker-pid`.
+    pub(crate) fn of_processes(pids: &[u32]) -> Result<BrokerCpu> {
+        if pids.is_empty() {
+            return Ok(BrokerCpu::Unknown);
+        }
+        for pid in pids {
+            ensure!(
+                Path::new(&format!("/proc/{pid}")).is_dir(),
+                "--broker-pid {pid}: no such process; specify the broker's process ID"
+            );
+        }
+        Ok(BrokerCpu::Processes(pids.to_vec()))
+    }
 }
 
 /// Adds up CPU time by thread. Sampled often, because the time of a thread is gone with it.

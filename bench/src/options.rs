@@ -59,9 +59,9 @@ pub(crate) struct BrokerArgs {
     pub(crate) bootstrap_server: Option<String>,
     #[command(flatten)]
     properties: PropertyArgs,
-    /// Process ID of the external broker, to report its CPU time
-    #[arg(long, value_name = "PID", requires = "external")]
-    pub(crate) broker_pid: Option<u32>,
+    /// Process IDs of the external brokers, separated by commas, to report their total CPU time
+    #[arg(long, value_name = "PID", value_delimiter = ',', requires = "external")]
+    pub(crate) broker_pid: Vec<u32>,
     /// Metrics listeners of an external Ringlog cluster, separated by commas, to explain p99.9 from
     /// its slowest requests
     #[arg(long, value_name = "URL", value_delimiter = ',', requires = "external")]

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use ringlog::client::ClientProperties;
 use ringlog::config::{self, BrokerConfig};
 use ringlog::io::{StopSignal, available_cpus};
@@ -50,17 +50,14 @@ impl Target {
             args.metrics_url.is_empty() || !is_embedded,
             "--metrics-url applies to an external broker; specify --bootstrap-server"
         );
-        let cpu = match args.broker_pid {
-            None if is_embedded => return Ok(None),
-            None => BrokerCpu::Unknown,
-            Some(_) if is_embedded => {
-                bail!("--broker-pid applies to an external broker; specify --bootstrap-server")
-            }
-            Some(pid) if !Path::new(&format!("/proc/{pid}")).is_dir() => {
-                bail!("--broker-pid {pid}: no such process; specify the broker's process ID")
-            }
-            Some(pid) => BrokerCpu::Processes(vec![pid]),
-        };
+        ensure!(
+            args.broker_pid.is_empty() || !is_embedded,
+            "--broker-pid applies to an external broker; specify --bootstrap-server"
+        );
+        if is_embedded {
+            return Ok(None);
+        }
+        let cpu = BrokerCpu::of_processes(&args.broker_pid)?;
         args.metrics_url
             .iter()
             .try_for_each(|url| profiler::check_url(url))?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use ringlog::cli::{LocalCluster, escape_control};
 
+use super::cluster::Cluster;
 use super::kafka::{self, Kafka};
 use super::options::{CompareArgs, Named, RinglogOption};
 use super::process::{Process, cpu_time, find_program, wait_for};
@@ -21,6 +22,8 @@ pub(super) const START_TIME_MAX: Duration = Duration::from_secs(180);
 pub(super) const DATA: &str = "data";
 /// How the names of the runs' topics begin.
 pub(super) const TOPIC_PREFIX: &str = "ringlog-bench";
+/// Separates the version from the address in the first line that Ringlog prints.
+const BANNER_INFIX: &str = " listens on ";
 const KAFKA_NAME: &str = "Kafka";
 /// Ringlog has no JIT compiler to warm up.
 const RINGLOG_WARMUP_SECONDS_MAX: f64 = 2.0;
@@ -52,13 +55,16 @@ pub(super) struct Broker {
     pub(super) address: String,
     /// The arguments with which a run connects securely.
     pub(super) client_arguments: Vec<String>,
-    pub(super) process_id: Option<u32>,
+    /// One for each node. Empty if they are unknown.
+    pub(super) process_ids: Vec<u32>,
     started: Option<Started>,
+    /// The log directories of the started nodes.
+    log_directories: Vec<PathBuf>,
 }
 
-struct Started {
-    process: Process,
-    data: PathBuf,
+enum Started {
+    Node(Process),
+    Cluster(Cluster),
 }
 
 /// Returns the brokers' names in the order of the columns, and the name of the baseline.
@@ -176,9 +182,14 @@ fn ringlog_program(chosen: Option<&Path>) -> Result<PathBuf> {
 }
 
 impl Candidate {
-    /// Returns whether the broker can have this configuration. A running broker keeps its own.
-    pub(super) fn supports(&self, setup: Setup) -> bool {
-        setup == Setup::Open || self.facts.is_started
+    /// Returns why the broker cannot have this configuration, as a clause about the workloads.
+    pub(super) fn skip_reason(&self, setup: Setup) -> Option<&'static str> {
+        match (&self.source, setup) {
+            (Source::Ringlog(_), _) | (_, Setup::Open) => None,
+            (Source::Kafka(_), Setup::Cluster) => Some("which start only Ringlog"),
+            (Source::Kafka(_), _) => None,
+            (Source::Running { .. }, _) => Some("which start a broker"),
+        }
     }
 
     /// Starts the broker in the new `directory`, unless it is already running.
@@ -207,13 +218,18 @@ impl Candidate {
                     setup,
                     address: address.clone(),
                     client_arguments: file.map(|it| format!("--command-config={it}")).collect(),
-                    process_id: *process_id,
+                    process_ids: Vec::from_iter(*process_id),
                     started: None,
+                    log_directories: Vec::new(),
                 });
             }
             Source::Ringlog(program) => {
                 let path = escape_control(&program.display().to_string());
                 eprintln!("starting {name} from {path}");
+                if setup == Setup::Cluster {
+                    let started = start_cluster(program, directory, facts, interrupt);
+                    return started.with_context(context);
+                }
                 let listener = setup.listener();
                 let started = start_ringlog(program, directory, listener, &settings, interrupt);
                 started.with_context(context)?
@@ -230,16 +246,39 @@ impl Candidate {
             create_acls(&address).with_context(context)?;
         }
         facts.description = description;
-        let data = directory.join(DATA);
         Ok(Broker {
             facts,
             setup,
             address,
             client_arguments: setup.client_arguments(directory),
-            process_id: Some(process.id()),
-            started: Some(Started { process, data }),
+            process_ids: vec![process.id()],
+            started: Some(Started::Node(process)),
+            log_directories: vec![directory.join(DATA)],
         })
     }
+}
+
+fn start_cluster(
+    program: &Path,
+    directory: &Path,
+    mut facts: BrokerFacts,
+    interrupt: &Interrupt,
+) -> Result<Broker> {
+    let (cluster, nodes) = Cluster::start(program, directory, &facts.settings, interrupt)?;
+    let node_directory = |id| directory.join(format!("node-{id}"));
+    let log = fs::read_to_string(node_directory(1).join("server.log"))?;
+    let banner = log.lines().find_map(|line| line.split_once(BANNER_INFIX));
+    facts.description = banner.unwrap_or_default().0.to_owned();
+    let node_ids = 1..=nodes.process_ids.len();
+    Ok(Broker {
+        facts,
+        setup: Setup::Cluster,
+        address: nodes.address,
+        client_arguments: Vec::new(),
+        process_ids: nodes.process_ids,
+        started: Some(Started::Cluster(cluster)),
+        log_directories: node_ids.map(|id| node_directory(id).join(DATA)).collect(),
+    })
 }
 
 /// Returns the process with its address, and the version.
@@ -262,7 +301,7 @@ fn start_ringlog(
         process.check_running()?;
         let banner = process.stdout();
         let first_line = banner.split_once('\n').map(|(line, _)| line);
-        let parts = first_line.and_then(|line| line.split_once(" listens on "));
+        let parts = first_line.and_then(|line| line.split_once(BANNER_INFIX));
         Ok(parts.map(|(version, address)| (version.to_owned(), address.to_owned())))
     })?;
     Ok(((process, address), version))
@@ -271,21 +310,30 @@ fn start_ringlog(
 impl Broker {
     /// Fails if `bench` started the broker and it has ended.
     pub(super) fn check_running(&mut self) -> Result<()> {
-        let Some(started) = &mut self.started else {
-            return Ok(());
+        let running = match &mut self.started {
+            Some(Started::Node(process)) => process.check_running(),
+            Some(Started::Cluster(cluster)) => cluster.check_running(),
+            None => Ok(()),
         };
-        let running = started.process.check_running();
         running.with_context(|| format!("{} is no longer running", self.facts.name))
     }
 
     /// Returns whether a started broker still has files of a run's topic.
     pub(super) fn has_topic_files(&self) -> Result<bool> {
-        let Some(Started { data, .. }) = &self.started else {
-            return Ok(false);
-        };
-        let entries = fs::read_dir(data);
-        let entries = entries.with_context(|| format!("cannot read {}", data.display()))?;
-        let mut names = entries.flatten().map(|entry| entry.file_name());
-        Ok(names.any(|name| name.to_string_lossy().starts_with(TOPIC_PREFIX)))
+        for data in &self.log_directories {
+            let entries = fs::read_dir(data);
+            let entries = entries.with_context(|| format!("cannot read {}", data.display()))?;
+            let mut names = entries.flatten().map(|entry| entry.file_name());
+            if names.any(|name| name.to_string_lossy().starts_with(TOPIC_PREFIX)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the CPU time of all nodes, if it is known.
+    pub(super) fn cpu_time(&self) -> Option<Duration> {
+        let times = self.process_ids.iter().map(|id| cpu_time(*id));
+        times.reduce(|sum, time| Some(sum? + time?))?
     }
 }

@@ -5,12 +5,13 @@
 //! | `options`, `command` | the command line, and the files that it asks for |
 //! | `workloads` | the named workloads and their figures |
 //! | `rounds` | the warm-up, the alternation, and the wait between runs |
-//! | `brokers`, `kafka`, `process` | starting and stopping brokers and other child processes |
+//! | `brokers`, `cluster`, `kafka`, `process` | starting and stopping brokers and other processes |
 //! | `setup` | the broker settings, certificates and ACLs that some workloads need |
 //! | `results`, `statistics` | the saved result, and the medians and ratios derived from it |
 //! | `tables`, `markdown`, `page` | the text, Markdown, HTML and SVG outputs |
 
 mod brokers;
+mod cluster;
 mod command;
 mod kafka;
 mod markdown;

@@ -83,7 +83,11 @@ impl Process {
         Ok(())
     }
 
-    fn terminate(&mut self) {
+    /// Sends SIGTERM, and waits for a limited time until the process has ended.
+    pub(super) fn terminate(&mut self) {
+        if !matches!(self.child.try_wait(), Ok(None)) {
+            return;
+        }
         // A child that has not been waited for keeps its ID.
         let _ = kill(Pid::from_raw(self.id().cast_signed()), Signal::SIGTERM);
         let deadline = Instant::now() + STOP_TIME_MAX;

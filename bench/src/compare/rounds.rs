@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::brokers::{self, Broker, Candidate};
 use super::options::CompareArgs;
-use super::process::{Process, cpu_time, pause, wait_for};
+use super::process::{Process, pause, wait_for};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
 use super::setup::Setup;
 use super::statistics::rounded;
@@ -155,11 +155,9 @@ impl<'a> Session<'a> {
         for candidate in candidates {
             let mut facts = candidate.facts.clone();
             for &setup in &needed {
-                if !candidate.supports(setup) {
+                if let Some(reason) = candidate.skip_reason(setup) {
                     let (name, with) = (&facts.name, setup.suffix());
-                    session.warn(format!(
-                        "{name} skips the workloads{with}, which start a broker"
-                    ));
+                    session.warn(format!("{name} skips the workloads{with}, {reason}"));
                     continue;
                 }
                 let directory = format!("broker-{}", session.brokers.len());
@@ -293,12 +291,14 @@ impl<'a> Session<'a> {
         command.args(&broker.client_arguments);
         command.args(self.args.properties.iter().flat_map(|it| ["-X", it]));
         command.args(words).arg("--json");
-        command.args(broker.process_id.map(|id| format!("--broker-pid={id}")));
+        let process_ids = broker.process_ids.iter();
+        command.args(process_ids.map(|id| format!("--broker-pid={id}")));
         if workload.load != Load::IdleWorkers {
             command.args(["--raw-seconds", "0"]);
         }
         if !matches!(workload.load, Load::Latency | Load::IdleWorkers) {
-            command.arg(format!("--max-bytes={}", self.run_bytes_max));
+            let bytes_max = self.run_bytes_max / broker.setup.node_count();
+            command.arg(format!("--max-bytes={bytes_max}"));
         }
         if workload.has_disk_bytes() && broker.facts.is_started && self.can_count_disk_bytes {
             command.arg("--disk-bytes").arg(self.workspace.path());
@@ -338,13 +338,12 @@ impl<'a> Session<'a> {
 
     /// Waits for `duration`, and returns the share of a core that each broker used meanwhile.
     fn cpu_shares(&self, duration: Duration) -> Result<Vec<Option<f64>>> {
-        let read = |broker: &Broker| broker.process_id.and_then(cpu_time);
-        let before: Vec<_> = self.brokers.iter().map(read).collect();
+        let before: Vec<_> = self.brokers.iter().map(Broker::cpu_time).collect();
         let started = Instant::now();
         pause(duration, self.interrupt)?;
         let elapsed = started.elapsed();
         let share = |(broker, before): (&Broker, Option<Duration>)| {
-            let used = read(broker)?.saturating_sub(before?);
+            let used = broker.cpu_time()?.saturating_sub(before?);
             Some(used.div_duration_f64(elapsed))
         };
         Ok(self.brokers.iter().zip(before).map(share).collect())

@@ -37,6 +37,8 @@ pub(super) enum Setup {
     PowerSafeQueues,
     /// Share groups in a new process for each run, because freed memory would hide the growth.
     IdleQueues,
+    /// Three Ringlog nodes, with three replicas of each partition.
+    Cluster,
 }
 
 impl Setup {
@@ -49,7 +51,12 @@ impl Setup {
             Setup::Queues => " with kill-safe queues",
             Setup::PowerSafeQueues => " with power-safe queues",
             Setup::IdleQueues => " with idle queues",
+            Setup::Cluster => " with three nodes",
         }
+    }
+
+    pub(super) fn node_count(self) -> u64 {
+        if self == Setup::Cluster { 3 } else { 1 }
     }
 
     /// Returns the name of the clients' listener.
@@ -75,7 +82,9 @@ impl Setup {
                 format!("{KAFKA_SHARE_SETTINGS} log.flush.interval.messages=1")
             }
             Setup::Queues => "log.flush.before.ack=false".to_owned(),
-            Setup::Open | Setup::PowerSafeQueues | Setup::IdleQueues => String::new(),
+            Setup::Open | Setup::PowerSafeQueues | Setup::IdleQueues | Setup::Cluster => {
+                String::new()
+            }
             Setup::Tls => {
                 write_certificates(directory).context("cannot create its certificate")?;
                 format!(

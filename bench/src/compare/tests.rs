@@ -8,7 +8,7 @@ use super::options::{self, CompareArgs};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
 use super::statistics::{Spread, ratios};
 use super::workloads::{self, Figure, WORKLOADS};
-use super::{brokers, page, rounds, tables};
+use super::{brokers, cluster, page, rounds, tables};
 use crate::options::{Cli, Command};
 
 fn parse(line: &str) -> Result<CompareArgs, clap::Error> {
@@ -242,6 +242,17 @@ fn the_baseline_is_the_broker_to_beat() {
     ] {
         parse(bad).expect_err(bad);
     }
+}
+
+#[test]
+fn a_cluster_is_ready_once_its_summary_is_complete() {
+    let summary = "Ringlog cluster a is ready\nbootstrap servers: h:1,h:2\n\
+                   node 1: pid 71, h:1, metrics at http://h:3\n  log: ./node-1/server.log\n\
+                   node 2: pid 72, h:2\n";
+    assert!(cluster::parse_summary(summary).is_none());
+    let nodes = cluster::parse_summary(&format!("{summary}Ctrl-C stops these processes.")).unwrap();
+    assert_eq!(nodes.address, "h:1,h:2");
+    assert_eq!(nodes.process_ids, [71, 72]);
 }
 
 #[test]

@@ -35,6 +35,8 @@ pub(super) enum Figure {
     AcceptedCpuUs,
     ResidentExtraMb,
     DiskBytesPerByte,
+    RecordP50Ms,
+    RecordP99Ms,
 }
 
 impl Figure {
@@ -53,6 +55,8 @@ impl Figure {
             Figure::AcceptedCpuUs => "Broker CPU (µs/record)",
             Figure::ResidentExtraMb => "Extra resident memory (MB)",
             Figure::DiskBytesPerByte => "Disk bytes per byte",
+            Figure::RecordP50Ms => "Record p50 (ms)",
+            Figure::RecordP99Ms => "Record p99 (ms)",
         }
     }
 
@@ -94,6 +98,8 @@ impl Figure {
             Figure::AcceptedCpuUs => ("/verified/cpu/broker_ms_per_mb", 10.0),
             Figure::ResidentExtraMb => ("/resident_extra_mb", 1.0),
             Figure::DiskBytesPerByte => ("/disk/bytes_per_byte", 1.0),
+            Figure::RecordP50Ms => ("/record_us/p50", 1e3),
+            Figure::RecordP99Ms => ("/record_us/p99", 1e3),
         };
         Some(report.pointer(pointer)?.as_f64()? / divisor)
     }
@@ -165,6 +171,23 @@ const ONE_RECORD: Workload = Workload {
 
 /// 19,532 records of 1 KiB are 20 MB.
 const AT_20_MB_PER_S: &str = "--partitions 16 --rate 19532";
+
+const AT_FIXED_RATE: &[Figure] = &[
+    Figure::BatchP50Ms,
+    Figure::BatchP99Ms,
+    Figure::CpuMsPerMb,
+    Figure::RecordP50Ms,
+    Figure::RecordP99Ms,
+    Figure::DiskBytesPerByte,
+];
+
+const POWER_SAFE_KEYED: Workload = Workload {
+    name: "power-safe-keyed",
+    title: "Power-safe, keyed, 10,000 records/s",
+    options: "--partitions 100 --keys 100000 --rate 10000 --linger-ms 1",
+    figures: AT_FIXED_RATE,
+    ..POWER_SAFE
+};
 
 const END_TO_END: Workload = Workload {
     name: "e2e",
@@ -246,14 +269,23 @@ pub(super) const WORKLOADS: &[Workload] = &[
         name: "kill-safe-20mb",
         title: "Kill-safe, 20 MB/s",
         options: AT_20_MB_PER_S,
-        figures: &[
-            Figure::BatchP50Ms,
-            Figure::BatchP99Ms,
-            Figure::CpuMsPerMb,
-            Figure::DiskBytesPerByte,
-        ],
+        figures: AT_FIXED_RATE,
         is_default: true,
         ..KILL_SAFE
+    },
+    Workload {
+        name: "kill-safe-keyed",
+        title: "Kill-safe, keyed, 20,000 records/s",
+        options: "--partitions 100 --keys 100000 --rate 20000 --linger-ms 1",
+        figures: AT_FIXED_RATE,
+        ..KILL_SAFE
+    },
+    POWER_SAFE_KEYED,
+    Workload {
+        name: "replicated-keyed",
+        title: "Power-safe, keyed, 10,000 records/s, three replicas",
+        setup: Setup::Cluster,
+        ..POWER_SAFE_KEYED
     },
     END_TO_END,
     FETCH,
