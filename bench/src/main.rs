@@ -101,6 +101,7 @@ fn main() -> ExitCode {
         Command::Consume(args) => consume::run(&args),
         Command::Latency(args) => latency::run(&args),
         Command::Compare(args) => compare::run(&args),
+        Command::Client(args) => compare::run_client(&args),
         Command::Groups(args) => groups::run(&args),
         Command::Man(args) => args.write_pages(<Cli as clap::CommandFactory>::command()),
     };

@@ -42,6 +42,8 @@ pub(crate) enum Command {
     Groups(GroupsArgs),
     /// Run the same workloads on several brokers in alternation, and report their ratios
     Compare(Box<crate::compare::CompareArgs>),
+    /// Produce to an external broker with Kafka's Java client or librdkafka, and report as JSON
+    Client(Box<crate::compare::ClientArgs>),
     /// Write the man pages to a directory
     Man(ringlog::cli::ManArgs),
 }

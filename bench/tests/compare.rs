@@ -192,4 +192,7 @@ fn missing_tools_are_named() {
     assert!(told().contains("no `java`"), "{}", told());
     std::os::unix::fs::symlink(BENCH, directory.join("java")).unwrap();
     assert!(told().contains("no `mvn`"), "{}", told());
+    let mut backlog = compare(directory, "--workloads librdkafka-backlog");
+    let error = stderr(&backlog.env("PATH", directory).output().unwrap());
+    assert!(error.contains("no `kcat`"), "{error}");
 }

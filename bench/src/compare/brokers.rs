@@ -330,10 +330,4 @@ impl Broker {
         }
         Ok(false)
     }
-
-    /// Returns the CPU time of all nodes, if it is known.
-    pub(super) fn cpu_time(&self) -> Option<Duration> {
-        let times = self.process_ids.iter().map(|id| cpu_time(*id));
-        times.reduce(|sum, time| Some(sum? + time?))?
-    }
 }

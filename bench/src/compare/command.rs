@@ -7,8 +7,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use tempfile::NamedTempFile;
 
+use super::client::{Client, Library, find_kcat};
+use super::kafka::Kafka;
 use super::options::CompareArgs;
 use super::results::{Comparison, check_names};
+use super::workloads::{Load, Workload};
 use super::{brokers, markdown, page, rounds, tables, workloads};
 use crate::interrupt::Interrupt;
 use crate::output_file::OutputFile;
@@ -35,13 +38,42 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
 }
 
 fn measure(args: &CompareArgs) -> Result<Comparison> {
-    let workloads = workloads::select(&args.workloads, args.update.is_some())?;
+    let selected = workloads::select(&args.workloads, args.update.is_some())?;
     let (names, _) = brokers::names(args)?;
     ensure!(args.svg.is_none() || names.len() > 1, "{NO_RATIOS}");
     let interrupt = Interrupt::install()?;
+    let (mut workloads, mut skips) = (Vec::new(), Vec::new());
+    for workload in selected {
+        let name = workload.name;
+        match check_client(args, &workload, &interrupt) {
+            Ok(()) => workloads.push(workload),
+            Err(error) if args.workloads.iter().any(|it| it.trim() == name) => {
+                return Err(error.context(format!("cannot run {name}")));
+            }
+            Err(error) => skips.push(format!("{name} is skipped: {error:#}")),
+        }
+    }
     let comparison = rounds::measure(args, &workloads, &interrupt);
     ensure!(!interrupt.is_set(), "interrupted; no file was written");
-    comparison
+    let mut comparison = comparison?;
+    comparison.warnings.extend(skips);
+    Ok(comparison)
+}
+
+/// Fails if the workload's client cannot run. This may download the Java client.
+fn check_client(args: &CompareArgs, workload: &Workload, interrupt: &Interrupt) -> Result<()> {
+    if !workload.has_foreign_client() {
+        return Ok(());
+    }
+    ensure!(
+        args.properties.is_empty() && args.broker_config.is_empty(),
+        "-X and --broker-config apply only to the client in bench; omit them"
+    );
+    match workload.load {
+        Load::Client(Client::Java) => Kafka::tools(args.kafka_jars.as_deref(), interrupt).map(drop),
+        Load::Backlog => find_kcat().and(Library::load()).map(drop),
+        _ => Library::load().map(drop),
+    }
 }
 
 fn load(path: &Path, baseline: Option<&str>) -> Result<Comparison> {

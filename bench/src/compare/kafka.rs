@@ -1,4 +1,4 @@
-//! Apache Kafka as one combined KRaft node, run from its jars.
+//! Apache Kafka as one combined KRaft node, and its tools, run from their jars.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -17,6 +17,9 @@ use crate::workspace::cache_directory;
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(1200);
 const LOG4J_VERSION: &str = "2.25.4";
 const BROKER_ARTIFACT: &str = "kafka_2.13";
+const TOOLS_ARTIFACT: &str = "kafka-tools";
+/// The Java client is the same for every broker, and its output format is known.
+pub(super) const TOOLS_VERSION: &str = "4.4.0";
 /// Any valid ID will do, because the node never meets another one.
 const CLUSTER_ID: &str = "cmluZ2xvZy1iZW5jaC0wMQ";
 
@@ -72,20 +75,34 @@ impl Kafka {
     /// Uses the cached jars of `version`, after downloading them if necessary.
     pub(super) fn from_maven(version: &str, interrupt: &Interrupt) -> Result<Kafka> {
         find_java()?;
-        let cache = cache_directory();
-        // Another user could have put jars there.
-        ensure!(
-            cache != std::env::temp_dir(),
-            "there is no private cache directory for Kafka's jars; set XDG_CACHE_HOME or HOME, or \
-             use --kafka-jars"
-        );
-        let cache = cache.join("ringlog-bench");
-        let jars = cache.join(format!("kafka-{version}"));
-        if !jars.exists() {
-            download(version, &cache, &jars, interrupt)
-                .with_context(|| format!("cannot download Kafka {version}"))?;
-        }
-        Kafka::installed(&jars)
+        Kafka::installed(&cached("kafka", BROKER_ARTIFACT, version, interrupt)?)
+    }
+
+    /// Uses the tools of `installation` if it has [`TOOLS_VERSION`], and otherwise Maven's.
+    pub(super) fn tools(installation: Option<&Path>, interrupt: &Interrupt) -> Result<Kafka> {
+        let java = find_java()?;
+        let jar = format!("{TOOLS_ARTIFACT}-{TOOLS_VERSION}.jar");
+        let directories = installation.map(|it| [it.join("libs"), it.to_owned()]);
+        let mut directories = directories.into_iter().flatten();
+        let jars = match directories.find(|it| it.join(&jar).is_file()) {
+            Some(jars) => jars,
+            None => cached(TOOLS_ARTIFACT, TOOLS_ARTIFACT, TOOLS_VERSION, interrupt)?,
+        };
+        let version = TOOLS_VERSION.to_owned();
+        Ok(Kafka {
+            java,
+            jars,
+            version,
+        })
+    }
+
+    /// Returns a command that runs a client tool, with decimal points in its output.
+    pub(super) fn client_command(&self, class: &str) -> Command {
+        let mut command = Command::new(&self.java);
+        command.args("-Xmx512M -XX:+PerfDisableSharedMem -Duser.language=en".split(' '));
+        command.args(["-Duser.country=US", "-cp"]);
+        command.arg(self.jars.join("*")).arg(class);
+        command
     }
 
     /// Returns the versions of Kafka and Java. Uses `directory` for temporary files.
@@ -190,16 +207,34 @@ fn free_addresses() -> Result<(String, String)> {
     Ok((first.to_string(), second.to_string()))
 }
 
+/// Returns the cache directory `NAME-VERSION`, after downloading `artifact` to it if necessary.
+fn cached(name: &str, artifact: &str, version: &str, interrupt: &Interrupt) -> Result<PathBuf> {
+    let cache = cache_directory();
+    // Another user could have put jars there.
+    ensure!(
+        cache != std::env::temp_dir(),
+        "there is no private cache directory for Kafka's jars; set XDG_CACHE_HOME or HOME, or use \
+         --kafka-jars"
+    );
+    let cache = cache.join("ringlog-bench");
+    let jars = cache.join(format!("{name}-{version}"));
+    if !jars.exists() {
+        download(&pom(artifact, version), &cache, &jars, interrupt)
+            .with_context(|| format!("cannot download Kafka {version}"))?;
+    }
+    Ok(jars)
+}
+
 /// Downloads into a temporary directory and renames it, so that `jars` is complete if it exists.
-fn download(version: &str, cache: &Path, jars: &Path, interrupt: &Interrupt) -> Result<()> {
+fn download(pom: &str, cache: &Path, jars: &Path, interrupt: &Interrupt) -> Result<()> {
     let maven = find_program(Path::new("mvn"), None).context(
         "there is no `mvn` on PATH; install Maven, for example with `apt install maven`, or use \
          --kafka-jars with a Kafka installation",
     )?;
-    eprintln!("downloading Kafka {version} to {}", jars.display());
+    eprintln!("downloading Kafka's jars to {}", jars.display());
     let staging = fs::create_dir_all(cache).and_then(|()| tempfile::tempdir_in(cache));
     let staging = staging.with_context(|| format!("cannot write to {}", cache.display()))?;
-    fs::write(staging.path().join("pom.xml"), pom(version))?;
+    fs::write(staging.path().join("pom.xml"), pom)?;
     let mut command = Command::new(maven);
     command.current_dir(staging.path());
     command.args(["--quiet", "--batch-mode", "dependency:copy-dependencies"]);
@@ -213,20 +248,20 @@ fn download(version: &str, cache: &Path, jars: &Path, interrupt: &Interrupt) -> 
     }
 }
 
-fn pom(version: &str) -> String {
+fn pom(artifact: &str, version: &str) -> String {
     let dependency = |group: &str, artifact: &str, version: &str| {
         format!(
             "<dependency><groupId>org.apache.{group}</groupId><artifactId>{artifact}</artifactId>\
              <version>{version}</version></dependency>"
         )
     };
-    let broker = dependency("kafka", BROKER_ARTIFACT, version);
+    let kafka = dependency("kafka", artifact, version);
     let logging = ["log4j-api", "log4j-core", "log4j-slf4j-impl"]
         .map(|artifact| dependency("logging.log4j", artifact, LOG4J_VERSION))
         .concat();
     format!(
         "<project><modelVersion>4.0.0</modelVersion><groupId>ringlog.bench</groupId>\
          <artifactId>kafka</artifactId><version>1</version><packaging>pom</packaging>\
-         <dependencies>{broker}{logging}</dependencies></project>"
+         <dependencies>{kafka}{logging}</dependencies></project>"
     )
 }

@@ -214,7 +214,7 @@ fn client_file(text: &str) -> Result<Named<String>, String> {
     })
 }
 
-fn setting(text: &str) -> Result<String, String> {
+pub(super) fn setting(text: &str) -> Result<String, String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok(format!("{}={value}", key.trim())),
         _ => Err("expected KEY=VALUE".to_owned()),

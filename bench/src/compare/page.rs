@@ -18,13 +18,19 @@ const METHOD: &str = "The brokers take turns, and each round starts with the nex
 const GROUPS: [(&str, &[Figure]); 3] = [
     (
         "Throughput",
-        &[Figure::MbPerS, Figure::FetchMbPerS, Figure::AcceptedPerS],
+        &[
+            Figure::MbPerS,
+            Figure::FetchMbPerS,
+            Figure::FirstReadMbPerS,
+            Figure::AcceptedPerS,
+        ],
     ),
     (
         "Broker CPU",
         &[
             Figure::CpuMsPerMb,
             Figure::FetchCpuMsPerMb,
+            Figure::ProduceAndReadCpuMsPerMb,
             Figure::AcceptedCpuUs,
             Figure::IdleCpuPercent,
         ],

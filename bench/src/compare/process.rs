@@ -162,6 +162,12 @@ pub(super) fn find_program(name: &Path, first: Option<PathBuf>) -> Option<PathBu
     std::path::absolute(found).ok()
 }
 
+/// Returns the sum of the processes' CPU times, or `None` if there is none or one has ended.
+pub(super) fn total_cpu_time(process_ids: &[u32]) -> Option<Duration> {
+    let times = process_ids.iter().map(|id| cpu_time(*id));
+    times.reduce(|sum, time| Some(sum? + time?))?
+}
+
 /// Returns the CPU time of a process. The ticks in `/proc` are too coarse for an idle broker.
 pub(super) fn cpu_time(process_id: u32) -> Option<Duration> {
     let mut clock = 0;

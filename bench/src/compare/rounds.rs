@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::brokers::{self, Broker, Candidate};
 use super::options::CompareArgs;
-use super::process::{Process, pause, wait_for};
+use super::process::{Process, pause, total_cpu_time, wait_for};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
 use super::setup::Setup;
 use super::statistics::rounded;
@@ -290,11 +290,16 @@ impl<'a> Session<'a> {
         command.arg(format!("--bootstrap-server={}", broker.address));
         command.args(&broker.client_arguments);
         command.args(self.args.properties.iter().flat_map(|it| ["-X", it]));
-        command.args(words).arg("--json");
+        command.args(words);
         let process_ids = broker.process_ids.iter();
         command.args(process_ids.map(|id| format!("--broker-pid={id}")));
-        if workload.load != Load::IdleWorkers {
-            command.args(["--raw-seconds", "0"]);
+        if workload.has_foreign_client() {
+            let jars = self.args.kafka_jars.iter();
+            command.args(jars.flat_map(|it| ["--kafka-jars".as_ref(), it.as_os_str()]));
+        } else if workload.load == Load::IdleWorkers {
+            command.arg("--json");
+        } else {
+            command.args(["--json", "--raw-seconds", "0"]);
         }
         if !matches!(workload.load, Load::Latency | Load::IdleWorkers) {
             let bytes_max = self.run_bytes_max / broker.setup.node_count();
@@ -338,12 +343,13 @@ impl<'a> Session<'a> {
 
     /// Waits for `duration`, and returns the share of a core that each broker used meanwhile.
     fn cpu_shares(&self, duration: Duration) -> Result<Vec<Option<f64>>> {
-        let before: Vec<_> = self.brokers.iter().map(Broker::cpu_time).collect();
+        let read = |broker: &Broker| total_cpu_time(&broker.process_ids);
+        let before: Vec<_> = self.brokers.iter().map(read).collect();
         let started = Instant::now();
         pause(duration, self.interrupt)?;
         let elapsed = started.elapsed();
         let share = |(broker, before): (&Broker, Option<Duration>)| {
-            let used = broker.cpu_time()?.saturating_sub(before?);
+            let used = read(broker)?.saturating_sub(before?);
             Some(used.div_duration_f64(elapsed))
         };
         Ok(self.brokers.iter().zip(before).map(share).collect())

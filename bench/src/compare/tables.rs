@@ -1,5 +1,7 @@
 //! The tables that the text, Markdown and HTML outputs share, and the text output.
 
+use std::collections::BTreeSet;
+
 use ringlog::cli::escape_control;
 
 use super::results::{Comparison, Row};
@@ -97,6 +99,16 @@ pub(super) fn setup(comparison: &Comparison) -> Vec<(String, String)> {
     let (version, properties) = (&comparison.bench_version, &comparison.client_properties);
     let client = format!("bench {version}{}", with(properties));
     lines.push(("Client".to_owned(), client));
+    let reports = comparison
+        .workloads
+        .iter()
+        .flat_map(|it| it.reports.values());
+    let others = BTreeSet::from_iter(reports.flatten().filter_map(|it| it["client"].as_str()));
+    lines.extend(
+        others
+            .iter()
+            .map(|it| ("Client".to_owned(), (*it).to_owned())),
+    );
     for broker in &comparison.brokers {
         let (description, seconds) = (&broker.description, broker.warmup_s);
         let text = format!(

@@ -180,6 +180,7 @@ fn every_workload_is_a_valid_command_and_is_documented() {
         assert!(include_str!("../../COMPARE.md").contains(&row), "{row}");
         if let Some(command) = workload.command(seconds) {
             let command = command.replace("groups workers", "groups -b h:1 workers --broker-pid 1");
+            let command = command.replace("client ", "client -b h:1 ");
             let words = ["bench"].into_iter().chain(command.split(' '));
             Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{command}: {error}"));
         }

@@ -4,6 +4,7 @@ use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::client::Client;
 use super::setup::Setup;
 use crate::options::AckClass;
 
@@ -37,6 +38,11 @@ pub(super) enum Figure {
     DiskBytesPerByte,
     RecordP50Ms,
     RecordP99Ms,
+    FirstReadMbPerS,
+    FirstReadCpuMsPerMb,
+    SecondReadMbPerS,
+    SecondReadCpuMsPerMb,
+    ProduceAndReadCpuMsPerMb,
 }
 
 impl Figure {
@@ -57,13 +63,22 @@ impl Figure {
             Figure::DiskBytesPerByte => "Disk bytes per byte",
             Figure::RecordP50Ms => "Record p50 (ms)",
             Figure::RecordP99Ms => "Record p99 (ms)",
+            Figure::FirstReadMbPerS => "First read (MB/s)",
+            Figure::FirstReadCpuMsPerMb => "First read, broker CPU (ms/MB)",
+            Figure::SecondReadMbPerS => "Second read (MB/s)",
+            Figure::SecondReadCpuMsPerMb => "Second read, broker CPU (ms/MB)",
+            Figure::ProduceAndReadCpuMsPerMb => "Produce and first read, broker CPU (ms/MB)",
         }
     }
 
     pub(super) fn is_higher_better(self) -> bool {
         matches!(
             self,
-            Figure::MbPerS | Figure::FetchMbPerS | Figure::AcceptedPerS
+            Figure::MbPerS
+                | Figure::FetchMbPerS
+                | Figure::AcceptedPerS
+                | Figure::FirstReadMbPerS
+                | Figure::SecondReadMbPerS
         )
     }
 
@@ -76,6 +91,9 @@ impl Figure {
                 | Figure::AcceptedCpuUs
                 | Figure::IdleCpuPercent
                 | Figure::DiskBytesPerByte
+                | Figure::FirstReadCpuMsPerMb
+                | Figure::SecondReadCpuMsPerMb
+                | Figure::ProduceAndReadCpuMsPerMb
         )
     }
 
@@ -100,6 +118,13 @@ impl Figure {
             Figure::DiskBytesPerByte => ("/disk/bytes_per_byte", 1.0),
             Figure::RecordP50Ms => ("/record_us/p50", 1e3),
             Figure::RecordP99Ms => ("/record_us/p99", 1e3),
+            Figure::FirstReadMbPerS => ("/first_read/rate/mb_per_s", 1.0),
+            Figure::FirstReadCpuMsPerMb => ("/first_read/cpu/broker_ms_per_mb", 1.0),
+            Figure::SecondReadMbPerS => ("/second_read/rate/mb_per_s", 1.0),
+            Figure::SecondReadCpuMsPerMb => ("/second_read/cpu/broker_ms_per_mb", 1.0),
+            Figure::ProduceAndReadCpuMsPerMb => {
+                ("/produce_and_first_read/cpu/broker_ms_per_mb", 1.0)
+            }
         };
         Some(report.pointer(pointer)?.as_f64()? / divisor)
     }
@@ -115,6 +140,10 @@ pub(super) enum Load {
     EndToEnd,
     Latency,
     Idle,
+    /// Another client than `bench` produces.
+    Client(Client),
+    /// librdkafka produces, and kcat reads twice.
+    Backlog,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -210,6 +239,14 @@ const FETCH: Workload = Workload {
     ..KILL_SAFE
 };
 
+const LIBRDKAFKA: Workload = Workload {
+    name: "librdkafka-kill-safe",
+    title: "librdkafka, kill-safe",
+    load: Load::Client(Client::Librdkafka),
+    options: "--partitions 16 -X batch.size=131072 -X linger.ms=5",
+    ..KILL_SAFE
+};
+
 const QUEUE: Workload = Workload {
     name: "queue",
     title: "Queue, kill-safe",
@@ -296,6 +333,55 @@ pub(super) const WORKLOADS: &[Workload] = &[
         ..FETCH
     },
     Workload {
+        name: "java-round-robin",
+        title: "Java client, round robin, 10,000 records/s",
+        load: Load::Client(Client::Java),
+        options: "--partitions 100 --spread --rate 10000",
+        // Each run starts a JVM, which must compile the client.
+        ramp_share: 2.0,
+        figures: &[
+            Figure::CpuMsPerMb,
+            Figure::RecordP50Ms,
+            Figure::RecordP99Ms,
+            Figure::DiskBytesPerByte,
+        ],
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "librdkafka-round-robin",
+        title: "librdkafka, round robin, 3,000 records/s",
+        options: "--partitions 100 --spread --rate 3000",
+        figures: &[Figure::CpuMsPerMb, Figure::DiskBytesPerByte],
+        ..LIBRDKAFKA
+    },
+    LIBRDKAFKA,
+    Workload {
+        name: "librdkafka-100b",
+        title: "librdkafka, kill-safe, 100-byte records",
+        options: "--partitions 16 --record-size 100 -X batch.size=131072 -X linger.ms=5",
+        ..LIBRDKAFKA
+    },
+    Workload {
+        name: "librdkafka-power-safe",
+        title: "librdkafka, power-safe",
+        class: AckClass::P,
+        ..LIBRDKAFKA
+    },
+    Workload {
+        name: "librdkafka-backlog",
+        title: "librdkafka, backlog",
+        load: Load::Backlog,
+        figures: &[
+            Figure::FirstReadMbPerS,
+            Figure::FirstReadCpuMsPerMb,
+            Figure::SecondReadMbPerS,
+            Figure::SecondReadCpuMsPerMb,
+            Figure::ProduceAndReadCpuMsPerMb,
+            Figure::DiskBytesPerByte,
+        ],
+        ..LIBRDKAFKA
+    },
+    Workload {
         name: "power-safe-single",
         title: "Power-safe, one record at a time",
         class: AckClass::P,
@@ -332,6 +418,11 @@ impl Workload {
         self.figures.contains(&Figure::MbPerS)
     }
 
+    /// Returns whether the workload runs `bench client`.
+    pub(super) fn has_foreign_client(&self) -> bool {
+        matches!(self.load, Load::Client(_) | Load::Backlog)
+    }
+
     pub(super) fn has_disk_bytes(&self) -> bool {
         self.figures.contains(&Figure::DiskBytesPerByte)
     }
@@ -351,6 +442,12 @@ impl Workload {
             Load::Fetch => ("produce --verify hot", filled(FETCHED_RECORDS_PER_SECOND)),
             Load::Queue => ("produce --verify queue", filled(QUEUED_RECORDS_PER_SECOND)),
             Load::IdleWorkers => return Some("groups workers".to_owned()),
+            Load::Client(Client::Java) => ("client java", timed),
+            Load::Client(Client::Librdkafka) => ("client librdkafka", timed),
+            Load::Backlog => (
+                "client librdkafka --read-twice",
+                filled(FETCHED_RECORDS_PER_SECOND),
+            ),
             Load::EndToEnd => ("e2e", timed),
             Load::Latency => {
                 let count = |seconds: f64| (seconds * SINGLE_RECORDS_PER_SECOND).round();
@@ -401,7 +498,7 @@ pub(super) fn warm_up(selected: &[Workload], seconds: f64) -> Vec<(Workload, f64
     if uses(Load::Queue) {
         steps.extend([(QUEUE, 0.125); 2]);
     }
-    if uses(Load::Fetch) {
+    if uses(Load::Fetch) || uses(Load::Backlog) {
         steps.extend([(FETCH, 0.125); 2]);
     }
     if uses(Load::EndToEnd) {
