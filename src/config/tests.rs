@@ -113,6 +113,8 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "shard.write.window.max.bytes",
     "shard.background.io.max.bytes",
     "shard.flush.step.bytes",
+    "shard.journal.bytes",
+    "shard.journal.cached.enable",
     "shard.kernel.workers.max",
     "fetch.path",
     "memory.total.bytes",

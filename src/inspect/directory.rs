@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 
 use super::files::{Files, read_small_file};
+use super::journal::JournalContents;
 use super::partition::{PartitionOptions, verify};
 use super::report::{Report, parse_directory_name};
 use crate::log::{FLUSH_FAILED_PREFIX, is_foreign_entry};
@@ -40,6 +41,7 @@ pub fn verify_log_directory(
         let names = entries.iter().map(|entry| entry.name.as_str()).collect();
         check_all_there(directory, &names, &recovery_points, report);
     }
+    let journals = read_journals(files, directory, report)?;
     for entry in &entries {
         let path = directory.join(&entry.name);
         if !entry.is_dir && entry.name.starts_with(FLUSH_FAILED_PREFIX) {
@@ -49,11 +51,8 @@ pub fn verify_log_directory(
                  disk",
             );
         }
-        if !entry.is_dir
-            || OUT_OF_USE_SUFFIXES
-                .iter()
-                .any(|end| entry.name.ends_with(end))
-        {
+        let has_suffix = |end: &&str| entry.name.ends_with(end);
+        if !entry.is_dir || OUT_OF_USE_SUFFIXES.iter().any(has_suffix) {
             continue;
         }
         let Some(partition) = parse_directory_name(&entry.name) else {
@@ -70,7 +69,7 @@ pub fn verify_log_directory(
             recovery_point: recovery_points.get(&partition).copied().unwrap_or(0),
             is_deep,
         };
-        let end = match verify(files, &path, &options, report) {
+        let end = match verify(files, &path, &options, &journals, report) {
             Ok(end) => end,
             // One that cannot be read keeps nobody from the others.
             Err(error) => {
@@ -78,10 +77,11 @@ pub fn verify_log_directory(
                 continue;
             }
         };
-        for (name, offsets) in [
+        let checkpoints = [
             (RECOVERY_POINTS, &recovery_points),
             (LOG_STARTS, &log_starts),
-        ] {
+        ];
+        for (name, offsets) in checkpoints {
             if let Some(&offset) = offsets.get(&partition)
                 && offset > end
             {
@@ -92,6 +92,18 @@ pub fn verify_log_directory(
         }
     }
     Ok(())
+}
+
+fn read_journals(
+    files: &dyn Files,
+    directory: &Path,
+    report: &mut Report<'_>,
+) -> Result<JournalContents> {
+    let journals = JournalContents::read(files, directory)?;
+    for path in &journals.corrupt {
+        report.problem(path, "both copies of the journal's header are corrupt");
+    }
+    Ok(journals)
 }
 
 /// Returns whether `path` is a cluster member's metadata directory, which has the quorum file

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::batch_walk::StoredBatch;
 use super::cleaned::AfterSwaps;
 use super::files::{Files, read_small_file};
+use super::journal::JournalContents;
 use super::report::{Report, Severity};
 use super::segment::{
     BatchObserver, ScannedSegment, SegmentOptions, claimed_end, examine_rest, scan, written_at_most,
@@ -41,7 +42,8 @@ pub fn verify_partition(
     options: &PartitionOptions,
     report: &mut Report<'_>,
 ) -> Result<()> {
-    verify(files, directory, options, report).map(|_| ())
+    let journals = JournalContents::beside(files, directory);
+    verify(files, directory, options, &journals, report).map(|_| ())
 }
 
 /// See [`verify_partition`]; the offset after the last valid record.
@@ -49,6 +51,7 @@ pub(super) fn verify(
     files: &dyn Files,
     directory: &Path,
     options: &PartitionOptions,
+    journals: &JournalContents,
     report: &mut Report<'_>,
 ) -> Result<Offset> {
     let files = &AfterSwaps::new(files, directory, report)?;
@@ -70,7 +73,21 @@ pub(super) fn verify(
     partition.read_checkpoint(report)?;
     partition.read_epochs(report)?;
     partition.check_metadata(report)?;
-    partition.scan_segments(report)
+    let end = partition.scan_segments(report)?;
+    let journaled = journals.continuing(files, directory, end);
+    for (header, bytes) in &journaled {
+        report.summary.batch_count += 1;
+        report.summary.record_count += u64::from(header.record_count.unsigned_abs());
+        report.summary.byte_count += bytes.len() as u64;
+    }
+    if let Some((last, _)) = journaled.last() {
+        let text = format!(
+            "offsets {end} to {} are in the journal; the next startup writes them to the segments",
+            last.last_offset()
+        );
+        report.note(directory, text);
+    }
+    Ok(end)
 }
 
 struct Partition<'a> {

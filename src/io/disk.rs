@@ -1,6 +1,7 @@
 //! Files and directories.
 
 mod cached;
+mod mapped;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ use crate::metrics::{BackgroundWork, Counter, Distribution, Gauge, ShardMetrics}
 use crate::types::Monotonic;
 
 pub(crate) use cached::{CachedFile, FileSlice, FileStamp};
+pub(crate) use mapped::MappedFile;
 
 /// The unit of a write: its position and size are multiples of it. Never less than the device's
 /// physical block: a smaller write makes the device rewrite acknowledged neighbours.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::aborts::aborted::AbortCache;
 use super::failed_flush::{check_failed_flush, note_failed_flush};
 use super::format::FormatState;
+use super::journal::{JournalState, Journals};
 use super::log::LogInner;
 use super::read::cold_reads::ColdReads;
 use super::read::corruption::Corruptions;
@@ -162,6 +163,7 @@ struct DirectoryInner {
     abort_cache: AbortCache,
     high_watermark_file: HighWatermarkFile,
     quarantines: Quarantines,
+    journal: JournalState,
 }
 
 impl LogDirectory {
@@ -170,14 +172,18 @@ impl LogDirectory {
         reactor: &Reactor,
         options: DirectoryOptions,
     ) -> Result<LogDirectory, LogError> {
-        LogDirectory::open_with_budget(reactor, options, SpaceBudget::unmanaged()).await
+        let (budget, journals) = (SpaceBudget::unmanaged(), Journals::default());
+        let directory = LogDirectory::open_shared(reactor, options, budget, journals).await?;
+        directory.dissolve_journals().await?;
+        Ok(directory)
     }
 
-    /// Opens a directory whose free space is managed by `budget`.
-    pub(crate) async fn open_with_budget(
+    /// Opens a directory whose free space and journals all shards manage together.
+    pub(crate) async fn open_shared(
         reactor: &Reactor,
         options: DirectoryOptions,
         budget: SpaceBudget,
+        journals: Journals,
     ) -> Result<LogDirectory, LogError> {
         let disk = reactor.disk().for_directory(options.metrics.clone());
         let path = options.path.clone();
@@ -224,6 +230,7 @@ impl LogDirectory {
                 abort_cache: AbortCache::default(),
                 high_watermark_file: HighWatermarkFile::default(),
                 quarantines: Quarantines::default(),
+                journal: JournalState::new(journals),
                 options,
             }),
         };
@@ -265,6 +272,10 @@ impl LogDirectory {
 
     pub(super) fn high_watermark_file(&self) -> &HighWatermarkFile {
         &self.inner.high_watermark_file
+    }
+
+    pub(super) fn journal_state(&self) -> &JournalState {
+        &self.inner.journal
     }
 
     pub(super) fn quarantines(&self) -> &Quarantines {
@@ -358,6 +369,7 @@ impl LogDirectory {
         }
         self.inner.is_stopped.set(true);
         self.end_tasks();
+        self.journal_settled().await;
         self.failure_noted().await;
         result
     }
@@ -575,6 +587,7 @@ impl LogDirectory {
     fn end_tasks(&self) {
         self.inner.dirty_changed.notify_all();
         self.inner.committer.stop();
+        self.wake_journal_tasks();
         self.inner.checkpoints.changed.notify_all();
         self.inner.removals.changed.notify_all();
     }

@@ -124,6 +124,11 @@ impl LogError {
         }
     }
 
+    pub(super) fn is_out_of_descriptors(&self) -> bool {
+        matches!(self, LogError::Io { error, .. }
+            if matches!(error.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE)))
+    }
+
     /// Whether what was to be written to is gone.
     pub fn is_not_found(&self) -> bool {
         matches!(self, LogError::Io { error, .. } if error.kind() == ErrorKind::NotFound)

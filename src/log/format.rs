@@ -9,7 +9,9 @@ use std::cell::Cell;
 
 use super::{LogDirectory, LogError};
 use crate::io::Semaphore;
-use crate::log_state::{MetaProperties, SINGLE_NODE_FORMAT_VERSION, format_version};
+use crate::log_state::{
+    MetaProperties, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
+};
 
 const META_PROPERTIES: &str = "meta.properties";
 const TEXT_SIZE_MAX: usize = 64 << 10;
@@ -64,25 +66,51 @@ impl LogDirectory {
     }
 
     async fn write_format_version(&self) -> Result<(), LogError> {
+        let raise = |data: u32, has_journal| (data.max(SINGLE_NODE_FORMAT_VERSION), has_journal);
+        if self.change_format(raise).await? {
+            tracing::info!(directory = %self.path().display(),
+                version = SINGLE_NODE_FORMAT_VERSION,
+                "raised the log directory's format version; older releases can no longer open it");
+        }
+        Ok(())
+    }
+
+    /// Durably records whether the directory may have records in journals, which makes older
+    /// releases refuse it. No log may be open on another shard.
+    pub(super) async fn set_journal_format(&self, has_journal: bool) -> Result<(), LogError> {
+        let _turn = self.format_state().raising.acquire(1).await;
+        let changed = self.change_format(|data, _| (data, has_journal)).await;
+        changed.inspect_err(|error| self.fail_if_flush(error))?;
+        self.check_works()
+    }
+
+    /// Applies `change` to the data format version and the journal flag. Returns whether it
+    /// changed either.
+    async fn change_format(
+        &self,
+        change: impl Fn(u32, bool) -> (u32, bool),
+    ) -> Result<bool, LogError> {
         let (disk, path) = (self.disk(), self.path().join(META_PROPERTIES));
         let bytes = disk.read_file(&path, TEXT_SIZE_MAX).await;
         let bytes = bytes.map_err(|error| LogError::io(&path, error))?;
         let text = String::from_utf8_lossy(&bytes);
         let corrupt = |error| LogError::corrupt(&path, 0, format!("{error}"));
-        let properties = MetaProperties::decode(&text).map_err(corrupt)?;
-        if format_version(&text).map_err(corrupt)? < Some(SINGLE_NODE_FORMAT_VERSION) {
+        let before = (
+            data_format_version(&text).map_err(corrupt)?,
+            has_journal(&text),
+        );
+        let after = change(before.0, before.1);
+        let changed = MetaProperties::with_format(&text, after.0, after.1).map_err(corrupt)?;
+        if after != before {
             let own = path.with_added_extension(format!("{}.tmp", self.reactor().shard().0));
-            let raised = properties.encode_with_format(SINGLE_NODE_FORMAT_VERSION);
-            let written = self.space_wait().write_file(&own, raised.as_bytes());
+            let written = self.space_wait().write_file(&own, changed.as_bytes());
             written.await?;
             let renamed = self.space_wait().retry(|| disk.rename(&own, &path)).await;
             renamed.map_err(|error| LogError::io(&path, error))?;
-            tracing::info!(directory = %self.path().display(),
-                version = SINGLE_NODE_FORMAT_VERSION,
-                "raised the log directory's format version; older releases can no longer open it");
         }
         // Another shard, or a killed process, may have renamed the file without syncing its name.
         let synced = disk.sync_dir(self.path()).await;
-        synced.map_err(|error| LogError::flush(self.path(), error))
+        synced.map_err(|error| LogError::flush(self.path(), error))?;
+        Ok(after != before)
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::aborts::aborted::TransactionState;
 use super::cleaner::CleanerState;
+use super::journal::placement::Placement;
 use super::read::reader::{ReadAhead, Turn};
 use super::recovery::checkpoint::CheckpointFile;
 use super::recovery::open_error::OpenError;
@@ -16,6 +17,7 @@ use super::segment::Segment;
 use super::write::committer::FlushPhase;
 use super::write::spare::Spare;
 use super::write::tail::Tail;
+use super::write::unwritten::Pending;
 use super::write::write_window::WindowShare;
 use super::write::writer::WriteInFlight;
 use super::write::zero_ahead::Rate;
@@ -25,7 +27,7 @@ use super::{
 };
 use crate::io::{Notify, Permit, Reactor, Semaphore};
 use crate::log_state::LogState;
-use crate::types::{Monotonic, Offset, Timestamp, TopicId, TopicPartition};
+use crate::types::{Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition};
 
 /// What a log is opened with.
 pub struct OpenLog {
@@ -33,6 +35,15 @@ pub struct OpenLog {
     pub topic_id: TopicId,
     pub config: LogConfig,
     pub on_progress: OnProgress,
+}
+
+impl OpenLog {
+    pub(super) fn key(&self) -> TopicIdPartition {
+        TopicIdPartition {
+            topic_id: self.topic_id,
+            partition: self.partition.partition,
+        }
+    }
 }
 
 /// What recovery found.
@@ -101,7 +112,8 @@ pub(super) struct LogInner {
     pub(super) transactions: TransactionState,
 }
 
-/// What changes with every append and every write.
+/// What changes with every append and every write. Its ends and sizes describe the segments;
+/// `placement` has those that acknowledgements wait for.
 pub(super) struct Core {
     /// By base offset; the last one is active. Never empty.
     pub(super) segments: BTreeMap<Offset, Rc<Segment>>,
@@ -125,6 +137,8 @@ pub(super) struct Core {
     pub(super) unflushed: Vec<Rc<Segment>>,
     /// What completed writes that wait for their flush have of the write window.
     pub(super) unflushed_share: Option<WindowShare>,
+    pub(super) placement: Placement,
+    pub(super) pending: Pending,
 }
 
 impl Core {
@@ -146,6 +160,8 @@ impl Core {
             durable_bytes: 0,
             unflushed: Vec::new(),
             unflushed_share: None,
+            placement: Placement::new(end),
+            pending: Pending::default(),
         }
     }
 
@@ -176,7 +192,7 @@ impl Drop for LogInner {
             let reserved = segment.zero_reserved.take();
             self.directory.release_zeros(reserved);
         }
-        self.directory.unwritten().dropped(unwritten);
+        self.directory.unwritten().dropped(core.pending);
         self.directory.space().settle(unwritten);
         if let Some(share) = share {
             self.directory.release_window(share);
@@ -232,6 +248,14 @@ impl LogInner {
         name.ends_with(super::replica::future::FUTURE_SUFFIX.as_bytes())
     }
 
+    /// Returns what identifies the log in a journal.
+    pub(super) fn key(&self) -> TopicIdPartition {
+        TopicIdPartition {
+            topic_id: self.topic_id,
+            partition: self.partition.partition,
+        }
+    }
+
     /// Class P.
     pub(super) fn flushes_before_ack(&self) -> bool {
         let config = self.config.borrow();
@@ -243,11 +267,11 @@ impl LogInner {
         let is_told_early = self.directory.breaks(BrokenRule::AcknowledgesUnwritten);
         let written_end = match is_told_early {
             true => core.active().end_offset.get(),
-            false => core.written_end,
+            false => core.placement.written.end,
         };
         LogProgress {
             written_end,
-            durable_end: core.durable_end,
+            durable_end: core.placement.durable.end,
             failed: self.directory.failure(),
         }
     }
@@ -312,8 +336,8 @@ impl LogInner {
         active.end_offset.set(batch.last_offset + 1);
         core.tail.push(batch, active, position);
         core.appended_bytes += size;
+        self.directory.unwritten().update(&mut core);
         drop(core);
-        self.directory.unwritten().appended(size);
         self.directory.space().charge(size);
         self.directory.mark_dirty(self);
     }
@@ -321,9 +345,7 @@ impl LogInner {
     /// Flushes everything that is appended now and waits for it.
     pub(super) async fn flush_all(self: &Rc<LogInner>) -> Result<(), LogError> {
         let target = self.core.borrow().appended_bytes;
-        self.wait_until(|core| core.written_bytes >= target).await?;
-        self.directory.request_flush(self);
-        self.wait_until(|core| core.durable_bytes >= target).await
+        self.flush_to(target).await
     }
 }
 
@@ -426,17 +448,17 @@ impl Log {
     }
 
     pub fn written_end(&self) -> Offset {
-        self.inner.core.borrow().written_end
+        self.inner.core.borrow().placement.written.end
     }
 
     pub fn durable_end(&self) -> Offset {
-        self.inner.core.borrow().durable_end
+        self.inner.core.borrow().placement.durable.end
     }
 
     /// Appended bytes that are not yet written.
     pub fn unwritten_bytes(&self) -> u64 {
         let core = self.inner.core.borrow();
-        core.appended_bytes - core.written_bytes
+        core.appended_bytes - core.placement.written.bytes
     }
 
     /// The same of all logs of its directory, on all shards: memory that nothing gives back before
@@ -460,12 +482,13 @@ impl Log {
     /// Written bytes that no flush has made durable.
     pub fn unflushed_bytes(&self) -> u64 {
         let core = self.inner.core.borrow();
-        core.written_bytes - core.durable_bytes
+        core.placement.written.bytes - core.placement.durable.bytes
     }
 
     /// Asks for a flush of everything written so far, whatever the class.
     pub fn flush(&self) {
-        self.inner.directory.request_flush(&self.inner);
+        let written = self.inner.core.borrow().placement.written.bytes;
+        self.inner.demand_flush(written);
     }
 
     /// Flushes everything appended so far, whatever the class, and waits for it.

@@ -9,6 +9,7 @@
 //! | Module | Job | Rules |
 //! |---|---|---|
 //! | `log`, `segment`, `directory` | The state of a log, a segment and a log directory | 10 |
+//! | `journal` | Acknowledging small appends before their segments are written | 12-14 |
 //! | `write` | The tail, segment writes, group commit, rolls and recycled files | 1-3, 5, 6 |
 //! | `read`, `zero_copy` | Reads by offset and time, verification, and sending from files | |
 //! | `recovery` | Checkpoints, opening a log, torn writes and corruption, imports | 4, 7-9 |
@@ -30,6 +31,7 @@ mod fault;
 mod foreign;
 mod format;
 mod index_files;
+mod journal;
 mod landmark;
 #[allow(
     clippy::module_inception,
@@ -60,6 +62,7 @@ pub use error::{LogError, may_be_of_flush};
 pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
 pub use fault::{DirectoryFault, DirectoryState, FlushFault};
 pub(crate) use foreign::is_foreign_entry;
+pub(crate) use journal::{BrokenJournal, JournalOptions, Journals};
 pub use landmark::{DamageReport, Landmark, Landmarks};
 pub use log::{Log, OpenLog, RecoveryReport};
 pub(crate) use offset_files::is_rewritten_file;

@@ -5,7 +5,8 @@ use std::fmt::Write;
 
 use super::FormatError;
 use super::format_version::{
-    CLUSTER_FORMAT_VERSION, FORMAT_KEY, FOUNDER_LINE, INITIAL_FORMAT_VERSION,
+    CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FORMAT_KEY, FOUNDER_LINE, INITIAL_FORMAT_VERSION,
+    JOURNAL_FORMAT_VERSION, founds_quorum,
 };
 use crate::types::{DirectoryId, NodeId, Offset, TopicId, TopicPartition};
 
@@ -150,6 +151,23 @@ impl MetaProperties {
             true => self.encode_with(CLUSTER_FORMAT_VERSION, &format!("{FOUNDER_LINE}\n")),
             false => self.encode_with_format(CLUSTER_FORMAT_VERSION),
         }
+    }
+
+    /// Returns `text` with another data format version, and with or without the journal's.
+    pub(crate) fn with_format(
+        text: &str,
+        data_format: u32,
+        has_journal: bool,
+    ) -> Result<String, FormatError> {
+        let (mut format, mut more_lines) = (data_format, String::new());
+        if has_journal {
+            format = JOURNAL_FORMAT_VERSION;
+            more_lines = format!("{DATA_FORMAT_KEY}={data_format}\n");
+        }
+        if founds_quorum(text) {
+            more_lines += &format!("{FOUNDER_LINE}\n");
+        }
+        Ok(MetaProperties::decode(text)?.encode_with(format, &more_lines))
     }
 
     fn encode_with(&self, format: u32, more_lines: &str) -> String {

@@ -4,7 +4,14 @@ use super::FormatError;
 
 /// The highest version that this release reads and writes. It increases with any change on disk
 /// that the previous release would misread. Lower versions always open (`tests/data/` has samples).
-pub const FORMAT_VERSION: u32 = CLUSTER_FORMAT_VERSION;
+pub const FORMAT_VERSION: u32 = JOURNAL_FORMAT_VERSION;
+
+/// The version of a directory that may have records in a journal. A clean shutdown empties the
+/// journals and restores the version under [`DATA_FORMAT_KEY`].
+pub(super) const JOURNAL_FORMAT_VERSION: u32 = 4;
+
+/// The key with the version of everything but the journals, in a directory that may have some.
+pub(super) const DATA_FORMAT_KEY: &str = "ringlog.format.data";
 
 /// The version of a cluster member's directory. A single node never writes it.
 pub(crate) const CLUSTER_FORMAT_VERSION: u32 = 3;
@@ -25,9 +32,28 @@ pub(super) const FORMAT_KEY: &str = "ringlog.format";
 /// The version that a `meta.properties` names, whatever else is in it. `None`: it was formatted by
 /// Kafka, or by us before there was the key.
 pub fn format_version(meta_properties: &str) -> Result<Option<u32>, FormatError> {
+    version_under(FORMAT_KEY, meta_properties)
+}
+
+/// Returns the version that a directory has once its journals are empty.
+pub(crate) fn data_format_version(meta_properties: &str) -> Result<u32, FormatError> {
+    let key = if has_journal(meta_properties) {
+        DATA_FORMAT_KEY
+    } else {
+        FORMAT_KEY
+    };
+    Ok(version_under(key, meta_properties)?.unwrap_or(INITIAL_FORMAT_VERSION))
+}
+
+/// Returns whether a directory may have records in a journal.
+pub(crate) fn has_journal(meta_properties: &str) -> bool {
+    format_version(meta_properties) == Ok(Some(JOURNAL_FORMAT_VERSION))
+}
+
+fn version_under(wanted: &str, meta_properties: &str) -> Result<Option<u32>, FormatError> {
     let mut values = meta_properties.lines().filter_map(|line| {
         let (key, value) = line.split_once('=')?;
-        (key.trim() == FORMAT_KEY).then_some(value.trim())
+        (key.trim() == wanted).then_some(value.trim())
     });
     let Some(value) = values.next() else {
         return Ok(None);
@@ -35,7 +61,7 @@ pub fn format_version(meta_properties: &str) -> Result<Option<u32>, FormatError>
     match value.parse() {
         Ok(version @ 1..) => Ok(Some(version)),
         _ => Err(FormatError::Content(format!(
-            "invalid version in {FORMAT_KEY}={value}"
+            "invalid version in {wanted}={value}"
         ))),
     }
 }

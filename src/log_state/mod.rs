@@ -12,14 +12,16 @@
 //! | `partition.metadata` | [`encode_partition_metadata`], [`decode_partition_metadata`] |
 //! | `meta.properties` | [`MetaProperties`], [`format_version`] |
 //! | `ringlog-checkpoint` | [`RecoveryCheckpoint`] |
+//! | `ringlog-journal-*` | `journal` |
 //!
-//! All but the last are Kafka's, byte for byte; `docs/disk-format.md` draws them.
+//! All but the last two are Kafka's, byte for byte; `docs/disk-format.md` draws them.
 
 mod abort_summary;
 mod checkpoint_text;
 mod error;
 mod format_version;
 mod index_entry;
+pub(crate) mod journal;
 mod leader_epoch_cache;
 mod manifest;
 mod producer_entry;
@@ -36,7 +38,8 @@ pub use checkpoint_text::{
 };
 pub use error::FormatError;
 pub(crate) use format_version::{
-    CLUSTER_FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION, founds_quorum,
+    CLUSTER_FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION, data_format_version, founds_quorum,
+    has_journal,
 };
 pub use format_version::{FORMAT_VERSION, format_version};
 pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};

@@ -134,6 +134,9 @@ metrics! {
         ThrottleTime, "throttle", Nanoseconds, "Time for which quotas paused connections.";
         CertificateReloads, "certificate_reloads", Count,
             "Times that a listener loaded a changed key store or trust store.";
+        JournalBytes, "journal_bytes", Bytes, "Batch bytes that were acknowledged from a journal.";
+        JournalOverflowBytes, "journal_overflow_bytes", Bytes,
+            "Batch bytes that waited for their segment because a journal had no space for them.";
     }
 }
 

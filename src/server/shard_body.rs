@@ -26,7 +26,7 @@ use super::security::{BrokerSecurity, SecurityLoader};
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
 use crate::io::{Listener, Reactor, Semaphore, SocketBuffers, StopSignal};
-use crate::log::{BrokenCleaning, Landmarks};
+use crate::log::{BrokenCleaning, BrokenJournal, Landmarks};
 use crate::metadata::Endpoint;
 use crate::metrics::Counter;
 use crate::metrics::Gauge;
@@ -83,6 +83,14 @@ impl BrokerPlan {
     pub fn instrumented(self, broken: Broken, landmarks: Landmarks) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.instrumented(broken, landmarks),
+            ..self
+        }
+    }
+
+    /// For simulations only: breaks a rule of the journal.
+    pub(crate) fn with_broken_journal(self, broken: Option<BrokenJournal>) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_broken_journal(broken),
             ..self
         }
     }

@@ -34,7 +34,7 @@ use super::transactions::coordinators::{self as transactions, Transactions};
 use crate::batch::Decompressor;
 use crate::config::BrokerConfig;
 use crate::io::{OneshotReceiver, OneshotSender, Reactor, oneshot};
-use crate::log::{DamageReport, Landmarks, LogError, TailBudget};
+use crate::log::{DamageReport, Journals, Landmarks, LogError, TailBudget};
 use crate::metrics::ShardMetrics;
 use crate::profile::Recorder;
 use crate::types::{ShardId, TopicIdPartition};
@@ -58,6 +58,7 @@ pub(super) struct Core {
     pub(super) directories: RefCell<Directories>,
     /// Shared by all directories.
     pub(super) tail_budget: TailBudget,
+    pub(super) journals: Journals,
     pub(super) decompressor: RefCell<Decompressor>,
     pub(super) probe: RefCell<Option<Probe>>,
     pub(super) connection_sampler: OnceCell<ConnectionSampler>,
@@ -104,6 +105,7 @@ impl Shard {
                 recorder,
                 directories: RefCell::default(),
                 tail_budget,
+                journals: plan.journals,
                 decompressor: RefCell::new(Decompressor::new()),
                 probe: RefCell::new(None),
                 connection_sampler: OnceCell::new(),

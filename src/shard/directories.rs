@@ -336,7 +336,8 @@ impl Core {
             }),
             ..DirectoryOptions::new(plan.path.clone(), self.tail_budget.clone())
         };
-        let opened = LogDirectory::open_with_budget(&self.reactor, options, plan.space.clone());
+        let (space, journals) = (plan.space.clone(), self.journals.clone());
+        let opened = LogDirectory::open_shared(&self.reactor, options, space, journals);
         let directory = opened.await?;
         directory.set_flush_step(budgets.flush_step);
         Ok(directory)

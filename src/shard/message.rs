@@ -128,9 +128,12 @@ pub(super) enum Request {
 
 /// What shard 0 tells the shards to do.
 pub(super) enum Command {
+    /// Open the log directories, and read the journals of the previous process.
+    OpenDirectories(Arc<[DirectoryPlan]>),
+    /// After `OpenLogs`.
+    StartJournals,
     OpenLogs {
         image: Arc<MetadataImage>,
-        directories: Arc<[DirectoryPlan]>,
         /// What may be in a directory that is offline: not to be made anew.
         missing: Arc<BTreeSet<TopicIdPartition>>,
         /// Set in a cluster.

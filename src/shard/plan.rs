@@ -14,7 +14,9 @@ use super::startup::prepare::DirectoryLocks;
 use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
 use crate::io::MeshBuilder;
-use crate::log::{BrokenCleaning, CleanerResources, Landmarks, ProducedBytes};
+use crate::log::{
+    BrokenCleaning, BrokenJournal, CleanerResources, Journals, Landmarks, ProducedBytes,
+};
 use crate::profile::Timelines;
 
 /// Made once, cloned to each shard.
@@ -26,6 +28,7 @@ pub struct ShardPlan {
     pub(super) share_state_memory: MemoryBudget,
     pub(super) transaction_memory: MemoryBudget,
     pub(super) cleaner: CleanerResources,
+    pub(super) journals: Journals,
     pub(super) share_sessions: SessionTable,
     pub(super) mesh: MeshBuilder<Message>,
     pub(super) broken: Broken,
@@ -50,6 +53,7 @@ impl ShardPlan {
             share_sessions: SessionTable::new(config.share_settings().sessions_max),
             config,
             produced_bytes: ProducedBytes::default(),
+            journals: Journals::default(),
             mesh: MeshBuilder::new(shard_count),
             broken: Broken::default(),
             broken_replication: None,
@@ -65,6 +69,12 @@ impl ShardPlan {
     /// For simulations only: breaks a rule of compaction.
     pub(crate) fn with_broken_cleaning(mut self, broken: Option<BrokenCleaning>) -> ShardPlan {
         self.cleaner.broken = broken;
+        self
+    }
+
+    /// For simulations only: breaks a rule of the journal.
+    pub(crate) fn with_broken_journal(mut self, broken: Option<BrokenJournal>) -> ShardPlan {
+        self.journals.broken = broken;
         self
     }
 

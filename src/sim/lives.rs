@@ -27,7 +27,7 @@ use crate::io::sim::{
     FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
     Simulation,
 };
-use crate::log::{BrokenCleaning, Landmark};
+use crate::log::{BrokenCleaning, BrokenJournal, Landmark};
 use crate::server::{BrokerPlan, run_shard};
 use crate::shard::{Broken, ShardError};
 
@@ -122,6 +122,7 @@ pub(super) struct Driver {
     swarm: Swarm,
     broken: Broken,
     pub(super) broken_cleaning: Option<BrokenCleaning>,
+    pub(super) broken_journal: Option<BrokenJournal>,
     client_machine: MachineId,
     clients: ProcessId,
     shard_count: u64,
@@ -146,6 +147,10 @@ fn draw_scenario(
     if options.broken != Broken::default() {
         // Each of those flags must be caught by the checks of ordinary topics.
         cleaner.clear();
+    }
+    if options.broken.rule.is_some() {
+        // These rules are those of segments, whose faults a journal would mostly repair.
+        cleaner.push("shard.journal.bytes=0".to_owned());
     }
     let random = &mut sim.random("scenario");
     let mut scenario = Scenario::draw(random, has_second_directory, fetch_path, groups, &cleaner);
@@ -206,6 +211,7 @@ impl Driver {
             ledger,
             broken: options.broken,
             broken_cleaning: None,
+            broken_journal: None,
             client_machine,
             clients,
             shard_count: 0,
@@ -410,6 +416,7 @@ impl Driver {
         let plan = BrokerPlan::new(config, shard_count as usize, stop.clone(), Arc::new(report));
         let plan = plan.instrumented(self.broken, self.ledger.landmarks.clone());
         let plan = plan.with_broken_cleaning(self.broken_cleaning);
+        let plan = plan.with_broken_journal(self.broken_journal);
         let ends: Rc<RefCell<Vec<_>>> = Rc::default();
         let ended = Rc::clone(&ends);
         let faults = self.sim.fault_counts();

@@ -27,6 +27,18 @@ const AUTO_PARTITION_COUNT: usize = 2;
 /// One seed of so many has a log that uses the files of dropped segments again.
 const RECYCLING_EVERY: u64 = 4;
 
+/// Draws the journal's settings. Small rings wrap around and overflow all the time.
+pub(super) fn draw_journal_settings(random: &mut Random) -> [String; 2] {
+    let ring_size = match random.below(5) {
+        0 => 0,
+        size => (32 << 10) << size,
+    };
+    [
+        format!("shard.journal.bytes={ring_size}"),
+        format!("shard.journal.cached.enable={}", random.below(4) > 0),
+    ]
+}
+
 /// A topic that an administrator creates, deletes and creates again.
 #[derive(Clone, Debug)]
 pub(super) struct TopicPlan {
@@ -132,7 +144,16 @@ impl Scenario {
             format!("log.index.size.max.bytes={}", random.between(60, 600)),
             format!("log.index.interval.bytes={}", 64 << random.below(6)),
         ];
-        let overrides = [&overrides[..], &groups.broker_settings, cleaner_settings].concat();
+        // From a copy of the stream, so that a seed's other draws do not depend on these.
+        let journal =
+            draw_journal_settings(&mut Random::stream(random.clone().next_u64(), "journal", 0));
+        let overrides = [
+            &overrides[..],
+            &journal,
+            &groups.broker_settings,
+            cleaner_settings,
+        ]
+        .concat();
         let mut config = BrokerConfig::load(None, &overrides).expect("settings that go together");
         // Below what the key allows, so that the limit is reached all the time.
         config.log_unflushed_bytes_max = (64 << 10) << random.below(4);
@@ -150,7 +171,9 @@ impl Scenario {
             lane_count: random.between(1, 3),
             reader_count: random.between(1, 2),
             groups,
-            has_compaction: !cleaner_settings.is_empty(),
+            has_compaction: cleaner_settings
+                .iter()
+                .any(|it| it.starts_with("log.cleaner.")),
             transactions: None,
         }
     }

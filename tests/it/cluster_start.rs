@@ -242,7 +242,7 @@ fn grow(sample: &str) {
     let mut cluster = TestCluster::new(&THREE, &["log.cleaner.enable=false"]);
     copy(&sample, &cluster.data(1));
     cluster.start_nodes(&[1]);
-    assert!(meta_properties(&cluster.data(1)).contains("ringlog.format=3\n"));
+    assert!(meta_properties(&cluster.data(1)).contains("ringlog.format.data=3\n"));
     let cluster_id = cluster.metadata(1).cluster_id.unwrap().to_string();
     assert!(meta_properties(&sample).contains(&cluster_id));
     [2, 3]

@@ -156,9 +156,9 @@ fn wait_for(wire: &mut Wire, topic: &Topic, expected: &[Stored]) {
 
 fn format_of(directory: &Path) -> String {
     let text = std::fs::read_to_string(directory.join("meta.properties")).unwrap();
-    let version = text
-        .lines()
-        .find_map(|line| line.strip_prefix("ringlog.format="));
+    let value = |key| text.lines().find_map(|line| line.strip_prefix(key));
+    // The first key is there while the directory may have a journal.
+    let version = value("ringlog.format.data=").or(value("ringlog.format="));
     version.unwrap().to_owned()
 }
 

@@ -59,7 +59,9 @@ fn settings_survive_a_kill_and_raise_the_format_version_first() {
     let directory = directory();
     let format = || {
         let text = std::fs::read_to_string(directory.path().join("meta.properties"));
-        format_version(&text.unwrap()).unwrap()
+        // The journal has its own version, and keeps that of the other data under this key.
+        let text = text.unwrap().replace("ringlog.format=4\n", "");
+        format_version(&text.replace("ringlog.format.data", "ringlog.format")).unwrap()
     };
     let mut broker = BrokerProcess::start(directory.path(), BOUNDS);
     let wire = &mut broker.connect();

@@ -314,7 +314,7 @@ fn imported_acls_are_enforced() {
     let broker = BrokerProcess::start(directory.path(), &settings);
     assert_eq!(crate::acls::visible_topics(&mut broker.connect()), [PLAIN]);
     let properties = std::fs::read_to_string(directory.path().join("meta.properties"));
-    assert!(properties.unwrap().contains("ringlog.format=2\n"));
+    assert!(properties.unwrap().contains("ringlog.format.data=2\n"));
 }
 
 fn topic_id(directory: &Path, partition: &str) -> TopicId {

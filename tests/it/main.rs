@@ -86,6 +86,7 @@ mod heavy_requests;
 mod hostile_requests;
 mod hosts;
 mod idempotence;
+mod journal;
 mod kafka_configurations;
 mod kafkas_directories;
 mod kill;

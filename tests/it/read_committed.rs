@@ -321,7 +321,7 @@ fn the_samples_are_read_on_every_fetch_path() {
             broker.kill();
         }
         let properties = std::fs::read_to_string(directory.path().join("meta.properties"));
-        assert!(properties.unwrap().contains("ringlog.format=2\n"));
+        assert!(properties.unwrap().contains("ringlog.format.data=2\n"));
         let pages = free_address();
         let broker = start(directory.path(), &[&format!("metrics.listener={pages}")]);
         let lag = || page(pages).sum("ringlog_last_stable_offset_lag_max", &[]);
@@ -382,9 +382,15 @@ fn stable_end_on(mut wire: Wire, topic: &Topic, high_watermark: i64) -> i64 {
             .remove(0)
             .partitions
             .remove(0);
-        (data.high_watermark == high_watermark).then_some(data)
+        let (found, stable_end) = (offsets(&data), data.last_stable_offset);
+        assert!(
+            Vec::from_iter(0..stable_end).starts_with(&found),
+            "{found:?}"
+        );
+        // A fetch from disk ends where the segment does, until a checkpoint has written the rest.
+        let is_whole = found.len() as i64 == stable_end;
+        (data.high_watermark == high_watermark && is_whole).then_some(data)
     });
-    assert!(offsets(&data).into_iter().eq(0..data.last_stable_offset));
     assert_eq!(aborted_starts(&data), [0]);
     data.last_stable_offset
 }

@@ -163,17 +163,34 @@ fn an_eligible_replica_leads_and_the_old_leader_drops_its_uncommitted_records() 
 
 #[test]
 fn a_replica_that_recovery_truncated_is_not_eligible() {
-    let mut cluster = with_own_controller(&NO_TIMEOUTS);
+    check_truncated_replica("shard.journal.bytes=0", |cluster| {
+        // This may as well be what corruption has left of another committed batch.
+        let mut bytes = fs::read(segment(cluster, 1)).unwrap();
+        let end = bytes.windows(9).position(|it| it == b"committed").unwrap() + 10;
+        bytes[end..end + 100].fill(0x55);
+        fs::write(segment(cluster, 1), bytes).unwrap();
+    });
+}
+
+#[test]
+fn a_replica_with_a_corrupt_frame_in_its_journal_is_not_eligible() {
+    check_truncated_replica("shard.journal.cached.enable=false", |cluster| {
+        let journal = cluster.data(1).join("ringlog-journal-0.direct");
+        // A checkpoint may have made the batch itself obsolete, so flip a bit of the frame's CRC.
+        let mut bytes = fs::read(&journal).unwrap();
+        bytes[2 * 4096 + 32] ^= 1;
+        fs::write(journal, bytes).unwrap();
+    });
+}
+
+fn check_truncated_replica(setting: &str, corrupt: impl Fn(&TestCluster)) {
+    let mut cluster = with_own_controller(&[&NO_TIMEOUTS[..], &[setting]].concat());
     let topic = cluster.create_topic("t", &[&[1, 2]], &[MIN_ISR_2]);
     cluster.produce(&topic, 0, &batch(&["committed"]));
     cluster.kill(2);
     cluster.kill(1);
     wait_until_leaderless(&cluster, &topic);
-    // This may as well be what corruption has left of another committed batch.
-    let mut bytes = fs::read(segment(&cluster, 1)).unwrap();
-    let end = bytes.windows(9).position(|it| it == b"committed").unwrap() + 10;
-    bytes[end..end + 100].fill(0x55);
-    fs::write(segment(&cluster, 1), bytes).unwrap();
+    corrupt(&cluster);
     cluster.start_nodes(&[1]);
     cluster.wait_for_log(1, "recovery is truncating the log");
     cluster.wait_for_brokers(3, &[1, 3]);

@@ -17,9 +17,24 @@ const RECORD_ERRORS_VERSION: i16 = 8;
 
 /// The whole partition in one fetch.
 fn stored(wire: &mut Wire, topic: &Topic) -> Bytes {
-    let data = fetch_in(wire, FETCH_VERSION, topic, (0, 0), FetchOptions::default());
-    assert_eq!(data.error_code, 0);
-    data.records.unwrap_or_default()
+    // A fetch from disk ends where the segment does, and the journal may have more.
+    let (mut all, mut offset) = (Vec::new(), 0);
+    loop {
+        let data = fetch_in(
+            wire,
+            FETCH_VERSION,
+            topic,
+            (0, offset),
+            FetchOptions::default(),
+        );
+        assert_eq!(data.error_code, 0);
+        let records = data.records.unwrap_or_default();
+        all.extend_from_slice(&records);
+        match BatchIter::new(&records, CrcCheck::Skip).last() {
+            Some(last) if last.next_offset() < data.high_watermark => offset = last.next_offset(),
+            _ => return all.into(),
+        }
+    }
 }
 
 fn codecs(records: &Bytes) -> Vec<Codec> {

@@ -86,7 +86,11 @@ fn readers_that_wait_for_it_hold_up_nobody_on_the_disk_that_works() {
     const LARGE_RECORD_SIZE: usize = 900_000;
     const RECORDS: i64 = 100;
     let sim = Rc::new(world(1, &["/second"]));
-    start_broker(&sim, 1, &[TWO, "shard.tail.cache.bytes=0"]);
+    start_broker(
+        &sim,
+        1,
+        &[TWO, "shard.tail.cache.bytes=0", "shard.journal.bytes=0"],
+    );
     let world = Rc::clone(&sim);
     sim.run(MachineId::FIRST, |reactor| async move {
         let mut client = Client::connect(&reactor, 1).await;
@@ -110,8 +114,9 @@ fn readers_that_wait_for_it_hold_up_nobody_on_the_disk_that_works() {
 }
 
 /// Old records are on disk alone, and are found by their time.
-const OLD_RECORDS: [&str; 3] = [
+const OLD_RECORDS: [&str; 4] = [
     TWO,
+    "shard.journal.bytes=0",
     "shard.tail.cache.bytes=0",
     "log.message.timestamp.type=LogAppendTime",
 ];

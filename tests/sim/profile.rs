@@ -113,7 +113,7 @@ fn a_slow_flush_is_named_with_the_owners_flushes() {
 
 #[test]
 fn a_slow_write_is_named() {
-    let sim = two_shards(1, &[]);
+    let sim = two_shards(1, &["shard.journal.cached.enable=false"]);
     sim.delay_disk(FIRST, DiskFault::Write, INJECTED);
     act(&sim, async |_, mut client| client.produce(0, 4000).await);
     assert_eq!(slowest(&sim, "Produce").cause, Cause::SlowWrite);
@@ -122,7 +122,10 @@ fn a_slow_write_is_named() {
 #[test]
 fn a_slow_read_is_named_on_each_fetch_path() {
     for path in ["fetch.path=direct", "fetch.path=sendfile"] {
-        let sim = two_shards(1, &["shard.tail.cache.bytes=0", path]);
+        let sim = two_shards(
+            1,
+            &["shard.tail.cache.bytes=0", "shard.journal.bytes=0", path],
+        );
         sim.delay_disk(FIRST, DiskFault::Read, INJECTED);
         act(&sim, async |_, mut client| {
             assert!(client.try_fetch(0).await.1)

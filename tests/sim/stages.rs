@@ -275,7 +275,10 @@ fn nothing_injected_shows_nowhere() {
 #[test]
 fn a_slow_write() {
     let inject = |sim: &Simulation| sim.delay_disk(MachineId::FIRST, DiskFault::Write, INJECTED);
-    check(TWO_SHARDS, inject, Some(("Produce", "write")), produce_near);
+    let direct: (u16, &[&str]) = (2, &["shard.journal.cached.enable=false"]);
+    check(direct, inject, Some(("Produce", "write")), produce_near);
+    // The cached ring ends the `write` stage before any disk write.
+    check(TWO_SHARDS, inject, Some(("Produce", "flush")), produce_near);
 }
 
 #[test]
@@ -300,7 +303,14 @@ fn a_slow_read_of_the_disk() {
     let inject = |sim: &Simulation| sim.delay_disk(MachineId::FIRST, DiskFault::Read, INJECTED);
     let hit = Some(("Fetch", "read_disk"));
     // Without the page cache, every fetch reads the disk exactly once.
-    let settings: (u16, &[&str]) = (2, &["shard.tail.cache.bytes=0", "fetch.path=direct"]);
+    let settings: (u16, &[&str]) = (
+        2,
+        &[
+            "shard.tail.cache.bytes=0",
+            "shard.journal.bytes=0",
+            "fetch.path=direct",
+        ],
+    );
     check(settings, inject, hit, |_, mut client| async move {
         for offset in 0..REQUEST_COUNT {
             let request = client.fetch_request(offset as i64, Duration::ZERO);

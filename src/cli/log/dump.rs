@@ -2,7 +2,7 @@
 //! and of Kafka's.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
@@ -18,8 +18,10 @@ use crate::batch::{
 };
 use crate::cli::output::Output;
 use crate::inspect::{
-    BatchWalk, FileKind, Files, StoredBatch, manifest_base_offset, read_small_file, written_at_most,
+    BatchWalk, FileKind, Files, JournalContents, StoredBatch, manifest_base_offset,
+    read_small_file, written_at_most,
 };
+use crate::log::{extension, parse_segment_name};
 use crate::log_state::{RecoveryCheckpoint, SegmentManifest};
 use crate::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, may_hold_scram_keys};
 use crate::types::Offset;
@@ -33,6 +35,8 @@ pub(super) fn run(args: &DumpArgs) -> Result<()> {
         out: Output::new(),
         decompressor: Decompressor::new(),
         fault_count: 0,
+        journals: None,
+        segment_end: None,
     };
     for path in &args.paths {
         let is_dir = std::fs::metadata(path)
@@ -59,6 +63,10 @@ struct Dump<'a> {
     out: Output,
     decompressor: Decompressor,
     fault_count: u64,
+    /// The last log directory whose journals were read.
+    journals: Option<(PathBuf, JournalContents)>,
+    /// The offset and position after the current segment; `None` if its end was not reached.
+    segment_end: Option<(Offset, u64)>,
 }
 
 impl Dump<'_> {
@@ -102,7 +110,9 @@ impl Dump<'_> {
             writeln!(self.out, "Dumping {}", path.display())?;
         }
         let dumped = match kind {
-            FileKind::Segment { base_offset } => self.segment(path, base_offset),
+            FileKind::Segment { base_offset } => self
+                .segment(path, base_offset)
+                .and_then(|()| self.journaled(path, base_offset)),
             kind => self.small_file(path, kind),
         };
         dumped.map_err(|error| match error.downcast::<std::io::Error>() {
@@ -141,15 +151,20 @@ impl Dump<'_> {
         let is_metadata = is_metadata_segment(path);
         let mut walk = BatchWalk::new(&*file, 0);
         let mut position = 0;
+        self.segment_end = Some((base_offset, 0));
         while let Some(batch) = walk.next_batch()? {
             let end = batch.position + batch.header.size_in_bytes() as u64;
             if end > self.args.max_bytes {
+                self.segment_end = None;
                 return Ok(());
             }
             if is_recycled && batch.header.base_offset < base_offset {
                 return self.recycled(path, position, file.size());
             }
             position = end;
+            if batch.crc.is_ok() {
+                self.segment_end = Some((batch.header.next_offset(), end));
+            }
             self.fault_count += u64::from(batch.crc.is_err());
             self.print(path, batch_line(&batch))?;
             if self.args.records {
@@ -178,6 +193,53 @@ impl Dump<'_> {
             }
             Some(ScanEnd::Corrupt(error)) => self.fault(path, Some(position), &error.to_string()),
         }
+    }
+
+    /// Prints the batches that follow a partition's last segment in the journals, at the positions
+    /// that they would have in it.
+    fn journaled(&mut self, segment: &Path, base_offset: Offset) -> Result<()> {
+        let whole = segment.canonicalize()?;
+        let (Some(partition), Some((end, mut position))) = (whole.parent(), self.segment_end)
+        else {
+            return Ok(());
+        };
+        let entries = DiskFiles.list(partition).unwrap_or_default();
+        let names = entries.iter().filter_map(|it| parse_segment_name(&it.name));
+        let bases = names.filter_map(|(base, kind)| (kind == extension::LOG).then_some(base));
+        if bases.max() != Some(base_offset) {
+            return Ok(());
+        }
+        let above = partition.parent().unwrap_or(partition);
+        let known = self.journals.take().filter(|(of, _)| of == above);
+        let read = || {
+            (
+                above.to_owned(),
+                JournalContents::beside(&DiskFiles, partition),
+            )
+        };
+        let (_, journals) = self.journals.insert(known.unwrap_or_else(read));
+        let batches = journals.continuing(&DiskFiles, partition, end);
+        if !batches.is_empty() {
+            self.print(segment, Line::new("journal").with("journalFrom", end))?;
+        }
+        for (header, bytes) in batches {
+            if position + bytes.len() as u64 > self.args.max_bytes {
+                break;
+            }
+            let view = BatchView::parse(&bytes)?;
+            let batch = StoredBatch {
+                position,
+                header,
+                crc: Ok(()),
+                view: None,
+            };
+            self.print(segment, batch_line(&batch))?;
+            if self.args.records {
+                self.records(segment, &view, false)?;
+            }
+            position += bytes.len() as u64;
+        }
+        Ok(())
     }
 
     /// What follows is of the segment that had the file before, or torn.

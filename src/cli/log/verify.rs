@@ -88,6 +88,10 @@ fn verify(directory: &Path, is_deep: bool, report: &mut Report<'_>) -> Result<()
         recovery_point: recovery_point(above, &whole),
         is_deep,
     };
+    // The journals are found through the path's parent.
+    let is_named = directory.parent().is_some_and(|it| it.is_dir())
+        && directory.file_name() == whole.file_name();
+    let directory = if is_named { directory } else { &whole };
     Ok(verify_partition(&DiskFiles, directory, &options, report)?)
 }
 

@@ -29,6 +29,24 @@ pub(super) const KEYS: &[Key] = &[
             "The bytes that a shard writes to kill-safe partitions in one log directory before \
              it flushes the device. This keeps flushes short, and is not a durability guarantee.",
         ),
+    Key::broker("shard.journal.bytes", Kind::Long)
+        .own()
+        .default("33554432")
+        .valid(Valid::Between(0, 1 << 30))
+        .doc(
+            "The size of each of the two rings in a shard's journal, in each log directory. Small \
+             appends are acknowledged from the journal, and their segments are written later. It \
+             is rounded down to 64 KiB, and the shards together use at most 1/64 of the disk for \
+             each ring. 0 turns the journal off.",
+        ),
+    Key::broker("shard.journal.cached.enable", Kind::Boolean)
+        .own()
+        .default("true")
+        .doc(
+            "Whether the journal has a ring in the page cache, so that kill-safe and acks=1 \
+             appends wait for no disk. A frozen or hung file system can then block a whole shard. \
+             If false, these appends wait for a direct write.",
+        ),
     Key::broker("shard.kernel.workers.max", Kind::Int)
         .own()
         .default("32")

@@ -37,7 +37,7 @@ mod trace;
 mod world;
 
 pub(in crate::io) use disk::zeros;
-pub(crate) use disk::{SimCachedFile, SimSlice};
+pub(crate) use disk::{SimCachedFile, SimMappedFile, SimSlice};
 pub use disk::{SimFile, SimFileLock};
 pub use faults::{
     DiskFault, FaultCounts, FaultPlan, PACKET_DELAY_MAX, SLOW_DISK_FACTOR, STUCK_DISK_DURATION_MAX,

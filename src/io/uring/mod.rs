@@ -9,6 +9,7 @@
 //! | `locked_memory` | ring sizes and registered buffers under RLIMIT_MEMLOCK |
 //! | `file`, `direct`, `primer`, `extents` | files opened for direct IO |
 //! | `page_cache` | files read through the page cache, for sendfile and splice |
+//! | `mapped` | files written through a shared mapping |
 //! | `memory_limit` | RAM and the cgroup's memory limit |
 //! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
 //! | `descriptors` | how many there are; glommio's, borrowed |
@@ -50,6 +51,7 @@ mod handle;
 mod heartbeat;
 mod listener;
 mod locked_memory;
+mod mapped;
 mod memory;
 mod memory_limit;
 mod mesh;
@@ -70,6 +72,7 @@ pub use directory::UringFileLock;
 pub use file::UringFile;
 pub use handle::Handle;
 pub use listener::{UringListener, UringSocket};
+pub(crate) use mapped::UringMappedFile;
 pub use memory::DmaMemory;
 pub(crate) use memory_limit::memory_limit;
 pub use mesh::{UringMesh, UringMeshBuilder};

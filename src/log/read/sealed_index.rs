@@ -97,8 +97,9 @@ pub(in crate::log) async fn is_true(
     if !(segment.base_offset..segment.end_offset.get()).contains(&indexed.offset) {
         return Ok(false);
     }
-    if !segment.is_sealed.get() && segment.open_file().is_none() {
-        // A new segment has no file yet: its index came from nowhere else than its batches.
+    let has_no_file = !segment.is_sealed.get() && segment.open_file().is_none();
+    if has_no_file || indexed.offset >= log.core.borrow().written_end {
+        // The batch is not in the file yet, so the entry was not read from disk either.
         return Ok(true);
     }
     let request = ReadRequest {

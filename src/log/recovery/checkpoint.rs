@@ -375,9 +375,7 @@ pub(in crate::log) async fn make(log: &Rc<LogInner>) -> Result<(), LogError> {
         log.directory.reached(Landmark::CheckpointDuringRoll);
     }
     if !log.directory.breaks(BrokenRule::CheckpointsAhead) {
-        log.wait_until(|core| core.written_bytes >= bytes).await?;
-        log.directory.request_flush(log);
-        log.wait_until(|core| core.durable_bytes >= bytes).await?;
+        log.flush_to(bytes).await?;
     }
     for segment in older {
         loop {

@@ -5,6 +5,7 @@ use super::open::Opening;
 use crate::io::DirEntry;
 use crate::log::segment::{extension, parse_segment_name, segment_path};
 use crate::log::{LogError, cleaner};
+use crate::log_state::journal::UNREPLAYED_FILE;
 use crate::types::Offset;
 
 impl Opening<'_> {
@@ -22,6 +23,7 @@ impl Opening<'_> {
             let listed = self.directory.disk().list_dir(&self.path).await;
             entries = listed.map_err(|error| LogError::io(&self.path, error))?;
         }
+        self.has_unreplayed = entries.iter().any(|entry| entry.name == UNREPLAYED_FILE);
         for entry in &entries {
             match parse_segment_name(&entry.name) {
                 Some((base_offset, extension::LOG)) => {

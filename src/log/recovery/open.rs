@@ -19,6 +19,7 @@ use super::replay::{ScanStop, SegmentScan};
 use crate::io::{File, IoClass};
 use crate::log::aborts::aborted_recovery;
 use crate::log::index_files::IndexFiles;
+use crate::log::journal;
 use crate::log::log::{Core, LogInner};
 use crate::log::replica::restart;
 use crate::log::retention::log_start;
@@ -63,6 +64,8 @@ pub(in crate::log) struct Opening<'a> {
     pub(in crate::log) restart: Option<Offset>,
     /// Something on disk was changed or has to be: the checkpoint is written anew.
     pub(in crate::log) is_changed: bool,
+    /// The directory has batches that were saved from a journal.
+    pub(in crate::log) has_unreplayed: bool,
 }
 
 /// See [`Log::open`].
@@ -71,7 +74,9 @@ pub(in crate::log) async fn open(
     options: OpenLog,
 ) -> Result<(Log, RecoveryReport), OpenError> {
     let path = directory.path().join(options.partition.to_string());
-    open_at(directory, options, path).await
+    let key = options.key();
+    let opened = open_at(directory, options, path.clone()).await;
+    opened.inspect_err(|_| directory.failed_to_open(key, &path))
 }
 
 /// Opens the log in `path`, which is in `directory`.
@@ -121,13 +126,12 @@ pub(in crate::log) async fn open_at(
     checkpoint_file.cleaned_to(opening.cleaned_end());
     checkpoint_file.limit_gaps(state.log_end_offset);
     opening.drop_snapshots(&core.segments);
-    let (is_changed, report, path) = (opening.is_changed, opening.report, opening.path);
-    if report.dropped_bytes > 0 {
-        directory.reached(Landmark::TornTail);
+    let mut saved = None;
+    if opening.has_unreplayed {
+        saved = Some(directory.saved_batches(&opening.path).await?);
     }
-    if (1..state.log_end_offset).contains(&before.state.log_end_offset) {
-        directory.reached(Landmark::RecoveryBehindCheckpoint);
-    }
+    let (is_changed, mut report, path) = (opening.is_changed, opening.report, opening.path);
+    count_landmarks(directory, &report, &state, &before);
     let leftovers = Target::Files(opening.leftovers);
     directory.remove_later(Duration::ZERO, leftovers, Vec::new());
     let log = LogInner::new(directory, options, path, (state, core), checkpoint_file);
@@ -138,7 +142,22 @@ pub(in crate::log) async fn open_at(
         Some(_) => Found::AsStopped,
     };
     settle(&log, found, &before).await?;
+    journal::replay::replay(&log, saved, &mut report);
     Ok((Log { inner: log }, report))
+}
+
+fn count_landmarks(
+    directory: &LogDirectory,
+    report: &RecoveryReport,
+    state: &LogState,
+    before: &RecoveryCheckpoint,
+) {
+    if report.dropped_bytes > 0 {
+        directory.reached(Landmark::TornTail);
+    }
+    if (1..state.log_end_offset).contains(&before.state.log_end_offset) {
+        directory.reached(Landmark::RecoveryBehindCheckpoint);
+    }
 }
 
 /// In what state a log was when it was opened.
@@ -192,6 +211,7 @@ impl<'a> Opening<'a> {
             leftovers: Vec::new(),
             restart: None,
             is_changed: false,
+            has_unreplayed: false,
         }
     }
 
@@ -217,6 +237,9 @@ impl<'a> Opening<'a> {
         let entries = match disk.list_dir(&self.path).await {
             Ok(entries) => entries,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                self.directory
+                    .release_predecessor(self.options.key())
+                    .await?;
                 // Not those above it: a log directory that is gone is not to come back with this
                 // log alone.
                 disk.create_dir(&self.path).await.map_err(failed)?;

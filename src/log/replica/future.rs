@@ -185,6 +185,8 @@ impl FutureLog {
         let source = &self.source;
         drop(source.inner.replication.rewinding.acquire(1).await);
         source.flush_all().await?;
+        let directory = &source.inner.directory;
+        directory.release_frames(source.inner.key()).await?;
         loop {
             let chunk = self.read(UNWRITTEN_SIZE_MAX as usize).await?;
             if chunk.records.is_empty() && chunk.is_last {

@@ -235,7 +235,7 @@ impl Log {
 }
 
 /// Appends validated batches. A gap that no segment's index can span gets empty batches.
-fn append_batches(log: &Rc<LogInner>, records: &Bytes, now: Timestamp) {
+pub(in crate::log) fn append_batches(log: &Rc<LogInner>, records: &Bytes, now: Timestamp) {
     let mut decompressor = Decompressor::new();
     let mut append = |batch: &BatchView<'_>, owner: &Bytes| {
         let end = log.state.borrow().log_end_offset;

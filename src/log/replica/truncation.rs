@@ -79,6 +79,7 @@ pub(in crate::log) fn out_of_range(log: &LogInner, offset: Offset) -> LogError {
 pub(in crate::log) async fn pause(log: &Rc<LogInner>) -> Result<Paused, LogError> {
     let _cleaning = log.cleaner.pause().await;
     log.flush_all().await?;
+    log.directory.release_frames(log.key()).await?;
     stop::end_rolls(log).await?;
     let running = log.checkpoint.pause().await;
     let sealing = log.sealing.acquire(1).await;
@@ -162,6 +163,7 @@ pub(in crate::log) fn take_back(
     core.unflushed.clear();
     core.written_end = end;
     core.durable_end = end;
+    core.placement.truncated_to(end);
     drop(core);
     log.state.replace(cut.state);
     log.replication.truncated_to(end);

@@ -36,6 +36,8 @@ impl LogError {
 pub(crate) struct SpaceWait<'a> {
     directory: &'a LogDirectory,
     log: Option<&'a LogInner>,
+    /// The operation belongs to all logs of the directory.
+    is_shared: bool,
     is_waiting: bool,
     retry_count: u32,
 }
@@ -47,7 +49,11 @@ impl SpaceWait<'_> {
         if !budget.is_managed() || !is_out_of_space(error) || directory.is_stopped() {
             return false;
         }
-        let is_serving = budget.is_monitored() && self.log.is_some_and(|log| !log.is_closed.get());
+        let is_open = match self.log {
+            Some(log) => !log.is_closed.get(),
+            None => self.is_shared,
+        };
+        let is_serving = budget.is_monitored() && is_open;
         self.retry_count += u32::from(!is_serving);
         if self.retry_count > RETRIES_MAX {
             return false;
@@ -112,9 +118,17 @@ impl LogDirectory {
         SpaceWait {
             directory: self,
             log: None,
+            is_shared: false,
             is_waiting: false,
             retry_count: 0,
         }
+    }
+
+    /// Starts an operation that waits for free space until the directory stops.
+    pub(in crate::log) fn serving_wait(&self) -> SpaceWait<'_> {
+        let mut wait = self.space_wait();
+        wait.is_shared = true;
+        wait
     }
 }
 

@@ -6,6 +6,7 @@ mod compaction;
 mod failure;
 mod format;
 mod indexes;
+mod journal;
 mod quarantine;
 mod reading;
 mod recycling;

@@ -21,7 +21,7 @@ async fn open_managed(reactor: &Reactor, config: LogConfig) -> (LogDirectory, Lo
     let free_bytes = disk.space(path).await.unwrap().free_bytes;
     let budget = SpaceBudget::new(SpaceClaims::default(), RESERVE, free_bytes);
     let options = DirectoryOptions::new(path.to_owned(), TailBudget::new(0));
-    let opened = LogDirectory::open_with_budget(reactor, options, budget).await;
+    let opened = LogDirectory::open_shared(reactor, options, budget, Default::default()).await;
     let directory = opened.unwrap();
     directory.start_space_monitor().await;
     let log = try_open(&directory, config).await.unwrap();
@@ -244,7 +244,7 @@ fn a_segment_is_sealed_without_indexes_if_they_do_not_fit() {
         // Enough for the next segment's snapshot.
         leave_free(&world, &reactor, 4096).await;
         let active = Rc::clone(log.inner.core.borrow().active());
-        crate::log::write::roll::roll(&log.inner, &active, reactor.wall_clock());
+        roll::roll(&log.inner, &active, reactor.wall_clock());
         reactor.sleep(SETTLE).await;
         assert!(active.is_sealed.get() && !directory.has_failed());
         assert_eq!(files(&reactor, "index").await, [""; 0]);

@@ -36,7 +36,7 @@ impl BatchToAppend {
 /// How far the records of a log have come. Told whenever one of it advances.
 #[derive(Clone, Debug)]
 pub struct LogProgress {
-    /// Every record before it was taken by the device: survives the death of this process.
+    /// Every record before it is in a journal or a segment: survives the death of this process.
     pub written_end: Offset,
     /// Every record before it was flushed: survives a power cut. At most `written_end`.
     pub durable_end: Offset,

@@ -302,6 +302,7 @@ fn finish(log: &Rc<LogInner>, mut mark: FlushMark) {
     let bytes = mark.written_bytes - core.durable_bytes;
     core.durable_end = mark.written_end;
     core.durable_bytes = mark.written_bytes;
+    core.segments_progressed();
     drop(core);
     if let Some(share) = mark.share {
         log.directory.release_window(share);

@@ -34,6 +34,9 @@ async fn sync_unflushed(log: &LogInner) -> Result<(), LogError> {
         let synced = file.sync_data().await;
         synced.map_err(|error| LogError::flush(&path, error))?;
     }
+    if let Some(journal) = log.directory.journal() {
+        journal.sync_cached().await?;
+    }
     let _names = log.names.acquire(1).await;
     if log.is_closed.get() {
         return Err(LogError::Closed);

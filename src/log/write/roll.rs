@@ -143,12 +143,9 @@ async fn seal(
     durable_target: u64,
 ) -> Result<(), LogError> {
     // In its turn only when it is written: the writes may wait for the segments before it.
-    log.wait_until(|core| core.written_bytes >= durable_target)
-        .await?;
+    log.write_to(durable_target).await?;
     let _sealing = log.sealing.acquire(1).await;
-    log.directory.request_flush(&log);
-    log.wait_until(|core| core.durable_bytes >= durable_target)
-        .await?;
+    log.flush_to(durable_target).await?;
     log.directory.check_works()?;
     finish_file(&log, &segment).await?;
     let files = index_files(&segment);

@@ -1,7 +1,7 @@
-//! What a log directory owes: appended bytes that its disk has not taken yet.
+//! Accounts for the writes that a log directory has pending.
 //!
-//! They stay in memory until then, whoever still waits for them, so there is a limit to what all
-//! shards together may leave to one directory.
+//! Batches that neither a journal nor a segment has yet stay in memory until the disk takes them,
+//! even if their requests have timed out, so all shards share a limit for each directory.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -9,23 +9,33 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::io::Reactor;
+use crate::log::log::Core;
 use crate::types::Monotonic;
 
-/// A shard tells the others of its part when that has changed by so many bytes: every append of
-/// every core would else write to the same place in memory.
-const TOLD_STEP: u64 = 64 << 10;
+/// A shard publishes its part when it has changed by this many bytes, so that appends on different
+/// cores rarely write to the same memory.
+const PUBLISHED_STEP: u64 = 64 << 10;
 
-/// The unwritten bytes of one directory, as all shards have told of them. Clones are the same.
+/// The unwritten bytes of one directory, as all shards have published them. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct UnwrittenBytes(Arc<AtomicU64>);
 
-/// One shard's part of them.
+/// What one log adds to its shard's figures.
+#[derive(Clone, Copy, Default)]
+pub(in crate::log) struct Pending {
+    /// Appended bytes that would not survive a kill.
+    unwritten: u64,
+    /// Bytes whose segment writes are due or in flight.
+    due: u64,
+}
+
+/// One shard's figures.
 pub(in crate::log) struct OwnUnwritten {
     reactor: Reactor,
-    bytes: Cell<u64>,
-    told: Cell<u64>,
+    sum: Cell<Pending>,
+    published: Cell<u64>,
     all: UnwrittenBytes,
-    /// When the disk last took some of them, or was given the first.
+    /// When the disk last completed a write, or was given one after none.
     moved_at: Cell<Monotonic>,
 }
 
@@ -33,52 +43,64 @@ impl OwnUnwritten {
     pub(in crate::log) fn new(reactor: Reactor, all: UnwrittenBytes) -> OwnUnwritten {
         OwnUnwritten {
             reactor,
-            bytes: Cell::new(0),
-            told: Cell::new(0),
+            sum: Cell::default(),
+            published: Cell::new(0),
             all,
             moved_at: Cell::new(Monotonic(0)),
         }
     }
 
-    /// Of all shards.
+    /// Returns the unwritten bytes of all shards.
     pub(in crate::log) fn total(&self) -> u64 {
         self.all.0.load(Ordering::Relaxed)
     }
 
-    /// Whether the disk has taken nothing of this shard for so long, and owes it something. What
-    /// last ended there, at `changed_at`, may be no write of records: between two segments a slow
-    /// disk has much else to do.
+    /// Returns whether writes are due and the disk has completed nothing for `time`. Its last
+    /// operation, at `changed_at`, need not be a write of records: a roll has many others.
     pub(in crate::log) fn is_stuck(&self, time: Duration, changed_at: Monotonic) -> bool {
         let moved_at = self.moved_at.get().max(changed_at);
-        self.bytes.get() > 0 && self.reactor.now().since(moved_at) > time
+        self.sum.get().due > 0 && self.reactor.now().since(moved_at) > time
     }
 
-    pub(in crate::log) fn appended(&self, size: u64) {
-        if self.bytes.get() == 0 {
+    /// Applies the changes of a log.
+    pub(in crate::log) fn update(&self, core: &mut Core) {
+        let due_end = core.placement.demanded_bytes.max(core.submitted_bytes);
+        let pending = Pending {
+            unwritten: core.appended_bytes - core.placement.written.bytes,
+            due: due_end - core.written_bytes,
+        };
+        self.replace(std::mem::replace(&mut core.pending, pending), pending);
+    }
+
+    /// Removes a log's part, which will never be written.
+    pub(in crate::log) fn dropped(&self, pending: Pending) {
+        self.replace(pending, Pending::default());
+    }
+
+    pub(in crate::log) fn write_completed(&self) {
+        self.moved_at.set(self.reactor.now());
+    }
+
+    pub(in crate::log) fn journal_write_began(&self, due: u64) {
+        self.replace(Pending::default(), Pending { unwritten: 0, due });
+    }
+
+    pub(in crate::log) fn journal_write_ended(&self, due: u64) {
+        self.dropped(Pending { unwritten: 0, due });
+    }
+
+    fn replace(&self, before: Pending, after: Pending) {
+        let sum = self.sum.get();
+        if sum.due == 0 && after.due > 0 {
             self.moved_at.set(self.reactor.now());
         }
-        self.set(self.bytes.get() + size);
-    }
-
-    pub(in crate::log) fn written(&self, size: u64) {
-        self.moved_at.set(self.reactor.now());
-        self.dropped(size);
-    }
-
-    /// So many bytes will never be written.
-    pub(in crate::log) fn dropped(&self, size: u64) {
-        self.set(self.bytes.get() - size);
-    }
-
-    fn set(&self, bytes: u64) {
-        self.bytes.set(bytes);
-        let told = self.told.get();
-        if bytes.abs_diff(told) < TOLD_STEP {
-            return;
+        let unwritten = sum.unwritten - before.unwritten + after.unwritten;
+        let due = sum.due - before.due + after.due;
+        self.sum.set(Pending { unwritten, due });
+        if unwritten.abs_diff(self.published.get()) >= PUBLISHED_STEP {
+            // A decrease wraps around.
+            let change = unwritten.wrapping_sub(self.published.replace(unwritten));
+            self.all.0.fetch_add(change, Ordering::Relaxed);
         }
-        // Less is more that wraps around.
-        let change = bytes.wrapping_sub(told);
-        self.all.0.fetch_add(change, Ordering::Relaxed);
-        self.told.set(bytes);
     }
 }

@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 use super::write_window::{SMALL_LOG_WRITES, SMALL_WRITE_SIZE_MAX, WindowShare};
 use crate::io::{BufferFiller, File, IoClass, WRITE_UNIT, WriteBuffer};
+use crate::log::journal::placement;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
 use crate::log::{BrokenRule, LogError};
@@ -56,6 +57,8 @@ struct Plan {
 /// What bounds the next write.
 struct Limits {
     write_size_max: u64,
+    /// Bytes that nothing waits for are written once there are so many.
+    gather_size: u64,
     /// As in [`within_unflushed`].
     unflushed_max: u64,
     /// What tests break.
@@ -65,7 +68,11 @@ struct Limits {
 
 /// Submits what may be submitted of a log now.
 pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
-    if log.directory.failure().is_some() || log.transactions.awaits_format.get() {
+    if log.directory.has_failed() {
+        return;
+    }
+    placement::place(log);
+    if log.directory.has_failed() || log.transactions.awaits_format.get() {
         return;
     }
     let unflushed_max = match log.directory.breaks(BrokenRule::IgnoresUnflushedLimit) {
@@ -77,6 +84,7 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
     loop {
         let limits = Limits {
             write_size_max: log.directory.write_window().write_size_max(),
+            gather_size: log.directory.gather_size(),
             unflushed_max,
             may_overlap,
             passes_mark,
@@ -94,6 +102,10 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
 
 /// Decides what the next write covers; `None` while there is nothing to do but wait.
 fn plan_write(core: &Core, limits: &Limits) -> Option<Plan> {
+    let is_demanded = core.submitted_bytes < core.placement.demanded_bytes;
+    if !is_demanded && core.unsubmitted_bytes() < limits.gather_size {
+        return None;
+    }
     let first = core.tail.get(core.submit_number)?;
     let segment = &first.segment;
     let file = segment.open_file()?;
@@ -127,6 +139,8 @@ fn plan_write(core: &Core, limits: &Limits) -> Option<Plan> {
             return None;
         }
         whole
+    } else if !is_demanded && !is_last_of_segment && align_down(end) > start {
+        align_down(end)
     } else {
         end
     };
@@ -146,7 +160,7 @@ fn plan_write(core: &Core, limits: &Limits) -> Option<Plan> {
 }
 
 /// Whether too many segments before this one are not sealed. Each that is sealed calls again.
-fn is_sealing_behind(core: &Core, segment: &Segment) -> bool {
+pub(in crate::log) fn is_sealing_behind(core: &Core, segment: &Segment) -> bool {
     let before = core.segments.range(..segment.base_offset).rev();
     // One may be sealed ahead of those before it.
     let last = before.take(2 * UNSEALED_SEGMENTS_MAX);
@@ -192,6 +206,7 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
     let is_covered = segment.covered.get().contains(position, align_up(end));
     segment.submitted_position.set(end);
     core.submitted_bytes += end - start;
+    log.directory.unwritten().update(&mut core);
     note_write_size(log, end - start);
     core.in_flight.push_back(WriteInFlight {
         segment: Rc::clone(&segment),
@@ -348,7 +363,9 @@ fn completed(
         core.tail.discard_before(end, count);
     }
     let written = core.written_bytes - before;
-    log.directory.unwritten().written(written);
+    core.segments_progressed();
+    log.directory.unwritten().write_completed();
+    log.directory.unwritten().update(&mut core);
     log.directory.space().settle(written);
     drop(core);
     if !waits_for_flush {
@@ -385,20 +402,37 @@ fn advance_written(core: &mut Core) -> Vec<usize> {
     charges
 }
 
-/// Class P: every append causes a flush. Otherwise as `flush.messages` and `flush.ms` say.
+/// Flushes a log after a segment write if it is power-safe, or a flush is due.
 fn flush_by_policy(log: &Rc<LogInner>) {
+    let core = log.core.borrow();
+    let is_demanded = core.durable_bytes < core.placement.flush_demanded_bytes;
+    drop(core);
+    // A limit that is still in force would stop the writes of a log that does not flush.
+    let is_limited = log.checkpoint.unflushed_bytes_max() > 0;
+    if log.flushes_before_ack() || is_limited || is_demanded {
+        log.directory.request_flush(log);
+    }
+    if !log.flushes_before_ack() {
+        flush_by_settings(log);
+    }
+}
+
+/// Applies `flush.messages` and `flush.ms` to the acknowledged records of a kill-safe log.
+pub(in crate::log) fn flush_by_settings(log: &Rc<LogInner>) {
     let (flush_messages, flush_ms) = {
         let config = log.config.borrow();
         (config.flush_messages, config.flush_ms)
     };
-    let unflushed: Offset = {
-        let core = log.core.borrow();
-        core.written_end - core.durable_end
+    let flush = |log: &Rc<LogInner>| {
+        let written = log.core.borrow().placement.written.bytes;
+        log.demand_flush(written);
     };
-    // A limit that is still in force would stop the writes of a log that does not flush.
-    let is_limited = log.checkpoint.unflushed_bytes_max() > 0;
-    if log.flushes_before_ack() || is_limited || unflushed >= flush_messages {
-        log.directory.request_flush(log);
+    let unflushed: Offset = {
+        let placement = &log.core.borrow().placement;
+        placement.written.end - placement.durable.end
+    };
+    if unflushed >= flush_messages {
+        flush(log);
     } else if flush_ms != i64::MAX && !log.flush_timer_armed.replace(true) {
         let (log, reactor) = (Rc::clone(log), log.reactor.clone());
         let wait = Duration::from_millis(flush_ms.max(0) as u64);
@@ -406,7 +440,7 @@ fn flush_by_policy(log: &Rc<LogInner>) {
             .spawn(async move {
                 log.reactor.sleep(wait).await;
                 log.flush_timer_armed.set(false);
-                log.directory.request_flush(&log);
+                flush(&log);
             })
             .detach();
     }

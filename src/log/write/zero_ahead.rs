@@ -92,6 +92,10 @@ pub(in crate::log) fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) 
     if !log.flushes_before_ack() || !log.directory.flushes_by_device() {
         return;
     }
+    // The journal takes small writes, and large ones gain nothing from zeros.
+    if log.can_use_journal() && log.directory.has_journal() {
+        return;
+    }
     {
         let core = log.core.borrow();
         if !Rc::ptr_eq(core.active(), segment) {

@@ -20,7 +20,6 @@ use crate::io::{Listener, StopSignal};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
 use crate::quorum::{Quorum, QuorumOptions, QuorumSecurity};
 use crate::shard::core::Core;
-use crate::shard::directories::DirectoryPlan;
 use crate::shard::error::ShardError;
 use crate::shard::startup::bootstrap;
 use crate::shard::startup::lifecycle::open_on_all_shards;
@@ -112,14 +111,10 @@ impl Starting<'_> {
     }
 
     /// Opens the logs and waits until the broker is unfenced. Returns the number of its replicas.
-    async fn open_logs(
-        &self,
-        registered: Registered,
-        directories: Arc<[DirectoryPlan]>,
-    ) -> Result<usize, ShardError> {
+    async fn open_logs(&self, registered: Registered) -> Result<usize, ShardError> {
         let (core, node, image) = (self.core, self.node, registered.image);
         let (missing, epoch) = (Arc::new(registered.missing), Some(registered.broker_epoch));
-        let opened = open_on_all_shards(core, Arc::clone(&image), directories, missing, epoch);
+        let opened = open_on_all_shards(core, Arc::clone(&image), missing, epoch);
         let opened = opened.await?;
         core.publish(Arc::clone(&image));
         node.published_index.set(registered.index);
@@ -157,7 +152,6 @@ impl Starting<'_> {
 pub(in crate::shard) async fn start(
     core: &Rc<Core>,
     prepared: &Prepared,
-    directories: Arc<[DirectoryPlan]>,
     sockets: Sockets,
 ) -> Result<usize, ShardError> {
     let stop = &sockets.stop;
@@ -188,7 +182,7 @@ pub(in crate::shard) async fn start(
         node: &node,
         stop,
     };
-    let opened = starting.open_logs(registered, directories).await;
+    let opened = starting.open_logs(registered).await;
     if opened.is_err() {
         core.leave_cluster().await;
     }

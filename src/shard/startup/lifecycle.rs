@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::bootstrap;
 use super::identity::KnownTopics;
+use super::journals;
 use super::prepare::{self, Prepared};
 use crate::controller::{Controller, ControllerReply, ControllerRequest, RECORDS_PER_REQUEST_MAX};
 use crate::io::{StopSignal, oneshot};
@@ -14,7 +15,7 @@ use crate::metadata::{Endpoint, MetadataImage, RegisterBroker};
 use crate::metrics::Snapshot;
 use crate::shard::cluster::{self, start::Sockets};
 use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::directories::{DirectoryPlan, LogDirState, storage};
+use crate::shard::directories::{LogDirState, storage};
 use crate::shard::error::ShardError;
 use crate::shard::message::{Command, EntriesByDirectory, Message, Reply, Request, ServerEvent};
 use crate::shard::metadata::controller_log::ControllerDriver;
@@ -131,9 +132,10 @@ impl Shard {
             }
         }
         let directories = core.open_prepared(&prepared.directories).await?;
+        journals::load_on_all_shards(core, directories).await?;
         let partition_count = match prepared.is_cluster {
-            true => cluster::start::start(core, &prepared, directories, sockets).await?,
-            false => start_single_node(core, directories, sockets.endpoints).await?,
+            true => cluster::start::start(core, &prepared, sockets).await?,
+            false => start_single_node(core, sockets.endpoints).await?,
         };
         let acls = core.published_image().acls().count();
         if acls > 0 && core.config.authorizer().is_none() {
@@ -237,6 +239,7 @@ impl Shard {
                 tracing::warn!(%path, "the log directory has failed and was not shut down cleanly");
                 continue;
             }
+            directory.close_journals().await.map_err(storage)?;
             let entries = entries.remove(&index).unwrap_or_default();
             let written = directory.write_checkpoints(&entries).await;
             written.map_err(storage)?;
@@ -310,11 +313,7 @@ fn merge(all: &mut EntriesByDirectory, of_shard: EntriesByDirectory) {
 
 /// Replays the local metadata log, opens the partitions and starts the controller. Returns the
 /// number of partitions.
-async fn start_single_node(
-    core: &Rc<Core>,
-    directories: Arc<[DirectoryPlan]>,
-    endpoints: Vec<Endpoint>,
-) -> Result<usize, ShardError> {
+async fn start_single_node(core: &Rc<Core>, endpoints: Vec<Endpoint>) -> Result<usize, ShardError> {
     let log = MetadataLog::open(&core.metadata_directory()).await?;
     let mut controller = Controller::new(Arc::clone(&core.config));
     let deleted = log.replay_into(&mut controller).await?;
@@ -328,7 +327,7 @@ async fn start_single_node(
     register(core, &mut driver, endpoints).await?;
     let missing = place(core, &mut driver, &deleted).await?;
     let image = Arc::new(driver.controller().image().clone());
-    let opened = open_on_all_shards(core, Arc::clone(&image), directories, missing, None).await?;
+    let opened = open_on_all_shards(core, Arc::clone(&image), missing, None).await?;
     core.publish(image);
     driver.catch_up(opened.ahead).await?;
     if let Some(epoch) = driver.controller().latest_epoch() {
@@ -418,14 +417,13 @@ async fn place(
 pub(in crate::shard) async fn open_on_all_shards(
     core: &Rc<Core>,
     image: Arc<MetadataImage>,
-    directories: Arc<[DirectoryPlan]>,
     missing: Arc<BTreeSet<TopicIdPartition>>,
     broker_epoch: Option<i64>,
 ) -> Result<OpenedLogs, ShardError> {
+    journals::allow(core).await?;
     let mut all = OpenedLogs::default();
     for reply in core.ask_all(|| Command::OpenLogs {
         image: Arc::clone(&image),
-        directories: Arc::clone(&directories),
         missing: Arc::clone(&missing),
         broker_epoch,
     }) {
@@ -434,6 +432,7 @@ pub(in crate::shard) async fn open_on_all_shards(
             _ => return Err(ShardError::Stopped),
         }
     }
+    journals::start_on_all_shards(core).await?;
     Ok(all)
 }
 
@@ -453,14 +452,15 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
     let serving = Rc::clone(core);
     let serve = async move {
         let reply = match command {
+            Command::OpenDirectories(plans) => journals::load(&serving, &plans).await,
+            Command::StartJournals => journals::start(&serving).await,
             Command::OpenLogs {
                 image,
-                directories,
                 missing,
                 broker_epoch,
             } => {
                 serving.set_missing(missing);
-                Reply::Opened(open_logs(&serving, image, &directories, broker_epoch).await)
+                Reply::Opened(open_logs(&serving, image, broker_epoch).await)
             }
             Command::AwaitFaultReports => {
                 serving.faults_reported().await;
@@ -519,14 +519,12 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
     core.reactor.spawn(serve).detach();
 }
 
-/// Opens this shard's directories and logs, and starts its background work.
+/// Opens this shard's logs, and starts its background work.
 async fn open_logs(
     core: &Rc<Core>,
     image: Arc<MetadataImage>,
-    directories: &[DirectoryPlan],
     broker_epoch: Option<i64>,
 ) -> Result<OpenedLogs, ShardError> {
-    core.open_directories(directories).await?;
     if let Some(broker_epoch) = broker_epoch {
         core.join_cluster(broker_epoch);
     }

@@ -9,7 +9,9 @@ use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_propertie
 use super::prepare::{PreparedDirectory, Purpose};
 use crate::config::BrokerConfig;
 use crate::io::Disk;
-use crate::log_state::{CLUSTER_FORMAT_VERSION, MetaProperties, format_version, founds_quorum};
+use crate::log_state::{
+    CLUSTER_FORMAT_VERSION, MetaProperties, data_format_version, founds_quorum, has_journal,
+};
 use crate::shard::directories::METADATA_DIRECTORY;
 use crate::shard::error::ShardError;
 
@@ -103,7 +105,7 @@ pub(super) async fn decide(
 }
 
 fn is_cluster_format(meta_properties: &str) -> bool {
-    format_version(meta_properties) == Ok(Some(CLUSTER_FORMAT_VERSION))
+    data_format_version(meta_properties) == Ok(CLUSTER_FORMAT_VERSION)
 }
 
 fn check_member(config: &BrokerConfig, path: &Path) -> Result<(), ShardError> {
@@ -151,8 +153,8 @@ pub(in crate::shard) async fn raise_to_cluster_format(
             disk.sync_dir(path).await.map_err(|error| fail(&error))?;
             continue;
         }
-        let properties = MetaProperties::decode(&text).map_err(|error| fail(&error))?;
-        let raised = properties.encode_for_cluster(false).into_bytes();
+        let raised = MetaProperties::with_format(&text, CLUSTER_FORMAT_VERSION, has_journal(&text));
+        let raised = raised.map_err(|error| fail(&error))?.into_bytes();
         let written = disk.write_file(&path.join(META_PROPERTIES), raised).await;
         written.map_err(|error| fail(&error))?;
         tracing::info!(directory = %path.display(), version = CLUSTER_FORMAT_VERSION,

@@ -5,6 +5,7 @@ mod directory_format;
 pub(super) mod format;
 pub(super) mod identity;
 mod interrupted_moves;
+mod journals;
 pub(super) mod lifecycle;
 mod membership;
 pub(super) mod prepare;

@@ -213,6 +213,9 @@ impl Core {
                     .insert(source.partition, (source.directory_id, path));
             }
         }
+        for (partition, _) in survey.relocated(known.image, self.config.node_id) {
+            self.journals.relocated(partition);
+        }
         Ok(survey)
     }
 
@@ -264,7 +267,7 @@ impl Core {
                     survey.found(partition, (directory_id, below))?;
                     continue;
                 }
-                Some(Identity::Unknown(_)) if self.has_records(&below).await.map_err(fail)? => {
+                Some(Identity::Unknown(id)) if self.is_in_use(&below, id, name.1).await? => {
                     survey.unknown.push(below);
                     continue;
                 }
@@ -491,6 +494,25 @@ impl Core {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns whether the partition in `below` has records, in its segments or in a journal.
+    async fn is_in_use(
+        &self,
+        below: &Path,
+        topic_id: TopicId,
+        partition: PartitionIndex,
+    ) -> Result<bool, Trouble> {
+        let directory = below.parent().unwrap_or(below);
+        let is_journaled = self.journals.has_frames(
+            directory,
+            TopicIdPartition {
+                topic_id,
+                partition,
+            },
+        );
+        let has_records = self.has_records(below).await;
+        Ok(has_records.map_err(|error| failed(directory, error))? || is_journaled)
     }
 
     /// Whether a segment does not begin with zeros.

@@ -158,6 +158,10 @@ impl Plan {
         plan.settings = plan.draw_settings(random);
         let settings = plan.transactions.iter().flat_map(|it| it.broker_settings());
         plan.settings.extend(settings);
+        plan.settings
+            .extend(crate::sim::scenario::draw_journal_settings(
+                &mut sim.random("journal"),
+            ));
         plan
     }
 

@@ -49,7 +49,9 @@ impl Cluster {
         segment_count_max: usize,
     ) -> Replica {
         let directory = replica_directory(history.topic.name, of.partition);
-        Replica::read(&self.sim, self.machine(id), &directory, segment_count_max)
+        let (sim, machine) = (&self.sim, self.machine(id));
+        Replica::read(sim, machine, &directory, segment_count_max)
+            .with_journal(sim, machine, &directory)
     }
 
     /// Succeeds if all nodes serve, and all replicas are intact and in sync.

@@ -1,9 +1,12 @@
 //! Reads replicas directly from a simulated disk.
 
 use std::collections::BTreeMap;
+use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
 use crate::batch::{BatchIter, BatchView, ControlRecord, CrcCheck, RecordIter};
+use crate::inspect::{Files, JournalContents, ReadAt};
+use crate::io::DirEntry;
 use crate::io::sim::{MachineId, Simulation};
 use crate::types::Offset;
 
@@ -58,6 +61,27 @@ impl Replica {
         Replica { segments }
     }
 
+    /// Adds the batches that continue the replica in its node's journals, as one more segment.
+    pub(super) fn with_journal(
+        mut self,
+        sim: &Simulation,
+        machine: MachineId,
+        directory: &Path,
+    ) -> Replica {
+        let (files, base_offset) = (SimFiles { sim, machine }, self.end_offset());
+        let batches =
+            JournalContents::beside(&files, directory).continuing(&files, directory, base_offset);
+        if !batches.is_empty() {
+            let batches: Vec<_> = batches.into_iter().map(|(_, bytes)| bytes).collect();
+            self.segments.push(Segment {
+                path: directory.to_owned(),
+                base_offset,
+                bytes: batches.concat(),
+            });
+        }
+        self
+    }
+
     pub(super) fn start_offset(&self) -> Offset {
         self.segments.first().map_or(0, |first| first.base_offset)
     }
@@ -98,5 +122,43 @@ impl Replica {
         committed.sort_by_key(|record| record.offset);
         let values = committed.iter().map(|it| (it.key, (it.offset, it.value)));
         values.collect()
+    }
+}
+
+struct SimFiles<'a> {
+    sim: &'a Simulation,
+    machine: MachineId,
+}
+
+impl Files for SimFiles<'_> {
+    fn list(&self, directory: &Path) -> Result<Vec<DirEntry>> {
+        let names = self.sim.files(self.machine, directory).into_iter();
+        Ok(names
+            .map(|name| DirEntry {
+                name,
+                is_dir: false,
+                size: 0,
+            })
+            .collect())
+    }
+
+    fn open(&self, path: &Path) -> Result<Box<dyn ReadAt>> {
+        let contents = self.sim.file_contents(self.machine, path);
+        Ok(Box::new(Contents(contents.ok_or(ErrorKind::NotFound)?)))
+    }
+}
+
+struct Contents(Vec<u8>);
+
+impl ReadAt for Contents {
+    fn size(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize> {
+        let rest = self.0.get(position as usize..).unwrap_or_default();
+        let size = rest.len().min(buffer.len());
+        buffer[..size].copy_from_slice(&rest[..size]);
+        Ok(size)
     }
 }

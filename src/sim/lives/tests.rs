@@ -40,3 +40,18 @@ fn operations_count_only_while_a_broker_serves() {
     );
     assert_eq!(driver.ledger.steps(), steps);
 }
+
+#[test]
+fn a_journal_that_loses_acknowledged_records_is_caught() {
+    use crate::log::BrokenJournal;
+
+    for broken in [BrokenJournal::SkipsFlush, BrokenJournal::ReplaysNothing] {
+        let is_caught = |seed| {
+            let mut driver = super::Driver::new(&crate::sim::SeedOptions::new(seed));
+            driver.broken_journal = Some(broken);
+            driver.run(300);
+            driver.outcome().violation.is_some()
+        };
+        assert!((0..100).any(is_caught), "{broken:?} was not noticed");
+    }
+}

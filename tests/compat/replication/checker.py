@@ -4,6 +4,7 @@ import struct
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 from confluent_kafka import Consumer, Message, TopicPartition
@@ -84,6 +85,9 @@ def stored_batches(directory: Path, end: int) -> list[tuple[int, bytes]]:
             # An open segment is followed by preallocated space.
             if length <= 0 or base_offset != next_offset:
                 break
+            # A write may end inside a batch.
+            if position + 12 + length > len(content):
+                break
             (last_offset_delta,) = struct.unpack_from(">i", content, position + 23)
             batches.append((base_offset, content[position : position + 12 + length]))
             next_offset = base_offset + last_offset_delta + 1
@@ -99,9 +103,11 @@ def check_replicas(nodes: Nodes, partition: Partition) -> int:
         nodes[node_id].partition_directory(partition)
         for node_id in nodes.partitions()[partition].replicas
     )
-    expected = stored_batches(first, end)
+    # The newest batches are in a journal until the next checkpoint.
+    expected = eventually(partial(stored_batches, first, end))
     for other in others:
-        for ours, theirs in zip(expected, stored_batches(other, end), strict=True):
+        stored = eventually(partial(stored_batches, other, end))
+        for ours, theirs in zip(expected, stored, strict=True):
             check(ours == theirs, f"{first} and {other} differ at offset {ours[0]}")
     return len(expected)
 

@@ -14,7 +14,11 @@ impl DiskState {
     /// A file's contents as a process would read them, `None` if there is none.
     pub(in crate::io::sim) fn contents(&self, path: &Path) -> Option<Vec<u8>> {
         let inode = &self.inodes[&self.names.find_file(path).ok()?];
-        Some(inode.read(0, inode.size() as usize).to_vec())
+        let mut contents = inode.read(0, inode.size() as usize).to_vec();
+        for (&index, page) in &inode.dirty_pages {
+            contents[index as usize * page.len()..][..page.len()].copy_from_slice(page);
+        }
+        Some(contents)
     }
 
     /// The files in a directory, by name.

@@ -281,6 +281,7 @@ impl SimFile {
     }
 
     pub(in crate::io) async fn read_at(&self, position: u64, size: usize) -> Result<Bytes> {
+        self.with_inode(|inode| inode.write_back(|_| true));
         let descriptor = self.opened.descriptor;
         match self
             .handle
@@ -297,6 +298,7 @@ impl SimFile {
     }
 
     pub(in crate::io) async fn sync_data(&self) -> Result<()> {
+        self.with_inode(|inode| inode.write_back(|_| true));
         let descriptor = self.opened.descriptor;
         self.handle
             .done(DiskOperation::Sync {

@@ -139,6 +139,8 @@ impl SyncPoint {
 pub(super) struct Inode {
     /// Ranges that were handed to sockets.
     pub(super) loans: Vec<super::page_cache::Loan>,
+    /// Pages of a shared mapping that were not written back, by unit.
+    pub(super) dirty_pages: BTreeMap<u64, Vec<u8>>,
     /// The number of the device that it is on.
     pub(super) device: u64,
     /// When it was written as a whole small file.
@@ -249,7 +251,7 @@ impl Inode {
             && self.missing_unit_count(units) == 0
     }
 
-    fn land(&mut self, index: u64, contents: Bytes, sequence: u64) {
+    pub(super) fn land(&mut self, index: u64, contents: Bytes, sequence: u64) {
         if self.shared_units.remove(&index)
             && let Some(shared) = self.units.remove(index)
         {
@@ -463,6 +465,8 @@ impl Inode {
         survival: Survival,
         counts: &mut FaultCounts,
     ) {
+        self.write_back(|_| random.coin());
+        self.dirty_pages.clear();
         self.in_flight.clear();
         self.locked_by = None;
         self.open_count = 0;

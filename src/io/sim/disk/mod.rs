@@ -20,6 +20,7 @@ mod allocation;
 mod damage;
 mod file;
 mod inode;
+mod mapped;
 mod names;
 mod operation;
 mod page_cache;
@@ -30,6 +31,7 @@ mod units;
 mod zeros;
 
 pub use file::{SimFile, SimFileLock};
+pub(crate) use mapped::SimMappedFile;
 use operation::Survival;
 pub(super) use operation::{Completion, DiskOperation};
 pub(crate) use page_cache::{SimCachedFile, SimSlice};

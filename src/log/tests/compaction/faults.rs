@@ -152,7 +152,8 @@ fn a_pass_leaves_the_disk_reserve_alone() {
         let reserve = 8 << 20;
         let budget = SpaceBudget::new(SpaceClaims::default(), reserve, reserve + (1 << 20));
         let options = DirectoryOptions::new(PathBuf::from(DIRECTORY), TailBudget::new(0));
-        let opened = LogDirectory::open_with_budget(&reactor, options, budget.clone()).await;
+        let opened =
+            LogDirectory::open_shared(&reactor, options, budget.clone(), Default::default()).await;
         let directory = opened.unwrap();
         let log = try_open(&directory, small()).await.unwrap();
         put_segments(&log, 4).await;

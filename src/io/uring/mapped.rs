@@ -1,0 +1,203 @@
+//! A shared file mapping whose stores fail with an error instead of a signal.
+//!
+//! A store raises SIGBUS if the file system cannot provide a writable page, for example after it
+//! has shut down. The handler puts anonymous memory in place of the mapping, so that the copy ends
+//! and one failed disk does not end a broker that has others.
+
+#![allow(
+    clippy::disallowed_macros,
+    reason = "a signal handler can find its thread's state in no other way"
+)]
+
+use std::cell::Cell;
+use std::ffi::c_void;
+use std::fs::File;
+use std::io::{Error, Result};
+use std::num::NonZeroUsize;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::ptr::NonNull;
+use std::sync::atomic::{Ordering, compiler_fence};
+use std::sync::{Arc, OnceLock};
+
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, fallocate};
+use nix::libc;
+use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
+use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
+
+use super::handle::Handle;
+
+/// A multiple of every page size.
+const PAGE_ALIGNMENT: u64 = 64 << 10;
+
+thread_local! {
+    /// The address and size of the mapping that this thread is writing. The handler clears it.
+    static STORING: Cell<Option<(usize, usize)>> = const { Cell::new(None) };
+}
+
+static PREVIOUS_ACTION: OnceLock<SigAction> = OnceLock::new();
+
+pub(crate) struct UringMappedFile {
+    handle: Handle,
+    mapping: Arc<Mapping>,
+    has_failed: Cell<bool>,
+}
+
+struct Mapping {
+    file: File,
+    address: NonNull<c_void>,
+    size: usize,
+}
+
+// SAFETY: only the owning shard accesses the memory. Other threads pass its address to the kernel.
+unsafe impl Send for Mapping {}
+// SAFETY: as above.
+unsafe impl Sync for Mapping {}
+
+impl Drop for Mapping {
+    fn drop(&mut self) {
+        // SAFETY: this is the whole mapping, and no reference into it exists.
+        let _ = unsafe { munmap(self.address, self.size) };
+    }
+}
+
+impl Handle {
+    pub(in crate::io) async fn create_mapped(
+        &self,
+        path: PathBuf,
+        size: usize,
+    ) -> Result<UringMappedFile> {
+        PREVIOUS_ACTION.get_or_init(install_handler);
+        let create = move || {
+            let mut options = File::options();
+            let options = options.read(true).write(true).create(true).truncate(true);
+            let file = options.open(path)?;
+            let length = NonZeroUsize::new(size).expect("a mapping is not empty");
+            let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
+            // SAFETY: the kernel chooses the address, and `Mapping` owns the result.
+            let address = unsafe { mmap(None, length, access, MapFlags::MAP_SHARED, &file, 0) }?;
+            Ok(Mapping {
+                file,
+                address,
+                size,
+            })
+        };
+        Ok(UringMappedFile {
+            mapping: Arc::new(self.blocking(create).await?),
+            handle: self.clone(),
+            has_failed: Cell::new(false),
+        })
+    }
+}
+
+impl UringMappedFile {
+    pub(in crate::io) async fn prepare(&self, range: Range<u64>, is_new: bool) -> Result<()> {
+        assert!(range.end <= self.mapping.size as u64);
+        let mapping = Arc::clone(&self.mapping);
+        let prepare = move || {
+            let start = range.start - range.start % PAGE_ALIGNMENT;
+            let size = range.end - start;
+            if is_new {
+                allocate(&mapping.file, &range)?;
+            }
+            // SAFETY: the range is inside the mapping, and populating it changes no contents.
+            let populated = unsafe {
+                let address = mapping.address.as_ptr().add(start as usize);
+                libc::madvise(address, size as usize, libc::MADV_POPULATE_WRITE)
+            };
+            match Errno::result(populated) {
+                // Before Linux 5.14, or without memory to spare, each store takes its own faults.
+                Ok(_) | Err(Errno::EINVAL | Errno::ENOMEM | Errno::EINTR) => Ok(()),
+                Err(Errno::EFAULT) => Err(Errno::EIO.into()),
+                Err(errno) => Err(errno.into()),
+            }
+        };
+        self.handle.blocking(prepare).await
+    }
+
+    pub(in crate::io) fn store(&self, position: u64, bytes: &[u8]) -> Result<()> {
+        let (address, size) = (self.mapping.address.as_ptr(), self.mapping.size);
+        assert!(position as usize <= size && bytes.len() <= size - position as usize);
+        STORING.set(Some((address as usize, size)));
+        compiler_fence(Ordering::SeqCst);
+        // SAFETY: the range is inside the mapping, to which no reference exists.
+        unsafe {
+            let target = address.cast::<u8>().add(position as usize);
+            target.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
+        }
+        compiler_fence(Ordering::SeqCst);
+        if STORING.take().is_none() || self.has_failed.get() {
+            self.has_failed.set(true);
+            return Err(Error::from_raw_os_error(libc::EIO));
+        }
+        Ok(())
+    }
+
+    pub(in crate::io) async fn sync_data(&self) -> Result<()> {
+        let mapping = Arc::clone(&self.mapping);
+        self.handle.blocking(move || mapping.file.sync_data()).await
+    }
+}
+
+fn allocate(file: &File, range: &Range<u64>) -> Result<()> {
+    let (flags, size) = (FallocateFlags::empty(), range.end - range.start);
+    match fallocate(file, flags, range.start as i64, size as i64) {
+        // ramfs, and ext4 without extents.
+        Err(Errno::EOPNOTSUPP) => file.write_all_at(&vec![0; size as usize], range.start),
+        allocated => Ok(allocated?),
+    }
+}
+
+fn install_handler() -> SigAction {
+    let handler = SigHandler::SigAction(on_bus_error);
+    let action = SigAction::new(handler, SaFlags::SA_ONSTACK, SigSet::empty());
+    // SAFETY: the handler makes only system calls and reads only its thread's state.
+    unsafe { sigaction(Signal::SIGBUS, &action) }.expect("SIGBUS can be handled")
+}
+
+extern "C" fn on_bus_error(signal: libc::c_int, info: *mut libc::siginfo_t, _: *mut c_void) {
+    // SAFETY: the kernel passes a valid `info`. The replaced range is a mapping of this thread's.
+    unsafe {
+        let faulted = (*info).si_addr() as usize;
+        if let Some((address, size)) = STORING.take()
+            && (address..address + size).contains(&faulted)
+        {
+            let access = libc::PROT_READ | libc::PROT_WRITE;
+            let flags = libc::MAP_FIXED | libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
+            if libc::mmap(address as *mut c_void, size, access, flags, -1, 0) != libc::MAP_FAILED {
+                return;
+            }
+        }
+        // Any other bus error gets the treatment that it had before.
+        let default = SigAction::new(SigHandler::SigDfl, SaFlags::empty(), SigSet::empty());
+        let _ = sigaction(Signal::SIGBUS, PREVIOUS_ACTION.get().unwrap_or(&default));
+        if (*info).si_code <= 0 {
+            // Another process sent it, so returning does not repeat it.
+            libc::raise(signal);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::io::{ReactorOptions, start};
+
+    #[test]
+    fn a_store_reaches_the_file_and_a_bus_error_becomes_an_error() {
+        let started = start(ReactorOptions::default(), |reactor| async move {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("mapped");
+            let mapped = reactor.disk().create_mapped(&path, 1 << 20).await.unwrap();
+            mapped.prepare(0..1 << 16, true).await.unwrap();
+            mapped.store(5, b"kept").unwrap();
+            assert_eq!(&std::fs::read(&path).unwrap()[5..9], b"kept");
+            // Pages beyond the end of a file raise the same signal as those of a failed disk.
+            std::fs::write(&path, []).unwrap();
+            assert!(mapped.store(5, b"lost").is_err());
+            assert!(mapped.store(9, b"lost").is_err(), "the failure is final");
+        });
+        started.unwrap().join().remove(0).unwrap();
+    }
+}

@@ -1,0 +1,31 @@
+//! The journal of one shard in one log directory (rules 12 to 14).
+//!
+//! Small appends of all logs are recorded in two rings and acknowledged from there. They stay in
+//! their log's tail until it has gathered a large write, or a ring needs its space. The *cached*
+//! ring is a shared file mapping and survives a kill. The *direct* ring is written and flushed by
+//! group commit and survives a power loss.
+//!
+//! The journal only adds guarantees. Segments are written, flushed and recovered by the same rules
+//! with and without it, and an append that it does not take is written to its segment at once.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `placement`, `coverage` | Which appends go where, and how far a log may be acknowledged |
+//! | `rings`, `ring_space` | The files, their free space, and the direct ring's group commit |
+//! | `release` | Freeing ring space once the segments have its batches |
+//! | `backlog`, `load`, `replay` | The journals of the previous process |
+//! | `lifecycle` | Startup and clean shutdown |
+
+mod backlog;
+mod coverage;
+mod lifecycle;
+mod load;
+pub(super) mod placement;
+mod release;
+pub(super) mod replay;
+mod ring_space;
+mod rings;
+
+pub(crate) use backlog::{BrokenJournal, Journals};
+pub(crate) use lifecycle::JournalOptions;
+pub(super) use lifecycle::JournalState;

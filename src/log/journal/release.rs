@@ -1,0 +1,256 @@
+//! Frees the rings' space once the segments have its batches (rule 13).
+//!
+//! Frames are grouped into *generations* in the order of their positions. To release one, its logs
+//! write what they have not written yet, and the header then durably moves both starts past it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use super::backlog::BrokenJournal;
+use super::rings::Journal;
+use crate::io::{IoClass, Notify};
+use crate::log::log::LogInner;
+use crate::log::segment::align_down;
+use crate::log::write::writer::WRITE_SIZE_MAX;
+use crate::log::{LogDirectory, LogError};
+use crate::log_state::journal::{JOURNAL_HEADER_SIZE, JournalHeader};
+use crate::types::{Monotonic, TopicIdPartition};
+
+/// A generation ends when it has this fraction of either ring.
+const GENERATION_DIVISOR: u64 = 8;
+
+/// Ended generations beyond these are released. The rest of the ring takes appends meanwhile.
+const KEPT_COUNT_MAX: usize = 4;
+
+/// All generations are released at this age of the oldest, when checkpoints have flushed them.
+const AGE_MAX: Duration = Duration::from_secs(10);
+
+/// Logs that write for a release at the same time. Commits wait behind them in the device's queue.
+const WRITING_LOGS_MAX: usize = 16;
+
+const GATHER_SIZE_MIN: u64 = 64 << 10;
+
+/// The generations of a journal, oldest first. The last one may still be open.
+#[derive(Default)]
+pub(super) struct Generations {
+    queue: RefCell<VecDeque<Generation>>,
+    /// The number of the oldest.
+    first_number: Cell<u64>,
+    /// A truncation or a new log waits for those below this number.
+    wanted_number: Cell<u64>,
+    /// The heads of the rings when the last generation ended.
+    last_ends: Cell<[u64; 2]>,
+    pub(super) changed: Notify,
+}
+
+struct Generation {
+    began_at: Monotonic,
+    /// The heads of the rings at its end; `None` while it is open.
+    ends: Option<[u64; 2]>,
+    members: Vec<Member>,
+}
+
+/// A log with frames in a generation.
+#[derive(Clone)]
+struct Member {
+    log: Weak<LogInner>,
+    partition: TopicIdPartition,
+    /// The log's bytes up to the end of its last frame.
+    bytes: u64,
+    needs_flush: bool,
+}
+
+/// Returns the size of the segment writes with which `log_count` logs keep ahead of the releases.
+pub(super) fn gather_size(ring_size: u64, log_count: usize) -> u64 {
+    let kept_size = ring_size / GENERATION_DIVISOR * KEPT_COUNT_MAX as u64;
+    align_down(kept_size / log_count.max(1) as u64).clamp(GATHER_SIZE_MIN, WRITE_SIZE_MAX)
+}
+
+impl Journal {
+    /// Notes that the last frames belong to `log`, and end at its byte `bytes`.
+    pub(super) fn enlist(
+        &self,
+        log: &Rc<LogInner>,
+        membership: &mut Option<(u64, usize)>,
+        bytes: u64,
+        needs_flush: bool,
+    ) {
+        let generations = &self.generations;
+        let mut queue = generations.queue.borrow_mut();
+        if queue.back().is_none_or(|last| last.ends.is_some()) {
+            if queue.is_empty() {
+                generations.changed.notify_all();
+            }
+            queue.push_back(Generation {
+                began_at: log.reactor.now(),
+                ends: None,
+                members: Vec::new(),
+            });
+        }
+        let number = generations.first_number.get() + queue.len() as u64 - 1;
+        let members = &mut queue.back_mut().expect("one is open").members;
+        if let Some((_, index)) = membership.filter(|(known, _)| *known == number) {
+            members[index].bytes = bytes;
+            members[index].needs_flush |= needs_flush;
+        } else {
+            *membership = Some((number, members.len()));
+            members.push(Member {
+                log: Rc::downgrade(log),
+                partition: log.key(),
+                bytes,
+                needs_flush,
+            });
+        }
+        let size_max = self.ring_size() / GENERATION_DIVISOR;
+        let mut rings = self.spaces.iter().zip(generations.last_ends.get());
+        if rings.any(|(space, from)| space.head.get() - from >= size_max) {
+            let log_count = members.len();
+            self.gather_size
+                .set(gather_size(self.ring_size(), log_count));
+            drop(queue);
+            self.end_generation();
+        }
+    }
+
+    fn end_generation(&self) {
+        let mut queue = self.generations.queue.borrow_mut();
+        if let Some(open) = queue.back_mut().filter(|last| last.ends.is_none()) {
+            let heads = self.spaces.each_ref().map(|space| space.head.get());
+            open.ends = Some(heads);
+            self.generations.last_ends.set(heads);
+            self.generations.changed.notify_all();
+        }
+    }
+
+    /// Waits until no recovery can find a frame that `partition` has now.
+    pub(super) async fn release(
+        &self,
+        directory: &LogDirectory,
+        partition: TopicIdPartition,
+    ) -> Result<(), LogError> {
+        let generations = &self.generations;
+        let has_frames = |it: &Generation| it.members.iter().any(|it| it.partition == partition);
+        let Some(index) = generations.queue.borrow().iter().rposition(has_frames) else {
+            return Ok(());
+        };
+        let wanted = generations.first_number.get() + index as u64 + 1;
+        generations.wanted_number.update(|known| known.max(wanted));
+        generations.changed.notify_all();
+        loop {
+            let changed = generations.changed.notified();
+            if generations.first_number.get() >= wanted {
+                return Ok(());
+            }
+            directory.check_runs()?;
+            changed.await;
+        }
+    }
+
+    /// Returns how many generations to release now, after ending them.
+    fn due_count(&self, now: Monotonic) -> usize {
+        let generations = &self.generations;
+        let queue = generations.queue.borrow();
+        let wanted = generations.wanted_number.get();
+        let wanted = wanted.saturating_sub(generations.first_number.get()) as usize;
+        let ended_count = queue.iter().filter(|it| it.ends.is_some()).count();
+        let is_old = |it: &&Generation| now.since(it.began_at) >= AGE_MAX;
+        let count = (queue.iter().take_while(is_old).count())
+            .max(wanted)
+            .max(ended_count.saturating_sub(KEPT_COUNT_MAX));
+        drop(queue);
+        if count > ended_count {
+            self.end_generation();
+        }
+        count
+    }
+
+    async fn release_oldest(&self, directory: &LogDirectory, count: usize) -> Result<(), LogError> {
+        let generations = &self.generations;
+        for index in 0..count {
+            let members = generations.queue.borrow()[index].members.clone();
+            if !directory.breaks_journal(BrokenJournal::ReleasesUnwritten) {
+                store_members(&members).await?;
+            }
+        }
+        directory.check_runs()?;
+        let starts = generations.queue.borrow()[count - 1].ends;
+        let header = JournalHeader {
+            salt: self.salt,
+            ring_size: self.ring_size(),
+            starts: starts.expect("a generation ends before it is released"),
+        };
+        let write = || {
+            let mut buffer = directory.write_buffer(JOURNAL_HEADER_SIZE);
+            buffer.extend(&header.encode());
+            self.file.write_at(buffer.finish(), 0, IoClass::Commit)
+        };
+        let (written, path) = (
+            directory.serving_wait().retry(write).await,
+            self.file.path(),
+        );
+        directory.reuse_buffer(written.map_err(|error| LogError::io(path, error))?);
+        let synced = self.file.sync_data().await;
+        synced.map_err(|error| LogError::flush(path, error))?;
+        directory.check_works()?;
+        for (space, start) in self.spaces.iter().zip(header.starts) {
+            assert!((space.start.get()..=space.head.get()).contains(&start));
+            space.start.set(start);
+        }
+        generations.queue.borrow_mut().drain(..count);
+        generations.first_number.update(|it| it + count as u64);
+        generations.changed.notify_all();
+        Ok(())
+    }
+}
+
+/// Waits until the segments hold the members' batches as safely as the journal does.
+async fn store_members(members: &[Member]) -> Result<(), LogError> {
+    let mut unstarted = members.iter();
+    for (index, member) in members.iter().enumerate() {
+        let start_count = if index == 0 { WRITING_LOGS_MAX } else { 1 };
+        for next in unstarted.by_ref().take(start_count) {
+            match next.log.upgrade() {
+                Some(log) if next.needs_flush => log.demand_flush(next.bytes),
+                Some(log) => log.demand_write(next.bytes),
+                None => {}
+            }
+        }
+        // A log is dropped only after it was flushed, or its directory has failed.
+        let Some(log) = member.log.upgrade() else {
+            continue;
+        };
+        log.wait_until(|core| {
+            let stored = if member.needs_flush {
+                core.durable_bytes
+            } else {
+                core.written_bytes
+            };
+            stored >= member.bytes
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Releases generations until the directory stops or fails.
+pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
+    let (reactor, generations) = (directory.reactor(), &journal.generations);
+    while !directory.is_stopped() {
+        let now = reactor.now();
+        let count = journal.due_count(now);
+        if count > 0 {
+            if let Err(error) = journal.release_oldest(&directory, count).await {
+                directory.fail(&error);
+            }
+            continue;
+        }
+        let changed = generations.changed.notified();
+        let oldest = generations.queue.borrow().front().map(|it| it.began_at);
+        match oldest {
+            Some(began_at) => drop(reactor.timeout(began_at + AGE_MAX - now, changed).await),
+            None => changed.await,
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The free space of a ring, and how much of it is prepared for writes.
+
+use std::cell::Cell;
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::log::segment::{align_down, align_up};
+use crate::types::Monotonic;
+
+/// A ring is prepared in steps between these fractions of its size.
+const STEP_DIVISOR_MAX: u64 = 128;
+const STEP_DIVISOR_MIN: u64 = 8;
+
+/// The step doubles if the last one lasted less than the first time, and halves after the second.
+const STEP_TIME_MIN: Duration = Duration::from_millis(50);
+const STEP_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// Positions in one ring.
+///
+/// **Invariant:** `start <= head <= min(prepared, start + size)`.
+pub(super) struct RingSpace {
+    pub(super) size: u64,
+    /// The start that the header on disk has durably.
+    pub(super) start: Cell<u64>,
+    pub(super) head: Cell<u64>,
+    /// Below this position the blocks exist and, in the cached ring, the pages are writable.
+    pub(super) prepared: Cell<u64>,
+    pub(super) is_preparing: Cell<bool>,
+    step: Cell<u64>,
+    prepared_at: Cell<Monotonic>,
+}
+
+impl RingSpace {
+    pub(super) fn new(size: u64) -> RingSpace {
+        assert_eq!(size, align_down(size), "a ring has whole units");
+        RingSpace {
+            size,
+            start: Cell::new(0),
+            head: Cell::new(0),
+            prepared: Cell::new(0),
+            is_preparing: Cell::new(false),
+            step: Cell::new(align_up(size / STEP_DIVISOR_MAX)),
+            prepared_at: Cell::new(Monotonic(0)),
+        }
+    }
+
+    /// Takes `size` bytes and returns their position. Their last unit may be overwritten whole.
+    pub(super) fn take(&self, size: usize) -> Option<u64> {
+        let (position, end) = (self.head.get(), self.head.get() + size as u64);
+        if align_up(end) > align_down(self.start.get()) + self.size {
+            return None;
+        }
+        if end > self.prepared.get() {
+            self.resize_step(self.step.get().max(size as u64) * 2);
+            return None;
+        }
+        self.head.set(end);
+        Some(position)
+    }
+
+    pub(super) fn needs_preparing(&self) -> bool {
+        self.prepared.get() - self.head.get() < self.step.get() && !self.is_preparing.get()
+    }
+
+    /// Returns the positions to prepare next, which do not wrap around.
+    pub(super) fn next_range(&self, now: Monotonic) -> Range<u64> {
+        let lasted = now.since(self.prepared_at.replace(now));
+        let from = self.prepared.get();
+        if from > 0 && lasted < STEP_TIME_MIN {
+            self.resize_step(self.step.get() * 2);
+        } else if lasted > STEP_TIME_MAX {
+            self.resize_step(self.step.get() / 2);
+        }
+        from..(from + self.step.get()).min((from / self.size + 1) * self.size)
+    }
+
+    fn resize_step(&self, step: u64) {
+        let step = step.clamp(self.size / STEP_DIVISOR_MAX, self.size / STEP_DIVISOR_MIN);
+        self.step.set(align_up(step));
+    }
+}

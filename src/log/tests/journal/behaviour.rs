@@ -1,0 +1,210 @@
+//! What appends wait for, what reaches the disk, and what happens to batches without an open log.
+
+use super::super::*;
+use super::fixture::{OPTIONS, acknowledged, config, load, start, timestamps};
+use crate::io::sim::DiskFault;
+use crate::metrics::Counter;
+
+/// Runs a process until its future ends, and kills it with whatever it has in flight.
+fn run_and_kill<F: Future<Output = ()> + 'static>(sim: &Simulation, body: impl Fn(Reactor) -> F) {
+    let is_done = Rc::new(std::cell::Cell::new(false));
+    let process = sim.start(MachineId::FIRST, 1, |reactor| {
+        let (work, is_done) = (body(reactor), Rc::clone(&is_done));
+        async move {
+            work.await;
+            is_done.set(true);
+            std::future::pending().await
+        }
+    });
+    sim.run_until(|_| is_done.get());
+    sim.kill(process);
+}
+
+/// Leaves the timestamps 1 to 3 of both logs in the journal alone.
+fn crash_with_journaled_batches(sim: &Simulation) {
+    run_and_kill(sim, async |reactor| {
+        let (_directory, logs) = start(&reactor, OPTIONS).await;
+        for log in &logs {
+            (1..=3).for_each(|time| _ = append_at(log, 0, time, time));
+            acknowledged(log).await;
+            assert_eq!(log.inner.core.borrow().submitted_bytes, 0);
+        }
+    });
+}
+
+fn disk_operations(directory: &LogDirectory) -> [u64; 2] {
+    let snapshot = directory.metrics().snapshot();
+    [Counter::DiskWrites, Counter::DiskFlushes].map(|it| snapshot.counter(it))
+}
+
+#[test]
+fn kill_safe_and_acks_1_appends_wait_for_no_disk() {
+    let sim = simulation(1);
+    let delay = Duration::from_millis(500);
+    sim.delay_disk(MachineId::FIRST, DiskFault::Write, delay);
+    run(&sim, async move |reactor| {
+        let (_directory, [power_safe, kill_safe]) = start(&reactor, OPTIONS).await;
+        let began = reactor.now();
+        append_at(&power_safe, 0, 1, 1);
+        append_at(&kill_safe, 0, 1, 1);
+        acknowledged(&kill_safe).await;
+        assert!(reactor.now().since(began) < delay);
+        assert_eq!((power_safe.written_end(), power_safe.durable_end()), (1, 0));
+        acknowledged(&power_safe).await;
+        assert!(reactor.now().since(began) >= delay);
+    });
+}
+
+#[test]
+fn one_write_and_one_flush_commit_many_logs() {
+    run(&simulation(2), async |reactor| {
+        let options = JournalOptions {
+            ring_size: 32 << 20,
+            ..OPTIONS
+        };
+        let (directory, [first, _]) = start(&reactor, options).await;
+        let mut logs = vec![first];
+        for topic in ["a", "b", "c"] {
+            logs.push(open_log(&directory, topic, config(true)).await);
+        }
+        // The first append prepares more of the rings.
+        append_at(&logs[0], 0, 1, 1);
+        reactor.sleep(Duration::from_millis(100)).await;
+        let [writes, flushes] = disk_operations(&directory);
+        for log in &logs {
+            append_at(log, 0, 2, 2);
+        }
+        for log in &logs {
+            acknowledged(log).await;
+        }
+        assert_eq!(disk_operations(&directory), [writes + 1, flushes + 1]);
+    });
+}
+
+#[test]
+fn segments_get_few_large_writes() {
+    run(&simulation(3), async |reactor| {
+        let (directory, [_, log]) = start(&reactor, OPTIONS).await;
+        let [before, _] = disk_operations(&directory);
+        for time in 0..2_000 {
+            append_at(&log, 0, time, time);
+            reactor.sleep(Duration::from_micros(500)).await;
+        }
+        let [after, _] = disk_operations(&directory);
+        // 2.5 MB pass through the ring of 1 MiB. Its header takes one write for each eighth.
+        assert!(after - before < 40, "{} writes", after - before);
+        assert_eq!(timestamps(&log).await, Vec::from_iter(0..2_000));
+    });
+}
+
+#[test]
+fn a_log_that_cannot_open_keeps_its_batches_for_later() {
+    let sim = simulation(4);
+    crash_with_journaled_batches(&sim);
+    run(&sim, async |reactor| {
+        let (journals, disk) = (Journals::default(), reactor.disk());
+        let directory = load(&reactor, &journals).await;
+        let path = Path::new(DIRECTORY).join("p-0").join(PARTITION_METADATA);
+        let text = disk.read_file(&path, 4096).await.unwrap();
+        disk.write_file(&path, b"corrupt".to_vec()).await.unwrap();
+        let options = OpenLog {
+            partition: TopicPartition::new("p", 0),
+            topic_id: TopicId([b'p'; 16]),
+            ..open_options(config(true))
+        };
+        assert!(Log::open(&directory, options).await.is_err());
+        // Nothing opens the other log.
+        journals.logs_opened();
+        directory.stop().await.unwrap();
+        directory.close_journals().await.unwrap();
+        disk.write_file(&path, text).await.unwrap();
+    });
+    let names = sim.files(MachineId::FIRST, Path::new(DIRECTORY)).concat();
+    assert!(!names.contains("ringlog-journal"), "{names}");
+    run(&sim, async |reactor| {
+        let (directory, logs) = start(&reactor, OPTIONS).await;
+        for log in &logs {
+            assert_eq!(timestamps(log).await, [1, 2, 3]);
+            log.truncate_to(1).await.unwrap();
+        }
+        directory.stop().await.unwrap();
+    });
+    run(&sim, async |reactor| {
+        for log in &start(&reactor, OPTIONS).await.1 {
+            assert_eq!(timestamps(log).await, [1], "the saved batches are gone");
+        }
+    });
+}
+
+#[test]
+fn the_released_api_opens_a_directory_with_a_journal_whole() {
+    let sim = simulation(5);
+    crash_with_journaled_batches(&sim);
+    run(&sim, async |reactor| {
+        let directory = open_directory(&reactor).await;
+        let log = open_log(&directory, "k", config(false)).await;
+        assert_eq!(timestamps(&log).await, [1, 2, 3]);
+    });
+}
+
+#[test]
+fn an_idle_journal_empties_itself() {
+    let sim = simulation(6);
+    run_and_kill(&sim, async |reactor| {
+        let (_directory, [log, _]) = start(&reactor, OPTIONS).await;
+        append_at(&log, 0, 1, 1);
+        reactor.sleep(Duration::from_secs(11)).await;
+    });
+    run(&sim, async |reactor| {
+        let journals = Journals::default();
+        let directory = load(&reactor, &journals).await;
+        let key = crate::types::TopicIdPartition {
+            topic_id: TopicId([b'p'; 16]),
+            partition: 0,
+        };
+        assert!(!journals.has_frames(directory.path(), key));
+        let log = open_log(&directory, "p", config(true)).await;
+        assert_eq!(timestamps(&log).await, [1]);
+    });
+}
+
+#[test]
+fn a_journal_without_a_valid_header_is_not_ignored() {
+    let sim = simulation(7);
+    crash_with_journaled_batches(&sim);
+    let path = Path::new(DIRECTORY).join("ringlog-journal-0.direct");
+    for position in [20, 4096 + 20] {
+        assert!(sim.corrupt(MachineId::FIRST, &path, position));
+    }
+    run(&sim, async |reactor| {
+        let options = DirectoryOptions::new(PathBuf::from(DIRECTORY), TailBudget::new(0));
+        let error = LogDirectory::open(&reactor, options).await.err().unwrap();
+        assert!(error.to_string().contains("header are corrupt"), "{error}");
+    });
+}
+
+#[test]
+fn a_corrupt_last_batch_is_reported_like_a_torn_write() {
+    let sim = simulation(8);
+    run_and_kill(&sim, async |reactor| {
+        let options = JournalOptions {
+            is_cached: false,
+            ..OPTIONS
+        };
+        let (_directory, [log, _]) = start(&reactor, options).await;
+        append_at(&log, 0, 1, 1);
+        acknowledged(&log).await;
+    });
+    let path = Path::new(DIRECTORY).join("ringlog-journal-0.direct");
+    assert!(sim.corrupt(MachineId::FIRST, &path, 2 * 4096 + 500));
+    run(&sim, async |reactor| {
+        let directory = load(&reactor, &Journals::default()).await;
+        let options = OpenLog {
+            partition: TopicPartition::new("p", 0),
+            topic_id: TopicId([b'p'; 16]),
+            ..open_options(config(true))
+        };
+        let (log, report) = Log::open(&directory, options).await.unwrap();
+        assert_eq!((log.written_end(), report.dropped_batches), (0, 1));
+    });
+}

@@ -1,0 +1,82 @@
+//! A process with a journal, started in the steps that a broker takes.
+
+use super::super::*;
+use crate::batch::{BatchIter, CrcCheck};
+use crate::log_state::MetaProperties;
+use crate::types::DirectoryId;
+
+pub(super) const OPTIONS: JournalOptions = JournalOptions {
+    ring_size: 1 << 20,
+    is_cached: true,
+};
+
+pub(super) fn config(is_power_safe: bool) -> LogConfig {
+    LogConfig {
+        flush_before_ack: is_power_safe,
+        ..LogConfig::default()
+    }
+}
+
+/// Opens the directory and reads its old journals.
+pub(super) async fn load(reactor: &Reactor, journals: &Journals) -> LogDirectory {
+    let (disk, path) = (reactor.disk(), Path::new(DIRECTORY));
+    disk.create_dir_all(path).await.unwrap();
+    disk.sync_dir(Path::new("/")).await.unwrap();
+    let properties = path.join("meta.properties");
+    if disk.read_file(&properties, 4096).await.is_err() {
+        let identity = MetaProperties {
+            cluster_id: "c".to_owned(),
+            node_id: 1,
+            directory_id: DirectoryId([9; 16]),
+        };
+        let text = identity.encode().into_bytes();
+        disk.write_file(&properties, text).await.unwrap();
+    }
+    let options = DirectoryOptions::new(path.to_owned(), TailBudget::new(0));
+    let budget = SpaceBudget::unmanaged();
+    let opened = LogDirectory::open_shared(reactor, options, budget, journals.clone());
+    let directory = opened.await.unwrap();
+    directory.load_journals().await.unwrap();
+    directory.allow_journals().await;
+    directory
+}
+
+/// Opens a power-safe log `p` and a kill-safe log `k`, and waits until the journal runs.
+pub(super) async fn start(reactor: &Reactor, options: JournalOptions) -> (LogDirectory, [Log; 2]) {
+    let journals = Journals::default();
+    let directory = load(reactor, &journals).await;
+    let power_safe = open_log(&directory, "p", config(true)).await;
+    let kill_safe = open_log(&directory, "k", config(false)).await;
+    journals.logs_opened();
+    directory.start_journal(options).await;
+    while directory.journal().is_none() {
+        reactor.sleep(Duration::from_millis(1)).await;
+    }
+    (directory, [power_safe, kill_safe])
+}
+
+/// Waits until an `acks=all` request for everything in `log` would be acknowledged.
+pub(super) async fn acknowledged(log: &Log) {
+    let (inner, end) = (&log.inner, log.state().log_end_offset);
+    let waiting = inner.wait_until(|core| match inner.flushes_before_ack() {
+        true => core.placement.durable.end >= end,
+        false => core.placement.written.end >= end,
+    });
+    waiting.await.unwrap();
+}
+
+/// Returns the timestamp of every batch.
+pub(super) async fn timestamps(log: &Log) -> Vec<Timestamp> {
+    let (mut found, end_bound) = (Vec::new(), log.state().log_end_offset);
+    while (found.len() as Offset) < end_bound {
+        let request = ReadRequest {
+            offset: found.len() as Offset,
+            size_max: 1 << 20,
+            end_bound,
+        };
+        let bytes = log.read_cold(request).await.unwrap().pieces.concat();
+        assert!(!bytes.is_empty(), "offset {} is missing", request.offset);
+        found.extend(BatchIter::new(&bytes, CrcCheck::Verify).map(|it| it.max_timestamp));
+    }
+    found
+}

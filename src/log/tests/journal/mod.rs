@@ -1,0 +1,5 @@
+//! The journal, on the simulated disk.
+
+mod behaviour;
+mod fixture;
+mod model;

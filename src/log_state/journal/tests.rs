@@ -1,0 +1,91 @@
+use proptest::prelude::*;
+
+use super::*;
+
+const PARTITION: TopicIdPartition = TopicIdPartition {
+    topic_id: TopicId([7; 16]),
+    partition: 3,
+};
+const RING_SIZE: u64 = 16 << 10;
+
+fn header(start: u64) -> JournalHeader {
+    JournalHeader {
+        salt: 0x0123_4567_89ab_cdef,
+        ring_size: RING_SIZE,
+        starts: [start, 0],
+    }
+}
+
+/// Writes frames into a cached ring. Returns the position of each.
+fn write(ring: &mut [u8], mut position: u64, batches: &[Vec<u8>]) -> Vec<u64> {
+    let mut positions = Vec::new();
+    for batch in batches {
+        let (head, body) = batch.split_at(16);
+        let prefix = frame_header(header(0).salt, position, PARTITION, [head, body]);
+        for (byte, at) in prefix.iter().chain(batch).zip(position..) {
+            ring[(at % RING_SIZE) as usize] = *byte;
+        }
+        positions.push(position);
+        position += frame_size(batch.len()) as u64;
+    }
+    positions
+}
+
+fn scan(ring: &[u8], header: JournalHeader, read_size: usize) -> Vec<Vec<u8>> {
+    let mut scan = FrameScan::new(Ring::Cached, header);
+    while let Some((position, size)) = scan.wanted(read_size) {
+        scan.add(&ring[position as usize..][..size]);
+    }
+    let frames = scan
+        .finish()
+        .filter(|(_, batch)| !batch.is_empty())
+        .inspect(|(of, _)| assert_eq!(*of, PARTITION));
+    frames.map(|(_, batch)| batch.to_vec()).collect()
+}
+
+fn batches() -> impl Strategy<Value = Vec<Vec<u8>>> {
+    prop::collection::vec(prop::collection::vec(any::<u8>(), HEADER_SIZE..900), 1..16)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn a_scan_finds_this_laps_frames_and_no_others(
+        old in batches(), new in batches(), start in 0..RING_SIZE / 4, read_size in 50..5000_usize,
+    ) {
+        let (mut ring, start) = (vec![0; RING_SIZE as usize], start * 4);
+        write(&mut ring, start, &old);
+        write(&mut ring, start + RING_SIZE, &new);
+        prop_assert_eq!(scan(&ring, header(start + RING_SIZE), read_size), new);
+        let other_process = JournalHeader { salt: 1, ..header(start + RING_SIZE) };
+        prop_assert!(scan(&ring, other_process, read_size).is_empty());
+    }
+
+    #[test]
+    fn a_corrupt_frame_hides_no_other(
+        mut all in batches(), hit in any::<prop::sample::Index>(),
+        byte in 0..(FRAME_HEADER_SIZE + CRC_START) as u64,
+    ) {
+        let mut ring = vec![0; RING_SIZE as usize];
+        let positions = write(&mut ring, 0, &all);
+        let hit = hit.index(all.len());
+        ring[(positions[hit] + byte) as usize] ^= 1;
+        all.remove(hit);
+        prop_assert_eq!(scan(&ring, header(0), 4096), all);
+    }
+}
+
+#[test]
+fn the_newer_valid_copy_of_the_header_counts() {
+    let (old, new) = (header(4).encode(), header(8).encode());
+    for torn in [[&old[..UNIT], &new[UNIT..]], [&new[..UNIT], &old[UNIT..]]] {
+        assert_eq!(JournalHeader::decode(&torn.concat()), Some(header(8)));
+    }
+    let mut corrupt = new.clone();
+    corrupt[30] ^= 1;
+    assert_eq!(JournalHeader::decode(&corrupt), Some(header(8)));
+    corrupt[UNIT + 30] ^= 1;
+    assert_eq!(JournalHeader::decode(&corrupt), None);
+    assert_eq!(JournalHeader::decode(&new[..20]), None);
+}

@@ -1,0 +1,82 @@
+//! Leads all shards through the journals' steps of startup.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::log::JournalOptions;
+use crate::shard::core::Core;
+use crate::shard::directories::{DirectoryPlan, storage};
+use crate::shard::error::ShardError;
+use crate::shard::message::{Command, Reply};
+
+fn options(core: &Core) -> JournalOptions {
+    let settings = &core.config.settings;
+    JournalOptions {
+        ring_size: settings.number("shard.journal.bytes") as u64,
+        is_cached: settings.boolean("shard.journal.cached.enable"),
+    }
+}
+
+/// On shard 0: lets every shard open the log directories and read its share of the old journals.
+pub(super) async fn load_on_all_shards(
+    core: &Rc<Core>,
+    plans: Arc<[DirectoryPlan]>,
+) -> Result<(), ShardError> {
+    on_all_shards(core, || Command::OpenDirectories(Arc::clone(&plans))).await
+}
+
+pub(super) async fn load(core: &Rc<Core>, plans: &[DirectoryPlan]) -> Reply {
+    Reply::Applied(open_and_load(core, plans).await)
+}
+
+async fn open_and_load(core: &Rc<Core>, plans: &[DirectoryPlan]) -> Result<(), ShardError> {
+    core.open_directories(plans).await?;
+    for (_, directory) in core.online_directories() {
+        match directory.load_journals().await {
+            Err(error) if !core.can_do_without(&directory) => return Err(storage(error)),
+            // An error has taken the directory offline.
+            Ok(()) | Err(_) => {}
+        }
+    }
+    Ok(())
+}
+
+/// On shard 0, before any partition is opened: raises the format version of each directory.
+pub(super) async fn allow(core: &Core) -> Result<(), ShardError> {
+    if options(core).ring_size > 0 {
+        for (_, directory) in core.online_directories() {
+            directory.allow_journals().await;
+        }
+    }
+    check_metadata_directory(core)
+}
+
+/// On shard 0, after all shards have opened their logs.
+pub(super) async fn start_on_all_shards(core: &Rc<Core>) -> Result<(), ShardError> {
+    core.journals.logs_opened();
+    on_all_shards(core, || Command::StartJournals).await
+}
+
+pub(super) async fn start(core: &Core) -> Reply {
+    for (_, directory) in core.online_directories() {
+        directory.start_journal(options(core)).await;
+    }
+    Reply::Applied(check_metadata_directory(core))
+}
+
+fn check_metadata_directory(core: &Core) -> Result<(), ShardError> {
+    let directory = core.metadata_directory();
+    let failure = directory.failure().filter(|_| directory.is_lost());
+    failure.map_or(Ok(()), |error| Err(storage(error)))
+}
+
+async fn on_all_shards(core: &Rc<Core>, command: impl Fn() -> Command) -> Result<(), ShardError> {
+    let mut outcome = Ok(());
+    for reply in core.ask_all(command) {
+        outcome = outcome.and(match reply.await {
+            Some(Reply::Applied(applied)) => applied,
+            _ => Err(ShardError::Stopped),
+        });
+    }
+    outcome
+}
