@@ -99,6 +99,13 @@ impl MemoryBudget {
     }
 }
 
+impl BrokerConfig {
+    /// Returns whether the tail cache has the size that its key gives, whatever readers need.
+    pub(crate) fn has_fixed_tail_cache(&self) -> bool {
+        self.settings.is_set(TAIL_CACHE_KEY)
+    }
+}
+
 /// Returns `field` if the user chose it; else the result of `derive`, given the key's default.
 fn budget(config: &BrokerConfig, key: &str, field: usize, derive: impl Fn(u64) -> u64) -> u64 {
     let default = config.settings.number(key) as u64;

@@ -94,6 +94,9 @@ impl Shard {
         let cache_size = plan.config.shard_tail_cache_bytes;
         let tail_budget =
             TailBudget::of_shard(cache_size, reactor.shard_count(), plan.produced_bytes);
+        if !plan.config.has_fixed_tail_cache() {
+            tail_budget.start_small();
+        }
         let shard = Shard {
             core: Rc::new(Core {
                 reactor: reactor.clone(),

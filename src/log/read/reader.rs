@@ -87,6 +87,7 @@ pub(in crate::log) fn read(
             core.tail.read(request, taken_size_max),
         ));
     }
+    log.directory.tail_budget().missed();
     Ok(ReadOutcome::Cold)
 }
 

@@ -64,3 +64,26 @@ fn a_read_in_turn_counts_all_that_it_reads() {
         assert_eq!(turns.available(), turns.capacity());
     });
 }
+
+#[test]
+fn a_derived_tail_cache_grows_only_while_readers_miss_it() {
+    const MIB: usize = 1 << 20;
+    run(&simulation(60), |reactor| async move {
+        let (budget, path) = (TailBudget::new(48 * MIB), PathBuf::from(DIRECTORY));
+        budget.start_small();
+        reactor.disk().create_dir_all(&path).await.unwrap();
+        let options = DirectoryOptions::new(path, budget.clone());
+        let directory = LogDirectory::open(&reactor, options).await.unwrap();
+        let log = try_open(&directory, LogConfig::default()).await.unwrap();
+        let cached_mib_after = async |count: usize| {
+            (0..count).for_each(|_| _ = append_sized(&reactor, &log, MIB - 4096));
+            log.flush_all().await.unwrap();
+            budget.used().div_ceil(MIB)
+        };
+        assert_eq!(cached_mib_after(34).await, 32);
+        read(&log, 33).await.unwrap();
+        assert_eq!(cached_mib_after(2).await, 32, "a hit changes nothing");
+        read(&log, 0).await.unwrap();
+        assert_eq!(cached_mib_after(18).await, 48);
+    });
+}

@@ -1,5 +1,9 @@
 //! The memory budget of a shard's tail cache.
 //!
+//! New memory costs a page fault for every 4 KiB, which is more than all other work on it. So a
+//! budget that was derived from the broker's memory starts small, and evicted frames are reused for
+//! new requests. It grows towards its maximum only while readers miss the cache.
+//!
 //! # Non-obvious
 //! - A cached batch keeps its whole request frame in memory, including batches that were rejected
 //!   or that other shards have already evicted. A shard therefore also evicts a batch once the
@@ -16,6 +20,12 @@ use crate::log::log::LogInner;
 /// A shard adds to [`ProducedBytes`] in steps of this size, so that cores rarely share a write.
 const PUBLISHED_SIZE_MIN: usize = 256 << 10;
 
+/// A growing budget starts at this size, and never shrinks below it.
+const LIMIT_MIN: usize = 32 << 20;
+
+/// It shrinks by a quarter after this multiple of itself was written without a miss.
+const UNMISSED_FACTOR: usize = 4;
+
 /// The bytes of produce requests that all shards of a broker have received.
 #[derive(Clone, Default)]
 pub(crate) struct ProducedBytes(Arc<AtomicU64>);
@@ -29,6 +39,11 @@ pub struct TailBudget {
 
 struct BudgetInner {
     size_max: usize,
+    /// The current budget, between `limit_min` and `size_max`.
+    limit: usize,
+    limit_min: usize,
+    /// Charged since the last miss or the last shrinking.
+    unmissed_size: usize,
     used: usize,
     written: VecDeque<WrittenRun>,
     produced: ProducedBytes,
@@ -64,6 +79,9 @@ impl TailBudget {
         TailBudget {
             inner: Rc::new(RefCell::new(BudgetInner {
                 size_max,
+                limit: size_max,
+                limit_min: size_max,
+                unmissed_size: 0,
                 used: 0,
                 written: VecDeque::new(),
                 produced,
@@ -71,6 +89,20 @@ impl TailBudget {
                 total_size_max: size_max.saturating_mul(shard_count) as u64,
             })),
         }
+    }
+
+    /// Makes the budget grow on demand.
+    pub(crate) fn start_small(&self) {
+        let mut inner = self.inner.borrow_mut();
+        inner.limit_min = inner.size_max.min(LIMIT_MIN);
+        inner.limit = inner.limit_min;
+    }
+
+    /// Notes that a reader wanted a batch that is no longer cached.
+    pub(in crate::log) fn missed(&self) {
+        let mut inner = self.inner.borrow_mut();
+        inner.limit = (inner.used * 2).clamp(inner.limit, inner.size_max);
+        inner.unmissed_size = 0;
     }
 
     /// Counts a produce request of `size` bytes that this shard has received.
@@ -92,6 +124,11 @@ impl TailBudget {
     pub(in crate::log) fn batch_written(&self, log: &Rc<LogInner>, charge: usize) {
         let mut inner = self.inner.borrow_mut();
         inner.used += charge;
+        inner.unmissed_size += charge;
+        if inner.unmissed_size / UNMISSED_FACTOR > inner.limit {
+            inner.limit = (inner.limit / 4 * 3).max(inner.limit_min);
+            inner.unmissed_size = 0;
+        }
         if let Some(last) = inner.written.back_mut()
             && last.charge < RUN_CHARGE_MAX
             && last.log.as_ptr() == Rc::as_ptr(log)
@@ -114,7 +151,7 @@ impl TailBudget {
     pub(crate) fn evict(&self) {
         loop {
             let mut inner = self.inner.borrow_mut();
-            let is_full = inner.used > inner.size_max;
+            let is_full = inner.used > inner.limit;
             let produced = inner.produced.0.load(Ordering::Relaxed);
             let oldest_kept = produced.saturating_sub(inner.total_size_max);
             let is_evicted = |run: &mut WrittenRun| is_full || run.produced_before < oldest_kept;
