@@ -29,7 +29,7 @@ use crate::io::sim::{
 };
 use crate::log::{BrokenCleaning, BrokenJournal, Landmark};
 use crate::server::{BrokerPlan, run_shard};
-use crate::shard::{Broken, ShardError};
+use crate::shard::{Broken, BrokenPromise, ShardError};
 
 /// Steps of the world within which whatever is waited for must come.
 const STEP_COUNT_MAX: u64 = 5_000_000;
@@ -148,8 +148,8 @@ fn draw_scenario(
         // Each of those flags must be caught by the checks of ordinary topics.
         cleaner.clear();
     }
-    if options.broken.rule.is_some() {
-        // These rules are those of segments, whose faults a journal would mostly repair.
+    if options.broken.rule.is_some() || options.broken.promise == Some(BrokenPromise::HidesCuts) {
+        // These flags concern segments, whose faults a journal would mostly repair.
         cleaner.push("shard.journal.bytes=0".to_owned());
     }
     let random = &mut sim.random("scenario");
