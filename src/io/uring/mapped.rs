@@ -4,12 +4,6 @@
 //! has shut down. The handler puts anonymous memory in place of the mapping, so that the copy ends
 //! and one failed disk does not end a broker that has others.
 
-#![allow(
-    clippy::disallowed_macros,
-    reason = "a signal handler can find its thread's state in no other way"
-)]
-
-use std::cell::Cell;
 use std::ffi::c_void;
 use std::fs::File;
 use std::io::{Error, Result};
@@ -18,7 +12,8 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::ptr::NonNull;
-use std::sync::atomic::{Ordering, compiler_fence};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize, compiler_fence};
 use std::sync::{Arc, OnceLock};
 
 use nix::errno::Errno;
@@ -32,9 +27,44 @@ use super::handle::Handle;
 /// A multiple of every page size.
 const PAGE_ALIGNMENT: u64 = 64 << 10;
 
-thread_local! {
-    /// The address and size of the mapping that this thread is writing. The handler clears it.
-    static STORING: Cell<Option<(usize, usize)>> = const { Cell::new(None) };
+/// The most mappings of a process: one for each shard and log directory.
+const MAPPING_COUNT_MAX: usize = 16 << 10;
+
+/// The mappings that the handler may replace. It can take no lock.
+static SLOTS: [Slot; MAPPING_COUNT_MAX] = [const { Slot::free() }; MAPPING_COUNT_MAX];
+
+struct Slot {
+    /// 0 while the slot is free.
+    address: AtomicUsize,
+    size: AtomicUsize,
+    has_failed: AtomicBool,
+}
+
+impl Slot {
+    const fn free() -> Slot {
+        Slot {
+            address: AtomicUsize::new(0),
+            size: AtomicUsize::new(0),
+            has_failed: AtomicBool::new(false),
+        }
+    }
+
+    fn claim(address: usize, size: usize) -> Option<&'static Slot> {
+        let is_claimed = |slot: &&Slot| {
+            slot.address
+                .compare_exchange(0, address, SeqCst, SeqCst)
+                .is_ok()
+        };
+        let slot = SLOTS.iter().find(is_claimed)?;
+        slot.has_failed.store(false, SeqCst);
+        slot.size.store(size, SeqCst);
+        Some(slot)
+    }
+
+    fn range(&self) -> Range<usize> {
+        let address = self.address.load(SeqCst);
+        address..address + self.size.load(SeqCst)
+    }
 }
 
 static PREVIOUS_ACTION: OnceLock<SigAction> = OnceLock::new();
@@ -42,7 +72,14 @@ static PREVIOUS_ACTION: OnceLock<SigAction> = OnceLock::new();
 pub(crate) struct UringMappedFile {
     handle: Handle,
     mapping: Arc<Mapping>,
-    has_failed: Cell<bool>,
+    slot: &'static Slot,
+}
+
+impl Drop for UringMappedFile {
+    fn drop(&mut self) {
+        self.slot.size.store(0, SeqCst);
+        self.slot.address.store(0, SeqCst);
+    }
 }
 
 struct Mapping {
@@ -84,10 +121,12 @@ impl Handle {
                 size,
             })
         };
+        let mapping = Arc::new(self.blocking(create).await?);
+        let slot = Slot::claim(mapping.address.as_ptr() as usize, size);
         Ok(UringMappedFile {
-            mapping: Arc::new(self.blocking(create).await?),
+            slot: slot.ok_or_else(|| Error::other("too many mapped files; reduce shards"))?,
+            mapping,
             handle: self.clone(),
-            has_failed: Cell::new(false),
         })
     }
 }
@@ -120,16 +159,14 @@ impl UringMappedFile {
     pub(in crate::io) fn store(&self, position: u64, bytes: &[u8]) -> Result<()> {
         let (address, size) = (self.mapping.address.as_ptr(), self.mapping.size);
         assert!(position as usize <= size && bytes.len() <= size - position as usize);
-        STORING.set(Some((address as usize, size)));
-        compiler_fence(Ordering::SeqCst);
         // SAFETY: the range is inside the mapping, to which no reference exists.
         unsafe {
             let target = address.cast::<u8>().add(position as usize);
             target.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
         }
-        compiler_fence(Ordering::SeqCst);
-        if STORING.take().is_none() || self.has_failed.get() {
-            self.has_failed.set(true);
+        // The handler runs on this thread, during the copy.
+        compiler_fence(SeqCst);
+        if self.slot.has_failed.load(SeqCst) {
             return Err(Error::from_raw_os_error(libc::EIO));
         }
         Ok(())
@@ -153,7 +190,7 @@ fn allocate(file: &File, range: &Range<u64>) -> Result<()> {
 fn install_handler() -> SigAction {
     let handler = SigHandler::SigAction(on_bus_error);
     let action = SigAction::new(handler, SaFlags::SA_ONSTACK, SigSet::empty());
-    // SAFETY: the handler makes only system calls and reads only its thread's state.
+    // SAFETY: the handler makes only system calls and accesses only atomics.
     unsafe { sigaction(Signal::SIGBUS, &action) }.expect("SIGBUS can be handled")
 }
 
@@ -161,9 +198,9 @@ extern "C" fn on_bus_error(signal: libc::c_int, info: *mut libc::siginfo_t, _: *
     // SAFETY: the kernel passes a valid `info`. The replaced range is a mapping of this thread's.
     unsafe {
         let faulted = (*info).si_addr() as usize;
-        if let Some((address, size)) = STORING.take()
-            && (address..address + size).contains(&faulted)
-        {
+        if let Some(slot) = SLOTS.iter().find(|slot| slot.range().contains(&faulted)) {
+            let (address, size) = (slot.range().start, slot.range().len());
+            slot.has_failed.store(true, SeqCst);
             let access = libc::PROT_READ | libc::PROT_WRITE;
             let flags = libc::MAP_FIXED | libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
             if libc::mmap(address as *mut c_void, size, access, flags, -1, 0) != libc::MAP_FAILED {
