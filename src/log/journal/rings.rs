@@ -35,7 +35,7 @@ pub(in crate::log) struct Journal {
     pub(super) salt: u64,
     /// Indexed by [`Ring`].
     pub(super) spaces: [RingSpace; 2],
-    /// `None` if the file system or `log.journal.cached.enable` rules a mapping out.
+    /// `None` if the file system or `shard.journal.cached.enable` rules a mapping out.
     mapped: Option<MappedFile>,
     mapped_path: PathBuf,
     pub(super) file: File,
