@@ -35,7 +35,7 @@ mod tests;
 
 pub use brokers::bootstrap_records;
 pub(crate) use cluster::{
-    ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange, LogEndReport,
+    ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange, LogEndReport, LogEvidence,
     PartitionResult, Registration, ReplicaFault,
 };
 pub use create_topics::RECORDS_PER_REQUEST_MAX;

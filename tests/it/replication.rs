@@ -9,6 +9,7 @@ use ringlog::types::ErrorCode;
 
 use crate::cluster_admin::{reassign, reassignments};
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
+use crate::formats::{copy, copy_of};
 use crate::group_coordinator::{commit, committed};
 use crate::records::{batch, sequenced};
 use crate::topics::{
@@ -142,7 +143,8 @@ fn an_eligible_replica_leads_and_the_old_leader_drops_its_uncommitted_records() 
     let topic = cluster.create_topic("t", &[&[1, 2, 3]], &[MIN_ISR_2]);
     cluster.kill(3);
     cluster.produce(&topic, 0, &batch(&["committed"]));
-    cluster.kill(2);
+    // After a crash, broker 2 could not lead without a comparison with broker 1.
+    cluster.stop(2);
     cluster.wait_for_isr(&topic, 0, &[1]);
     let mut wire = cluster.connect(1);
     let refused = produce_in(&mut wire, 13, ACKS_ALL, &topic, 0, &batch(&["refused"]));
@@ -215,6 +217,27 @@ fn a_broker_whose_recovery_was_interrupted_is_not_eligible() {
     wait_until_leaderless(&cluster, &topic);
     cluster.start_nodes(&[2]);
     assert_eq!(all_values(&cluster, &topic), ["committed"]);
+    assert_eq!(cluster.wait_for_leader(&topic, 0), 2);
+}
+
+#[test]
+fn a_restored_backup_does_not_lead_even_after_a_clean_restart() {
+    let mut cluster = with_own_controller(&NO_TIMEOUTS);
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[MIN_ISR_2]);
+    cluster.produce(&topic, 0, &batch(&["a"]));
+    cluster.stop(1);
+    let backup = copy_of(&cluster.data(1));
+    cluster.start_nodes(&[1]);
+    cluster.produce(&topic, 0, &batch(&["b"]));
+    cluster.kill(2);
+    cluster.kill(1);
+    cluster.wipe(1);
+    copy(backup.path(), &cluster.data(1));
+    cluster.start_nodes(&[1]);
+    cluster.restart(1);
+    cluster.start_nodes(&[2]);
+    cluster.wait_for_isr(&topic, 0, &[1, 2]);
+    assert_eq!(all_values(&cluster, &topic), ["a", "b"]);
 }
 
 #[test]
@@ -236,6 +259,11 @@ fn an_unclean_election_logs_the_offsets_that_it_loses() {
         .lines()
         .find(|it| it.contains("committed records are lost"));
     assert!(line.unwrap().contains("from=1 to=3"), "{log}");
+    let (_, quarantine) = line.unwrap().split_once("quarantine=").unwrap();
+    cluster.restart(1);
+    let saved = fs::read(Path::new(quarantine).join("00000000000000000001.log")).unwrap();
+    // The batch header has the offsets and times.
+    assert_eq!(saved[61..], batch(&["b", "c"])[61..]);
 }
 
 #[test]

@@ -59,7 +59,8 @@ fn a_follower_that_truncates_still_learns_the_log_start_offset() {
     let topic = cluster.create_topic("t", &[&[1, 2, 3]], &[MIN_ISR_2]);
     cluster.produce(&topic, 0, &batch(&["a", "b"]));
     cluster.kill(2);
-    cluster.kill(3);
+    // After a crash, broker 3 could not lead without a comparison with broker 1.
+    cluster.stop(3);
     let mut wire = cluster.connect(1);
     let uncommitted = produce_in(&mut wire, 13, 1, &topic, 0, &batch(&["c"]));
     assert_eq!(uncommitted.error_code, 0);

@@ -1,5 +1,5 @@
 //! Preferred elections, and elections from outside the ISR and the ELR. The ordinary election is
-//! part of [`PartitionChange::settle`].
+//! part of [`PartitionChange::settle`], and `eligible` elects from the ELR.
 
 use std::cmp::Reverse;
 
@@ -24,7 +24,7 @@ const REBALANCE_ELECTIONS_MAX: usize = 1000;
 const RESULT_NAMES_SIZE_MAX: usize = 16 << 20;
 
 /// A replica, the epoch of its last record, and its log end offset.
-type LogEnd = (NodeId, LeaderEpoch, Offset);
+pub(super) type LogEnd = (NodeId, LeaderEpoch, Offset);
 
 impl Controller {
     /// Stores a heartbeat's log end reports, and runs the elections that they make possible.
@@ -41,6 +41,7 @@ impl Controller {
                     broker_epoch: heartbeat.broker_epoch,
                     leader_epoch: report.leader_epoch,
                     end: report.end,
+                    evidence: report.evidence,
                 };
                 let reports = self.soft.reports.entry(of).or_default();
                 reports.insert(heartbeat.node_id, report);
@@ -62,6 +63,9 @@ impl Controller {
     /// Gives a leaderless partition the active replica with the most complete log, if the rules
     /// allow it or an operator requested it. Returns whether it did.
     fn recover(&self, draft: &mut Draft, of: TopicIdPartition, is_requested: bool) -> bool {
+        if self.elect_eligible(draft, of) {
+            return true;
+        }
         let elected = draft.change(of, |change, image| {
             if change.state.leader != NO_LEADER {
                 return None;
@@ -96,8 +100,11 @@ impl Controller {
 
     /// Returns the log ends of the active, online replicas, or `None` until all active replicas
     /// have reported.
-    fn log_ends(&self, change: &PartitionChange, image: &MetadataImage) -> Option<Vec<LogEnd>> {
-        let reports = self.soft.reports.get(&change.of)?;
+    pub(super) fn log_ends(
+        &self,
+        change: &PartitionChange,
+        image: &MetadataImage,
+    ) -> Option<Vec<LogEnd>> {
         let mut ends = Vec::new();
         for &id in change
             .state
@@ -105,15 +112,24 @@ impl Controller {
             .iter()
             .filter(|id| image.is_active(**id))
         {
-            let report = reports.get(&id)?;
-            if report.leader_epoch != change.state.leader_epoch
-                || report.broker_epoch != image.broker(id)?.broker_epoch
-            {
-                return None;
-            }
+            let report = self.report_of(change, image, id)?;
             ends.extend(report.end.map(|(epoch, end)| (id, epoch, end)));
         }
         Some(ends)
+    }
+
+    /// Returns the current report of an active replica.
+    pub(super) fn report_of(
+        &self,
+        change: &PartitionChange,
+        image: &MetadataImage,
+        id: NodeId,
+    ) -> Option<&Report> {
+        let report = self.soft.reports.get(&change.of)?.get(&id)?;
+        let is_current = image.is_active(id)
+            && report.leader_epoch == change.state.leader_epoch
+            && report.broker_epoch == image.broker(id)?.broker_epoch;
+        is_current.then_some(report)
     }
 
     pub(super) fn allows_unclean(&self, topic_id: TopicId) -> bool {
@@ -234,7 +250,7 @@ fn is_best_possible(change: &PartitionChange, ends: &[LogEnd]) -> bool {
 }
 
 /// Returns the log with the highest epoch and end. The replica order breaks ties.
-fn most_complete(ends: &[LogEnd]) -> Option<LogEnd> {
+pub(super) fn most_complete(ends: &[LogEnd]) -> Option<LogEnd> {
     // A log whose records were all deleted has no epoch, but the offsets below its end are used.
     let without_records = ends.iter().filter(|end| end.1 < 0);
     let used = without_records.map(|end| end.2).max().unwrap_or(0);

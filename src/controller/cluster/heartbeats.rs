@@ -80,6 +80,7 @@ impl Controller {
 
         let status = self.image.broker_status(node_id);
         let is_caught_up = status.is_some_and(|s| heartbeat.applied_index >= s.registered_at);
+        session.is_starting &= !is_caught_up;
         let current = self.image.broker_state(node_id);
         let next = match current {
             _ if heartbeat.wants_fence || heartbeat.is_stopping => BrokerState::Fenced,

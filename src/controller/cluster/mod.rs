@@ -9,12 +9,14 @@
 //!   empty, and the leader is in the ISR.
 //! - ISR and ELR members have every committed record. The ISR, the ELR and the last known ELR are
 //!   disjoint, and the latter two are empty while the ISR has at least min ISR members.
+//! - An ELR member that has restarted may be an older copy, so it leads only as `eligible` allows.
 //! - Sessions and log end reports are soft state. Losing them delays a decision but never makes one
 //!   unsafe.
 
 mod decide;
 mod draft;
 mod elections;
+mod eligible;
 mod heartbeats;
 mod isr;
 mod partition_change;
@@ -29,7 +31,7 @@ mod soft_state;
 mod tests;
 
 pub(crate) use request::{
-    ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange, LogEndReport,
+    ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange, LogEndReport, LogEvidence,
     PartitionResult, Registration, ReplicaFault,
 };
 pub(super) use soft_state::{ClusterSettings, SoftState};

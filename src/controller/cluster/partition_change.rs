@@ -106,14 +106,15 @@ impl PartitionChange {
         self.min_isr_of(image, replicas).min(original).max(1)
     }
 
-    /// Restores the invariants: removes inactive brokers from the ISR, elects a leader from the ISR
-    /// or else the ELR, and completes a reassignment that is ready.
+    /// Restores the invariants: removes inactive brokers from the ISR, elects a leader from the
+    /// ISR, and completes a reassignment that is ready.
     pub(super) fn settle(&mut self, image: &MetadataImage) {
         let is_active = |id: &NodeId| image.is_active(*id);
         if !self.state.isr.iter().all(is_active) {
             self.set_isr(self.state.isr.iter().copied().filter(is_active).collect());
         }
-        if self.state.isr.is_empty() {
+        // A sole replica has no other log to be compared with.
+        if self.state.isr.is_empty() && self.state.replicas.len() == 1 {
             let is_eligible = |id: &NodeId| self.extra.elr.contains(id) && is_active(id);
             let elected = self.state.replicas.iter().copied().find(is_eligible);
             self.set_isr(elected.into_iter().collect());

@@ -79,7 +79,9 @@ impl Controller {
         };
         draft.apply(AnyRecord::Cluster(ClusterRecord::Register(broker, status)))?;
         self.review_replicas(draft, &request, is_replaced);
-        self.soft.renew(draft.now, node_id, broker_epoch);
+        self.soft
+            .renew(draft.now, node_id, broker_epoch)
+            .is_starting = true;
         Ok(ClusterReply::Registered { broker_epoch })
     }
 
@@ -115,8 +117,14 @@ impl Controller {
                 }
             }
             lost_count += usize::from(faults.contains(&ReplicaFault::Lost));
+            let is_running = |id: &NodeId| *id != node_id && self.soft.has_heard(*id);
+            let may_all_be_down = state.isr.contains(&node_id) && !state.isr.iter().any(is_running);
             draft.change(of, |change, image| {
                 change.set_directory(node_id, directory);
+                if may_all_be_down {
+                    // The first broker to return must stay eligible, as the others may not return.
+                    change.set_isr(Vec::new());
+                }
                 for fault in faults {
                     change.apply_fault(image, node_id, fault);
                 }

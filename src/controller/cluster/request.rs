@@ -107,6 +107,20 @@ pub(crate) struct LogEndReport {
     /// The epoch of the last record (-1 without records) and the log end offset. `None` if the
     /// replica is offline.
     pub(crate) end: Option<(LeaderEpoch, Offset)>,
+    #[serde(default)]
+    pub(crate) evidence: LogEvidence,
+}
+
+/// What a replica knows about its log. The default stands for a release that reports nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct LogEvidence {
+    /// The log may be an older copy: it has not been in the ISR since its broker started, and no
+    /// clean shutdown accounts for its end.
+    pub(crate) is_unverified: bool,
+    /// Records below the log's end are missing or corrupt.
+    pub(crate) has_gaps: bool,
+    pub(crate) high_watermark: Offset,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

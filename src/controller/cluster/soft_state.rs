@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::request::LogEvidence;
 use crate::controller::DirectorySpace;
 use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
 
@@ -34,6 +35,8 @@ pub(super) struct Session {
     pub(super) shutdown_index: Option<u64>,
     /// The broker has begun to stop, so a delayed heartbeat must not unfence it.
     pub(super) is_stopping: bool,
+    /// The broker has registered with this controller and is recovering its logs.
+    pub(super) is_starting: bool,
 }
 
 /// A replica's log end. It counts only while both epochs are current.
@@ -42,6 +45,7 @@ pub(super) struct Report {
     pub(super) broker_epoch: i64,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) end: Option<(LeaderEpoch, Offset)>,
+    pub(super) evidence: LogEvidence,
 }
 
 impl Session {
@@ -53,6 +57,7 @@ impl Session {
             directories: None,
             shutdown_index: None,
             is_stopping: false,
+            is_starting: false,
         }
     }
 }
@@ -72,6 +77,12 @@ impl SoftState {
         }
         session.last_contact = session.last_contact.max(now);
         session
+    }
+
+    /// Returns whether this controller has had a heartbeat from the broker's current process.
+    pub(super) fn has_heard(&self, node_id: NodeId) -> bool {
+        let session = self.sessions.get(&node_id);
+        session.is_some_and(|session| session.directories.is_some())
     }
 
     pub(super) fn is_live(&self, now: Monotonic, node_id: NodeId, timeout: Duration) -> bool {

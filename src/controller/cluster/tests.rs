@@ -2,6 +2,7 @@
 
 mod brokers;
 mod elections;
+mod eligible;
 mod model;
 mod reassignment;
 mod security;
@@ -206,10 +207,21 @@ impl Cluster {
     }
 
     fn report(&mut self, node_id: NodeId, of: TopicIdPartition, end: Option<(i32, Offset)>) {
+        self.report_with(node_id, of, end, LogEvidence::default());
+    }
+
+    fn report_with(
+        &mut self,
+        node_id: NodeId,
+        of: TopicIdPartition,
+        end: Option<(i32, Offset)>,
+        evidence: LogEvidence,
+    ) {
         let report = LogEndReport {
             partition: of,
             leader_epoch: self.state(of).leader_epoch,
             end,
+            evidence,
         };
         self.beat(node_id, |heartbeat| heartbeat.leaderless.push(report));
     }
@@ -387,8 +399,9 @@ fn check_invariants(before: &MetadataImage, image: &MetadataImage) {
         );
         if state.isr.is_empty() {
             assert_eq!(state.leader, -1);
+            // With more replicas, the election waits for their reports.
             assert!(
-                !extra.elr.iter().any(|id| image.is_active(*id)),
+                state.replicas.len() > 1 || !extra.elr.iter().any(|id| image.is_active(*id)),
                 "{context:?}"
             );
         } else {

@@ -3,6 +3,7 @@
 pub(super) mod cut_search;
 pub(super) mod future;
 pub(super) mod high_watermarks;
+mod lost_records;
 pub(super) mod quarantine;
 pub(super) mod replication;
 pub(super) mod restart;

@@ -39,7 +39,10 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
         if !leaderless.is_empty() {
             let ends = reactor.timeout(LOG_ENDS_TIME_MAX, core.log_ends(leaderless.clone()));
             heartbeat.leaderless = ends.await.unwrap_or_default();
+            let recorded = core.replication.recorded_ends.borrow();
+            recorded.verify(&mut heartbeat.leaderless);
         }
+        let lacks_reports = heartbeat.leaderless.len() < leaderless.len();
         let is_answered = send(&core, &node, heartbeat).await;
         let is_silent = reactor.now().since(node.heard_at.get()) > config.session_timeout;
         if std::mem::replace(&mut is_connected, !is_silent) && is_silent && !node.is_stopped() {
@@ -48,7 +51,7 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
                 node.quorum.waiting_reason()
             );
         }
-        let is_waiting = !is_answered || !image.is_active(core.config.node_id);
+        let is_waiting = !is_answered || lacks_reports || !image.is_active(core.config.node_id);
         let interval = match is_waiting {
             true => config.heartbeat_interval.min(INTERVAL_WHILE_WAITING),
             false => config.heartbeat_interval,

@@ -13,5 +13,6 @@ pub(super) mod node;
 mod publisher;
 mod recovery_marker;
 mod registration;
+pub(super) mod shutdown_record;
 pub(super) mod start;
 mod watch;

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::forward::{NodeReply, NodeRequest};
-use super::recovery_marker;
 use super::start::Starting;
+use super::{recovery_marker, shutdown_record};
 use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicSettings};
 use crate::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
 use crate::metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker};
@@ -50,6 +50,7 @@ pub(super) async fn register(
             .map(|(it, _)| (it, ReplicaFault::MayLackTail));
         request.faults.extend(doubtful);
     }
+    shutdown_record::load(core, &image).await;
     let broker_epoch = submit(starting, request).await?;
     recovery_marker::create(core).await?;
     if !core.misses_directories() {

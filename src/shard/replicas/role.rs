@@ -30,6 +30,7 @@ pub(in crate::shard) struct Role {
     pub(in crate::shard) is_paused: Cell<bool>,
     /// The shard has closed the replica; it takes no role again.
     is_withdrawn: Cell<bool>,
+    was_in_sync: Cell<bool>,
 }
 
 impl Role {
@@ -42,6 +43,7 @@ impl Role {
             is_busy: Cell::new(false),
             is_paused: Cell::new(false),
             is_withdrawn: Cell::new(false),
+            was_in_sync: Cell::new(false),
         }
     }
 
@@ -61,6 +63,11 @@ impl Role {
     pub(in crate::shard) fn follows_in(&self, leader_epoch: LeaderEpoch) -> bool {
         let follower = self.follower();
         follower.is_some_and(|it| it.source.is_some() && it.leader_epoch == leader_epoch)
+    }
+
+    /// Returns whether the replica has been in the ISR since its log was opened.
+    pub(in crate::shard) fn was_in_sync(&self) -> bool {
+        self.was_in_sync.get()
     }
 
     pub(super) fn led_since(&self) -> Option<Monotonic> {
@@ -119,6 +126,9 @@ impl Replica {
             self.stop_replicating(core);
             return false;
         };
+        if state.isr.contains(&node_id) {
+            self.role.was_in_sync.set(true);
+        }
         if state.leader == node_id && (self.is_leader() || self.can_be_promoted(state)) {
             return self.lead_by(core, &image, state);
         }

@@ -148,16 +148,16 @@ impl Core {
         replica.role.is_paused.set(is_faulty);
     }
 
+    /// Returns whether records below the end of a replica's log are missing or corrupt.
+    pub(super) fn has_gaps(&self, replica: &Replica) -> bool {
+        let incomplete = self.replication.repairs.incomplete.borrow();
+        replica.log().has_corruption() || incomplete.contains(&replica.partition())
+    }
+
     /// Reports an open replica whose log has failed, or is corrupt and can be replaced.
     pub(super) fn check_for_faults(self: &Rc<Core>, replica: &Rc<Replica>) {
         let (log, partition) = (replica.log(), replica.partition());
-        let is_incomplete = self
-            .replication
-            .repairs
-            .incomplete
-            .borrow()
-            .contains(&partition);
-        let is_healthy = log.takes_batches() && !log.has_corruption() && !is_incomplete;
+        let is_healthy = log.takes_batches() && !self.has_gaps(replica);
         if is_healthy || replica.role.is_paused.get() || log.is_closed() {
             return;
         }

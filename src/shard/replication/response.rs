@@ -71,6 +71,9 @@ async fn change_log(
                 "the leader reports a divergence at offset {leader_end}"
             ));
         }
+        if end < replica.high_watermark() {
+            quarantine_committed(replica, position, end).await?;
+        }
         return truncate(replica, end).await;
     }
     if let Some(records) = data.records.filter(|it| !it.is_empty()) {
@@ -144,14 +147,26 @@ async fn restart(replica: &Replica, offset: Offset) -> Result<(), String> {
     Ok(())
 }
 
+/// Saves the records from `end` on, some of which are committed. They stay in the log on an error.
+async fn quarantine_committed(replica: &Replica, at: Position, end: Offset) -> Result<(), String> {
+    let (log, topic_id) = (replica.log(), replica.partition().topic_id);
+    let saved = log.save_records(end, topic_id, at.leader_epoch).await;
+    let path =
+        saved.map_err(|error| format!("cannot save the records that the leader lacks: {error}"))?;
+    if !replica.role.follows_in(at.leader_epoch) {
+        return Err("the leader has changed".to_owned());
+    }
+    tracing::error!(partition = %log.partition(), from = end, to = replica.high_watermark(),
+        quarantine = %path.display(),
+        "committed records are lost: the leader does not have these offsets, after an unclean \
+         election or a loss on every in-sync replica. `ringlog log dump` reads their copy in \
+         quarantine; delete it when you no longer need it");
+    Ok(())
+}
+
 /// Removes the records from `end` on, which the leader does not have.
 async fn truncate(replica: &Replica, end: Offset) -> Result<(), String> {
-    let (log, high_watermark) = (replica.log(), replica.high_watermark());
-    if end < high_watermark {
-        tracing::error!(partition = %log.partition(), from = end, to = high_watermark,
-            "committed records are lost: the leader does not have these offsets, after an unclean \
-             election or a loss on every in-sync replica");
-    }
+    let log = replica.log();
     let start = log.state().log_start_offset;
     // Compaction may have removed values that are the latest ones in the leader's log.
     if end < start || log.is_compacted_beyond(end) {

@@ -1,6 +1,6 @@
 //! A shard's replication state, and its start and stop.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use super::isr_changes::{self, IsrChanges};
 use super::repair::{self, Repairs};
 use super::throttle::Throttles;
 use crate::config::{BrokerConfig, ClusterConfig, ReplicationRates};
+use crate::shard::cluster::shutdown_record::RecordedEnds;
 use crate::shard::core::{Core, Shard};
 
 /// The longest pause between two checks of followers' lag and of logs' faults.
@@ -28,6 +29,7 @@ pub(crate) enum BrokenReplication {
 pub(in crate::shard) struct Replication {
     pub(in crate::shard) config: ClusterConfig,
     pub(in crate::shard) throttles: Throttles,
+    pub(in crate::shard) recorded_ends: RefCell<RecordedEnds>,
     rates: Cell<ReplicationRates>,
     broken: Option<BrokenReplication>,
     /// `None` on a single node; -1 on a node that is only a controller.
@@ -47,6 +49,7 @@ impl Replication {
         Replication {
             config: config.cluster(),
             throttles,
+            recorded_ends: RefCell::default(),
             rates: Cell::default(),
             broken,
             broker_epoch: Cell::new(None),

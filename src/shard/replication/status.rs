@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use crate::controller::LogEndReport;
+use crate::controller::{LogEndReport, LogEvidence};
 use crate::shard::core::{Core, Shard};
 use crate::shard::message::{Command, Reply, Request};
 use crate::types::{NodeId, Offset, TopicIdPartition};
@@ -11,6 +11,8 @@ use crate::types::{NodeId, Offset, TopicIdPartition};
 pub(crate) struct ReplicaStatus {
     pub(crate) partition: TopicIdPartition,
     pub(crate) is_leader: bool,
+    /// It has been in the ISR since its log was opened.
+    pub(crate) was_in_sync: bool,
     pub(crate) log_end_offset: Offset,
     pub(crate) is_under_min_isr: bool,
     /// On a leader: each follower and its log end offset, if it has fetched.
@@ -40,6 +42,7 @@ impl Core {
             ReplicaStatus {
                 partition: replica.partition(),
                 is_leader,
+                was_in_sync: replica.role.was_in_sync(),
                 log_end_offset: replica.log().state().log_end_offset,
                 is_under_min_isr: is_leader && leader.is_under_min_isr(),
                 followers: followers.map(|it| (it.node_id, it.end)).collect(),
@@ -75,10 +78,16 @@ impl Core {
             None if !self.replicas.is_offline(&partition) => return None,
             _ => None,
         };
+        let evidence = self.replica(&partition).map(|replica| LogEvidence {
+            is_unverified: !replica.role.was_in_sync(),
+            has_gaps: self.has_gaps(&replica),
+            high_watermark: replica.high_watermark(),
+        });
         Some(LogEndReport {
             partition,
             leader_epoch: state.leader_epoch,
             end,
+            evidence: evidence.unwrap_or_default(),
         })
     }
 }

@@ -246,6 +246,7 @@ impl Shard {
             high_watermark_file::write(core, index, || true).await;
             prepare::write_marker(&core.reactor.disk(), directory.path()).await?;
         }
+        cluster::shutdown_record::write(self).await;
         Ok(())
     }
 

@@ -146,7 +146,12 @@ impl Cluster {
                         name.starts_with(&format!("{}.", it.name)) && it.was_ever_unclean();
                     is_kept || (it.name == name && it.latest.replicas.contains(&id))
                 });
-                if !is_expected && !name.starts_with("__cluster_metadata") {
+                // Committed records that a truncation removed outlive their topic.
+                let is_saved = metadata.partitions.values().any(|it| {
+                    let is_own = name.starts_with(&format!("{}.", it.name));
+                    is_own && name.ends_with("-stray") && it.loss.is_permitted
+                });
+                if !is_expected && !is_saved && !name.starts_with("__cluster_metadata") {
                     return Err(format!("node {id} still has the directory {name}"));
                 }
             }

@@ -59,6 +59,7 @@ fn only_the_isr_and_then_the_elr_provide_a_leader() {
     cluster.report(2, of, Some((0, 10)));
     assert_eq!(cluster.show(of), "leader -1 isr [] elr [3, 1]");
     cluster.restart(3, &[]);
+    cluster.report(3, of, Some((0, 10)));
     assert_eq!(cluster.show(of), "leader 3 isr [3] elr [1]");
     cluster.set_isr(of, &[3, 2]);
     assert_eq!(cluster.show(of), "leader 3 isr [3, 2]");
@@ -154,6 +155,7 @@ fn a_requested_unclean_election_waits_for_the_reports_of_active_replicas() {
         partition: of,
         leader_epoch: 0,
         end: Some((0, 6)),
+        evidence: LogEvidence::default(),
     };
     cluster.beat(3, |heartbeat| heartbeat.leaderless.push(stale));
     assert_eq!(cluster.elect(true), 83);

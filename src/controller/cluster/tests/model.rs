@@ -130,9 +130,24 @@ impl Model {
                     log.last().map_or(-1, |record| record.0),
                     log.len() as Offset,
                 )),
+                evidence: LogEvidence {
+                    is_unverified: self.rng.bool(),
+                    ..LogEvidence::default()
+                },
             });
         }
+        let verified = heartbeat
+            .leaderless
+            .iter()
+            .filter(|it| !it.evidence.is_unverified);
+        let verified: Vec<_> = verified.map(|it| it.partition).collect();
         self.cluster.send(ClusterRequest::Heartbeat(heartbeat));
+        let image = self.cluster.image();
+        for of in verified {
+            let can_lead =
+                image.is_active(node_id) && image.partition_extra(of).elr.contains(&node_id);
+            assert!(!can_lead || self.cluster.state(of).leader != -1);
+        }
     }
 
     /// Restarts a broker, sometimes with truncated logs or a new disk.

@@ -1,0 +1,73 @@
+//! Elections after restarts, when a log may be an older copy.
+
+use super::*;
+
+impl Cluster {
+    /// Reports a log that may be an older copy.
+    fn report_unverified(
+        &mut self,
+        id: NodeId,
+        of: TopicIdPartition,
+        end: Offset,
+        high_watermark: Offset,
+    ) {
+        let evidence = LogEvidence {
+            is_unverified: true,
+            has_gaps: false,
+            high_watermark,
+        };
+        self.report_with(id, of, Some((0, end)), evidence);
+    }
+}
+
+#[test]
+fn any_two_replicas_elect_a_complete_log_after_all_nodes_have_crashed() {
+    for min_isr in ["1", "2"] {
+        for order in [[1, 2], [2, 1], [1, 3], [3, 1], [2, 3], [3, 2]] {
+            let mut cluster = Cluster::of(3);
+            let of = cluster.partition_on(&[1, 2, 3]);
+            cluster.configure((2, "t"), "min.insync.replicas", min_isr);
+            cluster.fail_over();
+            for (index, id) in order.into_iter().enumerate() {
+                cluster.restart(id, &[]);
+                assert_eq!(cluster.state(of).leader, -1, "{order:?}");
+                cluster.report_unverified(id, of, if id == 1 { 100 } else { 200 }, 0);
+                cluster.run(10, &order[..=index]);
+            }
+            assert!(cluster.state(of).leader > 1, "{order:?}");
+            assert!(!cluster.image().partition_extra(of).has_unclean_history);
+        }
+    }
+}
+
+#[test]
+fn a_log_with_a_torn_end_leads_if_the_eligible_one_is_shorter() {
+    for (end, leader) in [(99, 1), (100, 1), (200, 2)] {
+        let mut cluster = Cluster::of(2);
+        let of = cluster.partition_on(&[1, 2]);
+        cluster.run(10, &[]);
+        cluster.restart(2, &[(of, ReplicaFault::MayLackTail)]);
+        cluster.restart(1, &[]);
+        cluster.report_unverified(1, of, 100, 0);
+        cluster.report_unverified(2, of, end, 0);
+        assert_eq!(cluster.state(of).leader, leader);
+    }
+}
+
+#[test]
+fn the_high_watermark_of_a_starting_replica_exposes_the_only_candidate() {
+    for (committed_end, expected) in [(100, "leader 1 isr [1]"), (150, "leader 2 isr [2] unclean")]
+    {
+        let mut cluster = Cluster::of(2);
+        let of = cluster.partition_on(&[1, 2]);
+        cluster.configure((2, "t"), "min.insync.replicas", "1");
+        cluster.kill(2);
+        cluster.restart(1, &[]);
+        let registration = cluster.registration(2);
+        cluster.send(ClusterRequest::Register(registration));
+        cluster.report_unverified(1, of, 100, 100);
+        assert_eq!(cluster.show(of), "leader -1 isr [] elr [1]");
+        cluster.report_unverified(2, of, 200, committed_end);
+        assert_eq!(cluster.show(of), expected);
+    }
+}
