@@ -84,7 +84,7 @@ impl PartitionChange {
     }
 
     /// Completes the reassignment once every new replica is in sync and the target has min ISR
-    /// in-sync replicas.
+    /// in-sync replicas. As in Kafka, a lower replication factor needs the whole target in sync.
     pub(super) fn complete_reassignment(&mut self, image: &MetadataImage) {
         if !self.extra.is_reassigning() {
             return;
@@ -92,7 +92,10 @@ impl PartitionChange {
         let target = without(&self.state.replicas, &self.extra.removing);
         let lagging = without(&target, &self.state.isr);
         let in_sync = target.len() - lagging.len();
-        if lagging.iter().any(|id| self.extra.adding.contains(id))
+        let is_shrinking = self.extra.adding.len() < self.extra.removing.len();
+        if lagging
+            .iter()
+            .any(|id| is_shrinking || self.extra.adding.contains(id))
             || in_sync < self.min_isr_of(image, &target).max(1)
         {
             return;

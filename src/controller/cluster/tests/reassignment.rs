@@ -55,6 +55,18 @@ fn shrinking_waits_until_the_target_has_min_isr() {
 }
 
 #[test]
+fn shrinking_keeps_a_good_copy_until_every_remaining_replica_is_in_sync() {
+    let (mut cluster, of) = on(&[1, 2, 3]);
+    cluster.configure((2, "t"), "min.insync.replicas", "1");
+    cluster.kill(2);
+    assert_eq!(cluster.reassign(Some(&[1, 2])), OK);
+    assert_eq!(cluster.show(of), "leader 1 isr [1, 3] removing [3]");
+    cluster.restart(2, &[]);
+    cluster.set_isr(of, &[1, 2, 3]);
+    assert_eq!(cluster.show(of), "leader 1 isr [1, 2]");
+}
+
+#[test]
 fn replicas_being_added_do_not_raise_min_isr() {
     let (mut cluster, of) = on(&[1]);
     cluster.reassign(Some(&[1, 2, 3]));
