@@ -71,6 +71,20 @@ impl BrokerConfig {
         ClusterConfig::read(&self.settings, self.node_id)
     }
 
+    /// Returns the host of the only bootstrap server if it may be this node or another one: its
+    /// port is that of the controller listener, but no listener has its name.
+    pub(crate) fn ambiguous_bootstrap_host(&self) -> Option<String> {
+        let (cluster, own) = (self.cluster(), OwnListeners::read(&self.settings));
+        if cluster.names_other_nodes || !cluster.voters.is_empty() {
+            return None;
+        }
+        let (host, _) = cluster.bootstrap_servers.into_iter().next()?;
+        let controllers = own.controller.iter().chain(&own.advertised_controller);
+        let mut listeners = controllers.chain(&own.for_clients).chain(&own.advertised);
+        let is_own = is_loopback(&host) || listeners.any(|it| is_same_host(&it.host, &host));
+        (!is_own).then_some(host)
+    }
+
     /// Returns the cluster keys that are set. Release 0.1.0 accepted them without effect.
     pub(crate) fn cluster_keys_in_effect(&self) -> Vec<&'static str> {
         let names = table::CLUSTER_KEYS.iter().map(|key| key.name);

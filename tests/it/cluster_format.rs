@@ -72,6 +72,23 @@ fn a_member_needs_an_explicit_format_with_a_cluster_id() {
 }
 
 #[test]
+fn a_bootstrap_server_that_may_be_another_host_does_not_make_a_single_node() {
+    let mut cluster = TestCluster::new(&THREE, &[]);
+    let listeners = format!(
+        "listeners=PLAINTEXT://{},CONTROLLER://:9093",
+        cluster.address(1)
+    );
+    cluster.configure(1, &listeners);
+    cluster.configure(1, "controller.quorum.voters=");
+    cluster.configure(1, "controller.quorum.bootstrap.servers=other.invalid:9093");
+    let doubt = "may be this node or another one";
+    assert_refused(&cluster.try_format(1, &["-t", CLUSTER_ID]), doubt);
+    assert_start_refused(&mut cluster, 1, &[doubt]);
+    cluster.try_format(1, &["-t", CLUSTER_ID, "--no-initial-controllers"]);
+    assert!(meta_properties(&cluster.data(1)).contains("ringlog.format=3\n"));
+}
+
+#[test]
 fn an_added_directory_gets_the_members_format() {
     let mut cluster = TestCluster::new(&THREE, &[]);
     cluster.format(1, CLUSTER_ID);

@@ -8,7 +8,7 @@ use std::path::Path;
 use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
 use super::prepare::{PreparedDirectory, Purpose};
 use crate::config::BrokerConfig;
-use crate::io::Disk;
+use crate::io::{Disk, Reactor};
 use crate::log_state::{
     CLUSTER_FORMAT_VERSION, MetaProperties, data_format_version, founds_quorum, has_journal,
 };
@@ -21,6 +21,39 @@ pub(super) struct Membership {
     pub(super) is_cluster: bool,
     pub(super) has_cluster_format: bool,
     pub(super) founds_quorum: bool,
+}
+
+/// Refuses to create a single node whose bootstrap server may be another host. An existing single
+/// node keeps starting, with a warning.
+pub(super) async fn check_bootstrap_server(
+    reactor: &Reactor,
+    config: &BrokerConfig,
+    purpose: Purpose,
+) -> Result<(), ShardError> {
+    let host = config.ambiguous_bootstrap_host();
+    let host = host.filter(|host| !host.eq_ignore_ascii_case(&reactor.host_name()));
+    let (Some(host), Purpose::Start | Purpose::Format) = (host, purpose) else {
+        return Ok(());
+    };
+    let path = &config.log_dirs[METADATA_DIRECTORY];
+    let doubt = format!(
+        "controller.quorum.bootstrap.servers names {host}, which may be this node or another one. \
+         Add the controller listener to advertised.listeners, with this node's host name"
+    );
+    match read_meta_properties(&reactor.disk(), path).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let what = format!(
+                "is not formatted, and {doubt}, or run `ringlog format --cluster-id ID` with \
+                 --no-initial-controllers to join a quorum or --standalone to start one"
+            );
+            return Err(ShardError::directory(path, what));
+        }
+        Ok(text) if !is_cluster_format(&text) => {
+            tracing::warn!("the log directory belongs to a single node, but {doubt}");
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Refuses a cluster node's first directory if it is unformatted or Kafka's, before the directory

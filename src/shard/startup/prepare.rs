@@ -133,6 +133,7 @@ pub(in crate::shard) async fn claim(
     locks: &DirectoryLocks,
 ) -> Result<Prepared, ShardError> {
     let disk = reactor.disk();
+    membership::check_bootstrap_server(reactor, config, purpose).await?;
     membership::check_before_claim(&disk, config, purpose).await?;
     let mut directories = examine_all(&disk, config).await?;
     check_names(&directories)?;
