@@ -55,6 +55,7 @@ struct Handle {
     shared: Rc<Shared>,
     versions: Vec<(Api, Versions)>,
     transaction_version: i16,
+    features_epoch: i64,
 }
 
 impl Drop for Handle {
@@ -200,9 +201,11 @@ impl Connection {
             shared,
             versions: Vec::new(),
             transaction_version: 0,
+            features_epoch: -1,
         };
         let response = handshake(&handle.shared).await?;
         handle.versions = versions_of(&response);
+        handle.features_epoch = response.finalized_features_epoch;
         let mut features = response.finalized_features.iter();
         let feature = features.find(|it| it.name.as_str() == "transaction.version");
         handle.transaction_version = feature.map_or(0, |it| it.max_version_level);
@@ -240,6 +243,11 @@ impl Connection {
     /// Returns the finalized level of `transaction.version` when the connection was opened.
     pub(super) fn transaction_version(&self) -> i16 {
         self.handle.transaction_version
+    }
+
+    /// Returns the epoch of the finalized features when the connection was opened.
+    pub(crate) fn features_epoch(&self) -> i64 {
+        self.handle.features_epoch
     }
 
     /// [`Connection::api_version`] for an [`ApiKey`].

@@ -138,7 +138,7 @@ impl From<String> for DialError {
     }
 }
 
-/// A connection after the handshake. The caller decides whether the peer is acceptable.
+/// A connection after the handshake.
 pub(super) struct Socket {
     pub(super) peer: Hello,
     incoming: Incoming,
@@ -147,23 +147,36 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Connects to the first address of the host that accepts. `timeout` limits each step.
+    /// Resolves the host, and connects to an address whose node `admit` accepts. `timeout` limits
+    /// each step.
     pub(super) async fn dial(
         reactor: &Reactor,
         (host, port): &Address,
         hello: &Hello,
         security: &QuorumSecurity,
         timeout: Duration,
+        admit: impl Fn(&Hello) -> Result<(), String>,
     ) -> Result<Socket, DialError> {
         let resolved = reactor.timeout(timeout * 5, reactor.resolve(host, *port));
         let resolved = resolved.await.unwrap_or(Err(ErrorKind::TimedOut.into()));
-        let addresses = resolved.map_err(|error| format!("cannot resolve the host: {error}"))?;
+        let mut addresses =
+            resolved.map_err(|error| format!("cannot resolve the host: {error}"))?;
+        if addresses.len() > 1 {
+            // Repeated attempts must reach every controller that shares the name.
+            let first = reactor.random() as usize % addresses.len();
+            addresses.rotate_left(first);
+        }
+        let mut rejection = None;
         let mut failure = DialError::from("the host has no address".to_owned());
         for address in addresses {
             match reactor.connect(address, timeout).await {
                 Ok(stream) => {
                     let greeted = Socket::greet(reactor, (stream, host), hello, security, timeout);
-                    return Ok(within(reactor, timeout, greeted).await?);
+                    let greeted = within(reactor, timeout, greeted).await;
+                    match greeted.and_then(|socket| admit(&socket.peer).map(|()| socket)) {
+                        Ok(socket) => return Ok(socket),
+                        Err(reason) => rejection = Some(reason),
+                    }
                 }
                 Err(error) if !failure.is_refused => {
                     failure.is_refused = error.kind() == ErrorKind::ConnectionRefused;
@@ -172,7 +185,7 @@ impl Socket {
                 Err(_) => {}
             }
         }
-        Err(failure)
+        Err(rejection.map_or(failure, DialError::from))
     }
 
     /// Authenticates this node, and exchanges handshakes.

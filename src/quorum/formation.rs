@@ -78,7 +78,8 @@ pub(super) async fn check_founding(
     let probe = |address| {
         let (own, hello, security) = (reactor.clone(), hello.clone(), options.security.clone());
         reactor.spawn(async move {
-            let socket = Socket::dial(&own, &address, &hello, &security, timeout);
+            let admit = |peer: &Hello| hello.check_is_other(peer);
+            let socket = Socket::dial(&own, &address, &hello, &security, timeout, admit);
             let socket = socket.await.ok()?;
             Some((address_text(&address), socket.peer))
         })
@@ -162,7 +163,7 @@ impl Node {
             probes.push(receiver);
             self.spawn(|node| async move {
                 // The handshake is recorded even if the peer belongs to another quorum.
-                let _ = node.dial(&address).await;
+                let _ = node.dial(&node.target_at(&address)).await;
                 sender.send(node.links.borrow().handshakes.get(&address).cloned());
             });
         }

@@ -220,7 +220,7 @@ impl Quorum {
                 failure = QuorumError::TimedOut;
                 return receiver.await;
             }
-            let channel = node.channel(&node.address_of(leader_id)?);
+            let channel = node.channel(&node.target_of(leader_id)?);
             if !channel.connected().await {
                 return None;
             }

@@ -3,6 +3,7 @@
 //! A node sends Raft messages and requests on one outgoing connection per peer. On the connections
 //! that it accepts, it sends only responses.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -42,7 +43,18 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// Gives the other followers time to notice that the leader's process has ended.
 const FAILOVER_DELAY: Duration = Duration::from_millis(20);
 
+/// How long a connection to an unspecified node is kept if that node does not serve requests.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
+
 const MALFORMED: &str = "the peer sent a malformed message";
+
+/// Where to connect, and which node must respond there. Names can be stale or shared.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Target {
+    pub(super) address: Address,
+    /// `None` accepts any other node of the quorum.
+    node_id: Option<NodeId>,
+}
 
 struct Link {
     channel: Rc<Channel>,
@@ -52,7 +64,7 @@ struct Link {
 
 #[derive(Default)]
 pub(super) struct Links {
-    outgoing: BTreeMap<Address, Link>,
+    outgoing: BTreeMap<Target, Link>,
     /// The addresses that voters announced. They can be newer than this node's membership.
     pub(super) announced: BTreeMap<NodeId, Address>,
     /// Why the last connection to an address failed.
@@ -87,32 +99,65 @@ impl Node {
         self.connect_timeout() * 2
     }
 
-    /// Connects to a peer of this quorum, and records the outcome for diagnostics.
-    pub(super) async fn dial(&self, address: &Address) -> Result<Socket, DialError> {
-        let hello = self.hello();
-        let (security, timeout) = (&self.options.security, self.connect_timeout());
-        let dialed = Socket::dial(&self.reactor, address, &hello, security, timeout).await;
-        let mut links = self.links.borrow_mut();
-        links.handshakes.remove(address);
-        links.problems.remove(address);
-        let admitted = dialed.and_then(|socket| {
-            links
-                .handshakes
-                .insert(address.clone(), socket.peer.clone());
-            hello.admit(&socket.peer)?;
-            Ok(socket)
-        });
-        if let Err(error) = &admitted {
-            links.problems.insert(address.clone(), error.reason.clone());
-        }
-        admitted
+    pub(super) fn target_of(&self, node_id: NodeId) -> Option<Target> {
+        Some(Target {
+            address: self.address_of(node_id)?,
+            node_id: Some(node_id),
+        })
     }
 
-    /// The connection to an address. It may still be connecting, or closed after a recent failure.
-    pub(super) fn channel(self: &Rc<Self>, address: &Address) -> Rc<Channel> {
+    /// The listed voter at an address, or else any node there.
+    pub(super) fn target_at(&self, address: &Address) -> Target {
+        let mut voters = self.options.config.voters.iter();
+        let voter = voters.find(|voter| (&voter.host, voter.port) == (&address.0, address.1));
+        Target {
+            address: address.clone(),
+            node_id: voter.map(|voter| voter.node_id),
+        }
+    }
+
+    fn leader_target(&self) -> Option<Target> {
+        Some(Target {
+            address: self.leader_address()?,
+            node_id: self.status.get().leader_id,
+        })
+    }
+
+    /// Connects to a peer of this quorum, and records the outcome for diagnostics.
+    pub(super) async fn dial(&self, target: &Target) -> Result<Socket, DialError> {
+        let (hello, address) = (self.hello(), &target.address);
+        let (security, timeout) = (&self.options.security, self.connect_timeout());
+        let responder = Cell::new(None);
+        let admit = |peer: &Hello| {
+            hello.check_is_other(peer)?;
+            responder.set(Some(peer.clone()));
+            hello.admit(peer)?;
+            match target.node_id.filter(|id| *id != peer.node_id) {
+                Some(id) => Err(format!(
+                    "node {} responded instead of node {id}",
+                    peer.node_id
+                )),
+                None => Ok(()),
+            }
+        };
+        let dialed = Socket::dial(&self.reactor, address, &hello, security, timeout, admit).await;
+        let mut links = self.links.borrow_mut();
+        match responder.take() {
+            Some(peer) => links.handshakes.insert(address.clone(), peer),
+            None => links.handshakes.remove(address),
+        };
+        match &dialed {
+            Ok(_) => links.problems.remove(address),
+            Err(error) => links.problems.insert(address.clone(), error.reason.clone()),
+        };
+        dialed
+    }
+
+    /// The connection to a peer. It may still be connecting, or closed after a recent failure.
+    pub(super) fn channel(self: &Rc<Self>, target: &Target) -> Rc<Channel> {
         let now = self.reactor.now();
         let mut links = self.links.borrow_mut();
-        if let Some(link) = links.outgoing.get_mut(address)
+        if let Some(link) = links.outgoing.get_mut(target)
             && (!link.channel.is_closed() || now.since(link.dialed_at) < RECONNECT_INTERVAL)
         {
             link.used_at = now;
@@ -128,23 +173,23 @@ impl Node {
             dialed_at: now,
             used_at: now,
         };
-        links.outgoing.insert(address.clone(), link);
-        self.spawn(|node| node.run_link(address.clone(), Rc::clone(&channel)));
+        links.outgoing.insert(target.clone(), link);
+        self.spawn(|node| node.run_link(target.clone(), Rc::clone(&channel)));
         channel
     }
 
     pub(super) fn existing_channel(&self, node_id: NodeId) -> Option<Rc<Channel>> {
-        let address = self.address_of(node_id)?;
+        let target = self.target_of(node_id)?;
         let links = self.links.borrow();
-        Some(Rc::clone(&links.outgoing.get(&address)?.channel))
+        Some(Rc::clone(&links.outgoing.get(&target)?.channel))
     }
 
-    async fn run_link(self: Rc<Self>, address: Address, channel: Rc<Channel>) {
-        let socket = match self.dial(&address).await {
+    async fn run_link(self: Rc<Self>, target: Target, channel: Rc<Channel>) {
+        let socket = match self.dial(&target).await {
             Ok(socket) => socket,
             Err(error) => {
                 channel.close();
-                if error.is_refused && self.leader_address() == Some(address) {
+                if error.is_refused && self.leader_target() == Some(target) {
                     self.replace_leader();
                 }
                 return;
@@ -162,12 +207,12 @@ impl Node {
         };
         if let Err(reason) = socket.run(&channel, self.silence_max(), receive).await {
             let mut links = self.links.borrow_mut();
-            links.problems.insert(address.clone(), reason);
+            links.problems.insert(target.address.clone(), reason);
         }
-        if self.leader_address().as_ref() == Some(&address) {
+        if self.leader_target().as_ref() == Some(&target) {
             // Reconnecting tells whether the leader's process has ended.
             self.reactor.sleep(RECONNECT_INTERVAL).await;
-            self.channel(&address);
+            self.channel(&target);
         }
     }
 
@@ -183,12 +228,12 @@ impl Node {
 
     /// Keeps a connection to the leader, and closes connections that are no longer used.
     pub(super) fn tend_links(self: &Rc<Self>) {
-        if let Some(address) = self.leader_address() {
-            self.channel(&address);
+        if let Some(target) = self.leader_target() {
+            self.channel(&target);
         }
         let now = self.reactor.now();
         let links = &mut *self.links.borrow_mut();
-        links.outgoing.retain(|address, link| {
+        links.outgoing.retain(|Target { address, .. }, link| {
             let is_used = now.since(link.used_at) < IDLE_TIME_MAX || link.channel.has_requests();
             if !is_used {
                 link.channel.close();
@@ -204,10 +249,10 @@ impl Node {
         // `raft` broadcasts in the order of a hash map.
         messages.sort_by_key(|message| message.to);
         for message in messages {
-            let Some(address) = self.address_of(node_id_of(message.to)) else {
+            let Some(target) = self.target_of(node_id_of(message.to)) else {
                 continue;
             };
-            let channel = self.channel(&address);
+            let channel = self.channel(&target);
             let kind = message.get_msg_type();
             let is_bulk = matches!(kind, MessageType::MsgAppend | MessageType::MsgSnapshot);
             if is_bulk && self.is_congested(&channel, &message) {
@@ -245,9 +290,18 @@ impl Node {
         address: &Address,
         request: Request,
     ) -> Option<(Response, Bytes)> {
-        let channel = self.channel(address);
+        let target = self.target_at(address);
+        let channel = self.channel(&target);
         channel.connected().await;
-        self.request(&channel, request, Bytes::new()).await
+        let response = self.request(&channel, request, Bytes::new()).await?;
+        if let (None, Response::NotLeader { .. } | Response::Failed(_)) =
+            (target.node_id, &response.0)
+            && let Some(link) = self.links.borrow().outgoing.get(&target)
+            && self.reactor.now().since(link.dialed_at) >= RESOLVE_INTERVAL
+        {
+            channel.close();
+        }
+        Some(response)
     }
 
     pub(super) async fn run_listener(self: Rc<Self>, listener: Listener) {
@@ -356,10 +410,9 @@ impl Node {
                 (None, Some(_)) => "reachable, but has no metadata log",
                 (None, None) => "not contacted yet",
             };
-            let mut voters = self.options.config.voters.iter();
             let text = address_text(address);
-            match voters.find(|voter| (&voter.host, voter.port) == (&address.0, address.1)) {
-                Some(voter) => format!("node {} at {text}: {state}", voter.node_id),
+            match self.target_at(address).node_id {
+                Some(id) => format!("node {id} at {text}: {state}"),
                 None => format!("{text}: {state}"),
             }
         };

@@ -149,9 +149,9 @@ impl Node {
         if voter.raft_id == self.replica.borrow().id() {
             return Some(voter.address.clone().unwrap_or_default());
         }
-        let address = self.address_of(voter.node_id())?;
-        let socket = self.dial(&address).await.ok()?;
-        (socket.peer.raft_id == voter.raft_id).then_some(address)
+        let target = self.target_of(voter.node_id())?;
+        let socket = self.dial(&target).await.ok()?;
+        (socket.peer.raft_id == voter.raft_id).then_some(target.address)
     }
 
     /// Makes `peer` a voter, in place of any voter with the same node ID that is not running.

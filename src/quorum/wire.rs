@@ -66,6 +66,14 @@ impl Hello {
         }
     }
 
+    /// Checks that a connection has not led back to this node.
+    pub(super) fn check_is_other(&self, peer: &Hello) -> Result<(), String> {
+        if peer.key() == self.key() {
+            return Err("the address leads to this node itself".to_owned());
+        }
+        Ok(())
+    }
+
     /// Checks that this node may exchange messages with `peer`.
     pub(super) fn admit(&self, peer: &Hello) -> Result<(), String> {
         let node_id = peer.node_id;

@@ -41,6 +41,15 @@ impl Core {
         let security = self.inter_broker.get();
         let security = security.ok_or("this node has not joined its cluster")?;
         let connection = Connection::open_with(&self.reactor, &address, &options, security).await;
-        connection.map_err(|error| error.to_string())
+        let connection = connection.map_err(|error| error.to_string())?;
+        // A broker reports its broker epoch there, which no other registration has.
+        let expected = self.image().broker(node_id).map(|it| it.broker_epoch);
+        if expected != Some(connection.features_epoch()) {
+            return Err(format!(
+                "the process at {address} is not the registered broker {node_id}; check the host \
+                 name and advertised.listeners"
+            ));
+        }
+        Ok(connection)
     }
 }

@@ -454,6 +454,13 @@ impl Simulation {
         self.world.lock().mesh_delays.push((from, to, delay));
     }
 
+    /// Makes a host name resolve to these machines.
+    #[cfg(test)]
+    pub(crate) fn set_host(&self, name: &str, machines: &[MachineId]) {
+        let ips = machines.iter().map(|machine| machine.address()).collect();
+        self.world.lock().hosts.insert(name.to_owned(), ips);
+    }
+
     /// Sets how many bytes a disk holds: writes to new blocks beyond it fail with ENOSPC.
     pub fn set_disk_capacity(&self, machine: MachineId, size: u64) {
         self.world.lock().machine(machine).disk.capacity_size = size;

@@ -1,5 +1,7 @@
 //! Everything in the simulation but the tasks: clock, events, machines, processes, network.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::disk::{Completion, Conditions, DiskOperation, DiskState};
@@ -90,6 +92,8 @@ pub(super) struct World {
     pub(super) schedule: Random,
     /// Nanoseconds that messages from one shard to another take longer, in every process.
     pub(super) mesh_delays: Vec<(ShardId, ShardId, u64)>,
+    /// The addresses of host names.
+    pub(super) hosts: BTreeMap<String, Vec<IpAddr>>,
     mesh: Random,
 }
 
@@ -107,6 +111,7 @@ impl World {
             counts: FaultCounts::default(),
             schedule: Random::stream(seed, "schedule", 0),
             mesh_delays: Vec::new(),
+            hosts: BTreeMap::new(),
             mesh: Random::stream(seed, "mesh", 0),
             options,
         }

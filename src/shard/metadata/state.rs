@@ -181,7 +181,7 @@ impl Shard {
     }
 
     /// Epoch of the finalized features: grows with each broker registration, as does the log that
-    /// holds both.
+    /// holds both. Other brokers rely on it being the broker epoch, to identify this process.
     pub fn finalized_features_epoch(&self) -> i64 {
         let image = self.core.metadata.image.borrow();
         image
