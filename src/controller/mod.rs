@@ -35,8 +35,8 @@ mod tests;
 
 pub use brokers::bootstrap_records;
 pub(crate) use cluster::{
-    ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange, LogEndReport, LogEvidence,
-    PartitionResult, Registration, ReplicaFault,
+    BrokerHealth, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
+    LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault,
 };
 pub use create_topics::RECORDS_PER_REQUEST_MAX;
 pub use directories::DirectorySpace;

@@ -87,6 +87,11 @@ impl FollowerProgress {
         }
     }
 
+    /// The time of its last fetch, or else when the leader began to expect one.
+    pub(crate) fn heard_at(&self) -> Monotonic {
+        self.last_fetch.map_or(self.caught_up_at, |(at, _)| at)
+    }
+
     /// Records a fetch, and returns whether the follower keeps up with the leader.
     fn fetched(&mut self, now: Monotonic, fetch: FollowerFetch, leader_end: Offset) -> bool {
         if fetch.broker_epoch > self.broker_epoch {

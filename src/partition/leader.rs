@@ -428,6 +428,17 @@ impl Leader {
         }
     }
 
+    /// Fails the requests that wait, so that their clients look for another leader. A coordinator's
+    /// batches have no deadline and keep waiting, because its state already includes them.
+    pub(crate) fn redirect_waiters(&mut self, effects: &mut Vec<Effect>) {
+        let last_deadline = Monotonic(Monotonic::MAX.0 - 1);
+        for queue in [&mut self.waiting_for_write, &mut self.waiting_for_commit] {
+            for waiter in queue.expire(last_deadline) {
+                fail(waiter, ErrorCode::NotLeaderOrFollower, effects);
+            }
+        }
+    }
+
     fn wake_by(&mut self, deadline: Monotonic, effects: &mut Vec<Effect>) {
         if deadline < self.timer.unwrap_or(Monotonic::MAX) {
             self.timer = Some(deadline);

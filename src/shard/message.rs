@@ -21,6 +21,7 @@ use super::replicas::enlistment::Transaction;
 use super::replicas::leader_epochs::EpochEnd;
 use super::replicas::moves::{MoveProgress, MoveRequest};
 use super::replicas::produce::Produced;
+use super::replication::condition::{NodeCondition, ShardReport};
 use super::replication::status::ReplicaStatus;
 use super::share::message::{ShareNotice, ShareReply, ShareRequest};
 use super::startup::lifecycle::ServerStart;
@@ -173,6 +174,7 @@ pub(super) enum Command {
     /// Replied to once the controller knows the faults that recovery found.
     AwaitFaultReports,
     ReplicaStates,
+    CheckHealth(NodeCondition),
     StopLogs,
     /// Replied to after one interval.
     Activity,
@@ -203,6 +205,7 @@ pub(super) enum Reply {
     LogEnds(Vec<Option<LogEndReport>>),
     FaultsReported,
     ReplicaStates(Vec<ReplicaStatus>),
+    Health(ShardReport),
     Opened(Result<OpenedLogs, ShardError>),
     Applied(Result<(), ShardError>),
     Settled,

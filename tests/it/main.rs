@@ -49,6 +49,7 @@ mod client_quotas;
 mod cluster;
 mod cluster_admin;
 mod cluster_commands;
+mod cluster_failures;
 mod cluster_format;
 mod cluster_local;
 mod cluster_metrics;

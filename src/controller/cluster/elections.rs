@@ -143,7 +143,11 @@ impl Controller {
     pub(super) fn rebalance_leaders(&self, draft: &mut Draft) -> bool {
         let mut imbalanced = all_partitions(&self.image).filter(|(_, state)| {
             let preferred = state.replicas.first();
-            preferred.is_some_and(|id| *id != state.leader && state.isr.contains(id))
+            preferred.is_some_and(|id| {
+                *id != state.leader
+                    && state.isr.contains(id)
+                    && !state.isr.iter().any(|from| self.cannot_reach(*from, *id))
+            })
         });
         for (of, _) in imbalanced.by_ref().take(REBALANCE_ELECTIONS_MAX) {
             draft.change(of, |change, _| elect_preferred(change));

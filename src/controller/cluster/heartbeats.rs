@@ -75,6 +75,7 @@ impl Controller {
         });
         let session = self.soft.renew(draft.now, node_id, broker_epoch);
         session.directories = Some(spaces.collect());
+        session.health.clone_from(&heartbeat.health);
         session.applied_index = session.applied_index.max(heartbeat.applied_index);
         session.is_stopping |= heartbeat.wants_shutdown || heartbeat.is_stopping;
 
@@ -96,6 +97,7 @@ impl Controller {
         if next != current {
             self.set_broker_state(draft, &[node_id], next)?;
         }
+        self.replace_unreachable_leaders(draft, &heartbeat.health.unreachable);
         self.take_reports(draft, &heartbeat);
         Ok(ClusterReply::Heartbeat {
             is_fenced: next == BrokerState::Fenced,

@@ -17,6 +17,7 @@ mod decide;
 mod draft;
 mod elections;
 mod eligible;
+mod health;
 mod heartbeats;
 mod isr;
 mod partition_change;
@@ -31,7 +32,7 @@ mod soft_state;
 mod tests;
 
 pub(crate) use request::{
-    ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange, LogEndReport, LogEvidence,
-    PartitionResult, Registration, ReplicaFault,
+    BrokerHealth, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
+    LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault,
 };
 pub(super) use soft_state::{ClusterSettings, SoftState};

@@ -96,6 +96,19 @@ pub(crate) struct Heartbeat {
     pub(crate) directories: Vec<DirectorySpace>,
     /// Reports add to those of earlier heartbeats.
     pub(crate) leaderless: Vec<LogEndReport>,
+    #[serde(default)]
+    pub(crate) health: BrokerHealth,
+}
+
+/// What keeps a running broker from replicating. The default stands for a release that reports
+/// nothing.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct BrokerHealth {
+    /// Leaders, or former leaders, to which it cannot connect.
+    pub(crate) unreachable: Vec<NodeId>,
+    /// Each of its replicas in an ELR has been in the ISR since the broker started.
+    pub(crate) is_verified: bool,
 }
 
 /// The end of a replica's log while its partition has no leader.

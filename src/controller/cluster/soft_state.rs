@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::request::LogEvidence;
+use super::request::{BrokerHealth, LogEvidence};
 use crate::controller::DirectorySpace;
 use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
 
@@ -37,6 +37,7 @@ pub(super) struct Session {
     pub(super) is_stopping: bool,
     /// The broker has registered with this controller and is recovering its logs.
     pub(super) is_starting: bool,
+    pub(super) health: BrokerHealth,
 }
 
 /// A replica's log end. It counts only while both epochs are current.
@@ -58,6 +59,7 @@ impl Session {
             shutdown_index: None,
             is_stopping: false,
             is_starting: false,
+            health: BrokerHealth::default(),
         }
     }
 }

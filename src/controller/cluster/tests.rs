@@ -3,6 +3,7 @@
 mod brokers;
 mod elections;
 mod eligible;
+mod health;
 mod model;
 mod reassignment;
 mod security;
@@ -190,6 +191,7 @@ impl Cluster {
             is_stopping: false,
             directories: DirectorySpace::unmeasured(self.image().broker_directories(node_id)),
             leaderless: Vec::new(),
+            health: BrokerHealth::default(),
         }
     }
 

@@ -76,14 +76,22 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 }
             }
         }
-        let brokers = topology.live_brokers().map(|broker| {
+        let own_id = BrokerId(call.node.config.node_id);
+        // Clients keep asking a broker for as long as it lists itself.
+        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        let omits_itself = call.node.shard.is_isolated()
+            && topology.live_brokers().count() > 1
+            && !partitions.any(|it| it.leader_id == own_id);
+        let brokers = topology
+            .live_brokers()
+            .filter(|it| !omits_itself || it.id != own_id);
+        let brokers = brokers.map(|broker| {
             MetadataResponseBroker::default()
                 .with_node_id(broker.id)
                 .with_host(broker.host.clone())
                 .with_port(broker.port)
                 .with_rack(broker.rack.clone())
         });
-        let own_id = BrokerId(call.node.config.node_id);
         for topic in &topics {
             call.count_error(ErrorCode::from_code(topic.error_code));
         }

@@ -28,7 +28,7 @@ pub(super) struct BrokerNode {
 /// Why a client cannot use a partition's leader.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NoLeader {
-    /// There is none, it is fenced, or its log directory is offline.
+    /// There is none, it is fenced or isolated, or its log directory is offline.
     Unavailable,
     /// It does not advertise the client's listener.
     ListenerNotFound,
@@ -89,8 +89,11 @@ impl Topology<'_> {
 
     pub(super) fn leader(&self, partition: &PartitionImage) -> Result<&BrokerNode, NoLeader> {
         let is_own = partition.leader == self.call.node.config.node_id;
+        let may_be_replaced = partition.replicas.len() > 1 && self.call.node.shard.is_isolated();
         match self.live_broker(partition.leader) {
-            Some(_) if is_own && self.has_lost(partition) => Err(NoLeader::Unavailable),
+            Some(_) if is_own && (may_be_replaced || self.has_lost(partition)) => {
+                Err(NoLeader::Unavailable)
+            }
             Some(leader) => Ok(leader),
             None if self.image.is_unfenced(partition.leader) => Err(NoLeader::ListenerNotFound),
             None => Err(NoLeader::Unavailable),

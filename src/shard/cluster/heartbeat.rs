@@ -44,7 +44,7 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
         }
         let lacks_reports = heartbeat.leaderless.len() < leaderless.len();
         let is_answered = send(&core, &node, heartbeat).await;
-        let is_silent = reactor.now().since(node.heard_at.get()) > config.session_timeout;
+        let is_silent = node.has_lost_controller(&core);
         if std::mem::replace(&mut is_connected, !is_silent) && is_silent && !node.is_stopped() {
             tracing::warn!(
                 "cannot reach the active controller: {}",
@@ -81,6 +81,7 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
         is_stopping: node.is_stopped(),
         directories: node.spaces.borrow().clone(),
         leaderless: Vec::new(),
+        health: node.health.reported.borrow().clone(),
     }
 }
 
@@ -93,11 +94,17 @@ async fn send(core: &Core, node: &ClusterNode, heartbeat: Heartbeat) -> bool {
         return false;
     };
     let ClusterReply::Heartbeat {
-        should_shut_down, ..
+        is_fenced,
+        should_shut_down,
     } = reply
     else {
         return false;
     };
+    // This heartbeat may itself have unfenced a broker that was cut off.
+    let was_cut_off = node.health.condition.borrow().is_isolated && node.has_lost_controller(core);
+    if is_fenced || was_cut_off {
+        node.health.required_index.update(|it| it.max(index));
+    }
     node.heard_at.set(core.reactor.now());
     if should_shut_down && node.phase.get() == Phase::ShuttingDown {
         // Waiting producers are then sent to the new leaders instead of timing out.

@@ -7,6 +7,7 @@
 mod active;
 mod conversion;
 pub(super) mod forward;
+mod health;
 mod heartbeat;
 mod loader;
 pub(super) mod node;

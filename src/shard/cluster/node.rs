@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::health::Health;
 use super::heartbeat;
 use super::loader::Loader;
 use crate::controller::DirectorySpace;
@@ -41,8 +42,9 @@ pub(in crate::shard) struct ClusterNode {
     pub(super) heard_at: Cell<Monotonic>,
     /// Measured beside the heartbeats, which must not wait for a disk.
     pub(super) spaces: RefCell<Vec<DirectorySpace>>,
+    pub(super) health: Health,
     has_caught_up: Cell<bool>,
-    /// Notified when the phase or the published index changes.
+    /// Notified when the phase, the published index or the reported health changes.
     pub(super) changed: Notify,
 }
 
@@ -56,6 +58,7 @@ impl ClusterNode {
             publishing: Semaphore::new(1),
             heard_at: Cell::default(),
             spaces: RefCell::default(),
+            health: Health::default(),
             has_caught_up: Cell::new(false),
             changed: Notify::new(),
         }
@@ -84,6 +87,11 @@ impl ClusterNode {
         }
     }
 
+    /// Returns whether no heartbeat has had a response for a session.
+    pub(super) fn has_lost_controller(&self, core: &Core) -> bool {
+        core.reactor.now().since(self.heard_at.get()) > core.replication.config.session_timeout
+    }
+
     fn check_ready(&self, core: &Core) -> Result<(), &'static str> {
         let config = &core.replication.config;
         if self.phase.get() != Phase::Running {
@@ -94,10 +102,10 @@ impl ClusterNode {
             return leader.map(drop).ok_or("the metadata quorum has no leader");
         }
         let (image, node_id) = (core.image(), core.config.node_id);
-        if core.reactor.now().since(self.heard_at.get()) > config.session_timeout {
+        if self.has_lost_controller(core) {
             return Err("the broker cannot reach the active controller");
         }
-        if !image.is_active(node_id) {
+        if !image.is_active(node_id) || self.health.condition.borrow().is_isolated {
             return Err("the broker is fenced");
         }
         // Only once, so that a rolling restart waits but a slow replica does not remove a broker.

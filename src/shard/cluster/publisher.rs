@@ -6,6 +6,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::health;
 use super::node::ClusterNode;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::shard::core::Core;
@@ -32,6 +33,7 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, mut image: Arc<Me
         }
         image = next;
         node.published_index.set(index);
+        health::review(&core, &node);
         node.changed.notify_all();
     }
 }

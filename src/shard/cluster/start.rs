@@ -13,7 +13,7 @@ use super::forward::{NodeReply, NodeRequest};
 use super::loader::Loader;
 use super::node::ClusterNode;
 use super::registration::{Registered, register};
-use super::{active, conversion, heartbeat, publisher, recovery_marker};
+use super::{active, conversion, health, heartbeat, publisher, recovery_marker};
 use crate::client::ClientSecurity;
 use crate::controller::{ClusterReply, ClusterRequest};
 use crate::io::{Listener, StopSignal};
@@ -137,6 +137,7 @@ impl Starting<'_> {
         self.wait(core.all_faults_reported()).await?;
         recovery_marker::remove(core).await?;
         node.heard_at.set(core.reactor.now());
+        health::start(core, node);
         spawn(Box::pin(heartbeat::run(Rc::clone(core), Rc::clone(node))));
         let unfenced = async {
             while !core.published_image().is_unfenced(core.config.node_id) {

@@ -104,6 +104,13 @@ impl Core {
         }
     }
 
+    /// Fails the waiting requests of an isolated node's groups. A JoinGroup could wait for minutes.
+    pub(in crate::shard) fn redirect_group_members(&self) {
+        for host in self.groups.hosts() {
+            host.reject_callers(self, |_| self.redirects_clients(&host.replica.partition()));
+        }
+    }
+
     /// Stops the coordinators' timers and appends before the logs close.
     pub(in crate::shard) fn stop_coordinators(&self) {
         self.transactions.stop(self);

@@ -116,6 +116,9 @@ impl<M: StateMachine + 'static> Host<M> {
 
     pub(in crate::shard) fn handle(&self, core: &Core, caller: Caller, request: M::Request) {
         let error = match *self.phase.borrow() {
+            _ if core.redirects_clients(&self.replica.partition()) => {
+                Some(ResponseError::NotCoordinator)
+            }
             Phase::Loading => Some(ResponseError::CoordinatorLoadInProgress),
             Phase::Unloaded => Some(ResponseError::NotCoordinator),
             Phase::Active(_) => None,

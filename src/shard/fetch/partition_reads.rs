@@ -163,7 +163,11 @@ impl<'a> Fetch<'a> {
 
     fn read(&mut self, item: &PartitionQuery) -> Started {
         let core = self.core;
-        let replica = match core.serving(&item.partition) {
+        let served = match self.query.reader.replica {
+            Some(_) => core.serving_followers(&item.partition),
+            None => core.serving(&item.partition),
+        };
+        let replica = match served {
             Ok(replica) => replica,
             Err(error) => return Started::Done(PartitionRead::failed(error)),
         };

@@ -241,6 +241,19 @@ impl Replica {
         }
     }
 
+    /// The node has become isolated, or is no longer.
+    pub(in crate::shard) fn isolation_changed(&self, core: &Core) {
+        if core.redirects_clients(&self.partition()) {
+            self.with_leader(core, |leader, _, _, effects| {
+                leader.redirect_waiters(effects)
+            });
+            self.role_changed(core);
+        } else if self.is_leader() {
+            // Like a new leader, it may just have rejected a producer's first batch.
+            self.role.led_since.set(Some(core.reactor.now()));
+        }
+    }
+
     fn role_changed(&self, core: &Core) {
         core.wake_watchers(&self.partition());
         core.wake_followers(&self.partition());

@@ -100,8 +100,19 @@ impl Core {
         self.replicas.open.borrow().get(partition).cloned()
     }
 
-    /// The partition, or why this shard does not serve it.
+    /// The partition, or why this shard does not serve it to clients.
     pub(in crate::shard) fn serving(
+        &self,
+        partition: &TopicIdPartition,
+    ) -> Result<Rc<Replica>, ErrorCode> {
+        if self.redirects_clients(partition) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        self.serving_followers(partition)
+    }
+
+    /// As [`Core::serving`], but also on an isolated node: fetches show that it can commit again.
+    pub(in crate::shard) fn serving_followers(
         &self,
         partition: &TopicIdPartition,
     ) -> Result<Rc<Replica>, ErrorCode> {

@@ -43,8 +43,20 @@ const LOGGED_FAILURE: u32 = 30;
 #[derive(Default)]
 pub(super) struct Fetchers(RefCell<BTreeMap<NodeId, Rc<Fetcher>>>);
 
+impl Fetchers {
+    /// Returns the leaders that have not responded for longer than `silence_max`.
+    pub(super) fn silent_leaders(&self, now: Monotonic, silence_max: Duration) -> Vec<NodeId> {
+        let fetchers = self.0.borrow();
+        let silent = fetchers
+            .values()
+            .filter(|it| now.since(it.heard_at.get()) > silence_max);
+        silent.map(|it| it.leader_id).collect()
+    }
+}
+
 struct Fetcher {
     leader_id: NodeId,
+    heard_at: Cell<Monotonic>,
     partitions: RefCell<BTreeMap<TopicIdPartition, Rc<Followed>>>,
     /// A partition was added or has a new leader epoch, or the last one was removed.
     changed: Notify,
@@ -95,6 +107,7 @@ impl Core {
         let fetcher = fetchers.entry(leader_id).or_insert_with(|| {
             let fetcher = Rc::new(Fetcher {
                 leader_id,
+                heard_at: Cell::new(self.reactor.now()),
                 partitions: RefCell::default(),
                 changed: Notify::new(),
             });
@@ -185,6 +198,7 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
         return Ok(());
     };
     let response = response.map_err(|error| error.to_string())?;
+    fetcher.heard_at.set(core.reactor.now());
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => link.session.responded(response.session_id),
         error => return Err(error.to_string()),

@@ -3,6 +3,7 @@
 //! Each shard has one fetcher, with one connection, for each broker that leads some of its
 //! partitions. The leader serves it as it serves consumers, through the mesh.
 
+pub(super) mod condition;
 mod fetcher;
 mod gauges;
 mod isr_changes;

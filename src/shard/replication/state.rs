@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::condition::NodeCondition;
 use super::fetcher::Fetchers;
 use super::isr_changes::{self, IsrChanges};
 use super::repair::{self, Repairs};
@@ -35,6 +36,7 @@ pub(in crate::shard) struct Replication {
     /// `None` on a single node; -1 on a node that is only a controller.
     broker_epoch: Cell<Option<i64>>,
     is_stopping: Cell<bool>,
+    pub(super) condition: RefCell<NodeCondition>,
     pub(super) fetchers: Fetchers,
     pub(super) isr_changes: IsrChanges,
     pub(super) repairs: Repairs,
@@ -54,6 +56,7 @@ impl Replication {
             broken,
             broker_epoch: Cell::new(None),
             is_stopping: Cell::new(false),
+            condition: RefCell::default(),
             fetchers: Fetchers::default(),
             isr_changes: IsrChanges::default(),
             repairs: Repairs::default(),

@@ -468,6 +468,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 Reply::FaultsReported
             }
             Command::ReplicaStates => Reply::ReplicaStates(serving.replica_states()),
+            Command::CheckHealth(condition) => Reply::Health(serving.check_health(condition)),
             Command::DeleteTopics(delta) => {
                 serving.delete_topics_first(&delta).await;
                 Reply::Settled
@@ -493,9 +494,8 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 Reply::CheckpointEntries(entries.unwrap_or_default())
             }
             Command::ReplicationOffsets { directory } => {
-                let offsets = serving
-                    .directory_at(directory)
-                    .map(|it| it.high_watermarks());
+                let directory = serving.directory_at(directory);
+                let offsets = directory.map(|it| it.high_watermarks());
                 Reply::ReplicationOffsets(offsets.unwrap_or_default())
             }
             Command::ApplyRetention { directory } => {

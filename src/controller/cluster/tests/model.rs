@@ -119,6 +119,11 @@ impl Model {
             1 => heartbeat.wants_shutdown = true,
             2 => heartbeat.is_stopping = true,
             3 => heartbeat.applied_index = 0,
+            4..16 => {
+                let others = (1..=BROKER_COUNT).filter(|id| *id != node_id);
+                heartbeat.health.unreachable = others.take(1).collect();
+                heartbeat.health.is_verified = true;
+            }
             _ => {}
         }
         for (&of, logs) in &self.logs {

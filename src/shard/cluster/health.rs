@@ -1,0 +1,118 @@
+//! Finds out whether a running node can do its work. Heartbeats carry the result to the controller.
+//!
+//! A broker is *isolated* if it has lost both the controller and its followers, or if it is fenced
+//! and cannot apply the metadata that says so. It then sends clients elsewhere. It keeps its roles,
+//! because only the controller may end a leader epoch. A broker that has lost only the controller
+//! keeps serving, so that an outage of the quorum does not stop the cluster.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::node::ClusterNode;
+use crate::controller::BrokerHealth;
+use crate::io::Notify;
+use crate::shard::core::Core;
+use crate::shard::message::{Command, Reply, Request};
+use crate::shard::replication::condition::{NodeCondition, ShardReport};
+use crate::types::{NodeId, ShardId};
+
+const CHECKS_PER_SESSION: u32 = 9;
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Health {
+    reports: RefCell<BTreeMap<ShardId, ShardReport>>,
+    /// Leaders that have fallen silent, and whether a new connection has failed too.
+    suspects: RefCell<BTreeMap<NodeId, bool>>,
+    /// The shards' roles are outdated until they serve by this entry.
+    pub(super) required_index: Cell<u64>,
+    pub(super) condition: RefCell<NodeCondition>,
+    condition_changed: Notify,
+    /// What the next heartbeat reports.
+    pub(super) reported: RefCell<BrokerHealth>,
+}
+
+fn check_interval(core: &Core) -> Duration {
+    (core.replication.config.session_timeout / CHECKS_PER_SESSION).min(CHECK_INTERVAL_MAX)
+}
+
+/// Starts the checks, which run until the node stops.
+pub(super) fn start(core: &Rc<Core>, node: &Rc<ClusterNode>) {
+    for shard in core.shard_ids() {
+        let checking = check_shard(Rc::clone(core), Rc::clone(node), shard);
+        core.reactor.spawn(checking).detach();
+    }
+}
+
+async fn check_shard(core: Rc<Core>, node: Rc<ClusterNode>, shard: ShardId) {
+    let health = &node.health;
+    while !node.is_stopped() {
+        let changed = health.condition_changed.notified();
+        let command = Command::CheckHealth(health.condition.borrow().clone());
+        let asked = core.ask(shard, Request::Command(command));
+        let Some(Reply::Health(report)) = asked.await else {
+            return;
+        };
+        for &leader in &report.silent_leaders {
+            if !health.suspects.borrow().contains_key(&leader) {
+                health.suspects.borrow_mut().insert(leader, false);
+                let checking = check_suspect(Rc::clone(&core), Rc::clone(&node), leader);
+                core.reactor.spawn(checking).detach();
+            }
+        }
+        health.reports.borrow_mut().insert(shard, report);
+        review(&core, &node);
+        core.reactor.timeout(check_interval(&core), changed).await;
+    }
+}
+
+/// Connects until the broker responds or is fenced. It outlasts the fetchers, so that leadership
+/// does not return to a broker that is still unreachable.
+async fn check_suspect(core: Rc<Core>, node: Rc<ClusterNode>, id: NodeId) {
+    let suspects = &node.health.suspects;
+    while !node.is_stopped()
+        && core.image().is_active(id)
+        && let Err(reason) = core.connect_to_broker(id).await
+    {
+        if suspects.borrow_mut().insert(id, true) == Some(false) {
+            tracing::warn!(%reason, "cannot connect to broker {id}, which leads partitions");
+            review(&core, &node);
+        }
+        core.reactor.sleep(check_interval(&core)).await;
+    }
+    suspects.borrow_mut().remove(&id);
+}
+
+/// Updates the node's condition and what its heartbeats report.
+pub(super) fn review(core: &Core, node: &ClusterNode) {
+    let health = &node.health;
+    let (reports, suspects) = (health.reports.borrow(), health.suspects.borrow());
+    let reported = BrokerHealth {
+        unreachable: suspects.iter().filter(|it| *it.1).map(|it| *it.0).collect(),
+        is_verified: reports.values().filter(|it| it.is_verified).count()
+            == core.reactor.shard_count(),
+    };
+    let can_commit = reports.values().filter_map(|it| it.can_commit).max();
+    let is_outdated = node.published_index.get() < health.required_index.get()
+        && core.published_image().is_active(core.config.node_id);
+    let condition = NodeCondition {
+        is_isolated: is_outdated || (node.has_lost_controller(core) && can_commit == Some(false)),
+    };
+    let before = health.condition.replace(condition.clone());
+    match (before.is_isolated, condition.is_isolated) {
+        (false, true) => tracing::warn!(
+            "this broker is cut off from the cluster's metadata and may have been replaced; it \
+             sends the clients of replicated partitions to other brokers"
+        ),
+        (true, false) => tracing::info!("this broker is no longer cut off"),
+        _ => {}
+    }
+    if before != condition {
+        health.condition_changed.notify_all();
+    }
+    if health.reported.replace(reported.clone()) != reported {
+        node.changed.notify_all();
+    }
+}
