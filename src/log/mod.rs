@@ -39,6 +39,7 @@ mod landmark;
 )]
 mod log;
 mod offset_files;
+mod probe;
 mod read;
 mod recovery;
 mod replica;
@@ -66,6 +67,7 @@ pub(crate) use journal::{BrokenJournal, JournalOptions, Journals};
 pub use landmark::{DamageReport, Landmark, Landmarks};
 pub use log::{Log, OpenLog, RecoveryReport};
 pub(crate) use offset_files::is_rewritten_file;
+pub(crate) use probe::DiskProbe;
 pub use read::read_types::{
     ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset,
 };

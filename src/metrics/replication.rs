@@ -31,6 +31,7 @@ gauges! {
     reassigning_partitions, "Partitions led here that are being reassigned.";
     replica_lag_max, "The most offsets that one replica on this broker is behind its leader.";
     active_controller, "1 on the node that is the active controller, otherwise 0.";
+    node_impaired, "1 while a disk of this node is full or has stalled, or a shard has stalled.";
     node_isolated, "1 while this broker is cut off and sends clients elsewhere, otherwise 0.";
     cluster_offline_partitions, "Partitions of the whole cluster that have no leader.";
     cluster_active_brokers, "Registered brokers that are not fenced.";

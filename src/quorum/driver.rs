@@ -11,7 +11,7 @@ use super::file::{QuorumFile, REMEDY};
 use super::interface::{Application, QuorumError};
 use super::membership::{Membership, node_id_of};
 use super::node::{Node, Status};
-use super::replica::{ELECTION_TICKS, Replica};
+use super::replica::{ELECTION_TICKS, Replica, WriteDelay};
 use super::store::weight;
 use super::wire::{Hello, SNAPSHOT_SIZE_MAX};
 use crate::types::Monotonic;
@@ -206,12 +206,21 @@ impl Node {
 
     pub(super) async fn run_ticks(self: Rc<Self>) {
         let interval = self.election_timeout() / ELECTION_TICKS as u32;
+        let mut delay = WriteDelay::default();
         loop {
             self.reactor.sleep(interval).await;
             self.drive(|replica| {
                 replica.tick(self.is_stopping.get());
                 replica.save_commit_index();
             });
+            let has_stalled = delay.tick(&self.replica.borrow());
+            if has_stalled && self.hand_over() {
+                self.warn(format_args!(
+                    "handing over the leadership of the metadata quorum, because a write to {} has \
+                     stalled",
+                    self.options.path.display()
+                ));
+            }
             self.finish_snapshots();
             self.tend_links();
         }

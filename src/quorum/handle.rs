@@ -239,12 +239,14 @@ impl Quorum {
         response.flatten().ok_or(failure)
     }
 
-    /// Explains, for the log, why this node has no leader.
+    /// Explains, for the log, why this node gets no response from a leader.
     pub(crate) fn waiting_reason(&self) -> String {
         let node = &self.node;
         let replica = node.replica.borrow();
         let majority_of = |count: usize| format!("{} of its {count} voters", count / 2 + 1);
-        let need = if replica.is_voter() {
+        let need = if let Some(id) = self.leader_id() {
+            format!("node {id} leads the metadata quorum, but has not completed the request")
+        } else if replica.is_voter() {
             let majority = majority_of(replica.membership.voters.len());
             format!("the metadata quorum needs {majority} to elect a leader")
         } else if node.is_listed() && !replica.has_log() {

@@ -406,7 +406,10 @@ impl Node {
         let describe = |address: &Address| {
             let state = match (links.problems.get(address), links.handshakes.get(address)) {
                 (Some(problem), _) => problem,
-                (None, Some(peer)) if peer.has_log => "reachable",
+                // The handshake may precede the first election.
+                (None, Some(peer)) if peer.has_log || self.status.get().leader_id.is_some() => {
+                    "reachable"
+                }
                 (None, Some(_)) => "reachable, but has no metadata log",
                 (None, None) => "not contacted yet",
             };

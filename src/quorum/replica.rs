@@ -25,6 +25,38 @@ const IN_FLIGHT_COUNT_MAX: usize = 32;
 /// Bytes of uncommitted entries above which the leader rejects proposals.
 const UNCOMMITTED_SIZE_MAX: u64 = 256 << 20;
 
+/// A leader hands over if its write of a committed entry is overdue for this many ticks, and for
+/// this many times as long as the followers took. Equally slow disks cause no election.
+const OVERDUE_TICKS_MAX: usize = 2 * ELECTION_TICKS;
+const OVERDUE_FACTOR: usize = 4;
+
+/// The ticks for which the leader's durable log has ended at `persisted`, although it has more.
+#[derive(Default)]
+pub(super) struct WriteDelay {
+    persisted: u64,
+    before_commit: usize,
+    after_commit: usize,
+}
+
+impl WriteDelay {
+    /// Counts a tick, and returns whether the leader's disk holds up the quorum.
+    pub(super) fn tick(&mut self, replica: &Replica) -> bool {
+        let log = &replica.raw.raft.raft_log;
+        let persisted = log.persisted;
+        if !replica.is_leader() || persisted != self.persisted || persisted == log.last_index() {
+            *self = WriteDelay {
+                persisted,
+                ..WriteDelay::default()
+            };
+        } else if log.committed > persisted {
+            self.after_commit += 1;
+        } else {
+            self.before_commit += 1;
+        }
+        self.after_commit >= OVERDUE_TICKS_MAX.max(OVERDUE_FACTOR * self.before_commit)
+    }
+}
+
 /// The messages of a `Ready`, which may be sent after write number `write` is durable.
 struct Held {
     write: u64,

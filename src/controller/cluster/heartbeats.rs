@@ -73,6 +73,7 @@ impl Controller {
             let mut reported = heartbeat.directories.iter();
             reported.find(|space| space.directory_id == *id).copied()
         });
+        let is_relieved = heartbeat.health.is_stalled && self.can_do_without(draft.now, node_id);
         let session = self.soft.renew(draft.now, node_id, broker_epoch);
         session.directories = Some(spaces.collect());
         session.health.clone_from(&heartbeat.health);
@@ -85,6 +86,7 @@ impl Controller {
         let current = self.image.broker_state(node_id);
         let next = match current {
             _ if heartbeat.wants_fence || heartbeat.is_stopping => BrokerState::Fenced,
+            BrokerState::Active | BrokerState::Fenced if is_relieved => BrokerState::Fenced,
             BrokerState::Fenced if is_caught_up && !session.is_stopping => BrokerState::Active,
             BrokerState::Active if heartbeat.wants_shutdown => BrokerState::ShuttingDown,
             unchanged => unchanged,
@@ -96,7 +98,13 @@ impl Controller {
         });
         if next != current {
             self.set_broker_state(draft, &[node_id], next)?;
+            if is_relieved {
+                draft.notices.push(format!(
+                    "fenced broker {node_id}: its disk or a shard has stalled"
+                ));
+            }
         }
+        self.remove_impaired_replicas(draft, node_id, &heartbeat.health.impaired);
         self.replace_unreachable_leaders(draft, &heartbeat.health.unreachable);
         self.take_reports(draft, &heartbeat);
         Ok(ClusterReply::Heartbeat {

@@ -109,6 +109,18 @@ pub(crate) struct BrokerHealth {
     pub(crate) unreachable: Vec<NodeId>,
     /// Each of its replicas in an ELR has been in the ISR since the broker started.
     pub(crate) is_verified: bool,
+    /// A disk or shard is slow, so the broker is no better than a stalled one.
+    pub(crate) is_slow: bool,
+    /// Its first log directory or a shard has stalled, so it may not be able to apply metadata.
+    pub(crate) is_stalled: bool,
+    /// The log directories that are full or have stalled.
+    pub(crate) impaired: Vec<DirectoryId>,
+}
+
+impl BrokerHealth {
+    pub(crate) fn is_impaired(&self) -> bool {
+        self.is_stalled || !self.impaired.is_empty()
+    }
 }
 
 /// The end of a replica's log while its partition has no leader.

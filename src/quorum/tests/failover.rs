@@ -88,6 +88,21 @@ fn a_stopping_leader_hands_over_and_releases_the_application() {
 }
 
 #[test]
+fn a_leader_whose_disk_hangs_hands_over() {
+    for seed in 0..3 {
+        let cluster = Cluster::started(seed, 3);
+        let (old, began) = (cluster.leader(), cluster.sim.now());
+        cluster
+            .sim
+            .hang_disk(cluster.members[old].machine, "/".as_ref(), SECOND * 15);
+        cluster.write((old + 1) % 3, 3, 8);
+        assert!(cluster.sim.now().since(began) < SECOND * 5, "seed {seed}");
+        assert_ne!(cluster.leader(), old);
+        cluster.converge();
+    }
+}
+
+#[test]
 fn slow_flushes_cause_no_election() {
     let cluster = Cluster::started(1, 3);
     let active = cluster.active();

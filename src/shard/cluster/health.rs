@@ -1,5 +1,7 @@
 //! Finds out whether a running node can do its work. Heartbeats carry the result to the controller.
 //!
+//! A node is *impaired* if a log directory is full, or the probe of a disk or shard has stalled.
+//!
 //! A broker is *isolated* if it has lost both the controller and its followers, or if it is fenced
 //! and cannot apply the metadata that says so. It then sends clients elsewhere. It keeps its roles,
 //! because only the controller may end a leader epoch. A broker that has lost only the controller
@@ -11,18 +13,30 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::node::ClusterNode;
+use super::pace::Pace;
 use crate::controller::BrokerHealth;
 use crate::io::Notify;
+use crate::log::{DiskProbe, LogDirectory};
 use crate::shard::core::Core;
 use crate::shard::message::{Command, Reply, Request};
 use crate::shard::replication::condition::{NodeCondition, ShardReport};
-use crate::types::{NodeId, ShardId};
+use crate::types::{DirectoryId, NodeId, ShardId};
 
 const CHECKS_PER_SESSION: u32 = 9;
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
+/// Less than a stall takes, so that a slowdown of all disks is known before any counts as stalled.
+const PERIODS_BETWEEN_DISK_PROBES: u32 = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Shard(ShardId),
+    Disk(DirectoryId),
+}
+
 #[derive(Default)]
 pub(super) struct Health {
+    paces: RefCell<BTreeMap<Part, Pace>>,
     reports: RefCell<BTreeMap<ShardId, ShardReport>>,
     /// Leaders that have fallen silent, and whether a new connection has failed too.
     suspects: RefCell<BTreeMap<NodeId, bool>>,
@@ -34,24 +48,81 @@ pub(super) struct Health {
     pub(super) reported: RefCell<BrokerHealth>,
 }
 
+fn period(core: &Core) -> Duration {
+    core.replication.config.session_timeout / CHECKS_PER_SESSION
+}
+
 fn check_interval(core: &Core) -> Duration {
-    (core.replication.config.session_timeout / CHECKS_PER_SESSION).min(CHECK_INTERVAL_MAX)
+    period(core).min(CHECK_INTERVAL_MAX)
 }
 
 /// Starts the checks, which run until the node stops.
 pub(super) fn start(core: &Rc<Core>, node: &Rc<ClusterNode>) {
+    for (id, directory) in core.online_directories() {
+        let checking = check_disk(Rc::clone(core), Rc::clone(node), id, directory);
+        core.reactor.spawn(checking).detach();
+    }
     for shard in core.shard_ids() {
         let checking = check_shard(Rc::clone(core), Rc::clone(node), shard);
         core.reactor.spawn(checking).detach();
     }
 }
 
+/// Waits for a probe, and updates the pace of its part meanwhile. `name` is for the log.
+async fn timed<T>(
+    core: &Core,
+    node: &ClusterNode,
+    part: Part,
+    name: &str,
+    probe: impl Future<Output = T>,
+) -> T {
+    let update = |change: fn(&mut Pace)| {
+        let mut paces = node.health.paces.borrow_mut();
+        let pace = paces.entry(part).or_default();
+        let was_stalled = pace.is_stalled();
+        change(pace);
+        match (was_stalled, pace.is_stalled()) {
+            (false, true) => tracing::error!(
+                "{name} has stalled; its partitions move to other brokers if those are healthy"
+            ),
+            (true, false) => tracing::info!("{name} responds in time again"),
+            _ => {}
+        }
+    };
+    let mut probe = std::pin::pin!(probe);
+    loop {
+        if let Some(result) = core.reactor.timeout(period(core), &mut probe).await {
+            update(Pace::probe_ended);
+            return result;
+        }
+        update(Pace::period_passed);
+        review(core, node);
+    }
+}
+
+async fn check_disk(
+    core: Rc<Core>,
+    node: Rc<ClusterNode>,
+    id: DirectoryId,
+    directory: LogDirectory,
+) {
+    let name = format!("the disk of {}", directory.path().display());
+    let mut probe = DiskProbe::new(directory);
+    while !node.is_stopped() {
+        timed(&core, &node, Part::Disk(id), &name, probe.run()).await;
+        core.reactor
+            .sleep(period(&core) * PERIODS_BETWEEN_DISK_PROBES)
+            .await;
+    }
+}
+
 async fn check_shard(core: Rc<Core>, node: Rc<ClusterNode>, shard: ShardId) {
-    let health = &node.health;
+    let (health, name) = (&node.health, format!("shard {}", shard.0));
     while !node.is_stopped() {
         let changed = health.condition_changed.notified();
         let command = Command::CheckHealth(health.condition.borrow().clone());
         let asked = core.ask(shard, Request::Command(command));
+        let asked = timed(&core, &node, Part::Shard(shard), &name, asked);
         let Some(Reply::Health(report)) = asked.await else {
             return;
         };
@@ -89,7 +160,20 @@ async fn check_suspect(core: Rc<Core>, node: Rc<ClusterNode>, id: NodeId) {
 pub(super) fn review(core: &Core, node: &ClusterNode) {
     let health = &node.health;
     let (reports, suspects) = (health.reports.borrow(), health.suspects.borrow());
+    let (paces, directories) = (health.paces.borrow(), core.online_directories());
+    let is_stalled = |part| paces.get(&part).is_some_and(|it| it.is_stalled());
+    let first_disk = directories.first().map(|(id, _)| Part::Disk(*id));
+    let impaired = directories
+        .iter()
+        .filter(|(id, it)| it.is_at_reserve() || is_stalled(Part::Disk(*id)));
     let reported = BrokerHealth {
+        is_slow: paces.values().any(|it| it.is_slow()),
+        is_stalled: core
+            .shard_ids()
+            .map(Part::Shard)
+            .chain(first_disk)
+            .any(is_stalled),
+        impaired: impaired.map(|(id, _)| *id).collect(),
         unreachable: suspects.iter().filter(|it| *it.1).map(|it| *it.0).collect(),
         is_verified: reports.values().filter(|it| it.is_verified).count()
             == core.reactor.shard_count(),
@@ -98,6 +182,7 @@ pub(super) fn review(core: &Core, node: &ClusterNode) {
     let is_outdated = node.published_index.get() < health.required_index.get()
         && core.published_image().is_active(core.config.node_id);
     let condition = NodeCondition {
+        impaired: reported.impaired.clone(),
         is_isolated: is_outdated || (node.has_lost_controller(core) && can_commit == Some(false)),
     };
     let before = health.condition.replace(condition.clone());

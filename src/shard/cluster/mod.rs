@@ -11,6 +11,7 @@ mod health;
 mod heartbeat;
 mod loader;
 pub(super) mod node;
+mod pace;
 mod publisher;
 mod recovery_marker;
 mod registration;

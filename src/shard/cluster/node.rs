@@ -97,15 +97,22 @@ impl ClusterNode {
         if self.phase.get() != Phase::Running {
             return Err("the node is shutting down");
         }
+        let (image, node_id) = (core.image(), core.config.node_id);
+        let is_active = image.is_active(node_id) && !self.health.condition.borrow().is_isolated;
+        // A broker that nothing replaces stays ready, or a common fault would remove all of them.
+        if self.health.reported.borrow().is_impaired()
+            && (!is_active || is_catching_up(&image, node_id))
+        {
+            return Err("a log directory is full, or a disk or shard has stalled");
+        }
         if !config.is_broker {
             let leader = self.quorum.leader_id();
             return leader.map(drop).ok_or("the metadata quorum has no leader");
         }
-        let (image, node_id) = (core.image(), core.config.node_id);
         if self.has_lost_controller(core) {
             return Err("the broker cannot reach the active controller");
         }
-        if !image.is_active(node_id) || self.health.condition.borrow().is_isolated {
+        if !is_active {
             return Err("the broker is fenced");
         }
         // Only once, so that a rolling restart waits but a slow replica does not remove a broker.
@@ -160,6 +167,12 @@ impl Shard {
             None if self.core.is_cluster() => Err("the node is shutting down"),
             None => Ok(()),
         }
+    }
+
+    /// On shard 0: returns whether a log directory is full, or a disk or shard has stalled.
+    pub(in crate::shard) fn is_impaired(&self) -> bool {
+        let node = self.core.cluster_node();
+        node.is_some_and(|it| it.health.reported.borrow().is_impaired())
     }
 
     /// On shard 0: returns whether this node is the active controller.

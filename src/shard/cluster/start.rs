@@ -127,6 +127,7 @@ impl Starting<'_> {
             image,
         )));
         if !core.replication.config.is_broker {
+            health::start(core, node);
             return Ok(0);
         }
         spawn(Box::pin(heartbeat::measure_spaces(

@@ -2,13 +2,15 @@
 //! concludes from all reports.
 
 use crate::shard::core::{Core, Shard};
-use crate::types::{NodeId, TopicIdPartition};
+use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
 /// What shard 0 has concluded about the node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::shard) struct NodeCondition {
     /// Other brokers may have taken over its partitions without its knowledge.
     pub(in crate::shard) is_isolated: bool,
+    /// The log directories that are full or have stalled.
+    pub(in crate::shard) impaired: Vec<DirectoryId>,
 }
 
 /// What one shard sees of the other brokers.
@@ -37,6 +39,21 @@ impl Core {
                 .image()
                 .partition(*of)
                 .is_some_and(|it| it.replicas.len() > 1)
+    }
+
+    /// Returns whether a follower must not rejoin an ISR that works without it, because its
+    /// directory is impaired. It would look caught up until the next write.
+    pub(super) fn stays_out_of_isr(&self, of: TopicIdPartition) -> bool {
+        let impaired = &self.replication.condition.borrow().impaired;
+        if impaired.is_empty() {
+            return false;
+        }
+        let (image, node_id) = (self.image(), self.config.node_id);
+        image.partition(of).is_some_and(|state| {
+            impaired.contains(&state.directory_of(node_id))
+                && !state.isr.contains(&node_id)
+                && state.isr.len() >= image.configured_min_isr(of.topic_id, &state.replicas)
+        })
     }
 
     /// Takes the node's condition, and returns this shard's report.

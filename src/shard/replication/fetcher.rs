@@ -256,7 +256,12 @@ fn positions(core: &Core, fetcher: &Fetcher) -> (Vec<(TopicIdPartition, Position
                 leader_epoch: follower.leader_epoch,
                 offset: state.log_end_offset,
                 last_epoch,
-                log_start_offset: state.log_start_offset,
+                // A leader adds a follower to the ISR only if it knows its log start.
+                log_start_offset: if core.stays_out_of_isr(partition) {
+                    -1
+                } else {
+                    state.log_start_offset
+                },
                 size_max,
             };
             wanted.push((partition, position));

@@ -13,6 +13,7 @@ impl Shard {
         let image = self.image();
         let mut scrape = ReplicationScrape {
             active_controller: self.is_active_controller().into(),
+            node_impaired: self.is_impaired().into(),
             node_isolated: self.is_isolated().into(),
             ..ReplicationScrape::default()
         };

@@ -76,7 +76,12 @@ async fn change_log(
         }
         return truncate(replica, end).await;
     }
-    if let Some(records) = data.records.filter(|it| !it.is_empty()) {
+    let records = data.records.filter(|it| !it.is_empty());
+    // A full follower still takes the leader's log start, which frees space.
+    let is_full = records
+        .as_ref()
+        .is_some_and(|it| !replica.log().admit(it.len()));
+    if let Some(records) = records.filter(|_| !is_full) {
         append(core, replica, position, records).await?;
     }
     if !replica.role.follows_in(position.leader_epoch) {
@@ -91,6 +96,9 @@ async fn change_log(
         let raised = replica.log().raise_log_start(start).await;
         raised.map_err(|error| error.to_string())?;
     }
+    if is_full {
+        return Err("its log directory is full".to_owned());
+    }
     Ok(())
 }
 
@@ -101,8 +109,8 @@ async fn append(
     records: Bytes,
 ) -> Result<(), String> {
     let log = replica.log();
-    if !log.takes_batches() || !log.admit(records.len()) {
-        return Err("its log directory is full or has failed".to_owned());
+    if !log.takes_batches() {
+        return Err("its log directory has failed".to_owned());
     }
     if core.replication.config.fetches_by_rack {
         // The tail cache keeps the response, as it keeps a Produce request.

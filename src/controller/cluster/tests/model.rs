@@ -119,7 +119,12 @@ impl Model {
             1 => heartbeat.wants_shutdown = true,
             2 => heartbeat.is_stopping = true,
             3 => heartbeat.applied_index = 0,
-            4..16 => {
+            4 => heartbeat.health.is_stalled = true,
+            5 => {
+                heartbeat.health.impaired =
+                    self.cluster.image().broker_directories(node_id).to_vec()
+            }
+            6..16 => {
                 let others = (1..=BROKER_COUNT).filter(|id| *id != node_id);
                 heartbeat.health.unreachable = others.take(1).collect();
                 heartbeat.health.is_verified = true;
