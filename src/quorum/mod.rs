@@ -15,6 +15,7 @@
 //! | `wire`, `connection`, `links` | Messages, framing, and connections to and from peers |
 //! | `authentication` | TLS and SASL on those connections |
 //! | `formation` | The first start: bootstrap, or discovery of an existing quorum |
+//! | `salvage` | Reading a stopped voter's log after its quorum is lost |
 //! | `observer` | Fetching from the leader and asking to join |
 //! | `requests`, `voters` | Request handlers; voter changes |
 //!
@@ -34,6 +35,7 @@ mod node;
 mod observer;
 mod replica;
 mod requests;
+mod salvage;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -47,3 +49,4 @@ pub(crate) use interface::{
     Application, QuorumDescription, QuorumError, QuorumOptions, QuorumReply, QuorumRequest,
     ReplicaState,
 };
+pub(crate) use salvage::salvage;

@@ -42,6 +42,7 @@ pub use self::core::Shard;
 pub(crate) use activity::ConnectionSample;
 pub use broken_promise::{Broken, BrokenPromise};
 pub(crate) use broker_connection::REPLICA_CLIENT_ID;
+pub(crate) use cluster::quorum_recovery::QuorumRecovery;
 pub(crate) use cluster::start::Sockets;
 pub use directories::LogDirState;
 pub use error::ShardError;

@@ -5,11 +5,11 @@ use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use ringlog::types::ErrorCode;
 
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
-use crate::group_coordinator::commit;
+use crate::group_coordinator::{commit, committed};
 use crate::records::batch;
 use crate::replication::{MIN_ISR_2, NO_TIMEOUTS};
 use crate::topics::{
-    ACKS_ALL, LATEST, LIST_OFFSETS_VERSION, code, list_offset_in, produce_in, text,
+    ACKS_ALL, LATEST, LIST_OFFSETS_VERSION, code, list_offset_in, produce_in, text, values,
 };
 
 /// With [`NO_TIMEOUTS`] on the controller, only the brokers' own checks use the short session.
@@ -86,4 +86,60 @@ fn a_leader_whose_address_leads_to_another_broker_is_replaced() {
     cluster.produce(&topic, 0, &batch(&["a"]));
     assert_eq!(cluster.wait_for_leader(&topic, 0), 2);
     cluster.wait_for_log(3, "is not the registered broker 1");
+}
+
+#[test]
+fn one_survivor_rebuilds_the_quorum_with_its_topics_and_groups() {
+    let mut cluster = TestCluster::start(3, &NO_TIMEOUTS);
+    let topic = cluster.create_topic("t", &[&[2, 3, 1]], &[MIN_ISR_2]);
+    cluster.create_topic("u", &[&[2, 3]], &[]);
+    cluster.produce(&topic, 0, &batch(&["a"]));
+    wait_for_commit(&cluster, coordinator(&cluster), 1);
+    let recover = |cluster: &TestCluster, id, arguments: &[&str]| {
+        cluster
+            .command(id, "cluster recover")
+            .args(arguments)
+            .output()
+            .unwrap()
+    };
+    assert!(
+        !recover(&cluster, 1, &["--yes"]).status.success(),
+        "it runs"
+    );
+    (1..=3).for_each(|id| cluster.kill(id));
+    (2..=3).for_each(|id| cluster.wipe(id));
+    assert!(
+        !recover(&cluster, 2, &["--yes"]).status.success(),
+        "it is empty"
+    );
+
+    let file = cluster.data(1).join("__cluster_metadata-0/quorum");
+    let before = std::fs::read(&file).unwrap();
+    for arguments in [
+        &[][..],
+        &["--yes", "--lost", "1"],
+        &["--yes", "--lost", "7"],
+    ] {
+        assert!(!recover(&cluster, 1, arguments).status.success());
+    }
+    let plan = String::from_utf8(recover(&cluster, 1, &["--dry-run"]).stdout).unwrap();
+    assert!(
+        plan.contains(" u-0\n") && !plan.contains(" t-0\n"),
+        "{plan}"
+    );
+    assert!(std::fs::read(&file).unwrap() == before);
+
+    assert!(recover(&cluster, 1, &["--yes"]).status.success());
+    cluster.start_nodes(&[1]);
+    cluster.format_and_start(&[2, 3]);
+    cluster.wait_for_log(1, "voters of the metadata quorum are now [1, 2, 3]");
+    cluster.produce(&topic, 0, &batch(&["b"]));
+    assert_eq!(
+        values(&mut cluster.leader(&topic, 0), &topic, 0),
+        ["a", "b"]
+    );
+    assert_eq!(
+        committed(&mut cluster.connect(coordinator(&cluster)), "g"),
+        Some(1)
+    );
 }

@@ -191,9 +191,9 @@ impl TestCluster {
         Wire::connect(self.address(id))
     }
 
-    fn command(&self, id: i32, subcommand: &str) -> Command {
+    pub(crate) fn command(&self, id: i32, subcommand: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
-        command.args([subcommand, "-c"]);
+        command.args(subcommand.split(' ')).arg("-c");
         command.arg(self.file(id, "properties"));
         command.stdin(Stdio::null());
         command

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use super::decommission::{self, DecommissionArgs};
 use super::local::{self, LocalArgs};
 use super::rebalance::{self, RebalanceArgs};
+use super::recover::{self, RecoverArgs};
 use super::status::{self, StatusArgs};
 use crate::cli::format::random_cluster_id;
 
@@ -23,6 +24,8 @@ enum ClusterCommand {
     Rebalance(RebalanceArgs),
     /// Move a node's replicas to other brokers and remove it from the cluster
     Decommission(DecommissionArgs),
+    /// Rebuild the quorum from this stopped voter, after a majority is lost for good
+    Recover(RecoverArgs),
     /// Run a cluster of separate processes on loopback until Ctrl-C
     Local(LocalArgs),
     /// Print a new cluster ID for `ringlog format --cluster-id`
@@ -34,6 +37,7 @@ pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
         ClusterCommand::Status(args) => status::run(args),
         ClusterCommand::Rebalance(args) => rebalance::run(args),
         ClusterCommand::Decommission(args) => decommission::run(args),
+        ClusterCommand::Recover(args) => recover::run(args),
         ClusterCommand::Local(args) => local::run(args),
         ClusterCommand::RandomUuid => {
             println!("{}", random_cluster_id()?);

@@ -11,6 +11,7 @@ mod local_security;
 mod mover;
 mod planner;
 mod rebalance;
+mod recover;
 mod status;
 mod throttles;
 

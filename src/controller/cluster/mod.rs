@@ -23,6 +23,7 @@ mod isr;
 mod partition_change;
 mod placer;
 mod reassignment;
+mod recovery;
 mod registration;
 mod replay;
 mod request;

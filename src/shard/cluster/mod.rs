@@ -13,6 +13,7 @@ mod loader;
 pub(super) mod node;
 mod pace;
 mod publisher;
+pub(super) mod quorum_recovery;
 mod recovery_marker;
 mod registration;
 pub(super) mod shutdown_record;

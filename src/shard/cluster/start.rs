@@ -15,6 +15,7 @@ use super::node::ClusterNode;
 use super::registration::{Registered, register};
 use super::{active, conversion, health, heartbeat, publisher, recovery_marker};
 use crate::client::ClientSecurity;
+use crate::config::BrokerConfig;
 use crate::controller::{ClusterReply, ClusterRequest};
 use crate::io::{Listener, StopSignal};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
@@ -191,6 +192,27 @@ pub(in crate::shard) async fn start(
     opened
 }
 
+pub(super) fn quorum_options(
+    config: &BrokerConfig,
+    prepared: &Prepared,
+    security: QuorumSecurity,
+) -> QuorumOptions {
+    let first = &prepared.directories[0];
+    QuorumOptions {
+        node_id: config.node_id,
+        directory_id: first
+            .directory_id
+            .expect("the first directory is formatted"),
+        cluster_id: prepared.cluster_id.clone(),
+        config: config.cluster(),
+        path: first
+            .path
+            .join(format!("{CLUSTER_METADATA_TOPIC}-0/{QUORUM_FILE}")),
+        founds_quorum: prepared.founds_quorum,
+        security,
+    }
+}
+
 async fn join_quorum(
     core: &Rc<Core>,
     prepared: &Prepared,
@@ -198,19 +220,7 @@ async fn join_quorum(
     security: QuorumSecurity,
 ) -> Result<Rc<ClusterNode>, ShardError> {
     let first = &prepared.directories[0];
-    let options = QuorumOptions {
-        node_id: core.config.node_id,
-        directory_id: first
-            .directory_id
-            .expect("the first directory is formatted"),
-        cluster_id: prepared.cluster_id.clone(),
-        config: core.replication.config.clone(),
-        path: first
-            .path
-            .join(format!("{CLUSTER_METADATA_TOPIC}-0/{QUORUM_FILE}")),
-        founds_quorum: prepared.founds_quorum,
-        security,
-    };
+    let options = quorum_options(&core.config, prepared, security);
     conversion::convert(core, prepared, &options).await?;
     let loader = Rc::new(Loader::new(core));
     let credentials = bootstrap::read(&core.reactor.disk(), &first.path).await?;

@@ -71,3 +71,23 @@ fn the_high_watermark_of_a_starting_replica_exposes_the_only_candidate() {
         assert_eq!(cluster.show(of), expected);
     }
 }
+
+#[test]
+fn a_survivor_leads_after_a_recovery_only_if_it_was_in_sync() {
+    for (isr, incomplete, leader) in [(&[1, 2, 3][..], &[][..], 3), (&[1, 2], &["t-0"], -1)] {
+        let mut cluster = Cluster::of(3);
+        let of = cluster.partition_on(&[1, 2, 3]);
+        cluster.set_isr(of, isr);
+        assert_eq!(
+            cluster.controller.abandon_brokers(&[1, 2]).unwrap(),
+            incomplete
+        );
+        cluster.fail_over();
+        cluster.restart(3, &[]);
+        cluster.report_unverified(3, of, 100, 0);
+        assert_eq!(cluster.state(of).leader, leader);
+        assert!(cluster.state(of).leader_epoch > 1000);
+        cluster.elect(true);
+        assert_eq!(cluster.state(of).leader, 3);
+    }
+}
