@@ -16,6 +16,7 @@ pub(in crate::log) struct ColdReads {
     /// Says when it last gave something, which may be a part of a read.
     disk: Disk,
     turns: Semaphore,
+    large_searches: Semaphore,
     cached_files: CachedFiles,
     /// Reads that have begun and not ended.
     under_way: Cell<usize>,
@@ -32,6 +33,7 @@ impl ColdReads {
             reactor,
             disk,
             turns: Semaphore::new(COLD_READS_SIZE_MAX),
+            large_searches: Semaphore::new(1),
             cached_files: CachedFiles::new(files_max),
             under_way: Cell::new(0),
             began_at: Cell::new(Monotonic(0)),
@@ -42,6 +44,11 @@ impl ColdReads {
     /// The bytes that may still be read for clients.
     pub(in crate::log) fn turns(&self) -> &Semaphore {
         &self.turns
+    }
+
+    /// Admits one search of a large batch at a time, which bounds their threads and memory.
+    pub(in crate::log) fn large_searches(&self) -> &Semaphore {
+        &self.large_searches
     }
 
     pub(in crate::log) fn cached_files(&self) -> &CachedFiles {

@@ -7,7 +7,7 @@ use super::read_types::{ReadRequest, TimestampOffset};
 use super::reader::{Turn, read_cold};
 use super::sealed_index;
 use crate::batch::{
-    BatchError, BatchIter, BatchView, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
+    BatchError, BatchIter, BatchView, Codec, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
     RecordIter,
 };
 use crate::log::LogError;
@@ -18,6 +18,9 @@ use crate::types::{Offset, Timestamp};
 
 /// Bytes read at a time while looking for a record.
 const LOOKUP_READ_SIZE: usize = 128 << 10;
+
+/// A batch that is larger, or decompresses to more, is searched on a worker thread.
+const INLINE_SEARCH_SIZE_MAX: usize = 1 << 20;
 
 const WRONG_TIME: &str = "a time index entry does not match its batch";
 const MISSING_TIMES: &str = "the last time index entries are missing";
@@ -59,7 +62,7 @@ async fn first_in_segment(
     // The first record that is not earlier lies there or behind.
     let start = search_start(log, segment, |index| index.time_before(timestamp)).await?;
     let end = segment.end_offset.get().min(end_bound);
-    let is_late = |record_time: Timestamp| record_time >= timestamp;
+    let is_late = move |record_time: Timestamp| record_time >= timestamp;
     first_record(log, start, end, is_late).await
 }
 
@@ -128,7 +131,7 @@ async fn latest_in_segment(
     let is_in_range = (start..end).contains(&last_offset_of_batch);
     if is_in_range {
         let end = last_offset_of_batch + 1;
-        let is_latest = |record_time: Timestamp| record_time == timestamp;
+        let is_latest = move |record_time: Timestamp| record_time == timestamp;
         let found = first_record(log, last_offset_of_batch, end, is_latest).await?;
         if found.is_some() {
             return Ok(found);
@@ -141,14 +144,22 @@ async fn latest_in_segment(
     };
     let mut latest: Option<TimestampOffset> = None;
     let start = start.max(indexed);
-    scan(log, start, end, |decompressor, batch, log_start_offset| {
-        let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
-        if batch.max_timestamp > known {
-            let found = latest_of_batch(decompressor, batch, log_start_offset)?;
-            latest = found.filter(|found| found.timestamp > known).or(latest);
-        }
-        Ok(ControlFlow::Continue(()))
-    })
+    scan(
+        log,
+        start,
+        end,
+        async |decompressor, batch, log_start_offset| {
+            let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
+            if batch.max_timestamp > known {
+                let found = search(log, decompressor, batch, move |batch, records| {
+                    latest_of_batch(batch, records, log_start_offset)
+                })
+                .await?;
+                latest = found.filter(|found| found.timestamp > known).or(latest);
+            }
+            Ok(ControlFlow::Continue(()))
+        },
+    )
     .await?;
     Ok(latest.filter(|found| found.timestamp >= known))
 }
@@ -224,7 +235,7 @@ pub(in crate::log) async fn sure_max_timestamp(
     }
     let mut found = latest;
     let end = segment.end_offset.get();
-    scan(log, offset, end, |_, batch, _| {
+    scan(log, offset, end, async |_, batch, _| {
         found = found.max(batch.max_timestamp);
         Ok(match found > latest {
             true => ControlFlow::Break(()),
@@ -256,19 +267,27 @@ async fn first_record(
     log: &Rc<LogInner>,
     start: Offset,
     end: Offset,
-    is_wanted: impl Fn(Timestamp) -> bool,
+    is_wanted: impl Fn(Timestamp) -> bool + Copy + Send + 'static,
 ) -> Result<Option<TimestampOffset>, LogError> {
     let mut first = None;
-    scan(log, start, end, |decompressor, batch, log_start_offset| {
-        if !is_possible(batch, &is_wanted) {
-            return Ok(ControlFlow::Continue(()));
-        }
-        first = search_batch(decompressor, batch, log_start_offset, &is_wanted)?;
-        Ok(match first {
-            Some(_) => ControlFlow::Break(()),
-            None => ControlFlow::Continue(()),
-        })
-    })
+    scan(
+        log,
+        start,
+        end,
+        async |decompressor, batch, log_start_offset| {
+            if !is_possible(batch, is_wanted) {
+                return Ok(ControlFlow::Continue(()));
+            }
+            first = search(log, decompressor, batch, move |batch, records| {
+                first_of_batch(batch, records, log_start_offset, is_wanted)
+            })
+            .await?;
+            Ok(match first {
+                Some(_) => ControlFlow::Break(()),
+                None => ControlFlow::Continue(()),
+            })
+        },
+    )
     .await?;
     Ok(first)
 }
@@ -279,7 +298,7 @@ async fn scan(
     log: &Rc<LogInner>,
     start: Offset,
     end: Offset,
-    mut visit: impl FnMut(
+    mut visit: impl AsyncFnMut(
         &mut Decompressor,
         &BatchView<'_>,
         Offset,
@@ -309,7 +328,7 @@ async fn scan(
         }
         let bytes = read.pieces.concat();
         for batch in BatchIter::new(&bytes, CrcCheck::Skip) {
-            match visit(&mut decompressor, &batch, log_start_offset) {
+            match visit(&mut decompressor, &batch, log_start_offset).await {
                 Ok(ControlFlow::Continue(())) => {}
                 Ok(ControlFlow::Break(())) => return Ok(()),
                 Err(fault) => {
@@ -332,14 +351,42 @@ fn is_possible(batch: &BatchView<'_>, is_wanted: impl Fn(Timestamp) -> bool) -> 
     is_wanted(batch.max_timestamp)
 }
 
-fn search_batch(
+/// Calls `find` with the decompressed records of a batch, without blocking the shard for long.
+async fn search<T: Send + 'static>(
+    log: &LogInner,
     decompressor: &mut Decompressor,
     batch: &BatchView<'_>,
+    find: impl FnOnce(&BatchView<'_>, &[u8]) -> Result<T, BatchError> + Send + 'static,
+) -> Result<T, BatchError> {
+    if batch.codec()? != Codec::None {
+        // One read can hold a hundred batches that each expand to the limit.
+        log.reactor.yield_now().await;
+    }
+    if batch.size_in_bytes() <= INLINE_SEARCH_SIZE_MAX {
+        match decompressor.records(batch, INLINE_SEARCH_SIZE_MAX) {
+            Err(BatchError::DecompressedTooLarge(_)) => {}
+            records => return find(batch, &records?),
+        }
+    }
+    let _permit = log.directory.cold_reads().large_searches().acquire(1).await;
+    let bytes = batch.bytes().to_vec();
+    let work = move || {
+        let batch = BatchView::parse(&bytes)?;
+        find(
+            &batch,
+            &Decompressor::new().records(&batch, DECOMPRESSED_SIZE_MAX)?,
+        )
+    };
+    log.reactor.beside(work).await
+}
+
+fn first_of_batch(
+    batch: &BatchView<'_>,
+    records: &[u8],
     log_start_offset: Offset,
     is_wanted: impl Fn(Timestamp) -> bool,
 ) -> Result<Option<TimestampOffset>, BatchError> {
-    let records = decompressor.records(batch, DECOMPRESSED_SIZE_MAX)?;
-    for record in RecordIter::new(batch.header(), &records) {
+    for record in RecordIter::new(batch.header(), records) {
         let record = record?;
         if record.offset >= log_start_offset && is_wanted(record.timestamp) {
             return Ok(Some(found(batch, &record)));
@@ -350,13 +397,12 @@ fn search_batch(
 
 /// The record with the largest timestamp, the first of several; none of them has none.
 fn latest_of_batch(
-    decompressor: &mut Decompressor,
     batch: &BatchView<'_>,
+    records: &[u8],
     log_start_offset: Offset,
 ) -> Result<Option<TimestampOffset>, BatchError> {
-    let records = decompressor.records(batch, DECOMPRESSED_SIZE_MAX)?;
     let mut latest: Option<TimestampOffset> = None;
-    for record in RecordIter::new(batch.header(), &records) {
+    for record in RecordIter::new(batch.header(), records) {
         let record = record?;
         let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
         if record.offset >= log_start_offset && record.timestamp > known {

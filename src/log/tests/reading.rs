@@ -1,4 +1,5 @@
 use super::*;
+use crate::batch::Codec;
 use crate::metrics::Counter;
 
 /// What one read asks for: less than the log has, in many.
@@ -85,5 +86,32 @@ fn a_derived_tail_cache_grows_only_while_readers_miss_it() {
         assert_eq!(cached_mib_after(2).await, 32, "a hit changes nothing");
         read(&log, 0).await.unwrap();
         assert_eq!(cached_mib_after(18).await, 48);
+    });
+}
+
+#[test]
+fn only_lookups_in_batches_that_expand_greatly_wait_for_a_worker() {
+    run(&simulation(1), |reactor| async move {
+        let (directory, log) = open(&reactor, one_segment()).await;
+        for (timestamp, size) in [(10, 100), (20, 2 << 20)] {
+            let options = BatchOptions {
+                compression: Codec::Zstd.into(),
+                ..BatchOptions::default()
+            };
+            let mut builder = BatchBuilder::new(options, 0);
+            builder.append(timestamp, None, Some(&vec![7; size]), &[]);
+            append_bytes(&log, builder.close(), 0, timestamp);
+        }
+        log.harden().await.unwrap();
+        let worker = directory.cold_reads().large_searches().acquire(1).await;
+        let [small, large] = [10, 20].map(|timestamp| {
+            let log = log.clone();
+            reactor.spawn(async move { log.offset_for_timestamp(timestamp, 2).await })
+        });
+        reactor.sleep(Duration::from_secs(1)).await;
+        assert!(small.is_finished() && !large.is_finished());
+        drop(worker);
+        let found = [small.await, large.await, log.max_timestamp(2).await];
+        assert_eq!(found.map(|it| it.unwrap().unwrap().offset), [0, 1, 1]);
     });
 }
