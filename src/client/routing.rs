@@ -2,8 +2,10 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use super::backoff::Backoff;
@@ -21,6 +23,9 @@ use crate::types::{ErrorCode, Monotonic, NodeId, PartitionIndex};
 /// After this many refreshes in a row without a change, the next one asks another broker. A broker
 /// that is cut off from the controller keeps responding with outdated leaders.
 const UNCHANGED_REFRESHES_MAX: u32 = 3;
+
+/// How long a silent broker delays the attempt to connect to the next. Its own attempt continues.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_secs(1);
 
 /// A cluster as its clients see it. Clones share the cache and the connections for short calls.
 #[derive(Clone)]
@@ -433,24 +438,31 @@ impl Client {
             known.rotate_left(index + 1);
         }
         // One broker's expired certificate must not hide the others, so each is still tried once.
-        let mut rejections: Vec<(&BrokerAddress, ClientError)> = Vec::new();
-        for address in known.into_iter().chain(&self.inner.bootstrap) {
-            if rejections.iter().any(|(rejected, _)| *rejected == address) {
-                continue;
+        let mut rejection = None;
+        let bootstrap = self.inner.bootstrap.iter().filter(|it| !known.contains(it));
+        let mut addresses = known.iter().copied().chain(bootstrap);
+        let mut attempts = Vec::new();
+        loop {
+            attempts.extend(addresses.next().map(|it| Box::pin(self.open_address(it))));
+            if attempts.is_empty() {
+                break;
             }
-            match self.open_address(address).await {
-                Ok(connection) => {
+            match self
+                .reactor()
+                .timeout(NEXT_ADDRESS_DELAY, first_finished(&mut attempts))
+                .await
+            {
+                Some(Ok(connection)) => {
                     self.inner.last_peer.replace(Some(connection.peer()));
                     self.inner.any.replace(Some(connection.clone()));
                     return Ok(connection);
                 }
-                Err(error) if error.is_authentication_failure() => {
-                    rejections.push((address, error))
-                }
-                Err(error) => last = connect_failure(&error),
+                Some(Err(error)) if error.is_authentication_failure() => rejection = Some(error),
+                Some(Err(error)) => last = connect_failure(&error),
+                None => {}
             }
         }
-        if let Some((_, error)) = rejections.pop() {
+        if let Some(error) = rejection {
             return Err(error);
         }
         Err(ClientError::Unreachable {
@@ -468,6 +480,20 @@ impl Client {
         let options = &self.inner.options;
         Backoff::new(options.reconnect_backoff, options.reconnect_backoff_max)
     }
+}
+
+/// Waits for any of the futures, and removes it.
+async fn first_finished<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> F::Output {
+    std::future::poll_fn(|context| {
+        for index in 0..futures.len() {
+            if let Poll::Ready(output) = futures[index].as_mut().poll(context) {
+                drop(futures.remove(index));
+                return Poll::Ready(output);
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// Returns the reason for [`ClientError::Unreachable`], which already names the addresses.

@@ -92,3 +92,17 @@ fn a_cluster_is_lost_when_no_broker_has_answered_for_so_long() {
         assert_eq!(client.topic(TOPIC).await.unwrap().partitions.len(), 1);
     });
 }
+
+#[test]
+fn a_silent_bootstrap_server_does_not_hold_up_the_next() {
+    with_broker(1, 1, |reactor, _broker| async move {
+        let silent = "127.0.0.1:9099";
+        let _listener = reactor.listen(silent.parse().unwrap()).await.unwrap();
+        let mut options = options();
+        options.request_timeout = Duration::from_secs(30);
+        options.bootstrap_servers.insert(0, silent.to_owned());
+        let began = reactor.now();
+        Client::connect(&reactor, options).await.unwrap();
+        assert_eq!(reactor.now().since(began).as_secs(), 1);
+    });
+}
