@@ -21,6 +21,9 @@ events! {
     DiskReplaced, "fault: disk replaced";
     ReplicaRemoved, "fault: replica removed";
     ReplicaCorrupted, "fault: replica corrupted";
+    SnapshotRestored, "fault: disk snapshot restored";
+    HungDisk, "fault: hung disk";
+    Isolation, "fault: node cut off from the other nodes";
     ClockStep, "fault: clock step";
     Acknowledged, "client: acks=all batch acknowledged";
     AcknowledgedByLeader, "client: acks=1 batch acknowledged";

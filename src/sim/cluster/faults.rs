@@ -1,6 +1,6 @@
 //! The fault phase. Faults overlap, except that data is destroyed only in a recovered cluster.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::checker::DataLoss;
@@ -106,6 +106,8 @@ impl Cluster {
                 self.step_clock(id, step_ms);
             }
             Event::DiskReplaced => self.replace_disk(id)?,
+            Event::SnapshotRestored => self.restore_snapshot(id)?,
+            Event::HungDisk | Event::Isolation => self.outlast(id, fault)?,
             Event::ReplicaRemoved => self.remove_replica()?,
             Event::ReplicaCorrupted => self.corrupt_replica()?,
             other => unreachable!("{other:?} is not a fault"),
@@ -211,7 +213,7 @@ impl Cluster {
     }
 
     /// Waits until the cluster can afford to lose any one node's data.
-    fn wait_for_redundancy(&mut self) -> Option<()> {
+    pub(super) fn wait_for_redundancy(&mut self) -> Option<()> {
         let deadline = self.sim.now() + RECOVERY_WAIT;
         while self.sim.now() < deadline && !self.shared.has_failed() {
             if self.check_in_sync().is_ok()
@@ -259,6 +261,52 @@ impl Cluster {
         self.format(id);
         self.restart_after(id, self.outage());
         Some(())
+    }
+
+    /// Ends all nodes, and takes one back to an earlier state of its disk. It keeps its quorum
+    /// file, which must not be restored.
+    fn restore_snapshot(&mut self, id: NodeId) -> Option<()> {
+        self.wait_for_redundancy()?;
+        let (machine, root) = (self.machine(id), Path::new(LOG_DIRECTORY));
+        let metadata = root.join("__cluster_metadata-0");
+        let mut files = self.read_tree(id, root);
+        files.retain(|(path, _)| !path.starts_with(&metadata));
+        self.run_for(self.up_to(&[1_000]));
+        self.wait_for_redundancy()?;
+        let ids = self.shared.shuffled(self.shared.plan.ids());
+        ids.iter()
+            .for_each(|&other| self.end_and_wait(other, Ending::Kill));
+        self.run_for(LATE_WRITE_WAIT);
+        self.log(format_args!("restoring a snapshot of node {id}'s disk"));
+        files.extend(self.read_tree(id, &metadata));
+        self.sim.remove_directory(machine, root);
+        for (path, contents) in files {
+            self.sim
+                .put_file(machine, &path, &contents)
+                .expect("the disk has space");
+        }
+        self.is_rebuilding = true;
+        for history in self.shared.metadata().partitions.values_mut() {
+            history.loss.lost(id, DataLoss::Delayed);
+        }
+        ids.iter()
+            .for_each(|&other| self.restart_after(other, self.outage()));
+        Some(())
+    }
+
+    /// Reads the files below a directory, except for the large and empty reserve file.
+    fn read_tree(&self, id: NodeId, directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+        let (machine, mut files) = (self.machine(id), Vec::new());
+        for name in self.sim.files(machine, directory) {
+            let path = directory.join(&name);
+            if name != ".ringlog-reserve" {
+                files.extend(self.sim.file_contents(machine, &path).map(|it| (path, it)));
+            }
+        }
+        for name in self.sim.directories(machine, directory) {
+            files.extend(self.read_tree(id, &directory.join(name)));
+        }
+        files
     }
 
     fn pick_replica(&mut self) -> Option<(TopicIdPartition, &'static str, NodeId)> {

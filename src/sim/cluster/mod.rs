@@ -9,6 +9,7 @@
 //! | `plan` | The nodes, settings, topics and faults that a seed selects |
 //! | `nodes` | The nodes' processes and the network between them |
 //! | `faults` | The fault phase |
+//! | `liveness` | Faults that last until the other nodes work without the faulty one |
 //! | `recovery` | The conditions that a healed cluster must meet |
 //! | `segments` | Reads replicas directly from the simulated disks |
 //! | `clients/` | Producers, consumers, offset commits and an administrator |
@@ -26,6 +27,7 @@ mod checker;
 mod clients;
 mod event;
 mod faults;
+mod liveness;
 mod nodes;
 mod plan;
 mod recovery;

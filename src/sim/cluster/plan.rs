@@ -17,7 +17,7 @@ const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
 
 /// Each seed enables about half of these.
-const FAULTS: [Event; 18] = [
+const FAULTS: [Event; 21] = [
     Event::Kill,
     Event::KillAll,
     Event::Stop,
@@ -36,6 +36,9 @@ const FAULTS: [Event; 18] = [
     Event::ReplicaRemoved,
     Event::ReplicaCorrupted,
     Event::ClockStep,
+    Event::SnapshotRestored,
+    Event::HungDisk,
+    Event::Isolation,
 ];
 
 #[derive(Clone, Copy, Debug)]
