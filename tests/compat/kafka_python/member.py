@@ -6,7 +6,7 @@ from itertools import chain
 from pathlib import Path
 
 from kafka import ConsumerRebalanceListener, KafkaConsumer, OffsetAndMetadata, TopicPartition
-from kafka.errors import KafkaError
+from kafka.errors import KafkaConnectionError, KafkaError
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from driver.member_program import POLL_TIMEOUT_MS, Reporter  # noqa: E402
@@ -40,8 +40,17 @@ def main() -> None:
     reporter = Reporter()
     consumer = KafkaConsumer(**reporter.keyword_arguments(), reconnect_backoff_max_ms=1000)
     consumer.subscribe(reporter.options["subscribe"], listener=Listener(reporter))
+    # Without metadata, kafka-python 3.0.12 assigns nothing and joins again. If a poll times out
+    # during that second join, it never applies the assignment.
+    consumer.topics()
     while not reporter.is_stopping:
-        for each in chain.from_iterable(consumer.poll(POLL_TIMEOUT_MS).values()):
+        try:
+            records = consumer.poll(POLL_TIMEOUT_MS)
+        except KafkaConnectionError as failure:
+            # The client does not retry this if it looks for its coordinator during a restart.
+            print(repr(failure), file=sys.stderr)
+            continue
+        for each in chain.from_iterable(records.values()):
             reporter.consumed(
                 each.topic, each.partition, each.offset, each.timestamp, each.key, each.value
             )
