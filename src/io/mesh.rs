@@ -50,9 +50,8 @@ enum MeshSide<M: Send + 'static> {
 }
 
 impl<M: Send + 'static> Mesh<M> {
-    /// Queues a message for a shard, this one included. Never waits: what does not fit into the
-    /// ring between the two cores waits in order in this shard's outbox. The bound on both is the
-    /// admission of requests, since every message is caused by one.
+    /// Queues a message for a shard, this one included. Never waits. The admission of requests
+    /// bounds the queue, since every message is caused by one.
     pub fn push(&self, to: ShardId, message: M) {
         match &self.side {
             MeshSide::Uring(mesh) => mesh.push(to, message),
@@ -68,10 +67,10 @@ impl<M: Send + 'static> Mesh<M> {
         }
     }
 
-    /// Messages that wait in this shard's outboxes because a ring was full.
+    /// Messages that this shard has yet to hand over. With io_uring, `push` does that at once.
     pub fn outbox_count(&self) -> usize {
         match &self.side {
-            MeshSide::Uring(mesh) => mesh.outbox_count(),
+            MeshSide::Uring(_) => 0,
             MeshSide::Sim(mesh) => mesh.outbox_count(),
         }
     }

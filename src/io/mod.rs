@@ -1,7 +1,7 @@
 //! The only door to the outside: disk, network, messages between shards, clocks, tasks, randomness.
 //!
 //! There are two sides behind it, and nothing outside this module may ask which one it is on:
-//! [`uring`] drives the real machine through glommio, [`sim`] is a seeded world in memory (disk,
+//! [`uring`] drives the real machine with io_uring, [`sim`] is a seeded world in memory (disk,
 //! network, clock and executor) in which every interleaving can be replayed from its seed.
 //! One conformance suite runs unchanged on both.
 //!

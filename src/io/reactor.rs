@@ -14,6 +14,9 @@ use super::{
 };
 use crate::types::{Monotonic, ShardId, Timestamp};
 
+/// How often a flag that a signal handler may set is read.
+const FLAG_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// A shard's reactor: what its tasks use to reach anything outside. Cheap to clone, never leaves
 /// its shard.
 #[derive(Clone)]
@@ -66,6 +69,23 @@ impl Reactor {
     /// Milliseconds since the Unix epoch. May jump either way.
     pub fn wall_clock(&self) -> Timestamp {
         on_side!(self, handle => handle.wall_clock())
+    }
+
+    /// Returns the last result of [`Reactor::now`] on this shard, which is never from before a
+    /// sleep. It reads no clock, for work that is repeated for each batch of a request.
+    pub(crate) fn recent(&self) -> Monotonic {
+        match &self.side {
+            Side::Uring(handle) => handle.recent(),
+            Side::Sim(handle) => handle.now(),
+        }
+    }
+
+    /// Returns a reading of [`Reactor::wall_clock`] that is no older than [`Reactor::recent`].
+    pub(crate) fn recent_wall_clock(&self) -> Timestamp {
+        match &self.side {
+            Side::Uring(handle) => handle.recent_wall_clock(),
+            Side::Sim(handle) => handle.wall_clock(),
+        }
     }
 
     /// What is under way; `None` in a simulation, which does not count it.
@@ -131,7 +151,7 @@ impl Reactor {
         // A signal handler sets the flag without waking anybody. Each beat polls both futures.
         let beats = async {
             loop {
-                handle.next_beat().await;
+                handle.sleep(FLAG_POLL_INTERVAL).await;
             }
         };
         futures_lite::future::or(waiters.wait(look), beats).await

@@ -1,8 +1,7 @@
-//! Descriptors: how many this process has, and may have; those that glommio keeps, borrowed.
+//! Descriptors: how many this process has, and may have.
 
 use std::fs;
 use std::io::Result;
-use std::os::fd::{AsRawFd, BorrowedFd};
 
 use nix::sys::resource::{Resource, getrlimit};
 
@@ -19,12 +18,6 @@ impl Handle {
         let open = open_count().ok()?;
         Some(Descriptors { open, limit })
     }
-}
-
-/// The descriptor of a file or stream of glommio's, which has only its number.
-pub(super) fn descriptor_of(owner: &impl AsRawFd) -> BorrowedFd<'_> {
-    // SAFETY: glommio keeps a descriptor open as long as what it belongs to, which is borrowed.
-    unsafe { BorrowedFd::borrow_raw(owner.as_raw_fd()) }
 }
 
 fn open_count() -> Result<u64> {

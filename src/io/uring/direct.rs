@@ -1,39 +1,33 @@
-//! Turns a file that we opened ourselves into a glommio `DmaFile`.
-//!
-//! glommio must never open a file on a real device, for two reasons:
-//! - It reads `/sys/dev/block/MAJOR:0/queue` and panics if that device is a partition. NVMe devices
-//!   and their partitions share major 259, so this is common.
-//! - It switches to polled I/O if a trial read succeeds. Linux 5.15 and 6.1 never complete a polled
-//!   read larger than one device request (glommio issue 633), and the trial succeeds on an empty
-//!   file even where polling is not supported.
-//!
-//! glommio does neither for a file on tmpfs, and it has no constructor that takes a descriptor. So
-//! it opens one memfd per process as a template. Each data file is a duplicate of the template
-//! whose descriptor is then replaced with `dup3`. glommio submits plain reads and writes for it on
-//! the main ring, without registered buffers. O_DIRECT is a flag of the open file, so the kernel
-//! still bypasses the page cache.
-//!
-//! **Invariant:** only reads, writes and `fdatasync` are called on such a `DmaFile`. Its path,
-//! inode, device and alignment are those of the template.
+//! Direct reads, writes and syncs as operations of the ring.
 
 use std::fs::File;
-use std::io::{Error, Result};
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::sync::OnceLock;
+use std::io::{Error, ErrorKind, Result};
+use std::os::fd::AsRawFd;
+use std::rc::Rc;
+use std::time::Duration;
 
-use glommio::io::{DmaFile, OwnedDmaFile};
+use io_uring::opcode;
+use io_uring::types::{Fd, FsyncFlags};
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::libc;
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::statfs::{EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, fstatfs};
 
-use super::errors::os_error;
-use super::file::descriptor_path;
+use super::handle::Handle;
+use super::memory::DmaMemory;
 
-const TEMPLATE_NAME: &str = "ringlog-file-template";
+/// How often a read or write is submitted again that the kernel has not taken, and after which
+/// pause: in 10 s any queue has moved.
+const REFUSALS_MAX: usize = 10_000;
+const REFUSAL_PAUSE: Duration = Duration::from_millis(1);
 
-static TEMPLATE: OnceLock<OwnedDmaFile> = OnceLock::new();
+/// Bytes of one operation; the kernel would shorten a larger one.
+const TRANSFER_SIZE_MAX: usize = 1 << 30;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transfer {
+    Read,
+    Write,
+}
 
 /// Sets O_DIRECT where the file system supports it. May block.
 ///
@@ -52,62 +46,103 @@ pub(super) fn bypass_page_cache(file: &File) -> Result<()> {
     }
 }
 
-/// Returns a `DmaFile` of the current executor that shares the open file with `file`.
-pub(super) async fn dma_file(file: &File) -> Result<DmaFile> {
-    let duplicate = template().await?.dup().map_err(os_error)?;
-    // SAFETY: both descriptors are open. `duplicate` owns the replaced one and has not used it.
-    if unsafe { libc::dup3(file.as_raw_fd(), duplicate.as_raw_fd(), libc::O_CLOEXEC) } < 0 {
-        return Err(Error::last_os_error());
+impl Handle {
+    /// Reads or writes `memory` from its byte `from` on, and returns the bytes transferred. The
+    /// start of `memory` corresponds to `position`. No reference to its bytes may exist in a read.
+    pub(super) async fn transfer(
+        &self,
+        kind: Transfer,
+        file: &Rc<File>,
+        position: u64,
+        memory: &Rc<DmaMemory>,
+        from: usize,
+    ) -> Result<usize> {
+        assert!(from < memory.size());
+        let _in_flight = self.in_flight();
+        let (target, position) = (Fd(file.as_raw_fd()), position + from as u64);
+        let address = memory.address.as_ptr().wrapping_add(from);
+        let size = (memory.size() - from).min(TRANSFER_SIZE_MAX) as u32;
+        let entry = match kind {
+            Transfer::Read => opcode::Read::new(target, address, size)
+                .offset(position)
+                .build(),
+            Transfer::Write => opcode::Write::new(target, address, size)
+                .offset(position)
+                .build(),
+        };
+        let submit = || async {
+            let resources = (Rc::clone(file), Rc::clone(memory));
+            // SAFETY: the operation shares the file and the memory, and stays inside the latter.
+            unsafe { self.ring().start(entry.clone(), resources) }
+                .await
+                .0
+        };
+        until_taken(self, submit).await
     }
-    Ok(duplicate.into())
+
+    pub(super) async fn sync_data(&self, file: &Rc<File>) -> Result<()> {
+        let _in_flight = self.in_flight();
+        let sync = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC);
+        // SAFETY: the operation shares the file.
+        let (synced, _) = unsafe { self.ring().start(sync.build(), Rc::clone(file)) }.await;
+        synced.map(drop)
+    }
 }
 
-async fn template() -> Result<&'static OwnedDmaFile> {
-    if let Some(template) = TEMPLATE.get() {
-        return Ok(template);
+/// Submits a read or write, and the same again as long as the kernel only says that it could not
+/// have it now (EAGAIN) or that a signal came (EINTR): io_uring leaves that to us where it has
+/// parted a large one. Nothing has failed then. Not for a flush, which may have lost something.
+async fn until_taken<T, F>(handle: &Handle, submit: impl Fn() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    let mut refusals = 0;
+    loop {
+        match submit().await {
+            Err(error) if is_refusal(&error) && refusals < REFUSALS_MAX => refusals += 1,
+            ended => return ended,
+        }
+        handle.sleep(REFUSAL_PAUSE).await;
     }
-    let memory = memory_file()?;
-    let opened = DmaFile::open(descriptor_path(memory.as_raw_fd())).await;
-    let opened = OwnedDmaFile::from(opened.map_err(os_error)?);
-    Ok(TEMPLATE.get_or_init(|| opened))
 }
 
-fn memory_file() -> Result<OwnedFd> {
-    // `vm.memfd_noexec=2` may require the seal, which kernels before 6.3 reject.
-    let sealed = MFdFlags::MFD_CLOEXEC | MFdFlags::from_bits_retain(libc::MFD_NOEXEC_SEAL);
-    match memfd_create(TEMPLATE_NAME, sealed) {
-        Err(Errno::EINVAL) => Ok(memfd_create(TEMPLATE_NAME, MFdFlags::MFD_CLOEXEC)?),
-        created => Ok(created?),
-    }
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::FileExt;
+    use std::cell::Cell;
 
-    use super::super::descriptors::descriptor_of;
+    use nix::libc;
+
     use super::*;
-    use crate::io::{ReactorOptions, WRITE_UNIT, start};
+    use crate::io::reactor::Side;
+    use crate::io::{ReactorOptions, start};
+
+    /// How often it was submitted, and the number of the error that it ended with.
+    fn submitted(answers: &'static [i32]) -> (usize, Option<i32>) {
+        let started = start(ReactorOptions::default(), move |reactor| async move {
+            let Side::Uring(handle) = &reactor.side else {
+                panic!("the real machine");
+            };
+            let count = Cell::new(0);
+            let ended = until_taken(handle, || {
+                let answer = answers.get(count.get()).copied();
+                count.set(count.get() + 1);
+                let answer = answer.map_or(Ok(()), |code| Err(Error::from_raw_os_error(code)));
+                std::future::ready(answer)
+            });
+            let code = ended.await.err().and_then(|error| error.raw_os_error());
+            (count.get(), code)
+        });
+        started.unwrap().join().remove(0).unwrap()
+    }
 
     #[test]
-    fn dma_file_keeps_o_direct_and_glommio_never_sees_the_device() {
-        let started = start(ReactorOptions::default(), |_| async {
-            let file = tempfile::tempfile().unwrap();
-            file.write_all_at(&[7; WRITE_UNIT], 0).unwrap();
-            let supports_direct = File::open(descriptor_path(file.as_raw_fd()))
-                .is_ok_and(|other| fcntl(other, FcntlArg::F_SETFL(OFlag::O_DIRECT)).is_ok());
-            bypass_page_cache(&file).unwrap();
-            let dma = dma_file(&file).await.unwrap();
-            drop(file);
-            assert_eq!(dma.dev_major(), 0, "the template has no block device");
-            let flags = fcntl(descriptor_of(&dma), FcntlArg::F_GETFL).unwrap();
-            assert_eq!(flags & libc::O_DIRECT != 0, supports_direct);
-            let flags = fcntl(descriptor_of(&dma), FcntlArg::F_GETFD).unwrap();
-            assert_eq!(flags, libc::FD_CLOEXEC);
-            let read = dma.read_at_aligned(0, WRITE_UNIT).await.unwrap();
-            assert_eq!(read[..], [7; WRITE_UNIT]);
-            dma.close().await.unwrap();
-        });
-        started.unwrap().join().remove(0).unwrap();
+    fn what_the_kernel_has_not_taken_is_submitted_again() {
+        assert_eq!(submitted(&[libc::EAGAIN, libc::EINTR]), (3, None));
+        assert_eq!(submitted(&[libc::EAGAIN, libc::EIO]), (2, Some(libc::EIO)));
+        assert_eq!(submitted(&[libc::ENOSPC]), (1, Some(libc::ENOSPC)));
     }
 }

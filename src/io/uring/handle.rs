@@ -9,19 +9,19 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::libc;
 use nix::sys::utsname::uname;
 
-use super::heartbeat::Heartbeat;
-use super::memory::DmaMemory;
+use super::driver::Driver;
+use super::memory::{DmaMemory, Pool};
+use super::ring::Ring;
 use super::tasks::Tasks;
-use crate::io::{Notify, ReactorLoad, Semaphore};
+use super::threads::Threads;
+use crate::io::{Notify, ReactorLoad, ReactorOptions, Semaphore};
 use crate::types::{Monotonic, ShardId, Timestamp};
 
-/// How long a yielding task stays away: just enough that its executor looks at its rings.
-const YIELD: Duration = Duration::from_micros(1);
 /// How often an ending shard looks whether its last operations are over.
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_micros(100);
 /// How often tasks that were started by the end of others are ended too.
@@ -41,14 +41,16 @@ pub struct Handle {
 struct HandleInner {
     shard: ShardId,
     shard_count: usize,
-    /// One for all shards that were started together, so that their times compare.
-    epoch: Instant,
+    driver: Driver,
+    /// A reading of the wall clock, and the value of [`Handle::recent`] then.
+    wall_clock: Cell<(Monotonic, Timestamp)>,
+    threads: Threads,
+    pool: Rc<Pool>,
+    /// What all connections receive into when their own buffers have no space.
+    scratch: RefCell<Vec<u8>>,
     background: Semaphore,
     tasks: Tasks,
-    heartbeat: Heartbeat,
     in_flight: Rc<Cell<usize>>,
-    timers: Rc<Cell<usize>>,
-    listeners_closing: Rc<Cell<usize>>,
     primed_devices: RefCell<BTreeSet<u64>>,
     priming: Semaphore,
     paths_replaced: RefCell<BTreeSet<PathBuf>>,
@@ -79,22 +81,25 @@ impl Drop for InFlight {
 impl Handle {
     pub(super) fn new(
         shard: ShardId,
-        shard_count: usize,
-        epoch: Instant,
-        background_bytes_in_flight_max: usize,
+        options: &ReactorOptions,
+        driver: Driver,
+        threads: Threads,
     ) -> Handle {
         Handle {
             blocking_calls: Semaphore::new(BLOCKING_CALLS_MAX),
             inner: Rc::new(HandleInner {
                 shard,
-                shard_count,
-                epoch,
-                background: Semaphore::new(background_bytes_in_flight_max),
+                shard_count: options.shard_count,
+                driver,
+                wall_clock: Cell::new((Monotonic::MAX, 0)),
+                threads,
+                pool: Rc::default(),
+                scratch: RefCell::default(),
+                background: Semaphore::new(options.background_bytes_in_flight_max),
                 tasks: Tasks::default(),
-                heartbeat: Heartbeat::default(),
+
                 in_flight: Rc::default(),
-                timers: Rc::default(),
-                listeners_closing: Rc::default(),
+
                 primed_devices: RefCell::default(),
                 priming: Semaphore::new(1),
                 paths_replaced: RefCell::default(),
@@ -121,8 +126,19 @@ impl Handle {
     }
 
     pub(in crate::io) fn now(&self) -> Monotonic {
-        let nanos = self.inner.epoch.elapsed().as_nanos();
-        Monotonic(u64::try_from(nanos).unwrap_or(u64::MAX))
+        self.driver().now()
+    }
+
+    pub(in crate::io) fn recent(&self) -> Monotonic {
+        self.driver().recent.get()
+    }
+
+    pub(in crate::io) fn recent_wall_clock(&self) -> Timestamp {
+        let known = &self.inner.wall_clock;
+        if known.get().0 != self.recent() {
+            known.set((self.recent(), self.wall_clock()));
+        }
+        known.get().1
     }
 
     pub(in crate::io) fn wall_clock(&self) -> Timestamp {
@@ -145,30 +161,33 @@ impl Handle {
         ReactorLoad {
             tasks: self.inner.tasks.count(),
             operations: self.inner.in_flight.get(),
-            timers: self.inner.timers.get(),
+            timers: self.driver().timers.count(),
         }
     }
 
     pub(in crate::io) async fn sleep(&self, duration: Duration) {
-        let _set = InFlight::new(&self.inner.timers);
-        glommio::timer::sleep(duration).await;
+        self.driver().timers.at(self.now() + duration).await;
     }
 
-    pub(super) fn heartbeat(&self) -> &Heartbeat {
-        &self.inner.heartbeat
+    pub(super) fn driver(&self) -> &Driver {
+        &self.inner.driver
     }
 
-    /// Waits for the shard's next heartbeat, which costs no wake-up of its own.
-    pub(in crate::io) async fn next_beat(&self) {
-        self.inner.heartbeat.next_beat().await;
+    pub(super) fn ring(&self) -> &Ring {
+        &self.driver().ring
     }
 
+    pub(super) fn scratch(&self) -> &RefCell<Vec<u8>> {
+        &self.inner.scratch
+    }
+
+    /// Resumes after the driver has next served the ring and the timers.
     pub(in crate::io) async fn yield_now(&self) {
-        glommio::timer::sleep(YIELD).await;
+        self.sleep(Duration::ZERO).await;
     }
 
     pub(in crate::io) fn spawn(&self, future: Pin<Box<dyn Future<Output = ()>>>) {
-        self.inner.tasks.spawn(future);
+        self.inner.tasks.spawn(&self.driver().wakes, future);
     }
 
     pub(in crate::io) fn background_budget(&self) -> Semaphore {
@@ -176,11 +195,13 @@ impl Handle {
     }
 
     pub(in crate::io) fn allocate_buffer(&self, size: usize) -> DmaMemory {
-        DmaMemory::zeroed(size)
+        let mut memory = self.allocate_unfilled(size);
+        memory.put_zeros(0);
+        memory
     }
 
     pub(in crate::io) fn allocate_unfilled(&self, size: usize) -> DmaMemory {
-        DmaMemory::uninitialised(size)
+        self.inner.pool.take(size)
     }
 
     pub(in crate::io) async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>> {
@@ -209,7 +230,7 @@ impl Handle {
     ) -> T {
         let _in_flight = self.in_flight();
         let _turn = self.blocking_calls.acquire(1).await;
-        glommio::executor().spawn_blocking(calls).await
+        self.inner.threads.run(calls).await
     }
 
     pub(in crate::io) async fn beside<T: Send + 'static>(
@@ -217,7 +238,7 @@ impl Handle {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
         let _in_flight = self.in_flight();
-        glommio::executor().spawn_blocking(work).await
+        self.inner.threads.run(work).await
     }
 
     /// See [`Reactor::keep_until_end`](crate::io::Reactor::keep_until_end).
@@ -236,24 +257,11 @@ impl Handle {
         InFlight::new(&self.inner.in_flight)
     }
 
-    /// As [`Handle::in_flight`], for a listener that has been dropped and still has its port.
-    pub(super) fn listener_closing(&self) -> InFlight {
-        InFlight::new(&self.inner.listeners_closing)
-    }
-
-    /// Waits until dropped listeners have given their ports back.
-    pub(super) async fn listeners_closed(&self) {
-        while self.inner.listeners_closing.get() > 0 {
-            self.sleep(SETTLE_POLL_INTERVAL).await;
-        }
-    }
-
     /// Brings the shard to its end: waits until nothing is in flight any more (the kernel must not
     /// write into memory of an executor that has gone), then drops the tasks that are left.
     pub(super) async fn wind_up(&self) {
         // What was called last is a task that has not run yet.
         self.sleep(SETTLE_POLL_INTERVAL).await;
-        self.listeners_closed().await;
         for _ in 0..WIND_UP_ROUNDS_MAX {
             while self.inner.in_flight.get() > 0 {
                 self.sleep(SETTLE_POLL_INTERVAL).await;
@@ -262,6 +270,7 @@ impl Handle {
             if !self.inner.tasks.give_up() {
                 break;
             }
+            self.driver().wakes.scheduled();
             self.sleep(SETTLE_POLL_INTERVAL).await;
         }
     }

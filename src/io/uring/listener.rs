@@ -1,40 +1,26 @@
 //! Listening and accepting.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Result};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::os::fd::{FromRawFd, IntoRawFd};
-use std::rc::Rc;
 
+use nix::poll::PollFlags;
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::descriptors::descriptor_of;
-use super::errors::os_error;
-use super::handle::{Handle, InFlight};
-use crate::io::{Notify, SocketBuffers};
+use super::handle::Handle;
+use crate::io::SocketBuffers;
 
 /// Connections that may wait to be accepted. The kernel caps this at `net.core.somaxconn`.
 const LISTEN_BACKLOG: i32 = i32::MAX;
-/// Connections (or errors) accepted ahead of [`UringListener::accept`].
-const ACCEPTED_AHEAD_MAX: usize = 16;
 
-/// A listening socket. A task of its own accepts, so that a dropped `accept` loses no connection.
+/// A listening socket. A dropped `accept` loses no connection.
 pub struct UringListener {
     handle: Handle,
     address: SocketAddr,
-    /// A second descriptor: valid here whatever has become of the accepting task.
     socket: Socket,
-    accepted: Rc<AcceptQueue>,
-}
-
-#[derive(Default)]
-struct AcceptQueue {
-    queue: RefCell<VecDeque<Result<UringSocket>>>,
-    changed: Notify,
-    /// Set while the dropped listener's task goes on; it goes when the port is free.
-    closing: Cell<Option<InFlight>>,
-    is_closed: Cell<bool>,
+    /// The ring waits for this. A wait for the socket itself would keep the port bound for a while
+    /// after the process was killed.
+    epoll: Epoll,
 }
 
 /// An accepted connection that no executor knows yet: plain, so that it may cross threads.
@@ -51,7 +37,6 @@ impl Handle {
         buffers: SocketBuffers,
         is_dual_stack: bool,
     ) -> Result<UringListener> {
-        self.listeners_closed().await;
         let socket = Socket::new(
             Domain::for_address(address),
             Type::STREAM,
@@ -73,51 +58,16 @@ impl Handle {
         socket.listen(LISTEN_BACKLOG)?;
         let bound = socket.local_addr()?;
         let bound = bound.as_socket().expect("an IP socket has an IP address");
-        let accepting = socket.try_clone()?.into_raw_fd();
-        // SAFETY: the descriptor is open and given away.
-        let listener = unsafe { glommio::net::TcpListener::from_raw_fd(accepting) };
-        let accepted = Rc::new(AcceptQueue::default());
-        let accepting = accept_all(self.clone(), listener, Rc::clone(&accepted));
-        self.spawn(Box::pin(accepting));
+        socket.set_nonblocking(true)?;
+        let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
+        epoll.add(&socket, EpollEvent::new(EpollFlags::EPOLLIN, 0))?;
         Ok(UringListener {
             handle: self.clone(),
             address: bound,
             socket,
-            accepted,
+            epoll,
         })
     }
-}
-
-async fn accept_all(
-    handle: Handle,
-    listener: glommio::net::TcpListener,
-    accepted: Rc<AcceptQueue>,
-) {
-    while !accepted.is_closed.get() {
-        let changed = accepted.changed.notified();
-        if accepted.queue.borrow().len() >= ACCEPTED_AHEAD_MAX {
-            changed.await;
-            continue;
-        }
-        let socket = match listener.shared_accept().await {
-            Ok(stream) => UringSocket::leave_executor(&stream.bind_to_executor()),
-            Err(error) => Err(os_error(error)),
-        };
-        if socket.as_ref().is_err_and(is_of_peer) {
-            // There may be a thousand of them, and no accept of them waits.
-            handle.yield_now().await;
-            continue;
-        }
-        let has_failed = socket.is_err();
-        accepted.queue.borrow_mut().push_back(socket);
-        accepted.changed.notify_all();
-        if has_failed {
-            accepted.emptied().await;
-        }
-    }
-    drop(listener);
-    accepted.queue.borrow_mut().clear();
-    drop(accepted.closing.take());
 }
 
 /// Whether only this one connection has failed: its peer reset it before it was accepted. The next
@@ -129,30 +79,30 @@ fn is_of_peer(error: &Error) -> bool {
     )
 }
 
-impl AcceptQueue {
-    /// Waits until everything was taken: errors are not collected ahead.
-    async fn emptied(&self) {
-        loop {
-            let changed = self.changed.notified();
-            if self.queue.borrow().is_empty() || self.is_closed.get() {
-                return;
-            }
-            changed.await;
-        }
-    }
-}
-
 impl UringListener {
     pub(in crate::io) async fn accept(&self) -> Result<UringSocket> {
         loop {
-            let changed = self.accepted.changed.notified();
-            let first = self.accepted.queue.borrow_mut().pop_front();
-            if let Some(first) = first {
-                self.accepted.changed.notify_all();
-                return first;
+            // Waiting first lets other tasks run between connections, and reports a lack of
+            // descriptors only when a connection needs one.
+            self.handle
+                .ring()
+                .ready(&self.epoll.0, PollFlags::POLLIN)
+                .await
+                .0?;
+            match self.accept_now() {
+                Err(error) if error.kind() == ErrorKind::WouldBlock || is_of_peer(&error) => {}
+                accepted => return accepted,
             }
-            changed.await;
         }
+    }
+
+    fn accept_now(&self) -> Result<UringSocket> {
+        let stream = TcpStream::from(self.socket.accept()?.0);
+        Ok(UringSocket {
+            peer: stream.peer_addr()?,
+            stream,
+            has_moved: false,
+        })
     }
 
     pub(in crate::io) fn local_address(&self) -> SocketAddr {
@@ -162,11 +112,7 @@ impl UringListener {
 
 impl Drop for UringListener {
     fn drop(&mut self) {
-        let closing = self.handle.listener_closing();
-        self.accepted.closing.set(Some(closing));
-        self.accepted.is_closed.set(true);
-        self.accepted.changed.notify_all();
-        // Ends the accept that waits in the ring, if one does.
+        // Frees the port even if a forked child has not closed its descriptor yet.
         let _ = self.socket.shutdown(Shutdown::Both);
     }
 }
@@ -174,18 +120,6 @@ impl Drop for UringListener {
 impl UringSocket {
     pub(in crate::io) fn peer_address(&self) -> SocketAddr {
         self.peer
-    }
-
-    /// glommio's accepted socket has no owner and shows its descriptor only to an executor; this
-    /// takes a second descriptor, the first one closes with glommio's stream.
-    fn leave_executor(stream: &glommio::net::TcpStream) -> Result<UringSocket> {
-        let stream = TcpStream::from(descriptor_of(stream).try_clone_to_owned()?);
-        let peer = stream.peer_addr()?;
-        Ok(UringSocket {
-            stream,
-            peer,
-            has_moved: false,
-        })
     }
 }
 

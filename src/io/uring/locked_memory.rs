@@ -18,7 +18,10 @@ use super::preflight::running_kernel;
 use super::workers::rings;
 
 /// glommio creates a main, a latency and a poll ring for each executor.
-const RINGS_PER_SHARD: usize = 3;
+const EXECUTOR_RING_COUNT: usize = 3;
+
+/// Their entries. They stay idle.
+pub(super) const EXECUTOR_RING_DEPTH: usize = 4;
 
 /// Entries in a submission queue. Bounds the operations per system call, not those in flight.
 pub(super) const FULL_RING_DEPTH: usize = 256;
@@ -78,10 +81,12 @@ fn depth_within(limit: u64, shard_count: usize, page_size: usize) -> usize {
 
 /// Returns the bytes that the kernel charges for the rings of `shard_count` shards.
 fn locked_size(shard_count: usize, depth: usize, page_size: usize) -> u64 {
-    let submissions = depth * SUBMISSION_SIZE;
-    let queues = RING_HEADER_SIZE + depth * (2 * COMPLETION_SIZE + SUBMISSION_INDEX_SIZE);
-    let ring = submissions.next_multiple_of(page_size) + queues.next_multiple_of(page_size);
-    (shard_count * RINGS_PER_SHARD * ring) as u64
+    let ring = |depth: usize| {
+        let submissions = depth * SUBMISSION_SIZE;
+        let queues = RING_HEADER_SIZE + depth * (2 * COMPLETION_SIZE + SUBMISSION_INDEX_SIZE);
+        submissions.next_multiple_of(page_size) + queues.next_multiple_of(page_size)
+    };
+    (shard_count * (ring(depth) + EXECUTOR_RING_COUNT * ring(EXECUTOR_RING_DEPTH))) as u64
 }
 
 /// Returns a limit in KiB that fits full-size rings even if other processes use all of the current
@@ -130,7 +135,7 @@ pub(super) fn try_ring() -> Result<()> {
 }
 
 /// Creates an executor with `create` and releases the buffers that glommio registers with its
-/// rings. They take 192 KiB or more of the limit and are never used (see `direct`).
+/// rings. They take 192 KiB or more of the limit and are never used.
 pub(super) fn create_executor<T>(create: impl Fn() -> Result<T>) -> Result<T> {
     with_retries(|| {
         let existing = rings();
@@ -138,7 +143,7 @@ pub(super) fn create_executor<T>(create: impl Fn() -> Result<T>) -> Result<T> {
         let mut created = rings();
         created.retain(|ring| !existing.contains(ring));
         // Any other count means that another thread opened or closed a ring at the same time.
-        if created.len() == RINGS_PER_SHARD && running_kernel() >= Some(UNREGISTERS_SINCE) {
+        if created.len() == EXECUTOR_RING_COUNT && running_kernel() >= Some(UNREGISTERS_SINCE) {
             created.into_iter().for_each(unregister_buffers);
         }
         Ok(executor)
@@ -152,7 +157,7 @@ fn unregister_buffers(ring: RawFd) {
 }
 
 /// Runs `create` under [`RING_SETUP`], and again while it fails with ENOMEM.
-fn with_retries<T>(create: impl Fn() -> Result<T>) -> Result<T> {
+pub(super) fn with_retries<T>(create: impl Fn() -> Result<T>) -> Result<T> {
     let attempt = || {
         let _setup = lock_setup();
         create()
@@ -197,17 +202,17 @@ mod tests {
     #[test]
     fn locked_size_depends_on_the_page_size() {
         let sizes = |page_size| RING_DEPTHS.map(|depth| locked_size(1, depth, page_size) / KIB);
-        assert_eq!(sizes(4 << 10), [84, 48, 24]);
-        assert_eq!(sizes(16 << 10), [96, 96, 96]);
-        assert_eq!(sizes(64 << 10), [384, 384, 384]);
+        assert_eq!(sizes(4 << 10), [52, 40, 32]);
+        assert_eq!(sizes(16 << 10), [128, 128, 128]);
+        assert_eq!(sizes(64 << 10), [512, 512, 512]);
     }
 
     #[test]
     fn rings_shrink_only_when_that_saves_memory_that_is_short() {
         for (limit, shard_count, page_size, depth) in [
-            (8 * MIB, 48, 4 << 10, 256),
-            (8 * MIB, 49, 4 << 10, 128),
-            (8 * MIB, 86, 4 << 10, 64),
+            (8 * MIB, 78, 4 << 10, 256),
+            (8 * MIB, 79, 4 << 10, 128),
+            (8 * MIB, 103, 4 << 10, 64),
             (8 * MIB, 1024, 4 << 10, 64),
             (8 * MIB, 64, 64 << 10, 256),
             (libc::RLIM_INFINITY, 1024, 4 << 10, 256),

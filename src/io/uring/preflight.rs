@@ -18,8 +18,8 @@ use super::start::blocking_thread_count;
 const MEMLOCK_MIN: u64 = 512 << 10;
 /// Open files below which not even a small broker gets anywhere.
 const OPEN_FILES_MIN: u64 = 1024;
-/// Threads of a shard beside those for blocking calls: its own, and what the kernel begins with for
-/// its rings.
+/// Threads of a shard beside those for blocking calls: its own, glommio's, and what the kernel
+/// begins with for its ring.
 const OTHER_THREADS_PER_SHARD: usize = 4;
 /// The first kernel with all that is used. The operations are there since 5.8; files are opened
 /// through `/proc/self/fd`, which the threads of an io_uring know since 5.12, where they are the

@@ -9,12 +9,13 @@ use std::fs::{File, OpenOptions};
 use std::io::{Error, ErrorKind, Result, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use nix::libc;
 
-use super::direct;
-use super::errors::os_error;
+use super::direct::{self, Transfer};
 use super::handle::Handle;
+use super::memory::DmaMemory;
 use crate::io::WRITE_UNIT;
 
 const PRIMER_BYTE: u8 = 0xa5;
@@ -45,9 +46,10 @@ pub(super) async fn prime(handle: &Handle, directory: &Path, device: u64) -> Res
         {
             return Ok(());
         }
-        primer => primer?,
+        primer => Rc::new(primer?),
     };
-    let read = read_back(&primer).await;
+    let read = read_back(handle, &primer).await;
+    let primer = Rc::into_inner(primer);
     let primer_closed = handle.blocking(move || {
         drop(primer);
         Ok(())
@@ -85,12 +87,12 @@ fn make_primer(directory: &Path, name: &str) -> Result<File> {
     Ok(primer)
 }
 
-async fn read_back(primer: &File) -> Result<()> {
-    let file = direct::dma_file(primer).await?;
-    let read = file.read_at_aligned(0, WRITE_UNIT).await.map_err(os_error);
-    let is_same = read.map(|bytes| bytes[..] == [PRIMER_BYTE; WRITE_UNIT]);
-    file.close().await.map_err(os_error)?;
-    if is_same? {
+async fn read_back(handle: &Handle, primer: &Rc<File>) -> Result<()> {
+    let memory = Rc::new(DmaMemory::on_heap(WRITE_UNIT));
+    let size = handle
+        .transfer(Transfer::Read, primer, 0, &memory, 0)
+        .await?;
+    if memory.prefix(size) == [PRIMER_BYTE; WRITE_UNIT] {
         Ok(())
     } else {
         Err(Error::new(
@@ -103,21 +105,24 @@ async fn read_back(primer: &File) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::io::reactor::Side;
     use crate::io::{ReactorOptions, start};
 
-    /// glommio would conclude from an empty first file that the device supports polling.
     #[test]
-    fn no_device_is_polled() {
+    fn only_the_written_bytes_pass() {
         let directory = tempfile::tempdir().unwrap();
         let place = directory.path().to_owned();
-        let started = start(ReactorOptions::default(), move |_| {
+        let started = start(ReactorOptions::default(), move |reactor| {
             let place = place.clone();
             async move {
-                let empty = tempfile::tempfile_in(&place).unwrap();
+                let Side::Uring(handle) = &reactor.side else {
+                    panic!("`start` uses io_uring");
+                };
+                let empty = Rc::new(tempfile::tempfile_in(&place).unwrap());
                 direct::bypass_page_cache(&empty).unwrap();
-                let error = read_back(&empty).await.unwrap_err();
+                let error = read_back(handle, &empty).await.unwrap_err();
                 assert_eq!(error.kind(), ErrorKind::InvalidData);
-                read_back(&make_primer(&place, "primer").unwrap()).await
+                read_back(handle, &Rc::new(make_primer(&place, "primer").unwrap())).await
             }
         });
         let read = started.unwrap().join().remove(0).unwrap();

@@ -1,26 +1,31 @@
 //! The threads of the shards: how they start, where they run, how they end.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
 use std::sync::mpsc;
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
-use glommio::{CpuSet, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
+use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
 
-use super::errors::os_error;
+use super::driver::Driver;
 use super::handle::{BLOCKING_CALLS_MAX, Handle};
+use super::locked_memory;
 use super::memory::bound_kept_memory;
-use super::preflight::allowed_cpus;
+use super::ring::Ring;
+use super::threads::Threads;
 use super::workers::raise_worker_limit;
-use super::{heartbeat, locked_memory};
 use crate::io::reactor::Side;
 use crate::io::{Reactor, ReactorOptions};
 use crate::types::ShardId;
 
 /// The size of glommio's buffer pool for small reads; the smallest that it accepts.
 const READ_POOL_SIZE: usize = 64 << 10;
+/// glommio enters its own reactor after this time, which no process reaches.
+const PREEMPTION_TIME: Duration = Duration::from_hours(100 * 365 * 24);
 /// How long the other shards get to end by themselves after one has panicked.
 const PANIC_GRACE: Duration = Duration::from_secs(5);
 
@@ -85,20 +90,17 @@ where
         let thread = Builder::new()
             .name(format!("{}-{index}", options.name))
             .spawn(move || {
-                let made = make_executor(&options, index, ring_depth);
+                let made = make_shard(&options, shard, ring_depth, epoch);
                 let (executor, made) = match made {
                     Ok(executor) => (Some(executor), Ok(())),
                     Err(error) => (None, Err(error)),
                 };
                 // `go` is dropped instead of signalled if any shard fails to start.
                 let _ = made_sender.send(made);
-                let (Some(executor), Ok(Go)) = (executor, go.recv()) else {
+                let (Some((executor, handle)), Ok(Go)) = (executor, go.recv()) else {
                     return;
                 };
-                let budget = options.background_bytes_in_flight_max;
-                let shard_count = options.shard_count;
-                let new_handle = move || Handle::new(shard, shard_count, epoch, budget);
-                let outcome = run(executor, shard, new_handle, body);
+                let outcome = run(executor, handle, options.spin_before_park, body);
                 let _ = outcome_sender.send((shard, outcome));
             })
             .map_err(|source| StartError::Thread { shard, source })?;
@@ -120,48 +122,43 @@ pub(super) fn blocking_thread_count(directory_count: usize) -> usize {
     (directory_count + 1) * BLOCKING_CALLS_MAX
 }
 
-fn make_executor(
+fn make_shard(
     options: &ReactorOptions,
-    index: usize,
+    shard: ShardId,
     ring_depth: usize,
-) -> std::io::Result<LocalExecutor> {
-    let placement = match options.cpus.get(index % options.cpus.len().max(1)) {
-        Some(&cpu) => Placement::Fixed(cpu),
-        None => all_allowed_cpus(),
-    };
-    let thread_count = blocking_thread_count(options.directory_count);
-    let made = locked_memory::create_executor(|| {
-        LocalExecutorBuilder::new(placement.clone())
-            .spin_before_park(options.spin_before_park)
+    epoch: Instant,
+) -> std::io::Result<(LocalExecutor, Handle)> {
+    // Before the executor pins this thread, so that they are not pinned.
+    let threads = Threads::start(blocking_thread_count(options.directory_count))?;
+    let cpu = options.cpus.get(shard.index() % options.cpus.len().max(1));
+    let explain = |error| locked_memory::explain(error, options.shard_count, ring_depth);
+    let executor = locked_memory::create_executor(|| {
+        LocalExecutorBuilder::new(cpu.map_or(Placement::Unbound, |&cpu| Placement::Fixed(cpu)))
+            .preempt_timer(PREEMPTION_TIME)
             .io_memory(READ_POOL_SIZE)
-            .ring_depth(ring_depth)
-            .blocking_thread_pool_placement(PoolPlacement::Unbound(thread_count))
+            .ring_depth(locked_memory::EXECUTOR_RING_DEPTH)
+            .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
             .make()
             .map_err(os_error)
     });
-    made.map_err(|error| locked_memory::explain(error, options.shard_count, ring_depth))
+    let executor = executor.map_err(explain)?;
+    let ring = locked_memory::with_retries(|| Ring::new(ring_depth)).map_err(explain)?;
+    let driver = Driver::new(ring, epoch)?;
+    Ok((executor, Handle::new(shard, options, driver, threads)))
 }
 
-/// Not pinned, but bound all the same: glommio spins only on an executor that is bound.
-fn all_allowed_cpus() -> Placement {
-    let allowed = allowed_cpus();
-    match CpuSet::online() {
-        Ok(online) => {
-            let cpus = online.filter(|location| allowed.contains(&location.cpu));
-            if cpus.is_empty() {
-                Placement::Unbound
-            } else {
-                Placement::Fenced(cpus)
-            }
-        }
-        Err(_) => Placement::Unbound,
+/// Returns the error of the system call with its number, which glommio's own conversion loses.
+fn os_error(error: GlommioError<()>) -> std::io::Error {
+    match error {
+        GlommioError::IoError(source) | GlommioError::EnhancedIoError { source, .. } => source,
+        other => other.into(),
     }
 }
 
 fn run<F, Fut, T>(
     executor: LocalExecutor,
-    shard: ShardId,
-    new_handle: impl FnOnce() -> Handle,
+    handle: Handle,
+    spin: Duration,
     body: F,
 ) -> Result<T, ShardError>
 where
@@ -169,18 +166,24 @@ where
     Fut: Future<Output = T> + 'static,
     T: 'static,
 {
+    let shard = handle.shard();
     let ended = catch_unwind(AssertUnwindSafe(|| {
         executor.run(async move {
             raise_worker_limit();
-            let handle = new_handle();
-            handle.spawn(Box::pin(heartbeat::run(handle.clone())));
-            let reactor = Reactor {
-                side: Side::Uring(handle.clone()),
-            };
-            let result = body(reactor).await;
-            handle.wind_up().await;
-            handle.let_go();
-            result
+            let side = Side::Uring(handle.clone());
+            let body = Box::pin(body(Reactor { side }));
+            let has_ended = Rc::new(Cell::new(false));
+            let (ending, end) = (handle.clone(), Rc::clone(&has_ended));
+            let main = handle.driver().wakes.watch(Box::pin(async move {
+                let result = body.await;
+                ending.wind_up().await;
+                ending.let_go();
+                end.set(true);
+                result
+            }));
+            let main = glommio::spawn_local(main);
+            handle.driver().run(spin, &has_ended).await;
+            main.await
         })
     }));
     ended.map_err(|panic| {

@@ -1,39 +1,34 @@
 //! Connections of a shard.
 //!
-//! Bytes go straight between the socket and the caller's memory with non-blocking calls; glommio
-//! only waits. One glommio stream serves both directions: it is borrowed within a poll, never
-//! across one, and keeps what waits for reading and for writing apart.
+//! Bytes go straight between the socket and the caller's memory with non-blocking calls; the ring
+//! only waits.
 
 mod zero_copy;
 
-use std::cell::{Cell, RefCell};
-use std::future::poll_fn;
+use std::cell::Cell;
 use std::io::{Error, ErrorKind, IoSlice, Result};
-use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd};
-use std::pin::Pin;
+use std::mem::MaybeUninit;
+use std::net::{Shutdown, SocketAddr};
 use std::rc::{Rc, Weak};
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use futures_lite::{AsyncRead, AsyncWrite};
-use glommio::net::TcpStream;
 use nix::libc;
-use nix::sys::socket::{Shutdown, shutdown};
-use socket2::SockRef;
+use nix::poll::PollFlags;
+use socket2::{Domain, Protocol, Socket, Type};
 
-use super::descriptors::descriptor_of;
-use super::errors::os_error;
 use super::handle::Handle;
 use super::listener::UringSocket;
+use super::ring::Operation;
 use crate::io::SentBytes;
 
-/// What is read through the stack when a connection has been waited for: most requests fit, and an
-/// idle connection keeps no buffer.
-const FIRST_READ_SIZE: usize = 2 << 10;
-/// Room made in the caller's buffer for one read when it has none.
-const READ_SIZE: usize = 64 << 10;
+/// A buffer with less free space than this, and than was asked for, is filled through the shard's
+/// scratch memory. It then grows only by what has arrived, and an idle connection keeps none.
+const DIRECT_READ_SIZE_MIN: usize = 16 << 10;
+const SCRATCH_SIZE: usize = 64 << 10;
+/// After a read of bulk data, only this much goes through the scratch memory: enough for the caller
+/// to learn the next frame's size and provide a buffer.
+const BULK_HEAD_SIZE: usize = 2 << 10;
 /// Pieces in one vectored write (IOV_MAX).
 const PIECES_PER_SEND_MAX: usize = 1024;
 /// Bytes that the kernel accepts for a slow peer beyond those in flight. Without a limit it takes
@@ -48,6 +43,8 @@ const BULK_SIZE_MIN: u64 = 64 << 20;
 const BYTES_READ_PER_TURN_MAX: usize = 256 << 10;
 /// Bytes after which a writer lets completions and other tasks in, although the peer takes more.
 const BYTES_PER_TURN_MAX: usize = 2 << 20;
+/// How often a full socket is tried again whose peer has closed its side.
+const HALF_CLOSED_PAUSE: Duration = Duration::from_millis(5);
 
 /// A connection of this shard.
 pub struct UringStream {
@@ -56,10 +53,12 @@ pub struct UringStream {
 }
 
 struct Connection {
-    stream: Rc<RefCell<TcpStream>>,
+    socket: Socket,
     handle: Handle,
     /// Another shard serves the socket through its own descriptor.
     is_detached: Cell<bool>,
+    /// The last read was large and went straight into the caller's buffer.
+    was_bulk: Cell<bool>,
 }
 
 /// The reading half.
@@ -69,8 +68,8 @@ pub struct UringReader {
     read_in_turn: usize,
     /// The last read took all there was: wait before the next.
     is_drained: bool,
-    /// Found after bytes that had to be delivered first.
-    failed: Option<Error>,
+    /// The wait for more bytes. It outlives a dropped read, so that the next one can continue it.
+    readable: Option<Operation<()>>,
 }
 
 /// The writing half.
@@ -93,14 +92,12 @@ pub struct UringCloser {
 
 impl Handle {
     pub(in crate::io) fn adopt(&self, socket: UringSocket) -> Result<UringStream> {
-        socket.stream.set_nodelay(true)?;
-        let options = SockRef::from(&socket.stream);
-        options.set_tcp_notsent_lowat(UNSENT_SIZE_MAX)?;
+        let (peer, socket) = (socket.peer, Socket::from(socket.stream));
+        socket.set_tcp_nodelay(true)?;
+        socket.set_tcp_notsent_lowat(UNSENT_SIZE_MAX)?;
         // As Kafka does: a peer may vanish without a word.
-        options.set_keepalive(true)?;
-        // SAFETY: the descriptor is open and given away.
-        let stream = unsafe { TcpStream::from_raw_fd(socket.stream.into_raw_fd()) };
-        Ok(UringStream::new(self, stream, socket.peer))
+        socket.set_keepalive(true)?;
+        Ok(UringStream::new(self, socket, peer))
     }
 
     pub(in crate::io) async fn connect(
@@ -111,21 +108,32 @@ impl Handle {
         if timeout.is_zero() {
             return Err(ErrorKind::TimedOut.into());
         }
-        let stream = TcpStream::connect_timeout(address, timeout)
-            .await
-            .map_err(os_error)?;
-        stream.set_nodelay(true).map_err(os_error)?;
-        Ok(UringStream::new(self, stream, address))
+        let (domain, kind) = (Domain::for_address(address), Type::STREAM.nonblocking());
+        let socket = Socket::new(domain, kind, Some(Protocol::TCP))?;
+        socket.set_tcp_nodelay(true)?;
+        match socket.connect(&address.into()) {
+            Err(error) if error.raw_os_error() == Some(libc::EINPROGRESS) => {}
+            connected => connected?,
+        }
+        let ended = async { self.ring().ready(&socket, PollFlags::POLLOUT).await.0 };
+        let timed_out = async {
+            self.sleep(timeout).await;
+            Err(Error::new(ErrorKind::TimedOut, "connection timed out"))
+        };
+        futures_lite::future::or(ended, timed_out).await?;
+        socket.take_error()?.map_or(Ok(()), Err)?;
+        Ok(UringStream::new(self, socket, address))
     }
 }
 
 impl UringStream {
-    fn new(handle: &Handle, stream: TcpStream, peer: SocketAddr) -> UringStream {
+    fn new(handle: &Handle, socket: Socket, peer: SocketAddr) -> UringStream {
         UringStream {
             connection: Rc::new(Connection {
-                stream: Rc::new(RefCell::new(stream)),
+                socket,
                 handle: handle.clone(),
                 is_detached: Cell::new(false),
+                was_bulk: Cell::new(false),
             }),
             peer,
         }
@@ -139,8 +147,8 @@ impl UringStream {
         let reader = UringReader {
             connection: Rc::clone(&self.connection),
             read_in_turn: 0,
-            is_drained: true,
-            failed: None,
+            is_drained: false,
+            readable: None,
         };
         let closer = UringCloser {
             connection: Rc::downgrade(&self.connection),
@@ -160,23 +168,41 @@ impl UringStream {
 impl Connection {
     /// Appends what is there without waiting; `None` when nothing is.
     fn receive(&self, into: &mut BytesMut, size_max: usize) -> Result<Option<Received>> {
-        if into.capacity() - into.len() < size_max.min(FIRST_READ_SIZE) {
-            into.reserve(size_max.min(READ_SIZE));
+        if into.capacity() - into.len() >= size_max.min(DIRECT_READ_SIZE_MIN) {
+            let received = self.receive_into(into.spare_capacity_mut(), size_max)?;
+            self.was_bulk
+                .update(|was| was || size_max >= SCRATCH_SIZE / 2);
+            // SAFETY: the kernel has filled that many bytes of the free space.
+            return Ok(received.inspect(|it| unsafe { into.advance_mut(it.size) }));
         }
-        let stream = self.stream.borrow();
-        let descriptor = descriptor_of(&*stream);
-        let socket = SockRef::from(&descriptor);
-        let spare = into.spare_capacity_mut();
+        let mut scratch = self.handle.scratch().borrow_mut();
+        scratch.reserve_exact(SCRATCH_SIZE);
+        let spare = scratch.spare_capacity_mut();
+        let limit = if self.was_bulk.get() {
+            BULK_HEAD_SIZE
+        } else {
+            SCRATCH_SIZE
+        };
+        let received = self.receive_into(spare, size_max.min(limit))?;
+        self.was_bulk.update(|was| was && received.is_none());
+        // SAFETY: as above.
+        Ok(received.inspect(|it| into.put_slice(unsafe { spare[..it.size].assume_init_ref() })))
+    }
+
+    fn receive_into(
+        &self,
+        spare: &mut [MaybeUninit<u8>],
+        size_max: usize,
+    ) -> Result<Option<Received>> {
         let asked = spare.len().min(size_max);
         loop {
-            match socket.recv_with_flags(&mut spare[..asked], libc::MSG_DONTWAIT) {
+            match self
+                .socket
+                .recv_with_flags(&mut spare[..asked], libc::MSG_DONTWAIT)
+            {
                 Ok(size) => {
-                    // SAFETY: the kernel has filled that many bytes of the spare room.
-                    unsafe { into.advance_mut(size) };
-                    return Ok(Some(Received {
-                        size,
-                        was_all: size < asked,
-                    }));
+                    let was_all = size < asked;
+                    return Ok(Some(Received { size, was_all }));
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
@@ -187,12 +213,9 @@ impl Connection {
 
     /// Hands over as much as the socket takes now; `None` when it takes nothing.
     fn send(&self, pieces: &[IoSlice<'_>], flags: libc::c_int) -> Result<Option<usize>> {
-        let stream = self.stream.borrow();
-        let descriptor = descriptor_of(&*stream);
-        let socket = SockRef::from(&descriptor);
         let flags = flags | libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
         loop {
-            match socket.send_vectored_with_flags(pieces, flags) {
+            match self.socket.send_vectored_with_flags(pieces, flags) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(size) => return Ok(Some(size)),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -205,36 +228,37 @@ impl Connection {
     /// The kernel sends no more once the socket is closed: its reader and writer do that as soon as
     /// it is shut down.
     fn drop_unsent(&self) {
-        let stream = self.stream.borrow();
-        let descriptor = descriptor_of(&*stream);
         // It fails for no socket that is open.
-        let _ = SockRef::from(&descriptor).set_linger(Some(Duration::ZERO));
+        let _ = self.socket.set_linger(Some(Duration::ZERO));
     }
 
     fn shut_down(&self, how: Shutdown) -> Result<()> {
         if self.is_detached.get() {
             return Ok(());
         }
-        Ok(shutdown(self.stream.borrow().as_raw_fd(), how)?)
+        self.socket.shutdown(how)
+    }
+
+    /// Waits until a full socket may take more bytes.
+    async fn writable(&self) -> Result<()> {
+        let events = self.ready(PollFlags::POLLOUT).await.0?;
+        // io_uring always reports that the peer has closed its side, so such a wait ends at once.
+        if events == libc::POLLRDHUP as usize {
+            self.handle.sleep(HALF_CLOSED_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    fn ready(&self, events: PollFlags) -> Operation<()> {
+        self.handle.ring().ready(&self.socket, events)
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if self.is_detached.get() {
-            return;
-        }
         // The peer is told now, and what still waits in the ring ends by it. A connection that the
         // peer has already reset cannot be shut down, nor need it be.
         let _ = self.shut_down(Shutdown::Both);
-        // Dropped before that end is seen, glommio would cancel the wait by the number of its slot,
-        // for a few hundred connections a turn: the slot may be another operation's by then.
-        let stream = Rc::clone(&self.stream);
-        self.handle.spawn(Box::pin(async move {
-            // One byte: glommio waits again when a buffer is not filled.
-            let end = poll_fn(|cx| Pin::new(&mut *stream.borrow_mut()).poll_read(cx, &mut [0]));
-            let _ = end.await;
-        }));
     }
 }
 
@@ -255,68 +279,39 @@ impl UringReader {
             self.connection.handle.yield_now().await;
         }
         let size_max = size_max.min(BYTES_READ_PER_TURN_MAX);
-        let size = poll_fn(|cx| self.poll_read(cx, into, size_max)).await?;
-        self.connection.handle.heartbeat().note_traffic();
-        self.read_in_turn += size;
-        Ok(size)
+        loop {
+            if self.is_drained {
+                self.wait_for_bytes().await?;
+            }
+            let received = self.connection.receive(into, size_max)?;
+            self.is_drained = received.as_ref().is_none_or(|it| it.was_all);
+            if let Some(received) = received {
+                self.read_in_turn += received.size;
+                return Ok(received.size);
+            }
+        }
     }
 
-    /// An empty read ends glommio's wait for the socket and, unlike others, starts no new one.
+    async fn wait_for_bytes(&mut self) -> Result<()> {
+        let wait = || self.connection.ready(PollFlags::POLLIN);
+        let (waited, ()) = self.readable.get_or_insert_with(wait).await;
+        (self.readable, self.is_drained, self.read_in_turn) = (None, false, 0);
+        waited.map(drop)
+    }
+
+    /// Waits for bytes without reading them.
     pub(in crate::io) async fn can_detach(&mut self) -> bool {
-        if self.failed.is_none() {
-            let stream = &self.connection.stream;
-            let read = poll_fn(|cx| Pin::new(&mut *stream.borrow_mut()).poll_read(cx, &mut []));
-            self.failed = read.await.err();
-        }
-        self.failed.is_none()
+        self.wait_for_bytes().await.is_ok()
     }
 
     pub(in crate::io) fn detach(&mut self, peer: SocketAddr) -> Option<UringSocket> {
-        let stream = self.connection.stream.borrow();
-        let descriptor = descriptor_of(&*stream).try_clone_to_owned().ok()?;
+        let descriptor = self.connection.socket.try_clone().ok()?;
         self.connection.is_detached.set(true);
         Some(UringSocket {
             stream: descriptor.into(),
             peer,
             has_moved: true,
         })
-    }
-
-    fn poll_read(
-        &mut self,
-        cx: &mut Context<'_>,
-        into: &mut BytesMut,
-        size_max: usize,
-    ) -> Poll<Result<usize>> {
-        if let Some(error) = self.failed.take() {
-            return Poll::Ready(Err(error));
-        }
-        if !self.is_drained {
-            if let Some(received) = self.connection.receive(into, size_max)? {
-                self.is_drained = received.was_all;
-                return Poll::Ready(Ok(received.size));
-            }
-            self.is_drained = true;
-        }
-        let mut first = [0; FIRST_READ_SIZE];
-        let first = &mut first[..size_max.min(FIRST_READ_SIZE)];
-        let mut size = {
-            let mut stream = self.connection.stream.borrow_mut();
-            ready!(Pin::new(&mut *stream).poll_read(cx, first))?
-        };
-        into.extend_from_slice(&first[..size]);
-        self.is_drained = size < first.len();
-        if !self.is_drained && size < size_max {
-            match self.connection.receive(into, size_max - size) {
-                Ok(Some(received)) => {
-                    self.is_drained = received.was_all;
-                    size += received.size;
-                }
-                Ok(None) => self.is_drained = true,
-                Err(error) => self.failed = Some(error),
-            }
-        }
-        Poll::Ready(Ok(size))
     }
 }
 
@@ -336,45 +331,32 @@ impl UringWriter {
         self.is_broken = true;
         if !self.is_bulk && self.sent.get() >= BULK_SIZE_MIN {
             self.is_bulk = true;
-            let stream = self.connection.stream.borrow();
-            SockRef::from(&descriptor_of(&*stream)).set_tcp_notsent_lowat(BULK_UNSENT_SIZE_MAX)?;
+            self.connection
+                .socket
+                .set_tcp_notsent_lowat(BULK_UNSENT_SIZE_MAX)?;
         }
         let mut left = Unsent {
             pieces,
             sent_of_first: 0,
         };
         left.advance(0);
-        poll_fn(|cx| self.poll_send(cx, &mut left, flags)).await?;
-        while !left.pieces.is_empty() {
-            self.connection.handle.yield_now().await;
-            poll_fn(|cx| self.poll_send(cx, &mut left, flags)).await?;
-        }
-        self.is_broken = false;
-        Ok(())
-    }
-
-    /// Sends until all pieces are sent or the turn is over.
-    fn poll_send(
-        &self,
-        cx: &mut Context<'_>,
-        left: &mut Unsent<'_>,
-        flags: libc::c_int,
-    ) -> Poll<Result<()>> {
         let mut sent_in_turn = 0;
-        while !left.pieces.is_empty() && sent_in_turn < BYTES_PER_TURN_MAX {
-            let sent = match self.connection.send(&left.gather(), flags)? {
-                Some(sent) => sent,
-                // No room. glommio waits for it, and then has to send something itself.
-                None => {
-                    let mut stream = self.connection.stream.borrow_mut();
-                    ready!(Pin::new(&mut *stream).poll_write(cx, left.first()))?
-                }
+        while !left.pieces.is_empty() {
+            if sent_in_turn >= BYTES_PER_TURN_MAX {
+                sent_in_turn = 0;
+                self.yield_now().await;
+            }
+            let Some(sent) = self.connection.send(&left.gather(), flags)? else {
+                sent_in_turn = 0;
+                self.connection.writable().await?;
+                continue;
             };
             left.advance(sent);
             self.sent.add(sent);
             sent_in_turn += sent;
         }
-        Poll::Ready(Ok(()))
+        self.is_broken = false;
+        Ok(())
     }
 
     /// Sends what the socket takes without waiting, and ignores errors.

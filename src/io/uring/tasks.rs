@@ -5,8 +5,11 @@ use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use glommio::{Task, TaskQueueHandle};
+
+use super::wakes::Wakes;
 
 #[derive(Clone, Default)]
 pub(super) struct Tasks {
@@ -21,13 +24,13 @@ struct Slots {
 
 impl Tasks {
     /// Starts a task. It is not polled inside this call.
-    pub(super) fn spawn(&self, future: Pin<Box<dyn Future<Output = ()>>>) {
+    pub(super) fn spawn(&self, wakes: &Arc<Wakes>, future: Pin<Box<dyn Future<Output = ()>>>) {
         let mut slots = self.slots.borrow_mut();
         let slot = slots.free.pop().unwrap_or_else(|| {
             slots.running.push(None);
             slots.running.len() - 1
         });
-        let tasks = self.clone();
+        let (tasks, future) = (self.clone(), wakes.watch(future));
         let remembered = async move {
             future.await;
             tasks.forget(slot);

@@ -267,8 +267,7 @@ fn what_is_read_at_once_is_bounded_whatever_has_come() {
     assert!(sizes.iter().all(|&size| size <= READ_SIZE_MAX), "{sizes:?}");
 }
 
-/// glommio cancels a wait that is dropped by the number of its slot, which may be another
-/// operation's by then.
+/// The slot of a cancelled wait may be another operation's when the cancellation is submitted.
 #[test]
 fn connections_that_go_at_once_take_no_operation_with_them() {
     const CONNECTION_COUNT: usize = 2000;
@@ -332,5 +331,40 @@ fn connections_that_go_at_once_take_no_operation_with_them() {
                 }
             }
         }
+    });
+}
+
+/// No timer is set, so a lost wake-up would hang.
+#[test]
+fn any_thread_wakes_a_sleeping_shard() {
+    let options = ReactorOptions {
+        spin_before_park: Duration::ZERO,
+        ..shards(1)
+    };
+    let started = start(options, |reactor| async move {
+        let mut count = 0;
+        for _ in 0..2000 {
+            count = reactor.beside(move || count + 1).await;
+        }
+        count
+    });
+    assert_eq!(started.unwrap().join().remove(0).unwrap(), 2000);
+}
+
+#[test]
+fn a_task_that_is_always_runnable_starves_neither_timers_nor_sockets() {
+    run_one(|reactor| async move {
+        let busy = reactor.spawn(async {
+            loop {
+                futures_lite::future::yield_now().await;
+            }
+        });
+        let (began, pause) = (reactor.now(), Duration::from_millis(2));
+        reactor.sleep(pause).await;
+        assert!(reactor.recent().since(began) >= pause);
+        let listener = reactor.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let _peer = std::net::TcpStream::connect(listener.local_address()).unwrap();
+        listener.accept().await.unwrap();
+        assert!(!busy.is_finished());
     });
 }

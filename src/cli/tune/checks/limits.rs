@@ -10,7 +10,7 @@ use crate::cli::tune::tree::{Tree, unexpected};
 /// Enough for 25,000 partitions and about 45,000 connections (docs/resources.md).
 const OPEN_FILES_MIN: u64 = 100_000;
 
-/// In bytes. With 4 KiB pages a shard's full rings take 84 KiB, and may use half of the limit.
+/// In bytes. With 4 KiB pages a shard's rings take under 84 KiB, and may use half of the limit.
 const LOCKED_PER_SHARD: u64 = 2 * (84 << 10);
 const LOCKED_MIN: u64 = 8 << 20;
 

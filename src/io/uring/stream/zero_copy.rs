@@ -3,13 +3,11 @@
 //! # Non-obvious
 //! - Both calls block on a page that is not resident. A slow client can take long enough for pages
 //!   to be evicted, so residency is checked again and missing pages are loaded off the reactor.
-//! - glommio waits for a writable socket only as part of a send. When the socket is full, a few
-//!   bytes are therefore copied and sent the ordinary way.
 
 use std::fs::File;
 use std::io::{ErrorKind, Result};
 use std::ops::Range;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,9 +17,7 @@ use nix::libc;
 use nix::sys::sendfile::sendfile64;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::pipe2;
-use socket2::SockRef;
 
-use super::super::descriptors::descriptor_of;
 use super::super::page_cache::{self, UringSlice};
 use super::{BYTES_PER_TURN_MAX, UringWriter};
 use crate::io::{Semaphore, SendCall};
@@ -31,9 +27,6 @@ const CHUNK_SIZE: u64 = 1 << 20;
 
 /// Pages that were resident this recently are assumed to be resident still.
 const RESIDENT_TIME_MAX: Duration = Duration::from_millis(100);
-
-/// Bytes that are copied to wait for a full socket.
-const WAITING_SIZE: u64 = 4 << 10;
 
 impl UringWriter {
     pub(in crate::io) async fn send_file(
@@ -68,8 +61,7 @@ impl UringWriter {
     /// call takes flags for that.
     fn prepare_zero_copy(&mut self) -> Result<()> {
         if !self.is_zero_copy_ready {
-            let stream = self.connection.stream.borrow();
-            SockRef::from(&descriptor_of(&*stream)).set_nonblocking(true)?;
+            self.connection.socket.set_nonblocking(true)?;
             SigSet::from(Signal::SIGPIPE).thread_block()?;
             self.is_zero_copy_ready = true;
         }
@@ -91,39 +83,29 @@ impl UringWriter {
         self.connection.handle.blocking(load).await
     }
 
-    /// Sends at least one byte of a resident range and returns how many.
+    /// Sends part of a resident range and returns its size, or waits for a full socket.
     async fn send_some(
         &mut self,
         slice: &UringSlice,
         range: Range<u64>,
         call: SendCall,
     ) -> Result<u64> {
-        let file = slice.file()?;
-        let sent = {
-            let stream = self.connection.stream.borrow();
-            transfer(&file, range.clone(), descriptor_of(&*stream), call)
-        };
+        let sent = transfer(&*slice.file()?, range, self.connection.socket.as_fd(), call);
         match sent {
-            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+            Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
             Ok(size) => {
                 self.sent.add(size);
                 self.file_bytes_in_turn += size;
-                return Ok(size as u64);
+                Ok(size as u64)
             }
-            Err(Errno::EAGAIN | Errno::EINTR) => {}
-            Err(error) => return Err(error.into()),
+            Err(Errno::EAGAIN | Errno::EINTR) => {
+                self.is_broken = true;
+                self.connection.writable().await?;
+                (self.is_broken, self.file_bytes_in_turn) = (false, 0);
+                Ok(0)
+            }
+            Err(error) => Err(error.into()),
         }
-        let end = range.end.min(range.start + WAITING_SIZE);
-        let piece = page_cache::read(&file, range.start..end)?;
-        drop(file);
-        if piece.is_empty() {
-            return Err(ErrorKind::UnexpectedEof.into());
-        }
-        let size = piece.len() as u64;
-        let flags = if end < range.end { libc::MSG_MORE } else { 0 };
-        self.send_with(&[piece.into()], flags).await?;
-        self.file_bytes_in_turn = 0;
-        Ok(size)
     }
 }
 

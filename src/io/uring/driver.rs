@@ -1,0 +1,123 @@
+//! The task that enters the ring for all others, and sleeps there when none of them can run.
+//!
+//! It is always runnable, and the executor's queue is FIFO. So if no task was scheduled between two
+//! of its turns, the queue is empty. One system call then submits, sleeps and collects completions.
+
+use std::cell::{Cell, RefCell};
+use std::io::Result;
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use io_uring::opcode;
+use io_uring::types::Timespec;
+
+use super::ring::{Operation, Ring};
+use super::timers::Timers;
+use super::wakes::Wakes;
+use crate::types::Monotonic;
+
+/// While tasks keep each other runnable, the ring and the timers are served at this interval.
+const BUSY_INTERVAL: Duration = Duration::from_micros(200);
+
+/// A timeout in the ring is never cancelled, so this bounds how long an obsolete one stays.
+const TIMEOUT_MAX: Duration = Duration::from_secs(1);
+
+pub(super) struct Driver {
+    pub(super) ring: Ring,
+    pub(super) wakes: Arc<Wakes>,
+    pub(super) timers: Timers,
+    /// One for all shards that were started together, so that their times compare.
+    epoch: Instant,
+    /// The last reading of the clock. Each turn of the driver takes one.
+    pub(super) recent: Cell<Monotonic>,
+    postponed: RefCell<Vec<Waker>>,
+}
+
+/// What ends a sleep, besides the operations of tasks.
+#[derive(Default)]
+struct Alarms {
+    /// Each is earlier than those before it. One stays across many sleeps, because setting a
+    /// hardware timer for each would cost more than the rest of the sleep.
+    timeouts: Vec<(Monotonic, Operation<Box<Timespec>>)>,
+    other_threads: Option<Operation<()>>,
+}
+
+impl Driver {
+    pub(super) fn new(ring: Ring, epoch: Instant) -> Result<Driver> {
+        Ok(Driver {
+            ring,
+            wakes: Wakes::of_this_thread()?,
+            timers: Timers::default(),
+            epoch,
+            recent: Cell::default(),
+            postponed: RefCell::default(),
+        })
+    }
+
+    pub(super) fn now(&self) -> Monotonic {
+        let nanos = self.epoch.elapsed().as_nanos();
+        let now = Monotonic(u64::try_from(nanos).unwrap_or(u64::MAX));
+        self.recent.set(now);
+        now
+    }
+
+    /// Wakes another shard's task after the tasks that are runnable here, which may have more for
+    /// it.
+    pub(super) fn wake_later(&self, waker: Waker) {
+        self.postponed.borrow_mut().push(waker);
+    }
+
+    /// Drives the shard until `has_ended` is set. It polls for `spin` before each sleep.
+    pub(super) async fn run(&self, spin: Duration, has_ended: &Cell<bool>) {
+        let (mut alarms, mut served_at) = (Alarms::default(), self.now());
+        while !has_ended.get() {
+            self.postponed.borrow_mut().drain(..).for_each(Waker::wake);
+            if !self.wakes.take_scheduled() {
+                served_at = self.wait(&mut alarms, spin);
+            } else if self.now().since(served_at) >= BUSY_INTERVAL {
+                self.ring.enter(false);
+                served_at = self.now();
+                self.timers.fire(served_at);
+            }
+            futures_lite::future::yield_now().await;
+        }
+        // Submits the last cancellations, which release their sockets.
+        self.ring.enter(false);
+    }
+
+    /// Waits until a task is runnable, and returns the time.
+    fn wait(&self, alarms: &mut Alarms, spin: Duration) -> Monotonic {
+        let mut now = self.now();
+        let began = now;
+        loop {
+            let deadline = self.timers.earliest();
+            if now.since(began) < spin || deadline.is_some_and(|it| it <= now) {
+                self.ring.enter(false);
+            } else {
+                if let Some(deadline) = deadline {
+                    self.set_timeout(alarms, now, deadline);
+                }
+                self.wakes.sleep(&self.ring, &mut alarms.other_threads);
+            }
+            now = self.now();
+            self.timers.fire(now);
+            if self.wakes.take_scheduled() {
+                return now;
+            }
+        }
+    }
+
+    fn set_timeout(&self, alarms: &mut Alarms, now: Monotonic, deadline: Monotonic) {
+        let timeouts = &mut alarms.timeouts;
+        timeouts.retain(|(_, timeout)| !timeout.has_completed());
+        if timeouts.last().is_some_and(|(at, _)| *at <= deadline) {
+            return;
+        }
+        let duration = deadline.since(now).min(TIMEOUT_MAX);
+        let time = Box::new(Timespec::from(duration));
+        let entry = opcode::Timeout::new(&raw const *time).build();
+        // SAFETY: the operation owns the time, which is on the heap.
+        timeouts.push((now + duration, unsafe { self.ring.start(entry, time) }));
+    }
+}
