@@ -25,7 +25,6 @@ use super::write::committer::Committer;
 use super::write::flush_file::{
     FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, make_device_flush,
 };
-use super::write::spare_buffers::SpareBuffers;
 use super::write::unwritten::{OwnUnwritten, UnwrittenBytes};
 use super::write::write_window::{SmallWrites, WindowShare, WriteWindow};
 use super::write::writer;
@@ -34,7 +33,7 @@ use super::{
 };
 use crate::io::{
     BufferFiller, DeviceFlush, Disk, DiskFacts, DiskSpace, FileSystem, Notify, OpenOptions, Permit,
-    Reactor, Semaphore, Task, WriteBuffer,
+    Reactor, Semaphore, Task,
 };
 use crate::metrics::ShardMetrics;
 use crate::types::{Monotonic, Offset, TopicPartition};
@@ -139,7 +138,6 @@ struct DirectoryInner {
     unwritten: OwnUnwritten,
     space: ShardSpace,
     delete_delay: Cell<Duration>,
-    spare_buffers: RefCell<SpareBuffers>,
     zeroed_ahead: Cell<u64>,
     zeroing: Semaphore,
     /// Sealed segments with their index in memory, oldest first, and its size.
@@ -211,7 +209,6 @@ impl LogDirectory {
                 unwritten: OwnUnwritten::new(reactor.clone(), options.unwritten.clone()),
                 space: ShardSpace::new(budget),
                 delete_delay: Cell::new(options.delete_delay),
-                spare_buffers: RefCell::default(),
                 zeroed_ahead: Cell::new(0),
                 zeroing: Semaphore::new(ZEROING_LOGS_MAX),
                 indexes: RefCell::default(),
@@ -512,9 +509,11 @@ impl LogDirectory {
             _ => return,
         };
         // Many writes may fail together: one line for all of them.
-        if self.inner.options.fault.report(error) {
+        let (was_lost, is_flush) = (self.is_lost(), matches!(error, LogError::Flush { .. }));
+        if self.inner.options.fault.report(error) && (is_flush || !was_lost) {
             let (path, is_full) = (path.display(), error.is_no_space());
             let outcome = match is_full {
+                _ if was_lost => "a flush failed too; every log directory on this disk is offline",
                 true => {
                     "a write failed for lack of space and cannot be retried; this log directory is \
                      read-only until you free space (or raise the file size limit) and restart the \
@@ -660,15 +659,7 @@ impl LogDirectory {
 
     /// A buffer to fill and write.
     pub(super) fn write_buffer(&self, size: usize) -> BufferFiller {
-        let spare = self.inner.spare_buffers.borrow_mut().take(size);
-        match spare {
-            Some(spare) => BufferFiller::refill(spare),
-            None => self.inner.disk.unfilled_buffer(size),
-        }
-    }
-
-    pub(super) fn reuse_buffer(&self, buffer: WriteBuffer) {
-        self.inner.spare_buffers.borrow_mut().keep(buffer);
+        self.inner.disk.unfilled_buffer(size)
     }
 
     /// Waits until a log may be zeroed ahead.
@@ -757,16 +748,22 @@ fn checkpoint_entry(log: &LogInner) -> CheckpointEntry {
 /// stops or fails.
 async fn run_writer(directory: LogDirectory) {
     let inner = Rc::clone(&directory.inner);
+    let mut logs = Vec::new();
     while !directory.is_stopped() {
         let changed = inner.dirty_changed.notified();
-        let mut logs = inner.write_window.next();
-        let dirty = std::mem::take(&mut *inner.dirty.borrow_mut());
-        logs.extend(dirty.iter().filter_map(Weak::upgrade));
+        logs.extend(inner.write_window.next());
+        logs.extend(
+            inner
+                .dirty
+                .borrow_mut()
+                .drain(..)
+                .filter_map(|log| log.upgrade()),
+        );
         if logs.is_empty() {
             changed.await;
             continue;
         }
-        for log in logs {
+        for log in logs.drain(..) {
             log.is_dirty.set(false);
             writer::submit_writes(&log);
         }

@@ -91,6 +91,7 @@ pub(crate) use space::space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, defau
 pub(crate) use space::space_monitor::RESERVE_FILE;
 pub use stop::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
 pub use write::append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
+pub(crate) use write::tail::COPIED_BODY_SIZE_MAX;
 pub(crate) use write::tail_budget::ProducedBytes;
 pub use write::tail_budget::TailBudget;
 pub use write::unwritten::UnwrittenBytes;

@@ -190,7 +190,7 @@ impl Journal {
             directory.serving_wait().retry(write).await,
             self.file.path(),
         );
-        directory.reuse_buffer(written.map_err(|error| LogError::io(path, error))?);
+        written.map_err(|error| LogError::io(path, error))?;
         let synced = self.file.sync_data().await;
         synced.map_err(|error| LogError::flush(path, error))?;
         directory.check_works()?;

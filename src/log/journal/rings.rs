@@ -358,7 +358,7 @@ impl Journal {
                 }
                 written => written,
             };
-            outcome = outcome.and(written.map(|buffer| directory.reuse_buffer(buffer)));
+            outcome = outcome.and(written.map(drop));
         }
         outcome.map_err(|error| LogError::io(self.file.path(), error))
     }

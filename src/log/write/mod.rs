@@ -6,7 +6,6 @@ pub(super) mod flush_file;
 pub(super) mod hardening;
 pub(super) mod roll;
 pub(super) mod spare;
-pub(super) mod spare_buffers;
 pub(super) mod tail;
 pub(super) mod tail_budget;
 pub(super) mod transactional;

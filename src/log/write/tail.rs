@@ -15,7 +15,7 @@ use crate::types::Offset;
 
 /// A body up to this size is copied into a chunk: a slice of it would pin its request's frame,
 /// which may be far larger, and a response would have two pieces for few bytes.
-const COPIED_BODY_SIZE_MAX: usize = 4096;
+pub(crate) const COPIED_BODY_SIZE_MAX: usize = 4096;
 
 /// Heads and small bodies are put into chunks of this size.
 const CHUNK_SIZE: usize = 64 << 10;

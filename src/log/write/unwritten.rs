@@ -59,7 +59,7 @@ impl OwnUnwritten {
     /// operation, at `changed_at`, need not be a write of records: a roll has many others.
     pub(in crate::log) fn is_stuck(&self, time: Duration, changed_at: Monotonic) -> bool {
         let moved_at = self.moved_at.get().max(changed_at);
-        self.sum.get().due > 0 && self.reactor.now().since(moved_at) > time
+        self.sum.get().due > 0 && self.reactor.recent().since(moved_at) > time
     }
 
     /// Applies the changes of a log.

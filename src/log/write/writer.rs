@@ -331,13 +331,9 @@ fn completed(
     is_covered: bool,
     result: std::io::Result<WriteBuffer>,
 ) {
-    match result {
-        Ok(buffer) => log.directory.reuse_buffer(buffer),
-        Err(error) => {
-            let path = segment_path(&log.path, segment.base_offset, extension::LOG);
-            log.directory.fail(&LogError::io(&path, error));
-            return;
-        }
+    if let Err(error) = result {
+        let path = segment_path(&log.path, segment.base_offset, extension::LOG);
+        return log.directory.fail(&LogError::io(&path, error));
     }
     let mut core = log.core.borrow_mut();
     let write = core
@@ -356,6 +352,7 @@ fn completed(
     if !segment.has_unflushed.replace(true) {
         core.unflushed.push(Rc::clone(segment));
     }
+    let was_awaited = core.placement.written.bytes < core.submitted_bytes;
     let before = core.written_bytes;
     let mut charges = advance_written(&mut core);
     if !log.replication.caches_tail.get() {
@@ -371,7 +368,10 @@ fn completed(
     if !waits_for_flush {
         let committer = log.directory.committer();
         committer.cached(share.size);
-        committer.flush_early_if_rested(log.reactor.now());
+        // A long flush delays no acknowledgement that comes from the journal.
+        if was_awaited {
+            committer.flush_early_if_rested(log.reactor.now());
+        }
         log.directory.release_window(share);
     }
     for charge in charges {
