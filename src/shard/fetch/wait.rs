@@ -23,6 +23,8 @@ pub struct FetchWait {
 pub(in crate::shard) struct Woken {
     by: RefCell<BTreeSet<ShardId>>,
     notify: Notify,
+    /// The owners that were asked to set watches. Only they are told when the fetch ends.
+    asked: RefCell<BTreeSet<ShardId>>,
 }
 
 impl Woken {
@@ -48,7 +50,7 @@ impl FetchWait {
 impl Drop for FetchWait {
     fn drop(&mut self) {
         self.core.fetches.waits.borrow_mut().remove(&self.fetch);
-        for shard in self.core.shard_ids() {
+        for shard in self.woken.asked.take() {
             self.core
                 .peers
                 .tell(shard, Message::Unwatch { fetch: self.fetch });
@@ -88,6 +90,9 @@ impl Shard {
         query: FetchQuery,
         wait: Option<&FetchWait>,
     ) -> impl Future<Output = Option<Vec<PartitionRead>>> + use<> {
+        if let Some(wait) = wait {
+            wait.woken.asked.borrow_mut().insert(owner);
+        }
         let watch = wait.map(|wait| wait.fetch);
         let asked = self.core.ask(owner, Request::Fetch { query, watch });
         async move {
