@@ -48,8 +48,23 @@ impl fmt::Display for ShardId {
 }
 
 /// A topic's id (KIP-516): 128 bits, printed as 22 characters of URL-safe base64.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct TopicId(pub [u8; 16]);
+
+/// The order of the bytes, without a call to `memcmp` at each step of a partition's lookup.
+impl Ord for TopicId {
+    #[inline]
+    fn cmp(&self, other: &TopicId) -> std::cmp::Ordering {
+        u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+    }
+}
+
+impl PartialOrd for TopicId {
+    #[inline]
+    fn partial_cmp(&self, other: &TopicId) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl TopicId {
     /// The id that means "no id".

@@ -66,6 +66,10 @@ const UNPACKED_HERE_SIZE_MAX: usize = 4 << 20;
 /// How long the batches of a request are validated without a pause.
 const VALIDATION_TIME_MAX: Duration = Duration::from_millis(2);
 
+/// The clock is read once for this many uncompressed batches of at most this size.
+const UNTIMED_COUNT_MAX: usize = 32;
+const UNTIMED_SIZE_MAX: usize = 16 << 10;
+
 /// Records of a batch that an answer names.
 const RECORD_ERRORS_MAX: usize = 1000;
 
@@ -86,10 +90,14 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
     let request_size = body.size();
     call.node.shard.produce_request_received(request_size);
     let mut request: ProduceRequest = call.decode(body)?;
-    let mut items = Vec::new();
-    let mut slots = Vec::new();
+    let count = request
+        .topic_data
+        .iter()
+        .map(|it| it.partition_data.len())
+        .sum();
+    let (mut items, mut slots) = (Vec::with_capacity(count), Vec::with_capacity(count));
     let reactor = &call.node.reactor;
-    let mut began = reactor.now();
+    let mut began = reactor.recent();
     for topic in &mut request.topic_data {
         let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
         let view = find_topic(&call, topic, by_id);
@@ -98,6 +106,8 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
                 Ok(view) => check(&call, view, partition, request.acks).await,
                 Err(error) => Err(Refusal::of_request(*error)),
             };
+            let is_timed = slots.len() % UNTIMED_COUNT_MAX == UNTIMED_COUNT_MAX - 1
+                || !checked.as_ref().is_ok_and(|it| is_quick(&it.batch));
             slots.push(match checked {
                 Ok(item) => {
                     items.push(item);
@@ -105,7 +115,7 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
                 }
                 Err(refusal) => Slot::Refused(refusal),
             });
-            if reactor.now().since(began) > VALIDATION_TIME_MAX {
+            if is_timed && reactor.now().since(began) > VALIDATION_TIME_MAX {
                 reactor.yield_now().await;
                 began = reactor.now();
             }
@@ -126,6 +136,10 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
             Ok(Box::pin(respond))
         }
     }
+}
+
+fn is_quick(batch: &ValidatedBatch) -> bool {
+    batch.size_in_bytes() <= UNTIMED_SIZE_MAX && batch.codec() == Codec::None
 }
 
 /// Enqueues the batches to their owners, in the order of the connection's requests.
@@ -343,7 +357,7 @@ fn limits(call: &Call, config: &TopicConfig) -> ProduceLimits {
         timestamp_before_max_ms: config.message_timestamp_before_max_ms,
         timestamp_after_max_ms: config.message_timestamp_after_max_ms,
         is_compacted: config.cleanup_policy.compact,
-        now: call.node.reactor.wall_clock(),
+        now: call.node.reactor.recent_wall_clock(),
     }
 }
 

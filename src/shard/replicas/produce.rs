@@ -13,6 +13,7 @@ use super::append::{Append, Completion, Origin};
 use super::enlistment::Transaction;
 use super::replica::{ProduceOutcome, Replica};
 use super::transactional_batch::TransactionalBatch;
+use crate::log::COPIED_BODY_SIZE_MAX;
 use crate::metrics::{Distribution, ExtraStage, Stage, StageClock};
 use crate::partition::{Acks, Event};
 use crate::shard::core::{Core, ReplyTo, Shard};
@@ -189,15 +190,21 @@ impl Shard {
         let (count, transaction) = (items.len(), transaction.map(Arc::new));
         let part_min = self.part_min(size_of(&items), request_size);
         let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<ProduceItem>)> = BTreeMap::new();
+        let capacity = count.min(2 * count.div_ceil(self.core.reactor.shard_count()));
+        let new_part = || (Vec::with_capacity(capacity), Vec::with_capacity(capacity));
         for (index, item) in items.into_iter().enumerate() {
-            let (indexes, items) = by_owner.entry(self.core.owner(item.partition)).or_default();
+            let (indexes, items) = by_owner
+                .entry(self.core.owner(item.partition))
+                .or_insert_with(new_part);
             indexes.push(index);
             items.push(item);
         }
         let mut asked = Vec::with_capacity(by_owner.len());
         for (owner, (indexes, mut items)) in by_owner {
             let is_little = size_of(&items) < part_min;
-            for batch in items.iter_mut().map(|item| &mut item.batch) {
+            let batches = items.iter_mut().map(|item| &mut item.batch);
+            // The log copies small batches itself.
+            for batch in batches.filter(|it| it.size_in_bytes() > COPIED_BODY_SIZE_MAX) {
                 // Its owner may yet refuse the others.
                 if is_little || batch.size_in_bytes() < request_size / SLICES_OF_REQUEST_MAX {
                     batch.detach();
@@ -270,7 +277,7 @@ pub(in crate::shard) fn start(
         waits_for_followers,
     ));
     call.lap(core, Stage::Enqueue);
-    let deadline = core.reactor.now() + timeout.max(OWN_DISK_TIME_MIN);
+    let deadline = core.reactor.recent() + timeout.max(OWN_DISK_TIME_MIN);
     for (slot, item) in items.into_iter().enumerate() {
         let (replica, acks) = match (core.serving(&item.partition), Acks::from_wire(acks)) {
             (Ok(replica), Ok(acks)) => (replica, acks),
@@ -310,14 +317,15 @@ pub(in crate::shard) fn start(
 
 /// Steps the machines of the partitions whose logs have come further.
 pub(in crate::shard) async fn step_progressed(core: Rc<Core>) {
+    let mut progressed = Vec::new();
     loop {
         let changed = core.replicas.progress.notified();
-        let progressed = std::mem::take(&mut *core.replicas.progressed.borrow_mut());
+        std::mem::swap(&mut progressed, &mut *core.replicas.progressed.borrow_mut());
         if progressed.is_empty() {
             changed.await;
             continue;
         }
-        for partition in progressed {
+        for partition in progressed.drain(..) {
             if let Some(replica) = core.replica(&partition) {
                 replica.is_noted.set(false);
                 replica.log_progressed(&core);

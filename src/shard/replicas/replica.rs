@@ -165,7 +165,7 @@ impl Replica {
             self.log_ended(core);
         }
         self.log
-            .prepare_append(&AppendPlan::of(&batch), core.reactor.wall_clock());
+            .prepare_append(&AppendPlan::of(&batch), core.reactor.recent_wall_clock());
         let ticket = core.ticket();
         self.waiting.borrow_mut().insert(ticket, (completion, slot));
         let event = Event::Produce {
@@ -251,23 +251,24 @@ impl Replica {
         core: &Core,
         call: impl FnOnce(&mut Leader, Monotonic, &mut LogState, &mut Vec<Effect>),
     ) {
-        let (now, mut effects) = (core.reactor.now(), Vec::new());
+        let (now, mut effects) = (core.reactor.recent(), core.replicas.effects.take());
         call(
             &mut self.leader.borrow_mut(),
             now,
             &mut self.log.state(),
             &mut effects,
         );
-        for effect in effects {
+        for effect in effects.drain(..) {
             self.carry_out(core, effect, None);
         }
+        core.replicas.effects.set(effects);
     }
 
     fn step_with(&self, core: &Core, event: Event, batch: Option<(Ticket, &ValidatedBatch)>) {
-        let mut effects = Vec::new();
+        let mut effects = core.replicas.effects.take();
         {
             let mut state = self.log.state();
-            let now = core.reactor.now();
+            let now = core.reactor.recent();
             self.leader
                 .borrow_mut()
                 .step(now, event, &mut state, &mut effects);
@@ -275,9 +276,10 @@ impl Replica {
         if batch.is_some() && is_duplicate(&effects) {
             core.metrics.increment(Counter::DuplicateBatches);
         }
-        for effect in effects {
+        for effect in effects.drain(..) {
             self.carry_out(core, effect, batch);
         }
+        core.replicas.effects.set(effects);
     }
 
     fn carry_out(&self, core: &Core, effect: Effect, batch: Option<(Ticket, &ValidatedBatch)>) {

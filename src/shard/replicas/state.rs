@@ -8,6 +8,7 @@ use super::moves::Moves;
 use super::replica::Replica;
 use crate::io::Notify;
 use crate::metrics::{Baseline, Traffic};
+use crate::partition::Effect;
 use crate::shard::core::Core;
 use crate::types::{ErrorCode, Monotonic, TopicIdPartition};
 
@@ -20,6 +21,8 @@ pub(in crate::shard) struct Replicas {
     pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
     pub(super) progress: Notify,
     pub(super) moves: Moves,
+    /// Empty between steps, which reuse its memory.
+    pub(super) effects: Cell<Vec<Effect>>,
     next_ticket: Cell<u64>,
     /// No open partition has a timer before this.
     earliest_timer: Cell<Option<Monotonic>>,
