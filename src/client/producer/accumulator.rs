@@ -135,7 +135,14 @@ impl Queue {
         (number, 0)
     }
 
-    /// `is_urgent`: nothing lingers, because of a flush or because memory is short.
+    /// Returns whether the first batch is ready only because it has lingered long enough.
+    pub(super) fn has_lingered(&self, now: Monotonic, linger: Duration) -> bool {
+        self.batches.len() == 1
+            && !self.batches[0].is_closed
+            && self.readiness(now, linger, false) == Readiness::Ready
+    }
+
+    /// `is_urgent`: nothing lingers, because of a flush, a lack of memory or a request to share.
     pub(super) fn readiness(&self, now: Monotonic, linger: Duration, is_urgent: bool) -> Readiness {
         let Some(front) = self.batches.front() else {
             return Readiness::Empty;

@@ -43,7 +43,8 @@ pub struct ProducerOptions {
     pub acks: Acks,
     /// `batch.size`: bytes at which a batch is full, before compression.
     pub batch_size: usize,
-    /// `linger.ms`: how long a batch that is not full waits for more.
+    /// `linger.ms`: how long a batch that is not full waits for more. It is sent sooner when
+    /// that time ends for another batch to the same broker.
     pub linger: Duration,
     /// `compression.type`
     pub compression: Compression,

@@ -1,7 +1,7 @@
 //! The task that sends batches: one a producer.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -247,6 +247,18 @@ impl Shared {
         self.reactor.spawn(task).detach();
     }
 
+    /// Returns the leaders of batches whose `linger.ms` has ended. As in the Java client, their
+    /// other batches share the request; keyed records would otherwise cause one for each batch.
+    fn due_leaders(&self, now: Monotonic) -> BTreeSet<NodeId> {
+        let active = self.active.borrow();
+        let is_due = |it: &&Rc<Partition>| it.queue.borrow().has_lingered(now, self.options.linger);
+        active
+            .iter()
+            .filter(is_due)
+            .filter_map(|it| it.leader.get())
+            .collect()
+    }
+
     /// The partitions that may send, by leader. Gives up batches that are too old.
     fn collect_ready(
         &self,
@@ -261,6 +273,7 @@ impl Shared {
             .ok()
             .and_then(|age| now.0.checked_sub(age))
             .map(Monotonic);
+        let due_leaders = self.due_leaders(now);
         let mut lacks_leader = false;
         let transactions = self.transactions.as_deref();
         self.active.borrow_mut().retain(|partition| {
@@ -271,7 +284,11 @@ impl Shared {
             if let Some(front) = queue.batches.front() {
                 wake.before(front.created + self.options.delivery_timeout);
             }
-            match queue.readiness(now, self.options.linger, is_urgent) {
+            let is_due = partition
+                .leader
+                .get()
+                .is_some_and(|it| due_leaders.contains(&it));
+            match queue.readiness(now, self.options.linger, is_urgent || is_due) {
                 Readiness::Empty => {
                     partition.is_active.set(false);
                     return false;

@@ -749,3 +749,25 @@ fn a_closed_producer_gives_up_what_it_has() {
         assert_eq!(delivery.wait().await, Err(ClientError::Closed));
     });
 }
+
+#[test]
+fn a_batch_that_has_lingered_takes_the_brokers_other_batches_along() {
+    with_broker(1, 2, |reactor, _broker| async move {
+        let linger = Duration::from_secs(1);
+        let options = ProducerOptions {
+            linger,
+            ..ProducerOptions::default()
+        };
+        let (_producer, topic) = begun_topic(&reactor, options).await;
+        let began = reactor.now();
+        let first = send(&topic, Some(0), "first").await;
+        reactor.sleep(linger / 2).await;
+        send(&topic, Some(1), "second").await.wait().await.unwrap();
+        let simulated = reactor.now().since(began);
+        assert!(
+            (linger..linger * 3 / 2).contains(&simulated),
+            "{simulated:?}"
+        );
+        first.wait().await.unwrap();
+    });
+}
