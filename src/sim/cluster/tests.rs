@@ -26,7 +26,7 @@ fn assert_caught(broken: BrokenReplication, known_seed: u64) {
 
 #[test]
 fn truncating_to_the_high_watermark_is_caught() {
-    assert_caught(BrokenReplication::TruncatesToHighWatermark, 0);
+    assert_caught(BrokenReplication::TruncatesToHighWatermark, 4);
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn acknowledging_before_the_isr_is_caught() {
 
 #[test]
 fn reporting_before_the_flush_is_caught() {
-    assert_caught(BrokenReplication::ReportsBeforeFlush, 17);
+    assert_caught(BrokenReplication::ReportsBeforeFlush, 4);
 }
 
 /// Records 0 to 2 of one producer, with the keys 0, 1 and 0. Record 1 is committed at offset 5.
