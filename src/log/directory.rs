@@ -767,5 +767,6 @@ async fn run_writer(directory: LogDirectory) {
             log.is_dirty.set(false);
             writer::submit_writes(&log);
         }
+        directory.tail_budget().evict();
     }
 }

@@ -25,7 +25,7 @@ use super::{
     AppendPlan, BatchToAppend, BrokenRule, LogConfig, LogDirectory, LogError, LogProgress,
     OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset, VerifyPace,
 };
-use crate::io::{Notify, Permit, Reactor, Semaphore};
+use crate::io::{Notify, Permit, Reactor, Semaphore, WRITE_UNIT};
 use crate::log_state::LogState;
 use crate::types::{Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition};
 
@@ -170,6 +170,60 @@ impl Core {
         self.appended_bytes - self.submitted_bytes
     }
 
+    /// Asserts the order of the log's positions. Called after each segment write and flush.
+    pub(super) fn check_invariants(&self) {
+        let (written, durable) = (&self.placement.written, &self.placement.durable);
+        let (appended, active) = (self.appended_bytes, self.active());
+        let in_segments = [
+            self.durable_bytes,
+            self.written_bytes,
+            self.submitted_bytes,
+            appended,
+        ];
+        assert!(in_segments.is_sorted(), "rule 1: {in_segments:?}");
+        let promised = [self.durable_bytes, durable.bytes, written.bytes, appended];
+        assert!(promised.is_sorted(), "rule 12: {promised:?}");
+        assert!(
+            self.written_bytes <= written.bytes,
+            "a written batch survives a kill"
+        );
+        assert!(
+            self.durable_end <= self.written_end,
+            "a flush covers only written batches"
+        );
+        assert!(
+            durable.end <= written.end,
+            "a durable batch survives a kill"
+        );
+        assert!(
+            self.placement.demanded_bytes <= appended,
+            "only appended bytes are demanded"
+        );
+        assert!(
+            self.written_number <= self.submit_number,
+            "a written batch was submitted"
+        );
+        let in_flight: u64 = self.in_flight.iter().map(|write| write.size).sum();
+        assert_eq!(
+            self.written_bytes + in_flight,
+            self.submitted_bytes,
+            "rule 3"
+        );
+        assert!(self.partial_unit.len() < WRITE_UNIT, "rule 2");
+        let has_unwritten = self.tail.get(self.written_number).is_some();
+        assert_eq!(
+            has_unwritten,
+            self.written_bytes < appended,
+            "the tail has what is unwritten"
+        );
+        let positions = [
+            &active.written_position,
+            &active.submitted_position,
+            &active.size,
+        ];
+        assert!(positions.is_sorted(), "the active segment: {positions:?}");
+    }
+
     pub(super) fn active(&self) -> &Rc<Segment> {
         let (_, active) = self.segments.last_key_value().expect("a log has a segment");
         active
@@ -194,6 +248,12 @@ impl Drop for LogInner {
         }
         self.directory.unwritten().dropped(core.pending);
         self.directory.space().settle(unwritten);
+        let (batches, budget) = (
+            core.tail.retire(core.written_number),
+            self.directory.tail_budget(),
+        );
+        budget.remove_unwritten(unwritten);
+        budget.retire(self, batches);
         if let Some(share) = share {
             self.directory.release_window(share);
         }
@@ -339,6 +399,7 @@ impl LogInner {
         self.directory.unwritten().update(&mut core);
         drop(core);
         self.directory.space().charge(size);
+        self.directory.tail_budget().add_unwritten(size);
         self.directory.mark_dirty(self);
     }
 

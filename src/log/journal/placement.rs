@@ -65,6 +65,7 @@ impl Core {
         placement.written.add(written);
         let durable = Run::prefix(self.durable_bytes, self.durable_end);
         placement.durable.add(durable);
+        self.check_invariants();
     }
 }
 

@@ -115,3 +115,30 @@ fn only_lookups_in_batches_that_expand_greatly_wait_for_a_worker() {
         assert_eq!(found.map(|it| it.unwrap().unwrap().offset), [0, 1, 1]);
     });
 }
+
+#[test]
+fn a_deleted_logs_memory_is_freed_when_another_log_needs_it() {
+    const SIZE: usize = 100_000;
+    run(&simulation(61), |reactor| async move {
+        let path = PathBuf::from(DIRECTORY);
+        reactor.disk().create_dir_all(&path).await.unwrap();
+        let budget = TailBudget::new(SIZE * 3 / 2);
+        budget.start_small();
+        let options = DirectoryOptions::new(path, budget);
+        let directory = LogDirectory::open(&reactor, options).await.unwrap();
+        let deleted = open_log(&directory, "d", LogConfig::default()).await;
+        let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
+        builder.append(1, None, Some(&vec![7; SIZE]), &[]);
+        let frame = Bytes::copy_from_slice(&builder.close());
+        append_bytes(&deleted, frame.clone(), 0, 1);
+        deleted.delete().await.unwrap();
+        let dropped = Rc::downgrade(&deleted.inner);
+        drop(deleted);
+        reactor.sleep(Duration::from_secs(1)).await;
+        assert_eq!((dropped.strong_count(), frame.is_unique()), (0, false));
+        let log = open_log(&directory, "n", LogConfig::default()).await;
+        append_sized(&reactor, &log, SIZE);
+        log.flush_all().await.unwrap();
+        assert!(frame.is_unique());
+    });
+}

@@ -110,6 +110,15 @@ impl Tail {
         });
     }
 
+    /// Takes the memory of the batches before `number` out of a log that is dropped.
+    pub(in crate::log) fn retire(&mut self, number: u64) -> VecDeque<[Bytes; 2]> {
+        let batches = self
+            .batches
+            .drain(..)
+            .take((number - self.first_number) as usize);
+        batches.map(|batch| [batch.head, batch.body]).collect()
+    }
+
     pub(in crate::log) fn get(&self, number: u64) -> Option<&CachedBatch> {
         let index = number.checked_sub(self.first_number)?;
         self.batches.get(index as usize)

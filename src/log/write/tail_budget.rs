@@ -5,15 +5,20 @@
 //! new requests. It grows towards its maximum only while readers miss the cache.
 //!
 //! # Non-obvious
+//! - Memory is freed when an append needs it, because the allocator returns idle memory to the
+//!   system. So unwritten batches take up to half of such a budget, and the batches of a deleted
+//!   log wait for their turn to be evicted.
 //! - A cached batch keeps its whole request frame in memory, including batches that were rejected
 //!   or that other shards have already evicted. A shard therefore also evicts a batch once the
 //!   broker has received as many bytes after it as all tail caches hold together.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
 
 use crate::log::log::LogInner;
 
@@ -45,12 +50,29 @@ struct BudgetInner {
     /// Charged since the last miss or the last shrinking.
     unmissed_size: usize,
     used: usize,
+    /// Appended bytes that no segment has yet.
+    unwritten_size: usize,
+    counts_unwritten: bool,
     written: VecDeque<WrittenRun>,
+    /// The charged batches of dropped logs. Their runs keep the addresses from being reused.
+    retired: BTreeMap<*const LogInner, VecDeque<[Bytes; 2]>>,
     produced: ProducedBytes,
     /// Received by this shard and not yet added to `produced`.
     unpublished_size: usize,
     /// The budgets of all shards together.
     total_size_max: u64,
+}
+
+impl BudgetInner {
+    /// Returns the bytes that count against `limit`.
+    fn held_size(&self) -> usize {
+        let counted_max = if self.counts_unwritten {
+            self.limit / 2
+        } else {
+            0
+        };
+        self.used + self.unwritten_size.min(counted_max)
+    }
 }
 
 /// Batches of one log that were written one after the other.
@@ -83,7 +105,10 @@ impl TailBudget {
                 limit_min: size_max,
                 unmissed_size: 0,
                 used: 0,
+                unwritten_size: 0,
+                counts_unwritten: false,
                 written: VecDeque::new(),
+                retired: BTreeMap::new(),
                 produced,
                 unpublished_size: 0,
                 total_size_max: size_max.saturating_mul(shard_count) as u64,
@@ -96,12 +121,28 @@ impl TailBudget {
         let mut inner = self.inner.borrow_mut();
         inner.limit_min = inner.size_max.min(LIMIT_MIN);
         inner.limit = inner.limit_min;
+        inner.counts_unwritten = true;
+    }
+
+    pub(in crate::log) fn add_unwritten(&self, size: u64) {
+        self.inner.borrow_mut().unwritten_size += size as usize;
+    }
+
+    pub(in crate::log) fn remove_unwritten(&self, size: u64) {
+        self.inner.borrow_mut().unwritten_size -= size as usize;
+    }
+
+    /// Keeps the written batches of a log that is dropped.
+    pub(in crate::log) fn retire(&self, log: &LogInner, batches: VecDeque<[Bytes; 2]>) {
+        if !batches.is_empty() {
+            self.inner.borrow_mut().retired.insert(log, batches);
+        }
     }
 
     /// Notes that a reader wanted a batch that is no longer cached.
     pub(in crate::log) fn missed(&self) {
         let mut inner = self.inner.borrow_mut();
-        inner.limit = (inner.used * 2).clamp(inner.limit, inner.size_max);
+        inner.limit = (inner.held_size() * 2).clamp(inner.limit, inner.size_max);
         inner.unmissed_size = 0;
     }
 
@@ -151,7 +192,7 @@ impl TailBudget {
     pub(crate) fn evict(&self) {
         loop {
             let mut inner = self.inner.borrow_mut();
-            let is_full = inner.used > inner.limit;
+            let is_full = inner.held_size() > inner.limit;
             let produced = inner.produced.0.load(Ordering::Relaxed);
             let oldest_kept = produced.saturating_sub(inner.total_size_max);
             let is_evicted = |run: &mut WrittenRun| is_full || run.produced_before < oldest_kept;
@@ -159,10 +200,15 @@ impl TailBudget {
                 return;
             };
             inner.used -= run.charge;
-            drop(inner);
             if let Some(log) = run.log.upgrade() {
+                drop(inner);
                 let mut core = log.core.borrow_mut();
                 (0..run.batch_count).for_each(|_| core.tail.evict_front());
+            } else if let Some(batches) = inner.retired.get_mut(&run.log.as_ptr()) {
+                batches.drain(..run.batch_count.min(batches.len()));
+                if batches.is_empty() {
+                    inner.retired.remove(&run.log.as_ptr());
+                }
             }
         }
     }

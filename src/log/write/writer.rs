@@ -42,7 +42,7 @@ pub(in crate::log) struct WriteInFlight {
     segment: Rc<Segment>,
     /// Logical end: the padding does not count.
     end: u64,
-    size: u64,
+    pub(in crate::log) size: u64,
     is_done: bool,
 }
 
@@ -364,6 +364,7 @@ fn completed(
     log.directory.unwritten().write_completed();
     log.directory.unwritten().update(&mut core);
     log.directory.space().settle(written);
+    log.directory.tail_budget().remove_unwritten(written);
     drop(core);
     if !waits_for_flush {
         let committer = log.directory.committer();
