@@ -43,6 +43,19 @@ struct Inner {
     apis: [RefCell<Option<Box<Api>>>; APIS],
     /// By API key and stage.
     extra_stages: RefCell<BTreeMap<(i16, ExtraStage), ShardHistogram>>,
+    /// Values that are not in their histograms yet.
+    deferred: RefCell<Vec<(Series, u64)>>,
+}
+
+/// A request records a dozen values, each in a histogram that has left the CPU's caches since the
+/// last request. This many are recorded together.
+const DEFERRED_COUNT_MAX: usize = 512;
+
+/// Identifies a histogram. The numbers are API keys.
+enum Series {
+    Distribution(Distribution),
+    Stage(i16, Stage),
+    Request(i16),
 }
 
 /// A histogram that is made when it is first used.
@@ -81,6 +94,7 @@ impl ShardMetrics {
             work: Default::default(),
             apis: array::from_fn(|_| RefCell::new(None)),
             extra_stages: RefCell::default(),
+            deferred: RefCell::default(),
         }))
     }
 
@@ -118,7 +132,7 @@ impl ShardMetrics {
 
     /// Records one value in the distribution's unit.
     pub fn record(&self, distribution: Distribution, value: u64) {
-        record(&self.0.distributions[distribution as usize], value);
+        self.defer(Series::Distribution(distribution), value);
         self.0.sums[distribution as usize].update(|(n, sum)| (n + 1, sum.wrapping_add(value)));
     }
 
@@ -129,9 +143,7 @@ impl ShardMetrics {
 
     /// One stage of a request took this long; [`super::StageClock`] calls it.
     pub fn record_stage(&self, api_key: i16, stage: Stage, time: Duration) {
-        self.with_api(api_key, |api| {
-            record(&api.stages[stage as usize], nanoseconds(time))
-        });
+        self.defer(Series::Stage(api_key, stage), nanoseconds(time));
     }
 
     pub(super) fn record_extra_stage(&self, api_key: i16, stage: ExtraStage, time: Duration) {
@@ -145,7 +157,7 @@ impl ShardMetrics {
     /// A whole request took this long.
     pub fn record_request(&self, api_key: i16, time: Duration) {
         self.0.request_count.update(|count| count + 1);
-        self.with_api(api_key, |api| record(&api.request_time, nanoseconds(time)));
+        self.defer(Series::Request(api_key), nanoseconds(time));
     }
 
     /// An answer carried this code: once for a request, or for each of its partitions where the
@@ -224,6 +236,7 @@ impl ShardMetrics {
 
     /// Everything so far, as plain data.
     pub fn snapshot(&self) -> Snapshot {
+        self.record_deferred();
         let inner = &*self.0;
         let counters = Counter::ALL.iter().zip(&inner.counters);
         let extra_counters = ExtraCounter::ALL.iter().zip(&inner.extra_counters);
@@ -250,6 +263,29 @@ impl ShardMetrics {
             apis: apis
                 .filter_map(|(api_key, api)| Some((api_key, api.borrow().as_ref()?.snapshot())))
                 .collect(),
+        }
+    }
+
+    #[inline]
+    fn defer(&self, series: Series, value: u64) {
+        let mut deferred = self.0.deferred.borrow_mut();
+        deferred.push((series, value));
+        if deferred.len() == DEFERRED_COUNT_MAX {
+            drop(deferred);
+            self.record_deferred();
+        }
+    }
+
+    #[inline(never)]
+    fn record_deferred(&self) {
+        for (series, value) in self.0.deferred.borrow_mut().drain(..) {
+            match series {
+                Series::Distribution(it) => record(&self.0.distributions[it as usize], value),
+                Series::Stage(key, stage) => {
+                    self.with_api(key, |api| record(&api.stages[stage as usize], value));
+                }
+                Series::Request(key) => self.with_api(key, |api| record(&api.request_time, value)),
+            }
         }
     }
 

@@ -23,6 +23,8 @@ const SHARED_FRAME_SIZE_MAX: usize = 4 << 10;
 #[derive(Default)]
 pub(super) struct FrameBuffer {
     buffer: BytesMut,
+    /// No earlier frame was in the buffer's memory.
+    is_new: bool,
 }
 
 impl FrameBuffer {
@@ -38,7 +40,7 @@ impl FrameBuffer {
     pub(super) async fn begins(&mut self, reader: &mut Reader) -> std::io::Result<bool> {
         if self.buffer.is_empty() {
             // Who is idle holds no buffer: the reader makes room for what has come.
-            self.buffer = BytesMut::new();
+            (self.buffer, self.is_new) = (BytesMut::new(), true);
             return Ok(reader.read(&mut self.buffer, READ_SIZE).await? > 0);
         }
         Ok(true)
@@ -101,7 +103,8 @@ impl FrameBuffer {
         went_on: impl Fn(usize),
     ) -> std::io::Result<Bytes> {
         let _prefix = self.buffer.split_to(FRAME_PREFIX_SIZE);
-        if size > SHARED_FRAME_SIZE_MAX {
+        let is_own = std::mem::take(&mut self.is_new) && self.buffer.capacity() == size;
+        if size > SHARED_FRAME_SIZE_MAX && !is_own {
             let mut own = BytesMut::with_capacity(size);
             let arrived = self.buffer.split_to(size.min(self.buffer.len()));
             own.extend_from_slice(&arrived);

@@ -20,6 +20,7 @@ use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::libc;
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
+use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 
 use super::handle::Handle;
@@ -93,6 +94,31 @@ unsafe impl Send for Mapping {}
 // SAFETY: as above.
 unsafe impl Sync for Mapping {}
 
+impl Mapping {
+    /// Makes pages writable. May block.
+    fn populate(&self, range: Range<u64>) -> Result<()> {
+        assert!(range.start <= range.end && range.end <= self.size as u64);
+        let size = (range.end - range.start) as usize;
+        // SAFETY: the range is inside the mapping, and populating it changes no contents.
+        let populated = unsafe {
+            let address = self.address.as_ptr().add(range.start as usize);
+            libc::madvise(address, size, libc::MADV_POPULATE_WRITE)
+        };
+        match Errno::result(populated) {
+            // Before Linux 5.14, or without memory to spare, each store takes its own faults.
+            Ok(_) | Err(Errno::EINVAL | Errno::ENOMEM | Errno::EINTR) => Ok(()),
+            Err(Errno::EFAULT) => Err(Errno::EIO.into()),
+            Err(errno) => Err(errno.into()),
+        }
+    }
+}
+
+/// Returns the page faults of the calling thread.
+fn fault_count() -> Result<libc::c_long> {
+    let usage = getrusage(UsageWho::RUSAGE_THREAD)?;
+    Ok(usage.minor_page_faults() + usage.major_page_faults())
+}
+
 impl Drop for Mapping {
     fn drop(&mut self) {
         // SAFETY: this is the whole mapping, and no reference into it exists.
@@ -133,25 +159,22 @@ impl Handle {
 
 impl UringMappedFile {
     pub(in crate::io) async fn prepare(&self, range: Range<u64>, is_new: bool) -> Result<()> {
-        assert!(range.end <= self.mapping.size as u64);
         let mapping = Arc::clone(&self.mapping);
         let prepare = move || {
             let start = range.start - range.start % PAGE_ALIGNMENT;
-            let size = range.end - start;
             if is_new {
                 allocate(&mapping.file, &range)?;
+            } else {
+                // Walking pages that are still writable costs a quarter as much as filling them.
+                // Writeback takes a file in order, so the two ends tell whether it has been here.
+                let (before, last) = (fault_count()?, (range.end - 1) & !(PAGE_ALIGNMENT - 1));
+                mapping.populate(start..start + 1)?;
+                mapping.populate(last..range.end)?;
+                if fault_count()? == before {
+                    return Ok(());
+                }
             }
-            // SAFETY: the range is inside the mapping, and populating it changes no contents.
-            let populated = unsafe {
-                let address = mapping.address.as_ptr().add(start as usize);
-                libc::madvise(address, size as usize, libc::MADV_POPULATE_WRITE)
-            };
-            match Errno::result(populated) {
-                // Before Linux 5.14, or without memory to spare, each store takes its own faults.
-                Ok(_) | Err(Errno::EINVAL | Errno::ENOMEM | Errno::EINTR) => Ok(()),
-                Err(Errno::EFAULT) => Err(Errno::EIO.into()),
-                Err(errno) => Err(errno.into()),
-            }
+            mapping.populate(start..range.end)
         };
         self.handle.blocking(prepare).await
     }

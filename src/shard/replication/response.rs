@@ -50,6 +50,7 @@ pub(super) fn apply(core: &Rc<Core>, fetched: Fetched) {
     }
 }
 
+/// The rare steps are boxed, because this future is allocated for each partition of each response.
 async fn change_log(
     core: &Core,
     replica: &Replica,
@@ -59,7 +60,7 @@ async fn change_log(
     match ErrorCode::from_code(data.error_code) {
         ErrorCode::None => {}
         ErrorCode::OffsetOutOfRange => {
-            return out_of_range(replica, position, data.log_start_offset).await;
+            return Box::pin(out_of_range(replica, position, data.log_start_offset)).await;
         }
         error => return Err(format!("the leader responded with {error}")),
     }
@@ -72,9 +73,9 @@ async fn change_log(
             ));
         }
         if end < replica.high_watermark() {
-            quarantine_committed(replica, position, end).await?;
+            Box::pin(quarantine_committed(replica, position, end)).await?;
         }
-        return truncate(replica, end).await;
+        return Box::pin(truncate(replica, end)).await;
     }
     let records = data.records.filter(|it| !it.is_empty());
     // A full follower still takes the leader's log start, which frees space.
@@ -93,7 +94,7 @@ async fn change_log(
         replica.follower_progressed(core);
         // The leader deletes only committed records, so its start is below its high watermark.
         let start = data.log_start_offset.min(written_end);
-        let raised = replica.log().raise_log_start(start).await;
+        let raised = Box::pin(replica.log().raise_log_start(start)).await;
         raised.map_err(|error| error.to_string())?;
     }
     if is_full {
@@ -117,7 +118,7 @@ async fn append(
         core.tail_budget.request_received(records.len());
     }
     let is_wanted = || replica.role.follows_in(position.leader_epoch);
-    let appended = log.append_replicated(records, core.reactor.wall_clock(), is_wanted);
+    let appended = log.append_replicated(records, core.reactor.recent_wall_clock(), is_wanted);
     match appended.await.map_err(|error| error.to_string())? {
         0 if is_wanted() => Err("the leader's response has no new batch".to_owned()),
         size => {
