@@ -9,8 +9,8 @@ use super::cpu_layout::{CpuLayout, HostCpus};
 use super::monitor::{EmbeddedCall, SnapshotRequests};
 use super::profiling::stopping;
 use super::shard_body::{BrokerPlan, run_shard};
-use crate::config::{BrokerConfig, MemoryBudget};
-use crate::io::{self, ReactorOptions, StopSignal};
+use crate::config::{BrokerConfig, FetchPath, MemoryBudget};
+use crate::io::{self, ReactorOptions, SendCall, StopSignal};
 use crate::metrics::Snapshot;
 use crate::profile::{Profile, ProfileError, WindowId};
 use crate::shard::{LogDirState, ShardError};
@@ -96,6 +96,11 @@ impl Broker {
         let node_count = config.host_share().node_count as u64;
         let memory_limit = io::memory_limit().map(|limit| limit / node_count);
         let memory = MemoryBudget::apply(&mut config, memory_limit, shard_count);
+        let send_call = match config.fetch_path() {
+            FetchPath::Auto | FetchPath::Sendfile => Some(SendCall::Sendfile),
+            FetchPath::Splice => Some(SendCall::Splice),
+            FetchPath::Direct => None,
+        };
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report));
         let plan = plan.with_page_cache(memory.page_cache_bytes());
         let plan = plan.with_authorizer(authorizer);
@@ -105,6 +110,8 @@ impl Broker {
         match started.recv() {
             Ok(Ok(info)) => {
                 io::set_worker_limit(budgets.kernel_workers_max);
+                // One probe creates a ring, which must not take locked memory from the shards.
+                io::warn_of_slow_paths(send_call);
                 Ok(Broker {
                     info,
                     memory,

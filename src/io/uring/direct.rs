@@ -40,7 +40,16 @@ pub(super) fn bypass_page_cache(file: &File) -> Result<()> {
         Ok(_) => Ok(()),
         Err(Errno::EINVAL) => match fstatfs(file)?.filesystem_type() {
             EXT4_SUPER_MAGIC | XFS_SUPER_MAGIC => Err(Errno::EINVAL.into()),
-            _ => Ok(()),
+            _ => {
+                static WARNED: std::sync::Once = std::sync::Once::new();
+                WARNED.call_once(|| {
+                    tracing::warn!(
+                        "a log directory's file system lacks direct I/O, so its writes are copied \
+                         to the page cache; use XFS or ext4"
+                    );
+                });
+                Ok(())
+            }
         },
         Err(errno) => Err(errno.into()),
     }

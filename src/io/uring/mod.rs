@@ -3,6 +3,7 @@
 //! | file | what is in it |
 //! |---|---|
 //! | `preflight` | what the kernel and the limits must allow, checked before anything starts |
+//! | `fast_paths` | warnings about optional kernel features that are unavailable |
 //! | `start` | the threads, their placement, their end |
 //! | `handle`, `tasks`, `timers`, `threads` | clocks, randomness, tasks, timers, blocking calls |
 //! | `driver`, `ring`, `wakes` | submissions, completions, sleep and wake-up |
@@ -39,6 +40,7 @@ mod directory;
 mod driver;
 mod extents;
 mod facts;
+mod fast_paths;
 mod file;
 mod handle;
 mod listener;
@@ -65,6 +67,7 @@ mod workers;
 
 pub(crate) use cpu_profile::CpuProfile;
 pub use directory::UringFileLock;
+pub(crate) use fast_paths::warn_of_slow_paths;
 pub use file::UringFile;
 pub use handle::Handle;
 pub use listener::{UringListener, UringSocket};
