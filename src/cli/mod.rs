@@ -42,6 +42,7 @@ mod session;
 mod signals;
 mod sim;
 mod start;
+mod start_directories;
 mod start_security;
 mod text;
 mod time_options;

@@ -10,7 +10,7 @@ use nix::libc::c_int;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
 use super::signals::FirstSignal;
-use super::start_security;
+use super::{start_directories, start_security};
 use crate::config::{BrokerConfig, Host, Inputs, Variables, decode_properties};
 use crate::io::StopSignal;
 use crate::server::{Broker, BrokerInfo, StartError};
@@ -67,26 +67,6 @@ impl ConfigArgs {
         for warning in config.settings.warnings() {
             tracing::warn!("{warning}");
         }
-        let keys = config.group_keys_in_effect().join(", ");
-        if !keys.is_empty() {
-            tracing::info!("consumer group settings take effect, unlike in release 0.1.0: {keys}");
-        }
-        let keys = config.share_keys_in_effect().join(", ");
-        if !keys.is_empty() {
-            tracing::info!("share group settings take effect, unlike in release 0.1.0: {keys}");
-        }
-        let keys = config.transaction_keys_in_effect().join(", ");
-        if !keys.is_empty() {
-            tracing::info!("transaction settings take effect, unlike in release 0.1.0: {keys}");
-        }
-        let keys = config.quota_keys_in_effect().join(", ");
-        if !keys.is_empty() {
-            tracing::info!("quota settings take effect, unlike in release 0.1.0: {keys}");
-        }
-        let keys = config.cluster_keys_in_effect().join(", ");
-        if config.cluster().names_other_nodes {
-            tracing::info!("cluster settings take effect, unlike in release 0.1.0: {keys}");
-        }
         Ok(config)
     }
 }
@@ -126,6 +106,8 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 /// Runs the broker until SIGTERM, SIGINT or SIGHUP, or until it fails.
 pub(super) fn run(args: &ConfigArgs) -> Result<()> {
     let config = args.load()?;
+    start_directories::check_persistent(&config)?;
+    start_directories::log_upgrade_notices(&config);
     let stop = StopSignal::new();
     FirstSignal::register(&stop_signals(), &stop, FAREWELL)?;
     // Else a limit on the size of files ends the process; so the write fails, as on a full disk.

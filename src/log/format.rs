@@ -70,7 +70,7 @@ impl LogDirectory {
         if self.change_format(raise).await? {
             tracing::info!(directory = %self.path().display(),
                 version = SINGLE_NODE_FORMAT_VERSION,
-                "raised the log directory's format version; older releases can no longer open it");
+                "raised the log directory's format version");
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use super::FormatError;
 use super::format_version::{
     CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FORMAT_KEY, FOUNDER_LINE, INITIAL_FORMAT_VERSION,
-    JOURNAL_FORMAT_VERSION, founds_quorum,
+    JOURNAL_FORMAT_VERSION, RELEASE, RELEASE_KEY, founds_quorum,
 };
 use crate::types::{DirectoryId, NodeId, Offset, TopicId, TopicPartition};
 
@@ -173,7 +173,7 @@ impl MetaProperties {
     fn encode_with(&self, format: u32, more_lines: &str) -> String {
         let text = format!(
             "version=1\ncluster.id={}\nnode.id={}\ndirectory.id={}\n\
-             {FORMAT_KEY}={format}\n{more_lines}",
+             {RELEASE_KEY}={RELEASE}\n{FORMAT_KEY}={format}\n{more_lines}",
             self.cluster_id, self.node_id, self.directory_id
         );
         format!(

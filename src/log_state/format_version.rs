@@ -29,6 +29,10 @@ pub(super) const INITIAL_FORMAT_VERSION: u32 = 1;
 /// there was the key are in version 1.
 pub(super) const FORMAT_KEY: &str = "ringlog.format";
 
+/// The key with the release that last wrote `meta.properties`. Releases up to 0.2.0 omit it.
+pub(super) const RELEASE_KEY: &str = "ringlog.release";
+pub(super) const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
 /// The version that a `meta.properties` names, whatever else is in it. `None`: it was formatted by
 /// Kafka, or by us before there was the key.
 pub fn format_version(meta_properties: &str) -> Result<Option<u32>, FormatError> {
@@ -50,12 +54,25 @@ pub(crate) fn has_journal(meta_properties: &str) -> bool {
     format_version(meta_properties) == Ok(Some(JOURNAL_FORMAT_VERSION))
 }
 
-fn version_under(wanted: &str, meta_properties: &str) -> Result<Option<u32>, FormatError> {
-    let mut values = meta_properties.lines().filter_map(|line| {
+/// Returns whether an older release of Ringlog, and not Kafka, wrote a `meta.properties`.
+pub(crate) fn is_from_older_release(meta_properties: &str) -> bool {
+    let numbers = |release: &str| -> Vec<u32> {
+        let parts = release.split(['.', '-']);
+        parts.map_while(|part| part.parse().ok()).collect()
+    };
+    matches!(format_version(meta_properties), Ok(Some(..=FORMAT_VERSION)))
+        && value_under(RELEASE_KEY, meta_properties).is_none_or(|it| numbers(it) < numbers(RELEASE))
+}
+
+fn value_under<'a>(wanted: &str, meta_properties: &'a str) -> Option<&'a str> {
+    meta_properties.lines().find_map(|line| {
         let (key, value) = line.split_once('=')?;
         (key.trim() == wanted).then_some(value.trim())
-    });
-    let Some(value) = values.next() else {
+    })
+}
+
+fn version_under(wanted: &str, meta_properties: &str) -> Result<Option<u32>, FormatError> {
+    let Some(value) = value_under(wanted, meta_properties) else {
         return Ok(None);
     };
     match value.parse() {

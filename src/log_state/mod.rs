@@ -39,7 +39,7 @@ pub use checkpoint_text::{
 pub use error::FormatError;
 pub(crate) use format_version::{
     CLUSTER_FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION, data_format_version, founds_quorum,
-    has_journal,
+    has_journal, is_from_older_release,
 };
 pub use format_version::{FORMAT_VERSION, format_version};
 pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};

@@ -45,7 +45,7 @@ impl Failed {
     }
 }
 
-fn command(directory: &Path, more: &[&str]) -> Command {
+pub(crate) fn command(directory: &Path, more: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     command.arg("start").stdin(Stdio::null());
     for setting in settings(directory, more) {

@@ -2,21 +2,27 @@
 //! exit code 1; a broker that has started serves everyone.
 
 use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 
 use kafka_protocol::messages::ApiVersionsRequest;
 use nix::libc;
+use nix::sys::prctl::set_thp_disable;
 use nix::sys::resource::{Resource, setrlimit};
+use nix::sys::signal::Signal;
 
 use crate::broker::{TestBroker, directory};
+use crate::formats::{FORMAT_1, copy_of};
 use crate::metrics::free_address;
-use crate::process::{BrokerProcess, Failed, start_in_vain};
+use crate::process::{BrokerProcess, Failed, command, start_in_vain};
 use crate::topics::{create, works};
 
 /// `BPF_RET | BPF_K`, `BPF_JMP | BPF_JEQ | BPF_K`, `BPF_LD | BPF_W | BPF_ABS`.
 const RETURN: u16 = 0x06;
 const JUMP_IF_EQUAL: u16 = 0x15;
 const LOAD_WORD: u16 = 0x20;
+
+type Before = fn() -> std::io::Result<()>;
 
 fn in_vain(directory: &Path, more: &[&str]) -> Failed {
     start_in_vain(directory, more, || Ok(()))
@@ -160,12 +166,70 @@ fn too_few_open_files_for_the_partitions() {
 #[test]
 fn io_uring_forbidden() {
     let directory = directory();
-    let failed = start_in_vain(directory.path(), &[], forbid_io_uring);
+    let failed = start_in_vain(directory.path(), &[], || forbid(libc::SYS_io_uring_setup));
     failed.check(&["io_uring", "seccomp"]);
 }
 
-/// A filter as containers have it: `io_uring_setup` answers EPERM.
-fn forbid_io_uring() -> std::io::Result<()> {
+/// Starts and stops a broker, and returns its log. `before` runs in the child before the binary.
+fn log_of_run(directory: &Path, more: &[&str], before: Before) -> String {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut command = command(directory, more);
+    // SAFETY: the tests make only plain system calls there.
+    unsafe { command.pre_exec(before) };
+    let mut broker = BrokerProcess::spawn(command, "info", log.reopen().unwrap().into());
+    broker.signal(Signal::SIGTERM);
+    assert!(broker.wait().success());
+    std::fs::read_to_string(log).unwrap()
+}
+
+#[test]
+fn an_unavailable_fast_path_is_logged_as_a_warning() {
+    let directory = directory();
+    let cases: [(Before, &str, &str); 4] = [
+        (|| forbid(libc::SYS_mincore), "auto", "mincore is blocked"),
+        (|| forbid(libc::SYS_sendfile), "auto", "sendfile is blocked"),
+        (|| forbid(libc::SYS_splice), "splice", "splice is blocked"),
+        (|| Ok(set_thp_disable(true)?), "auto", "huge pages"),
+    ];
+    for (before, path, expected) in cases {
+        let log = log_of_run(directory.path(), &[&format!("fetch.path={path}")], before);
+        let is_expected = |line: &str| line.contains("WARN") && line.contains(expected);
+        assert!(log.lines().any(is_expected), "{expected}: {log}");
+    }
+    for path in ["fetch.path=auto", "fetch.path=splice"] {
+        let log = log_of_run(directory.path(), &[path], || Ok(()));
+        assert!(!log.contains("is blocked"), "{log}");
+    }
+}
+
+#[test]
+fn upgrade_notices_appear_only_for_data_of_an_older_release() {
+    let notices = |directory: &Path| {
+        let log = log_of_run(directory, &["offsets.retention.minutes=60"], || Ok(()));
+        ["older release", "offsets.retention.minutes"].map(|text| log.contains(text))
+    };
+    let new = directory();
+    assert_eq!(notices(new.path()), [false, false]);
+    assert_eq!(notices(new.path()), [false, false]);
+    let old = copy_of(Path::new(FORMAT_1));
+    assert_eq!(notices(old.path()), [true, true]);
+    assert_eq!(notices(old.path()), [false, false]);
+
+    let file = new.path().join("meta.properties");
+    let text = std::fs::read_to_string(&file).unwrap();
+    let (identity, _) = text.split_once("ringlog.").unwrap();
+    for (release, is_older) in [
+        ("", true),
+        ("ringlog.release=0.0.9\n", true),
+        ("ringlog.release=100.0.0\n", false),
+    ] {
+        std::fs::write(&file, format!("{identity}{release}ringlog.format=2\n")).unwrap();
+        assert_eq!(notices(new.path()), [is_older, false], "{release}");
+    }
+}
+
+/// Installs a filter like a container's, under which `call` fails with EPERM.
+fn forbid(call: libc::c_long) -> std::io::Result<()> {
     let step = |code, if_equal, if_not, value| libc::sock_filter {
         code,
         jt: if_equal,
@@ -175,7 +239,7 @@ fn forbid_io_uring() -> std::io::Result<()> {
     let forbidden = libc::SECCOMP_RET_ERRNO | libc::EPERM as u32;
     let mut filter = [
         step(LOAD_WORD, 0, 0, 0),
-        step(JUMP_IF_EQUAL, 0, 1, libc::SYS_io_uring_setup as u32),
+        step(JUMP_IF_EQUAL, 0, 1, call as u32),
         step(RETURN, 0, 0, forbidden),
         step(RETURN, 0, 0, libc::SECCOMP_RET_ALLOW),
     ];
@@ -195,7 +259,7 @@ fn forbid_io_uring() -> std::io::Result<()> {
 }
 
 /// The profile for containers: valid JSON, each call once, and the calls without which nothing
-/// starts. That it is enough was tried with libseccomp (docs/containers.md).
+/// starts. `tests/packaging/check-service` compares it with the calls that a broker makes.
 #[test]
 fn the_containers_profile_lets_io_uring_through() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tuning/seccomp.json");

@@ -68,7 +68,7 @@ async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardE
     tracing::info!(
         topics = controller.image().topic_count(),
         "converting this single node into the first member of a cluster, because its configuration \
-         names other nodes; release 0.1.0 ignored those settings and can no longer open its data"
+         names other nodes; this cannot be undone"
     );
     Ok(())
 }
