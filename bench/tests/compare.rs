@@ -150,6 +150,24 @@ fn a_queue_workload_accepts_every_record() {
 }
 
 #[test]
+fn workloads_restart_their_broker_and_run_on_three_nodes() {
+    let directory = directory();
+    let options = "--workloads offsets-load,replicated-transactions --rounds 1 --seconds 1 --json \
+                   --options offsets-load=--groups=5 --warmup-seconds 0 --dir runs \
+                   --max-bytes 200000000 -o shards=1 -o transaction.state.log.num.partitions=1";
+    let mut command = compare(directory.path(), options);
+    let ran = command.args(["--ringlog", BENCH]).output().unwrap();
+    assert!(ran.status.success(), "{}", stderr(&ran));
+    assert_cleaned_up(directory.path());
+    let result: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    for (row, figure) in [(1, "offsets_start_s"), (2, "transactions_per_s")] {
+        let row = &result["summary"][row];
+        assert_eq!(row["figure"], figure);
+        assert!(row["values"]["Ringlog"]["median"].as_f64() > Some(0.0));
+    }
+}
+
+#[test]
 fn a_broker_that_cannot_start_changes_nothing() {
     let directory = directory();
     let ran = two_brokers(directory.path(), "shards=many", "").output();

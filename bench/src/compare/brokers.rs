@@ -1,29 +1,22 @@
 //! The brokers of a comparison: which ones the options name, and how they start.
 
 use std::fs;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ringlog::cli::{LocalCluster, escape_control};
+use ringlog::cli::escape_control;
 
-use super::cluster::Cluster;
+use super::admin;
 use super::kafka::{self, Kafka};
+use super::nodes::{Nodes, Program, START_TIME_MAX};
 use super::options::{CompareArgs, Named, RinglogOption};
-use super::process::{Process, cpu_time, find_program, wait_for};
+use super::process::{cpu_time, find_program, wait_for};
 use super::results::{BrokerFacts, check_names};
 use super::setup::{Setup, create_acls};
 use crate::interrupt::Interrupt;
 
-pub(super) const START_TIME_MAX: Duration = Duration::from_secs(180);
-/// A started broker's log directory, relative to its working directory.
-pub(super) const DATA: &str = "data";
 /// How the names of the runs' topics begin.
 pub(super) const TOPIC_PREFIX: &str = "ringlog-bench";
-/// Separates the version from the address in the first line that Ringlog prints.
-const BANNER_INFIX: &str = " listens on ";
 const KAFKA_NAME: &str = "Kafka";
 /// Ringlog has no JIT compiler to warm up.
 const RINGLOG_WARMUP_SECONDS_MAX: f64 = 2.0;
@@ -39,8 +32,7 @@ pub(super) struct Candidate {
 }
 
 enum Source {
-    Ringlog(PathBuf),
-    Kafka(Kafka),
+    Started(Program),
     Running {
         address: String,
         process_id: Option<u32>,
@@ -55,16 +47,10 @@ pub(super) struct Broker {
     pub(super) address: String,
     /// The arguments with which a run connects securely.
     pub(super) client_arguments: Vec<String>,
-    /// One for each node. Empty if they are unknown.
-    pub(super) process_ids: Vec<u32>,
-    started: Option<Started>,
-    /// The log directories of the started nodes.
-    log_directories: Vec<PathBuf>,
-}
-
-enum Started {
-    Node(Process),
-    Cluster(Cluster),
+    /// `None` if the broker was already running.
+    pub(super) nodes: Option<Nodes>,
+    /// The value of `--broker-pid`.
+    process_id: Option<u32>,
 }
 
 /// Returns the brokers' names in the order of the columns, and the name of the baseline.
@@ -101,7 +87,7 @@ pub(super) fn candidates(args: &CompareArgs, interrupt: &Interrupt) -> Result<Ve
         let program = ringlog_program(option.program.as_deref())?;
         let overrides = [args.overrides.clone(), option.overrides].concat();
         let settings = merge(&RINGLOG_SETTINGS, &overrides);
-        sources.push((Source::Ringlog(program), settings));
+        sources.push((Source::Started(Program::Ringlog(program)), settings));
     }
     for pid in &args.broker_pid {
         let (name, id) = (&pid.name, pid.value);
@@ -130,7 +116,7 @@ pub(super) fn candidates(args: &CompareArgs, interrupt: &Interrupt) -> Result<Ve
         (None, None) => None,
     };
     let settings = merge(&kafka::SETTINGS, &args.kafka_overrides);
-    sources.extend(kafka.map(|kafka| (Source::Kafka(kafka), settings)));
+    sources.extend(kafka.map(|kafka| (Source::Started(Program::Kafka(kafka)), settings)));
     let candidate = |(name, (source, settings)): (String, (Source, Vec<String>))| {
         let facts = BrokerFacts {
             name,
@@ -141,7 +127,9 @@ pub(super) fn candidates(args: &CompareArgs, interrupt: &Interrupt) -> Result<Ve
             settings,
             is_started: !matches!(source, Source::Running { .. }),
             warmup_s: match source {
-                Source::Ringlog(_) => args.warmup_seconds.min(RINGLOG_WARMUP_SECONDS_MAX),
+                Source::Started(Program::Ringlog(_)) => {
+                    args.warmup_seconds.min(RINGLOG_WARMUP_SECONDS_MAX)
+                }
                 _ => args.warmup_seconds,
             },
         };
@@ -182,16 +170,6 @@ fn ringlog_program(chosen: Option<&Path>) -> Result<PathBuf> {
 }
 
 impl Candidate {
-    /// Returns why the broker cannot have this configuration, as a clause about the workloads.
-    pub(super) fn skip_reason(&self, setup: Setup) -> Option<&'static str> {
-        match (&self.source, setup) {
-            (Source::Ringlog(_), _) | (_, Setup::Open) => None,
-            (Source::Kafka(_), Setup::Cluster) => Some("which start only Ringlog"),
-            (Source::Kafka(_), _) => None,
-            (Source::Running { .. }, _) => Some("which start a broker"),
-        }
-    }
-
     /// Starts the broker in the new `directory`, unless it is already running.
     pub(super) fn start(
         &self,
@@ -200,13 +178,8 @@ impl Candidate {
         interrupt: &Interrupt,
     ) -> Result<Broker> {
         let mut facts = self.facts.clone();
-        let name = format!("{}{}", facts.name, setup.suffix());
-        let context = || format!("cannot start {name}");
-        fs::create_dir(directory).with_context(context)?;
-        let is_kafka = matches!(self.source, Source::Kafka(_));
-        let mut settings = setup.prepare(directory, is_kafka).with_context(context)?;
-        settings.extend_from_slice(&facts.settings);
-        let (started, description) = match &self.source {
+        let program = match &self.source {
+            Source::Started(program) => program,
             Source::Running {
                 address,
                 process_id,
@@ -218,116 +191,68 @@ impl Candidate {
                     setup,
                     address: address.clone(),
                     client_arguments: file.map(|it| format!("--command-config={it}")).collect(),
-                    process_ids: Vec::from_iter(*process_id),
-                    started: None,
-                    log_directories: Vec::new(),
+                    nodes: None,
+                    process_id: *process_id,
                 });
             }
-            Source::Ringlog(program) => {
-                let path = escape_control(&program.display().to_string());
-                eprintln!("starting {name} from {path}");
-                if setup == Setup::Cluster {
-                    let started = start_cluster(program, directory, facts, interrupt);
-                    return started.with_context(context);
-                }
-                let listener = setup.listener();
-                let started = start_ringlog(program, directory, listener, &settings, interrupt);
-                started.with_context(context)?
-            }
-            Source::Kafka(kafka) => {
-                let description = kafka.describe(directory, interrupt)?;
-                eprintln!("starting {name}: {}", escape_control(&description));
-                let started = kafka.start(directory, setup, &settings, interrupt);
-                (started.with_context(context)?, description)
-            }
         };
-        let (process, address) = started;
-        if setup == Setup::Acls {
-            create_acls(&address).with_context(context)?;
+        fs::create_dir(directory)?;
+        let name = format!("{}{}", facts.name, setup.suffix());
+        match program {
+            Program::Ringlog(path) => {
+                let path = escape_control(&path.display().to_string());
+                eprintln!("starting {name} from {path}");
+            }
+            Program::Kafka(kafka) => {
+                facts.description = kafka.describe(directory, interrupt)?;
+                eprintln!("starting {name}: {}", escape_control(&facts.description));
+            }
         }
-        facts.description = description;
+        let is_kafka = matches!(program, Program::Kafka(_));
+        let settings = setup.prepare(directory, is_kafka)?;
+        let settings = merge(
+            &Vec::from_iter(settings.split_whitespace()),
+            &facts.settings,
+        );
+        let nodes = Nodes::start(program, directory, setup, &settings, interrupt)?;
+        let address = nodes.bootstrap_servers();
+        if !is_kafka {
+            facts.description = nodes.ringlog_version();
+        }
+        if setup == Setup::Acls {
+            create_acls(&address)?;
+        }
+        if setup.node_count() > 1 {
+            let is_complete = || Ok(admin::is_in_sync(&address)?.then_some(()));
+            wait_for(START_TIME_MAX, interrupt, is_complete)?;
+        }
         Ok(Broker {
             facts,
             setup,
             address,
             client_arguments: setup.client_arguments(directory),
-            process_ids: vec![process.id()],
-            started: Some(Started::Node(process)),
-            log_directories: vec![directory.join(DATA)],
+            nodes: Some(nodes),
+            process_id: None,
         })
     }
 }
 
-fn start_cluster(
-    program: &Path,
-    directory: &Path,
-    mut facts: BrokerFacts,
-    interrupt: &Interrupt,
-) -> Result<Broker> {
-    let (cluster, nodes) = Cluster::start(program, directory, &facts.settings, interrupt)?;
-    let node_directory = |id| directory.join(format!("node-{id}"));
-    let log = fs::read_to_string(node_directory(1).join("server.log"))?;
-    let banner = log.lines().find_map(|line| line.split_once(BANNER_INFIX));
-    facts.description = banner.unwrap_or_default().0.to_owned();
-    let node_ids = 1..=nodes.process_ids.len();
-    Ok(Broker {
-        facts,
-        setup: Setup::Cluster,
-        address: nodes.address,
-        client_arguments: Vec::new(),
-        process_ids: nodes.process_ids,
-        started: Some(Started::Cluster(cluster)),
-        log_directories: node_ids.map(|id| node_directory(id).join(DATA)).collect(),
-    })
-}
-
-/// Returns the process with its address, and the version.
-fn start_ringlog(
-    program: &Path,
-    directory: &Path,
-    listener: &str,
-    settings: &[String],
-    interrupt: &Interrupt,
-) -> Result<((Process, String), String)> {
-    let mut command = Command::new(program);
-    command.arg0(LocalCluster::PROGRAM_NAME).arg("start");
-    command.args(["-o", &format!("listeners={listener}://127.0.0.1:0")]);
-    command.args(["-o", "metrics.listener=127.0.0.1:0"]);
-    command.args(["-o", &format!("log.dirs={DATA}")]);
-    command.args(settings.iter().flat_map(|it| ["-o", it]));
-    command.current_dir(directory);
-    let mut process = Process::spawn(command, directory)?;
-    let (version, address) = wait_for(START_TIME_MAX, interrupt, || {
-        process.check_running()?;
-        let banner = process.stdout();
-        let first_line = banner.split_once('\n').map(|(line, _)| line);
-        let parts = first_line.and_then(|line| line.split_once(BANNER_INFIX));
-        Ok(parts.map(|(version, address)| (version.to_owned(), address.to_owned())))
-    })?;
-    Ok(((process, address), version))
-}
-
 impl Broker {
+    /// Returns one ID for each running node, or none if they are unknown.
+    pub(super) fn process_ids(&self) -> Vec<u32> {
+        let started = self.nodes.iter().flat_map(Nodes::process_ids);
+        started.chain(self.process_id).collect()
+    }
+
     /// Fails if `bench` started the broker and it has ended.
     pub(super) fn check_running(&mut self) -> Result<()> {
-        let running = match &mut self.started {
-            Some(Started::Node(process)) => process.check_running(),
-            Some(Started::Cluster(cluster)) => cluster.check_running(),
-            None => Ok(()),
-        };
+        let running = self.nodes.iter_mut().try_for_each(Nodes::check_running);
         running.with_context(|| format!("{} is no longer running", self.facts.name))
     }
 
     /// Returns whether a started broker still has files of a run's topic.
     pub(super) fn has_topic_files(&self) -> Result<bool> {
-        for data in &self.log_directories {
-            let entries = fs::read_dir(data);
-            let entries = entries.with_context(|| format!("cannot read {}", data.display()))?;
-            let mut names = entries.flatten().map(|entry| entry.file_name());
-            if names.any(|name| name.to_string_lossy().starts_with(TOPIC_PREFIX)) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let partitions = self.nodes.as_ref().map(|it| it.partitions(TOPIC_PREFIX));
+        Ok(partitions.transpose()?.is_some_and(|it| !it.is_empty()))
     }
 }

@@ -11,6 +11,7 @@ use super::client::{Client, Library, find_kcat};
 use super::kafka::Kafka;
 use super::options::CompareArgs;
 use super::results::{Comparison, check_names};
+use super::validity::RUN_SECONDS_MIN;
 use super::workloads::{Load, Workload};
 use super::{brokers, markdown, page, rounds, tables, workloads};
 use crate::interrupt::Interrupt;
@@ -39,6 +40,11 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
 
 fn measure(args: &CompareArgs) -> Result<Comparison> {
     let selected = workloads::select(&args.workloads, args.update.is_some())?;
+    let selected = workloads::with_options(&selected, &args.options)?;
+    ensure!(
+        args.strict.is_none() || args.seconds >= RUN_SECONDS_MIN,
+        "--strict needs --seconds {RUN_SECONDS_MIN} or more"
+    );
     let (names, _) = brokers::names(args)?;
     ensure!(args.svg.is_none() || names.len() > 1, "{NO_RATIOS}");
     let interrupt = Interrupt::install()?;
@@ -72,6 +78,7 @@ fn check_client(args: &CompareArgs, workload: &Workload, interrupt: &Interrupt) 
     match workload.load {
         Load::Client(Client::Java) => Kafka::tools(args.kafka_jars.as_deref(), interrupt).map(drop),
         Load::Backlog => find_kcat().and(Library::load()).map(drop),
+        Load::Scenario(_) => find_kcat().map(drop),
         _ => Library::load().map(drop),
     }
 }

@@ -1,16 +1,14 @@
-//! Apache Kafka as one combined KRaft node, and its tools, run from their jars.
+//! Apache Kafka and its tools, run from their jars.
 
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::brokers::{DATA, START_TIME_MAX};
-use super::process::{Process, find_program, wait_for};
-use super::setup::Setup;
+use super::nodes::START_TIME_MAX;
+use super::process::{Process, find_program};
 use crate::interrupt::Interrupt;
 use crate::workspace::cache_directory;
 
@@ -20,8 +18,8 @@ const BROKER_ARTIFACT: &str = "kafka_2.13";
 const TOOLS_ARTIFACT: &str = "kafka-tools";
 /// The Java client is the same for every broker, and its output format is known.
 pub(super) const TOOLS_VERSION: &str = "4.4.0";
-/// Any valid ID will do, because the node never meets another one.
-const CLUSTER_ID: &str = "cmluZ2xvZy1iZW5jaC0wMQ";
+/// The log line of a node that is ready.
+pub(super) const STARTED: &str = "Kafka Server started";
 
 /// The defaults of `kafka-server-start.sh`.
 const JVM_OPTIONS: &str = "-Xms1G -Xmx1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
@@ -45,6 +43,7 @@ rootLogger.appenderRef.out.ref=out
 ";
 
 /// A JVM and the jars of one Kafka release.
+#[derive(Clone)]
 pub(super) struct Kafka {
     java: PathBuf,
     jars: PathBuf,
@@ -126,60 +125,18 @@ impl Kafka {
         Ok(format!("Apache Kafka {version}, Java {java}, 1 GiB heap"))
     }
 
-    /// Formats `directory`, starts the node there, and returns its process and address.
-    pub(super) fn start(
-        &self,
-        directory: &Path,
-        setup: Setup,
-        settings: &[String],
-        interrupt: &Interrupt,
-    ) -> Result<(Process, String)> {
-        let (address, controller) = free_addresses().context("cannot find free ports")?;
-        let listener = setup.listener();
-        // Formatting validates the listeners, and does not see the overrides.
-        let inter_broker = match listener {
-            "PLAINTEXT" => String::new(),
-            name => format!(
-                "inter.broker.listener.name={name}\n\
-                 listener.security.protocol.map={name}:{name},CONTROLLER:PLAINTEXT\n"
-            ),
-        };
-        let properties = format!(
-            "process.roles=broker,controller\nnode.id=1\nlog.dirs={DATA}\n\
-             listeners={listener}://{address},CONTROLLER://{controller}\n\
-             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@{controller}\n\
-             {inter_broker}"
-        );
-        fs::write(directory.join("server.properties"), properties)?;
+    /// Returns a command that runs a class of the broker in `directory`.
+    pub(super) fn command(&self, directory: &Path, class: &str) -> Result<Command> {
         fs::write(directory.join("log4j2.properties"), LOGGING)?;
-        let mut format = self.command(directory, "kafka.tools.StorageTool");
-        format.args(["format", "-t", CLUSTER_ID, "-c", "server.properties"]);
-        if setup.has_share_groups() {
-            // Kafka 4.1 has them off by default.
-            format.args(["--feature", "share.version=1"]);
-        }
-        let formatted = Process::spawn(format, directory)?.finish(START_TIME_MAX, interrupt);
-        formatted.context("cannot format its log directory")?;
-        let mut start = self.command(directory, "kafka.Kafka");
-        start.arg("server.properties");
-        start.args(settings.iter().flat_map(|it| ["--override", it]));
-        let mut process = Process::spawn(start, directory)?;
-        wait_for(START_TIME_MAX, interrupt, || {
-            process.check_running()?;
-            let is_ready = process.stdout().contains("Kafka Server started");
-            Ok(is_ready.then_some(()))
-        })?;
-        Ok((process, address))
-    }
-
-    fn command(&self, directory: &Path, class: &str) -> Command {
         let mut command = Command::new(&self.java);
         command.current_dir(directory).args(JVM_OPTIONS.split(' '));
         // A killed JVM would leave its performance counters in /tmp.
         command.arg("-XX:+PerfDisableSharedMem");
+        // The CPU time of a compiler thread that ends could not be attributed.
+        command.arg("-XX:-UseDynamicNumberOfCompilerThreads");
         command.arg("-Dlog4j2.configurationFile=log4j2.properties");
         command.arg("-cp").arg(self.jars.join("*")).arg(class);
-        command
+        Ok(command)
     }
 }
 
@@ -197,14 +154,6 @@ fn version_in(jars: &Path) -> Option<String> {
         let version = name.strip_prefix(BROKER_ARTIFACT)?.strip_prefix('-')?;
         Some(version.strip_suffix(".jar")?.to_owned())
     })
-}
-
-/// Returns two loopback addresses that were free a moment ago.
-fn free_addresses() -> Result<(String, String)> {
-    let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let (first, second) = (bind()?, bind()?);
-    let (first, second) = (first.local_addr()?, second.local_addr()?);
-    Ok((first.to_string(), second.to_string()))
 }
 
 /// Returns the cache directory `NAME-VERSION`, after downloading `artifact` to it if necessary.

@@ -1,6 +1,7 @@
 //! The command line of `bench compare`.
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Args};
 
@@ -14,7 +15,10 @@ const NAME_LENGTH_MAX: usize = 32;
 /// Keys that keep a started broker on loopback and its data in the run's directory.
 const RESERVED_KEYS: [&str; 4] = ["listeners", "advertised.listeners", "log.dirs", "log.dir"];
 /// The options that only apply to a new measurement.
-const MEASURING: [&str; 19] = [
+const MEASURING: [&str; 22] = [
+    "options",
+    "strict",
+    "seconds_max",
     "ringlog",
     "no_ringlog",
     "overrides",
@@ -80,6 +84,18 @@ pub(crate) struct CompareArgs {
     /// --update]
     #[arg(long, value_name = "NAME", value_delimiter = ',', num_args = 1.., help_heading = LOAD)]
     pub(super) workloads: Vec<String>,
+    /// Replace a workload's options, which --list shows after the mode and before the length
+    /// (repeatable; a workload runs once for each)
+    #[arg(long, value_name = "NAME=OPTIONS", value_parser = setting, help_heading = LOAD)]
+    pub(super) options: Vec<String>,
+    /// Repeat a run for up to TIME while it is shorter than 3 s or Kafka's JIT compiler is busy,
+    /// and then leave it out of the figures [default TIME: 300]
+    #[arg(long, value_name = "TIME", value_parser = seconds, help_heading = LOAD)]
+    #[arg(num_args = 0..=1, default_missing_value = "300")]
+    pub(super) strict: Option<f64>,
+    /// Skip further rounds that would exceed this total time. Every workload runs at least once
+    #[arg(long, value_name = "TIME", value_parser = seconds, help_heading = LOAD)]
+    pub(super) seconds_max: Option<f64>,
     /// Number of runs of each workload on each broker
     #[arg(long, value_name = "N", default_value_t = 3, help_heading = LOAD)]
     #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=100))]
@@ -135,6 +151,13 @@ pub(crate) struct CompareArgs {
     /// Render the result that --save or --json wrote, instead of measuring
     #[arg(long, value_name = "FILE", conflicts_with_all = MEASURING, help_heading = OUTPUT)]
     pub(super) from: Option<PathBuf>,
+}
+
+impl CompareArgs {
+    /// Returns until when a run that starts now may be repeated.
+    pub(super) fn repeat_deadline(&self) -> Instant {
+        Instant::now() + Duration::from_secs_f64(self.strict.unwrap_or(0.0))
+    }
 }
 
 /// The value of one `--ringlog`.

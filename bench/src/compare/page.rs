@@ -3,10 +3,10 @@
 use anyhow::Result;
 use serde_json::Value;
 
+use super::figures::Figure;
 use super::results::{Comparison, Row, WorkloadResult};
 use super::statistics::rounded;
 use super::tables::{self, Table};
-use super::workloads::Figure;
 use crate::html::{self, Page, RatioBar, Series};
 
 const METHOD: &str = "The brokers take turns, and each round starts with the next one. Every run \
@@ -23,6 +23,8 @@ const GROUPS: [(&str, &[Figure]); 3] = [
             Figure::FetchMbPerS,
             Figure::FirstReadMbPerS,
             Figure::AcceptedPerS,
+            Figure::CommitsPerS,
+            Figure::TransactionsPerS,
         ],
     ),
     (
@@ -183,7 +185,9 @@ fn workload_section(
 
 /// Returns the run with the median figure; of an even number, the higher of the middle two.
 fn median_run(reports: &[Value], figure: Figure) -> Option<(f64, &Value)> {
-    let runs = reports.iter().filter_map(|it| Some((figure.read(it)?, it)));
+    let runs = reports
+        .iter()
+        .filter_map(|it| Some((figure.published(it)?, it)));
     let mut runs: Vec<_> = runs.collect();
     runs.sort_by(|first, second| first.0.total_cmp(&second.0));
     runs.get(runs.len() / 2).copied()

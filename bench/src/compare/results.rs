@@ -6,8 +6,8 @@ use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::figures::Figure;
 use super::statistics::{Spread, ratios};
-use super::workloads::Figure;
 use crate::host::HostFacts;
 
 /// Raised when an older `bench` would misread the result.
@@ -45,8 +45,14 @@ pub(super) struct BrokerFacts {
 pub(super) struct WorkloadResult {
     pub(super) name: String,
     pub(super) title: String,
-    /// The arguments of `bench` in each run; `None` for the idle workload.
+    /// The arguments of `bench` in each run; `None` if a run is not one command.
     pub(super) command: Option<String>,
+    /// The description of a run with several steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) steps: Option<String>,
+    /// The number of copies that share the disk, if there are several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) replication_factor: Option<usize>,
     pub(super) seconds: f64,
     /// The durability mode, if the throughput is compared with the disk limit.
     pub(super) disk_mode: Option<String>,
@@ -92,7 +98,7 @@ impl WorkloadResult {
 
     fn values(&self, broker: &str, figure: Figure) -> Vec<Option<f64>> {
         let reports = self.reports_of(broker).iter();
-        reports.map(|report| figure.read(report)).collect()
+        reports.map(|report| figure.published(report)).collect()
     }
 }
 
@@ -169,6 +175,7 @@ impl Comparison {
 
     fn disk_row(&self, workload: &WorkloadResult) -> Option<Row> {
         let limit = self.disk_limit(workload.disk_mode.as_deref()?)?;
+        let limit = limit / workload.replication_factor.unwrap_or(1) as f64;
         let started = self.brokers.iter().filter(|broker| broker.is_started);
         let shares = spreads(started.map(|broker| broker.name.as_str()), |name| {
             let rates = workload.values(name, Figure::MbPerS).into_iter();

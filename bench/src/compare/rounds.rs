@@ -1,19 +1,21 @@
-//! The measurement: the warm-up, then rounds in which the brokers alternate.
+//! The measurement: for each broker setup a warm-up, then rounds in which the brokers alternate.
 
-use std::collections::BTreeSet;
-use std::process::Command;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use super::admin;
 use super::brokers::{self, Broker, Candidate};
 use super::options::CompareArgs;
-use super::process::{Process, pause, total_cpu_time, wait_for};
+use super::process::{pause, total_cpu_time, wait_for};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
+use super::runner::{Runner, TOPIC_TIME_MAX};
 use super::setup::Setup;
 use super::statistics::rounded;
-use super::workloads::{self, Load, Workload};
+use super::validity::{self, IS_EXCLUDED};
+use super::workloads::{self, Workload};
 use crate::appends::{AppendPlan, Appends};
 use crate::disk_bytes;
 use crate::host;
@@ -24,9 +26,10 @@ use crate::workspace::{Base, Workspace};
 
 /// The default limit of one run. Each run's data is removed before the next one starts.
 const RUN_BYTES_MAX: u64 = 8 << 30;
-/// A run fails after this many times its length, plus the time to create and delete its topic.
-const RUN_TIME_FACTOR: f64 = 50.0;
-const TOPIC_TIME_MAX: Duration = Duration::from_secs(180);
+/// A run that was too short is repeated with enough records for this many times `--seconds`.
+const LENGTH_MARGIN: f64 = 1.3;
+/// Bounds that growth, because `--max-bytes` can keep a run short.
+const LENGTH_FACTOR_MAX: f64 = 100.0;
 const DISK_FILE_COUNT: usize = 16;
 /// A broker is quiet once it uses less than this share of a core for one window.
 const QUIET_CPU_SHARE: f64 = 0.2;
@@ -55,18 +58,20 @@ pub(super) fn measure(
         started_at_unix_s: started_at.as_secs().try_into().unwrap_or(u32::MAX),
         host: host::facts(Some(session.workspace.path())),
         client_properties: without_credentials(&args.properties),
-        brokers: session.facts.iter().map(published_facts).collect(),
         baseline: brokers::names(args)?.1,
         workloads: results.collect(),
         ..Comparison::default()
     };
-    session.warm_up(workloads)?;
-    for round in 0..args.rounds {
-        session.measure_disk(workloads, &mut comparison)?;
-        for (workload, result) in workloads.iter().zip(&mut comparison.workloads) {
-            session.alternate(workload, round, result)?;
-        }
+    let phases = BTreeSet::from_iter(workloads.iter().map(|it| it.setup.phase()));
+    let started = Instant::now();
+    for (index, &phase) in phases.iter().enumerate() {
+        let own = workloads.iter().filter(|it| it.setup.phase() == phase);
+        let share = (index + 1) as f64 / phases.len() as f64;
+        let deadline = (args.seconds_max).map(|it| started + Duration::from_secs_f64(it * share));
+        session.run_phase(&Vec::from_iter(own.copied()), deadline, &mut comparison)?;
     }
+    let facts = session.candidates.iter().map(|it| &it.facts);
+    comparison.brokers = facts.map(published_facts).collect();
     comparison.warnings = session.warnings;
     Ok(comparison)
 }
@@ -98,6 +103,8 @@ fn empty_result(workload: &Workload, seconds: f64) -> WorkloadResult {
         name: workload.name.to_owned(),
         title: workload.title.to_owned(),
         command: workload.command(seconds),
+        steps: workload.steps(),
+        replication_factor: Some(workload.setup.node_count()).filter(|count| *count > 1),
         seconds,
         disk_mode: workload.is_at_full_speed().then(|| mode.to_owned()),
         reference: workload.reference.map(str::to_owned),
@@ -110,11 +117,13 @@ fn empty_result(workload: &Workload, seconds: f64) -> WorkloadResult {
 struct Session<'a> {
     args: &'a CompareArgs,
     interrupt: &'a Interrupt,
+    /// One for each column of the result.
     candidates: Vec<Candidate>,
-    /// One entry for each column of the result.
-    facts: Vec<BrokerFacts>,
-    /// One broker for each column and setup. Declared before `workspace`, so that
-    /// the brokers end before their data is removed.
+    started_count: usize,
+    /// The raised `seconds` of runs that were too short, by workload and column.
+    lengths: BTreeMap<(&'static str, usize), f64>,
+    /// The brokers of the current phase. Declared before `workspace`, so that the brokers end
+    /// before their data is removed.
     brokers: Vec<Broker>,
     workspace: Workspace,
     run_bytes_max: u64,
@@ -137,8 +146,9 @@ impl<'a> Session<'a> {
         let mut session = Session {
             args,
             interrupt,
-            candidates: Vec::new(),
-            facts: Vec::new(),
+            candidates,
+            started_count: 0,
+            lengths: BTreeMap::new(),
             brokers: Vec::new(),
             warnings: workspace.durability_warning().into_iter().collect(),
             workspace,
@@ -151,24 +161,6 @@ impl<'a> Session<'a> {
         if cfg!(debug_assertions) {
             session.warn("bench is a debug build, so the client limits every figure".to_owned());
         }
-        let needed: BTreeSet<Setup> = workloads.iter().map(|it| it.setup).collect();
-        for candidate in candidates {
-            let mut facts = candidate.facts.clone();
-            for &setup in &needed {
-                if let Some(reason) = candidate.skip_reason(setup) {
-                    let (name, with) = (&facts.name, setup.suffix());
-                    session.warn(format!("{name} skips the workloads{with}, {reason}"));
-                    continue;
-                }
-                let directory = format!("broker-{}", session.brokers.len());
-                let directory = session.workspace.path().join(directory);
-                let broker = candidate.start(&directory, setup, interrupt)?;
-                facts = broker.facts.clone();
-                session.brokers.push(broker);
-            }
-            session.facts.push(facts);
-            session.candidates.push(candidate);
-        }
         Ok(session)
     }
 
@@ -176,6 +168,70 @@ impl<'a> Session<'a> {
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }
+    }
+
+    /// Runs all rounds of workloads whose brokers are up at the same time.
+    fn run_phase(
+        &mut self,
+        workloads: &[Workload],
+        deadline: Option<Instant>,
+        comparison: &mut Comparison,
+    ) -> Result<()> {
+        let setups = BTreeSet::from_iter(workloads.iter().map(|it| it.setup));
+        for setup in setups.into_iter().filter(|it| !it.is_new_for_each_run()) {
+            for column in self.columns(setup) {
+                self.broker_index(column, setup)?;
+            }
+        }
+        self.warm_up(workloads)?;
+        for round in 0..self.args.rounds {
+            let started = Instant::now();
+            self.measure_disk(workloads, comparison)?;
+            for result in &mut comparison.workloads {
+                if let Some(workload) = workloads.iter().find(|it| it.name == result.name) {
+                    self.alternate(workload, round, result)?;
+                }
+            }
+            let (count, next_end) = (round + 1, Instant::now() + started.elapsed());
+            if count < self.args.rounds && deadline.is_some_and(|it| next_end > it) {
+                let names = Vec::from_iter(workloads.iter().map(|it| it.name)).join(", ");
+                self.warn(format!("--seconds-max ended {names} after round {count}"));
+                break;
+            }
+        }
+        self.brokers.clear();
+        Ok(())
+    }
+
+    /// Returns the columns whose brokers can have this setup, and warns of the others.
+    fn columns(&mut self, setup: Setup) -> Vec<usize> {
+        let is_suitable =
+            |column: &usize| setup == Setup::Open || self.candidates[*column].facts.is_started;
+        let (suitable, others): (Vec<_>, _) = (0..self.candidates.len()).partition(is_suitable);
+        for column in others {
+            let (name, with) = (&self.candidates[column].facts.name, setup.suffix());
+            self.warn(format!(
+                "{name} skips the workloads{with}, which start a broker"
+            ));
+        }
+        suitable
+    }
+
+    /// Returns the index of a column's broker with this setup, after starting it if necessary.
+    fn broker_index(&mut self, column: usize, setup: Setup) -> Result<usize> {
+        let candidate = &mut self.candidates[column];
+        let name = &candidate.facts.name;
+        let is_wanted = |it: &Broker| it.setup == setup && it.facts.name == *name;
+        if let Some(index) = self.brokers.iter().position(is_wanted) {
+            return Ok(index);
+        }
+        self.started_count += 1;
+        let directory = (self.workspace.path()).join(format!("broker-{}", self.started_count));
+        let broker = candidate.start(&directory, setup, self.interrupt);
+        let broker = broker.with_context(|| format!("cannot start {name}{}", setup.suffix()))?;
+        candidate.facts = broker.facts.clone();
+        self.brokers.push(broker);
+        Ok(self.brokers.len() - 1)
     }
 
     fn warm_up(&mut self, workloads: &[Workload]) -> Result<()> {
@@ -228,16 +284,12 @@ impl<'a> Session<'a> {
         round: usize,
         result: &mut WorkloadResult,
     ) -> Result<()> {
-        let is_suitable = |index: &usize| self.brokers[*index].setup == workload.setup;
-        let suitable: Vec<usize> = (0..self.brokers.len()).filter(is_suitable).collect();
-        for index in order(suitable.len(), round).map(|position| suitable[position]) {
-            let name = self.brokers[index].facts.name.clone();
+        let columns = self.columns(workload.setup);
+        for column in order(columns.len(), round).map(|position| columns[position]) {
+            let name = self.candidates[column].facts.name.clone();
             let run = format!("{} on {name}", workload.name);
-            if workload.setup == Setup::IdleQueues && round > 0 {
-                self.replace_broker(index, round)?;
-            }
-            let report = self.run(index, workload, self.args.seconds);
-            let report = report.with_context(|| format!("cannot run {run}"))?;
+            let report = self.run_until_valid(column, workload);
+            let mut report = report.with_context(|| format!("cannot run {run}"))?;
             let mut figures = Vec::new();
             for figure in workload.figures {
                 let (label, value) = (figure.label(), figure.read(&report));
@@ -252,71 +304,63 @@ impl<'a> Session<'a> {
             for doubt in doubts(&report) {
                 self.warn(format!("{run}: {doubt}"));
             }
+            for flaw in validity::flaws(&report) {
+                let effect = self.args.strict.map_or("", |_| ", so that run is left out");
+                self.warn(format!("{run}: {flaw}{effect}"));
+                report[IS_EXCLUDED] = json!(self.args.strict.is_some());
+            }
             result.reports.entry(name).or_default().push(report);
         }
         Ok(())
     }
 
-    /// Replaces a started broker by a new process with an empty directory.
-    fn replace_broker(&mut self, index: usize, round: usize) -> Result<()> {
-        let Broker { facts, setup, .. } = &self.brokers[index];
-        let candidate = self
-            .candidates
-            .iter()
-            .find(|it| it.facts.name == facts.name);
-        let candidate = candidate.context("the broker is not part of this comparison")?;
-        let directory = self
-            .workspace
-            .path()
-            .join(format!("broker-{index}-{round}"));
-        let broker = candidate.start(&directory, *setup, self.interrupt)?;
-        self.brokers[index] = broker;
-        Ok(())
+    /// Runs a workload. With `--strict`, repeats it while that can remove a flaw.
+    fn run_until_valid(&mut self, column: usize, workload: &Workload) -> Result<Value> {
+        let (deadline, wanted) = (self.args.repeat_deadline(), self.args.seconds);
+        let (key, is_new) = (
+            (workload.name, column),
+            workload.setup.is_new_for_each_run(),
+        );
+        loop {
+            let seconds = self.lengths.get(&key).copied().unwrap_or(wanted);
+            let index = self.broker_index(column, workload.setup)?;
+            let report = self.run(index, workload, seconds)?;
+            if is_new {
+                self.brokers.remove(index);
+            }
+            let longer = validity::short_seconds(&report)
+                .filter(|_| self.args.strict.is_some() && workload.has_fixed_amount())
+                .map(|measured| seconds * wanted / measured * LENGTH_MARGIN)
+                .filter(|longer| *longer <= wanted * LENGTH_FACTOR_MAX);
+            self.lengths.extend(longer.map(|longer| (key, longer)));
+            let can_improve = longer.is_some() || (validity::is_cold(&report) && !is_new);
+            if !can_improve || Instant::now() >= deadline {
+                return Ok(report);
+            }
+            let flaws = validity::flaws(&report).join(", and ");
+            eprintln!("repeating {}: {flaws}", workload.name);
+        }
     }
 
     /// Runs a workload on one broker, and returns its JSON report.
     fn run(&mut self, index: usize, workload: &Workload, seconds: f64) -> Result<Value> {
-        self.settle()?;
         let broker = &self.brokers[index];
-        let Some(arguments) = workload.command(seconds) else {
-            let share = self.cpu_shares(Duration::from_secs_f64(seconds))?[index];
-            return Ok(json!({ "broker_cpu_percent": share.map(|share| 100.0 * share) }));
+        if let Some(nodes) = &broker.nodes
+            && broker.setup.follows_mode_of_run()
+        {
+            admin::set_mode(&broker.address, nodes.is_kafka(), workload.class)?;
+        }
+        self.settle()?;
+        let mut runner = Runner {
+            args: self.args,
+            interrupt: self.interrupt,
+            broker: &mut self.brokers[index],
+            directory: self.workspace.path(),
+            bytes_max: self.run_bytes_max,
+            can_count_disk_bytes: self.can_count_disk_bytes,
+            seconds,
         };
-        // This path stays valid if a new build replaces the program during the comparison.
-        let mut command = Command::new("/proc/self/exe");
-        // `bench groups` takes the connection's options before its workload.
-        let mut words = arguments.split(' ');
-        command.args(words.next());
-        command.arg(format!("--bootstrap-server={}", broker.address));
-        command.args(&broker.client_arguments);
-        command.args(self.args.properties.iter().flat_map(|it| ["-X", it]));
-        command.args(words);
-        let process_ids = broker.process_ids.iter();
-        command.args(process_ids.map(|id| format!("--broker-pid={id}")));
-        if workload.has_foreign_client() {
-            let jars = self.args.kafka_jars.iter();
-            command.args(jars.flat_map(|it| ["--kafka-jars".as_ref(), it.as_os_str()]));
-        } else if workload.load == Load::IdleWorkers {
-            command.arg("--json");
-        } else {
-            command.args(["--json", "--raw-seconds", "0"]);
-        }
-        if !matches!(workload.load, Load::Latency | Load::IdleWorkers) {
-            let bytes_max = self.run_bytes_max / broker.setup.node_count();
-            command.arg(format!("--max-bytes={bytes_max}"));
-        }
-        if workload.has_disk_bytes() && broker.facts.is_started && self.can_count_disk_bytes {
-            command.arg("--disk-bytes").arg(self.workspace.path());
-            command.arg(format!("--drain-seconds={}", self.args.drain_seconds));
-        }
-        let seconds_max = seconds * RUN_TIME_FACTOR + self.args.drain_seconds;
-        let time_max = Duration::from_secs_f64(seconds_max) + TOPIC_TIME_MAX;
-        let mut process = Process::spawn(command, self.workspace.path())?;
-        let finished = process.finish(time_max, self.interrupt);
-        // If the broker has crashed, its last words explain more than the client's.
-        self.brokers[index].check_running()?;
-        finished?;
-        serde_json::from_str(&process.stdout()).context("its report is not JSON")
+        runner.run(workload)
     }
 
     /// Waits until the previous run can no longer affect the next one: its files are removed, dirty
@@ -343,7 +387,7 @@ impl<'a> Session<'a> {
 
     /// Waits for `duration`, and returns the share of a core that each broker used meanwhile.
     fn cpu_shares(&self, duration: Duration) -> Result<Vec<Option<f64>>> {
-        let read = |broker: &Broker| total_cpu_time(&broker.process_ids);
+        let read = |broker: &Broker| total_cpu_time(&broker.process_ids());
         let before: Vec<_> = self.brokers.iter().map(read).collect();
         let started = Instant::now();
         pause(duration, self.interrupt)?;

@@ -7,10 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use ringlog::client::{
     AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
-    AclResourceType, Admin, ClientProperties, ClientRole,
+    AclResourceType, Admin, ClientRole,
 };
 use ringlog::security::tls::generate::{Authority, Subject, Validity};
 
+use super::admin;
 use super::brokers::TOPIC_PREFIX;
 use crate::clients;
 
@@ -20,6 +21,13 @@ const MATCHING_ACL_COUNT: usize = 100;
 const ACL_WAIT_INTERVAL: Duration = Duration::from_millis(100);
 const KAFKA_SHARE_SETTINGS: &str = "share.coordinator.state.topic.replication.factor=1 \
     share.coordinator.state.topic.min.isr=1";
+/// By default, Kafka waits 20 ms if a transaction starts before the previous one's markers are
+/// written, and back-to-back transactions would measure only that timer.
+const KAFKA_TRANSACTION_SETTINGS: &str = "add.partitions.to.txn.retry.backoff.ms=1";
+const COORDINATOR_SETTINGS: &str = "log.cleaner.backoff.ms=100 \
+    transaction.state.log.replication.factor=1 transaction.state.log.min.isr=1";
+const CLUSTER_SETTINGS: &str = "default.replication.factor=3 min.insync.replicas=2 \
+    transaction.state.log.replication.factor=3 transaction.state.log.min.isr=2";
 const AUTHORITY_FILE: &str = "ca.pem";
 const KEYSTORE_FILE: &str = "keystore.pem";
 
@@ -37,8 +45,16 @@ pub(super) enum Setup {
     PowerSafeQueues,
     /// Share groups in a new process for each run, because freed memory would hide the growth.
     IdleQueues,
-    /// Three Ringlog nodes, with three replicas of each partition.
+    /// Internal topics in the mode of each run, and a cleaner that starts promptly.
+    Coordinators,
+    /// A new process with an empty directory for each run.
+    New,
+    /// Three nodes with three replicas of each partition, and internal topics in the run's mode.
     Cluster,
+    /// A cluster whose nodes are killed, which would leave the JVMs cold for other workloads.
+    Failover,
+    /// A new cluster for each run.
+    NewCluster,
 }
 
 impl Setup {
@@ -51,12 +67,35 @@ impl Setup {
             Setup::Queues => " with kill-safe queues",
             Setup::PowerSafeQueues => " with power-safe queues",
             Setup::IdleQueues => " with idle queues",
-            Setup::Cluster => " with three nodes",
+            Setup::Coordinators => " with coordinators",
+            Setup::New => " with a new directory",
+            Setup::Cluster | Setup::Failover | Setup::NewCluster => " with three nodes",
         }
     }
 
-    pub(super) fn node_count(self) -> u64 {
-        if self == Setup::Cluster { 3 } else { 1 }
+    pub(super) fn node_count(self) -> usize {
+        match self {
+            Setup::Cluster | Setup::Failover | Setup::NewCluster => 3,
+            _ => 1,
+        }
+    }
+
+    pub(super) fn is_new_for_each_run(self) -> bool {
+        matches!(self, Setup::IdleQueues | Setup::New | Setup::NewCluster)
+    }
+
+    pub(super) fn follows_mode_of_run(self) -> bool {
+        matches!(self, Setup::Coordinators | Setup::Cluster)
+    }
+
+    /// Returns the setup in whose rounds this one runs. Only their brokers are up meanwhile.
+    pub(super) fn phase(self) -> Setup {
+        // The ACL workload is divided by an open one of the same round.
+        if self == Setup::Acls {
+            Setup::Open
+        } else {
+            self
+        }
     }
 
     /// Returns the name of the clients' listener.
@@ -74,30 +113,35 @@ impl Setup {
         )
     }
 
-    /// Writes the files that a broker in `directory` needs, and returns its settings.
-    pub(super) fn prepare(self, directory: &Path, is_kafka: bool) -> Result<Vec<String>> {
-        let settings = match self {
+    /// Writes the files for the nodes below `directory`. Returns their space-separated settings.
+    pub(super) fn prepare(self, directory: &Path, is_kafka: bool) -> Result<String> {
+        Ok(match self {
+            Setup::Coordinators if is_kafka => {
+                format!("{COORDINATOR_SETTINGS} {KAFKA_TRANSACTION_SETTINGS}")
+            }
+            Setup::Coordinators => COORDINATOR_SETTINGS.to_owned(),
+            Setup::Cluster if is_kafka => {
+                format!("{CLUSTER_SETTINGS} {KAFKA_TRANSACTION_SETTINGS}")
+            }
+            Setup::Cluster | Setup::Failover | Setup::NewCluster => CLUSTER_SETTINGS.to_owned(),
             Setup::Queues | Setup::IdleQueues if is_kafka => KAFKA_SHARE_SETTINGS.to_owned(),
             Setup::PowerSafeQueues if is_kafka => {
                 format!("{KAFKA_SHARE_SETTINGS} log.flush.interval.messages=1")
             }
             Setup::Queues => "log.flush.before.ack=false".to_owned(),
-            Setup::Open | Setup::PowerSafeQueues | Setup::IdleQueues | Setup::Cluster => {
-                String::new()
-            }
+            Setup::Open | Setup::PowerSafeQueues | Setup::IdleQueues | Setup::New => String::new(),
             Setup::Tls => {
                 write_certificates(directory).context("cannot create its certificate")?;
                 format!(
-                    "ssl.keystore.type=PEM ssl.keystore.location={KEYSTORE_FILE} \
-                     ssl.truststore.type=PEM ssl.truststore.location={AUTHORITY_FILE}"
+                    "ssl.keystore.type=PEM ssl.keystore.location=../{KEYSTORE_FILE} \
+                     ssl.truststore.type=PEM ssl.truststore.location=../{AUTHORITY_FILE}"
                 )
             }
             // The client is not a super user. The cluster has no ACL, so anyone may add ACLs.
             Setup::Acls => "allow.everyone.if.no.acl.found=true authorizer.class.name=\
                                org.apache.kafka.metadata.authorizer.StandardAuthorizer"
                 .to_owned(),
-        };
-        Ok(settings.split_whitespace().map(str::to_owned).collect())
+        })
     }
 
     /// Returns the arguments with which a run connects to the broker in `directory`.
@@ -148,8 +192,7 @@ fn acls() -> Vec<AclBinding> {
 
 /// Creates the ACLs, and waits until the broker has all of them.
 pub(super) fn create_acls(address: &str) -> Result<()> {
-    let mut properties = ClientProperties::default();
-    properties.set("the started broker", "bootstrap.servers", address);
+    let properties = admin::properties(address);
     clients::run(move |reactor| {
         let properties = properties.clone();
         async move {

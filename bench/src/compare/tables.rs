@@ -124,6 +124,7 @@ pub(super) fn setup(comparison: &Comparison) -> Vec<(String, String)> {
 pub(super) fn commands(comparison: &Comparison) -> Table {
     let rows = comparison.workloads.iter().map(|workload| {
         let command = describe(workload.command.as_deref(), workload.seconds);
+        let command = workload.steps.clone().unwrap_or(command);
         vec![Cell::new(&workload.title), Cell::new(command)]
     });
     Table {
@@ -147,6 +148,7 @@ pub(super) fn list(seconds: f64) -> String {
             is_marked: workload.is_default,
         };
         let command = describe(workload.command(seconds).as_deref(), seconds);
+        let command = workload.steps().unwrap_or(command);
         vec![name, Cell::new(workload.title), Cell::new(command)]
     });
     let table = Table {

@@ -3,12 +3,13 @@ use std::collections::BTreeMap;
 use clap::Parser;
 use serde_json::{Value, json};
 
+use super::figures::Figure;
 use super::markdown::{self, BEGIN, END};
 use super::options::{self, CompareArgs};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
 use super::statistics::{Spread, ratios};
-use super::workloads::{self, Figure, WORKLOADS};
-use super::{brokers, cluster, page, rounds, tables};
+use super::workloads::{self, WORKLOADS};
+use super::{brokers, page, rounds, tables, validity};
 use crate::options::{Cli, Command};
 
 fn parse(line: &str) -> Result<CompareArgs, clap::Error> {
@@ -176,10 +177,19 @@ fn workloads_are_selected_with_their_references() {
 fn every_workload_is_a_valid_command_and_is_documented() {
     let runs = WORKLOADS.iter().map(|workload| (*workload, 0.1));
     for (workload, seconds) in runs.chain(workloads::warm_up(WORKLOADS, 20.0)) {
-        let row = format!("| `{}` |", workload.name);
-        assert!(include_str!("../../COMPARE.md").contains(&row), "{row}");
+        let row = format!("`{}`", workload.name);
+        let lines = include_str!("../../COMPARE.md").lines();
+        let mut first_cells = lines.filter_map(|line| line.split('|').nth(1));
+        assert!(first_cells.any(|cell| cell.contains(&row)), "{row}");
         if let Some(command) = workload.command(seconds) {
-            let command = command.replace("groups workers", "groups -b h:1 workers --broker-pid 1");
+            let command = ["workers", "members"]
+                .iter()
+                .fold(command, |command, name| {
+                    command.replace(name, &format!("{name} --broker-pid 1"))
+                });
+            let command = command
+                .strip_prefix("groups ")
+                .map_or(command.clone(), |rest| format!("groups -b h:1 {rest}"));
             let command = command.replace("client ", "client -b h:1 ");
             let words = ["bench"].into_iter().chain(command.split(' '));
             Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{command}: {error}"));
@@ -246,14 +256,48 @@ fn the_baseline_is_the_broker_to_beat() {
 }
 
 #[test]
-fn a_cluster_is_ready_once_its_summary_is_complete() {
-    let summary = "Ringlog cluster a is ready\nbootstrap servers: h:1,h:2\n\
-                   node 1: pid 71, h:1, metrics at http://h:3\n  log: ./node-1/server.log\n\
-                   node 2: pid 72, h:2\n";
-    assert!(cluster::parse_summary(summary).is_none());
-    let nodes = cluster::parse_summary(&format!("{summary}Ctrl-C stops these processes.")).unwrap();
-    assert_eq!(nodes.address, "h:1,h:2");
-    assert_eq!(nodes.process_ids, [71, 72]);
+fn short_and_cold_runs_have_flaws() {
+    let lasting = |seconds: f64| json!({"elapsed_s": seconds});
+    for (report, flaw_count) in [
+        (json!({"rate": lasting(2.99), "jit_compiler_percent": 9}), 0),
+        (json!({"rate": lasting(2.0), "jit_compiler_percent": 11}), 2),
+        (
+            json!({"rate": lasting(9.0), "verified": {"rate": lasting(0.5)}}),
+            1,
+        ),
+        (
+            json!({"rate": lasting(1.0), "verified": {"rate": lasting(4.0)}}),
+            0,
+        ),
+        (
+            json!({"latency_timelines": {"acknowledged": [{"t_s": 0.5}]}}),
+            1,
+        ),
+        (json!({"resident_extra_mb": 1}), 0),
+    ] {
+        assert_eq!(validity::flaws(&report).len(), flaw_count, "{report}");
+    }
+}
+
+#[test]
+fn an_excluded_run_has_neither_a_value_nor_a_ratio() {
+    let mut comparison = sample("own");
+    let reports = comparison.workloads[0].reports.get_mut("own").unwrap();
+    reports[2][validity::IS_EXCLUDED] = json!(true);
+    let row = comparison.rows().remove(0);
+    assert_eq!(row.values["own"].to_string(), "300 (200–400)");
+    assert_eq!(row.ratios["own"].to_string(), "1.50 (1.00–2.00)");
+}
+
+#[test]
+fn a_workload_runs_once_for_each_of_its_options() {
+    let selected = workloads::select(&["idle".into(), "commits".into()], false).unwrap();
+    let values = ["commits=--groups 1", "commits=--groups 2"].map(str::to_owned);
+    let varied = workloads::with_options(&selected, &values).unwrap();
+    let names = Vec::from_iter(varied.iter().map(|it| it.name));
+    assert_eq!(names, ["idle", "commits", "commits#2"]);
+    assert!(varied[2].command(3.0).unwrap().contains("--groups 2 "));
+    assert!(workloads::with_options(&selected[..1], &values).is_err());
 }
 
 #[test]

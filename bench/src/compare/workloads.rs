@@ -1,10 +1,10 @@
-//! The named workloads, and the figures that are read from their reports.
+//! The named workloads.
 
-use anyhow::{Result, bail};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use anyhow::{Result, bail, ensure};
 
 use super::client::Client;
+use super::figures::Figure;
+use super::scenarios::Scenario;
 use super::setup::Setup;
 use crate::options::AckClass;
 
@@ -16,119 +16,6 @@ const FETCHED_RECORDS_PER_SECOND: f64 = 500_000.0;
 const QUEUED_RECORDS_PER_SECOND: f64 = 200_000.0;
 /// Writing the records to fetch ends after this many times the length of a run.
 const FILL_TIME_FACTOR: f64 = 10.0;
-
-/// A number that one run yields.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Figure {
-    MbPerS,
-    CpuMsPerMb,
-    BatchP50Ms,
-    BatchP99Ms,
-    AcknowledgedP50Ms,
-    AcknowledgedP99Ms,
-    EndToEndP50Ms,
-    EndToEndP99Ms,
-    IdleCpuPercent,
-    FetchMbPerS,
-    FetchCpuMsPerMb,
-    AcceptedPerS,
-    AcceptedCpuUs,
-    ResidentExtraMb,
-    DiskBytesPerByte,
-    RecordP50Ms,
-    RecordP99Ms,
-    FirstReadMbPerS,
-    FirstReadCpuMsPerMb,
-    SecondReadMbPerS,
-    SecondReadCpuMsPerMb,
-    ProduceAndReadCpuMsPerMb,
-}
-
-impl Figure {
-    pub(super) fn label(self) -> &'static str {
-        match self {
-            Figure::MbPerS | Figure::FetchMbPerS => "Throughput (MB/s)",
-            Figure::CpuMsPerMb | Figure::FetchCpuMsPerMb => "Broker CPU (ms/MB)",
-            Figure::BatchP50Ms => "Batch p50 (ms)",
-            Figure::BatchP99Ms => "Batch p99 (ms)",
-            Figure::AcknowledgedP50Ms => "Acknowledgement p50 (ms)",
-            Figure::AcknowledgedP99Ms => "Acknowledgement p99 (ms)",
-            Figure::EndToEndP50Ms => "End-to-end p50 (ms)",
-            Figure::EndToEndP99Ms => "End-to-end p99 (ms)",
-            Figure::IdleCpuPercent => "Broker CPU (% of a core)",
-            Figure::AcceptedPerS => "Accepted records/s",
-            Figure::AcceptedCpuUs => "Broker CPU (µs/record)",
-            Figure::ResidentExtraMb => "Extra resident memory (MB)",
-            Figure::DiskBytesPerByte => "Disk bytes per byte",
-            Figure::RecordP50Ms => "Record p50 (ms)",
-            Figure::RecordP99Ms => "Record p99 (ms)",
-            Figure::FirstReadMbPerS => "First read (MB/s)",
-            Figure::FirstReadCpuMsPerMb => "First read, broker CPU (ms/MB)",
-            Figure::SecondReadMbPerS => "Second read (MB/s)",
-            Figure::SecondReadCpuMsPerMb => "Second read, broker CPU (ms/MB)",
-            Figure::ProduceAndReadCpuMsPerMb => "Produce and first read, broker CPU (ms/MB)",
-        }
-    }
-
-    pub(super) fn is_higher_better(self) -> bool {
-        matches!(
-            self,
-            Figure::MbPerS
-                | Figure::FetchMbPerS
-                | Figure::AcceptedPerS
-                | Figure::FirstReadMbPerS
-                | Figure::SecondReadMbPerS
-        )
-    }
-
-    /// Returns whether the figure needs access to the broker's process or disk.
-    pub(super) fn is_optional(self) -> bool {
-        matches!(
-            self,
-            Figure::CpuMsPerMb
-                | Figure::FetchCpuMsPerMb
-                | Figure::AcceptedCpuUs
-                | Figure::IdleCpuPercent
-                | Figure::DiskBytesPerByte
-                | Figure::FirstReadCpuMsPerMb
-                | Figure::SecondReadCpuMsPerMb
-                | Figure::ProduceAndReadCpuMsPerMb
-        )
-    }
-
-    /// Reads the figure from the JSON report of a run.
-    pub(super) fn read(self, report: &Value) -> Option<f64> {
-        let (pointer, divisor) = match self {
-            Figure::MbPerS => ("/rate/mb_per_s", 1.0),
-            Figure::CpuMsPerMb => ("/cpu/broker_ms_per_mb", 1.0),
-            Figure::BatchP50Ms => ("/batch_us/p50", 1e3),
-            Figure::BatchP99Ms => ("/batch_us/p99", 1e3),
-            Figure::AcknowledgedP50Ms => ("/acknowledged_us/p50", 1e3),
-            Figure::AcknowledgedP99Ms => ("/acknowledged_us/p99", 1e3),
-            Figure::EndToEndP50Ms => ("/end_to_end_us/p50", 1e3),
-            Figure::EndToEndP99Ms => ("/end_to_end_us/p99", 1e3),
-            Figure::IdleCpuPercent => ("/broker_cpu_percent", 1.0),
-            Figure::FetchMbPerS => ("/verified/rate/mb_per_s", 1.0),
-            Figure::FetchCpuMsPerMb => ("/verified/cpu/broker_ms_per_mb", 1.0),
-            Figure::AcceptedPerS => ("/verified/rate/records_per_s", 1.0),
-            // A megabyte holds 10,000 of the queue workloads' records.
-            Figure::AcceptedCpuUs => ("/verified/cpu/broker_ms_per_mb", 10.0),
-            Figure::ResidentExtraMb => ("/resident_extra_mb", 1.0),
-            Figure::DiskBytesPerByte => ("/disk/bytes_per_byte", 1.0),
-            Figure::RecordP50Ms => ("/record_us/p50", 1e3),
-            Figure::RecordP99Ms => ("/record_us/p99", 1e3),
-            Figure::FirstReadMbPerS => ("/first_read/rate/mb_per_s", 1.0),
-            Figure::FirstReadCpuMsPerMb => ("/first_read/cpu/broker_ms_per_mb", 1.0),
-            Figure::SecondReadMbPerS => ("/second_read/rate/mb_per_s", 1.0),
-            Figure::SecondReadCpuMsPerMb => ("/second_read/cpu/broker_ms_per_mb", 1.0),
-            Figure::ProduceAndReadCpuMsPerMb => {
-                ("/produce_and_first_read/cpu/broker_ms_per_mb", 1.0)
-            }
-        };
-        Some(report.pointer(pointer)?.as_f64()? / divisor)
-    }
-}
 
 /// What loads the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,6 +31,11 @@ pub(super) enum Load {
     Client(Client),
     /// librdkafka produces, and kcat reads twice.
     Backlog,
+    Transactions,
+    Commits,
+    Members,
+    Compaction,
+    Scenario(Scenario),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -153,7 +45,7 @@ pub(super) struct Workload {
     pub(super) load: Load,
     pub(super) class: AckClass,
     pub(super) setup: Setup,
-    options: &'static str,
+    pub(super) options: &'static str,
     /// The unmeasured start of each run, as a share of the measured time.
     ramp_share: f64,
     pub(super) figures: &'static [Figure],
@@ -254,6 +146,54 @@ const QUEUE: Workload = Workload {
     setup: Setup::Queues,
     options: "--partitions 1 --record-size 100 --batch-size 2048 -X max.poll.records=100",
     figures: &[Figure::AcceptedPerS, Figure::AcceptedCpuUs],
+    ..KILL_SAFE
+};
+
+const TRANSACTIONS: Workload = Workload {
+    name: "transactions",
+    title: "Transactions, kill-safe",
+    load: Load::Transactions,
+    setup: Setup::Coordinators,
+    options: "--transaction-records 10 --record-size 100 --partitions 3 --spread",
+    figures: &[Figure::TransactionsPerS, Figure::TransactionP99Ms],
+    ..KILL_SAFE
+};
+
+const MANY_TRANSACTIONS: Workload = Workload {
+    name: "transactions-16",
+    title: "Transactions, kill-safe, 16 producers",
+    options: "--transaction-records 10 --record-size 100 --partitions 3 --spread --producers 16",
+    ..TRANSACTIONS
+};
+
+const COMMITS: Workload = Workload {
+    name: "commits",
+    title: "Offset commits, kill-safe",
+    load: Load::Commits,
+    setup: Setup::Coordinators,
+    options: "--groups 64",
+    figures: &[Figure::CommitsPerS, Figure::CommitP99Ms],
+    ..KILL_SAFE
+};
+
+const COMPACTION: Workload = Workload {
+    name: "compaction",
+    title: "Compaction, kill-safe",
+    load: Load::Compaction,
+    options: "--megabytes 1000",
+    figures: &[
+        Figure::AloneP99Ms,
+        Figure::CompactingP99Ms,
+        Figure::CompactionS,
+    ],
+    ..COMMITS
+};
+
+const REPLICATED: Workload = Workload {
+    name: "replicated",
+    title: "Kill-safe, three replicas",
+    setup: Setup::Cluster,
+    options: "--partitions 18",
     ..KILL_SAFE
 };
 
@@ -401,6 +341,7 @@ pub(super) const WORKLOADS: &[Workload] = &[
         title: "1,000 idle queue workers",
         load: Load::IdleWorkers,
         setup: Setup::IdleQueues,
+        options: "",
         figures: &[Figure::ResidentExtraMb],
         ..KILL_SAFE
     },
@@ -411,6 +352,127 @@ pub(super) const WORKLOADS: &[Workload] = &[
         figures: &[Figure::IdleCpuPercent],
         ..KILL_SAFE
     },
+    Workload {
+        name: "cold-backlog",
+        title: "Backlog and restart",
+        load: Load::Scenario(Scenario::ColdBacklog),
+        setup: Setup::New,
+        options: "--megabytes 1500",
+        figures: &[
+            Figure::FirstReadMbPerS,
+            Figure::FirstReadCpuMsPerMb,
+            Figure::SecondReadMbPerS,
+            Figure::SecondReadCpuMsPerMb,
+            Figure::FourReadersMbPerS,
+            Figure::FourReadersCpuMsPerMb,
+            Figure::ColdReadMbPerS,
+            Figure::ColdReadCpuMsPerMb,
+            Figure::AfterColdReadMbPerS,
+            Figure::AfterColdReadCpuMsPerMb,
+            Figure::KillSafeAloneP99Ms,
+            Figure::KillSafeReadingP99Ms,
+            Figure::PowerSafeAloneP99Ms,
+            Figure::PowerSafeReadingP99Ms,
+        ],
+        ..KILL_SAFE
+    },
+    COMMITS,
+    Workload {
+        name: "commits-power-safe",
+        title: "Offset commits, power-safe",
+        class: AckClass::P,
+        ..COMMITS
+    },
+    COMPACTION,
+    Workload {
+        name: "compaction-power-safe",
+        title: "Compaction, power-safe",
+        class: AckClass::P,
+        ..COMPACTION
+    },
+    Workload {
+        name: "group-members",
+        title: "1,000 groups of 3 members",
+        load: Load::Members,
+        setup: Setup::New,
+        options: "--groups 1000",
+        figures: &[Figure::ResidentExtraMb],
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "offsets-load",
+        title: "A million committed offsets",
+        load: Load::Scenario(Scenario::OffsetsLoad),
+        setup: Setup::New,
+        options: "--groups 10000",
+        figures: &[Figure::EmptyStartS, Figure::OffsetsStartS],
+        ..KILL_SAFE
+    },
+    TRANSACTIONS,
+    MANY_TRANSACTIONS,
+    Workload {
+        name: "transactions-power-safe",
+        title: "Transactions, power-safe",
+        class: AckClass::P,
+        ..TRANSACTIONS
+    },
+    Workload {
+        name: "transactions-16-power-safe",
+        title: "Transactions, power-safe, 16 producers",
+        class: AckClass::P,
+        ..MANY_TRANSACTIONS
+    },
+    REPLICATED,
+    Workload {
+        name: "replicated-power-safe",
+        title: "Power-safe, three replicas",
+        class: AckClass::P,
+        ..REPLICATED
+    },
+    Workload {
+        name: "replicated-transactions",
+        title: "Transactions, kill-safe, three replicas",
+        setup: Setup::Cluster,
+        ..TRANSACTIONS
+    },
+    Workload {
+        name: "replicated-transactions-16",
+        title: "Transactions, kill-safe, 16 producers, three replicas",
+        setup: Setup::Cluster,
+        ..MANY_TRANSACTIONS
+    },
+    Workload {
+        name: "replicated-transactions-power-safe",
+        title: "Transactions, power-safe, three replicas",
+        class: AckClass::P,
+        setup: Setup::Cluster,
+        ..TRANSACTIONS
+    },
+    Workload {
+        name: "replicated-transactions-16-power-safe",
+        title: "Transactions, power-safe, 16 producers, three replicas",
+        class: AckClass::P,
+        setup: Setup::Cluster,
+        ..MANY_TRANSACTIONS
+    },
+    Workload {
+        name: "failover",
+        title: "kill -9 of one of three nodes",
+        load: Load::Scenario(Scenario::Failover),
+        setup: Setup::Failover,
+        options: "--partitions 12 --rate 1000 --spread",
+        figures: &[Figure::MedianPauseS, Figure::LongestPauseS],
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "replicated-idle",
+        title: "3,000 idle partitions, three replicas",
+        load: Load::Scenario(Scenario::IdlePartitions),
+        setup: Setup::NewCluster,
+        options: "--partitions 3000",
+        figures: &[Figure::NodeCpuPercent, Figure::NodeResidentMb],
+        ..KILL_SAFE
+    },
 ];
 
 impl Workload {
@@ -418,16 +480,34 @@ impl Workload {
         self.figures.contains(&Figure::MbPerS)
     }
 
-    /// Returns whether the workload runs `bench client`.
     pub(super) fn has_foreign_client(&self) -> bool {
-        matches!(self.load, Load::Client(_) | Load::Backlog)
+        matches!(
+            self.load,
+            Load::Client(_) | Load::Backlog | Load::Scenario(Scenario::ColdBacklog)
+        )
+    }
+
+    /// Returns whether a run moves a number of records, however long that takes.
+    pub(super) fn has_fixed_amount(&self) -> bool {
+        matches!(
+            self.load,
+            Load::Fetch | Load::Queue | Load::Latency | Load::Backlog
+        ) || self.load == Load::Scenario(Scenario::ColdBacklog)
+    }
+
+    /// Describes a run that has several steps.
+    pub(super) fn steps(&self) -> Option<String> {
+        match self.load {
+            Load::Scenario(scenario) => Some(format!("{}: {}", scenario.describe(), self.options)),
+            _ => None,
+        }
     }
 
     pub(super) fn has_disk_bytes(&self) -> bool {
         self.figures.contains(&Figure::DiskBytesPerByte)
     }
 
-    /// Returns the arguments of `bench` for a run of `seconds`, or `None` if nothing runs.
+    /// Returns the arguments of `bench` for a run of `seconds`, if the run is one command.
     pub(super) fn command(&self, seconds: f64) -> Option<String> {
         let rounded = |seconds: f64| (seconds * 1e3).round() / 1e3;
         let (ramp, seconds) = (rounded(seconds * self.ramp_share), rounded(seconds));
@@ -437,11 +517,15 @@ impl Workload {
             let time_max = rounded(seconds * FILL_TIME_FACTOR);
             format!("--records {records} --seconds {time_max} --warmup-seconds 0")
         };
+        let (class, options) = (self.class.name(), self.options);
         let (subcommand, length) = match self.load {
-            Load::Produce => ("produce", timed),
+            Load::Produce | Load::Transactions => ("produce", timed),
             Load::Fetch => ("produce --verify hot", filled(FETCHED_RECORDS_PER_SECOND)),
             Load::Queue => ("produce --verify queue", filled(QUEUED_RECORDS_PER_SECOND)),
-            Load::IdleWorkers => return Some("groups workers".to_owned()),
+            Load::IdleWorkers => return Some(format!("groups workers {options}").trim().into()),
+            Load::Members => return Some(format!("groups members {options}")),
+            Load::Commits => return Some(format!("groups commits {options} {timed}")),
+            Load::Compaction => return Some(format!("groups compaction {options} {timed}")),
             Load::Client(Client::Java) => ("client java", timed),
             Load::Client(Client::Librdkafka) => ("client librdkafka", timed),
             Load::Backlog => (
@@ -455,9 +539,8 @@ impl Workload {
                 let length = format!("--records {records} --warmup-records {ramp}");
                 ("latency", length)
             }
-            Load::Idle => return None,
+            Load::Idle | Load::Scenario(_) => return None,
         };
-        let (class, options) = (self.class.name(), self.options);
         Some(format!("{subcommand} --class {class} {options} {length}"))
     }
 }
@@ -482,15 +565,39 @@ pub(super) fn select(names: &[String], defaults_to_all: bool) -> Result<Vec<Work
     Ok(WORKLOADS.iter().copied().filter(is_needed).collect())
 }
 
+/// Applies the values of `--options`. A workload that several of them name runs once for each.
+pub(super) fn with_options(selected: &[Workload], values: &[String]) -> Result<Vec<Workload>> {
+    let values = values.iter().filter_map(|it| it.split_once('='));
+    for (name, _) in values.clone() {
+        let is_selected = selected.iter().any(|it| it.name == name);
+        ensure!(is_selected, "--options: add `{name}` to --workloads");
+    }
+    let mut workloads = Vec::new();
+    for workload in selected {
+        let own = values.clone().filter(|(name, _)| *name == workload.name);
+        if own.clone().next().is_none() {
+            workloads.push(*workload);
+        }
+        // The texts are needed until the program ends.
+        workloads.extend(own.zip(1..).map(|((name, options), number)| Workload {
+            name: match number {
+                1 => workload.name,
+                _ => &*format!("{name}#{number}").leak(),
+            },
+            title: format!("{name} {options}").leak(),
+            options: options.to_owned().leak(),
+            ..*workload
+        }));
+    }
+    Ok(workloads)
+}
+
 /// Returns the unmeasured runs that warm up a broker for `selected`, with the seconds of each.
 ///
 /// Small batches come first, because a JIT compiler counts calls and not bytes. The fetch path and
 /// the group coordinator get extra time if a selected workload uses them.
 pub(super) fn warm_up(selected: &[Workload], seconds: f64) -> Vec<(Workload, f64)> {
     let uses = |load| selected.iter().any(|workload| workload.load == load);
-    if selected.iter().all(|it| it.load == Load::IdleWorkers) {
-        return Vec::new();
-    }
     let mut steps = vec![(SMALL_BATCHES, 0.5), (POWER_SAFE, 0.25), (KILL_SAFE, 0.25)];
     if uses(Load::Latency) || uses(Load::EndToEnd) {
         steps.push((ONE_RECORD, 1.0));
@@ -503,6 +610,13 @@ pub(super) fn warm_up(selected: &[Workload], seconds: f64) -> Vec<(Workload, f64
     }
     if uses(Load::EndToEnd) {
         steps.push((END_TO_END, 0.25));
+    }
+    if uses(Load::Commits) {
+        steps.push((COMMITS, 0.5));
+    }
+    if uses(Load::Transactions) {
+        // Many producers without flushes give the compiler the most transactions in the time.
+        steps.extend([(TRANSACTIONS, 0.25), (MANY_TRANSACTIONS, 4.0)]);
     }
     let step = |(mut workload, share): (Workload, f64)| {
         workload.ramp_share = 0.0;

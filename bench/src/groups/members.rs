@@ -94,7 +94,7 @@ pub(super) async fn run(cluster: &Cluster, args: &MembersArgs, topic: &str) -> R
     Ok(Figures(figures.into()))
 }
 
-pub(super) fn resident_mb(pid: u32) -> Result<f64> {
+pub(crate) fn resident_mb(pid: u32) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))
         .with_context(|| format!("--broker-pid {pid}: no such process"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

@@ -10,3 +10,4 @@ mod stored_offsets;
 mod workers;
 
 pub(crate) use command::{GroupsArgs, run};
+pub(crate) use members::resident_mb;

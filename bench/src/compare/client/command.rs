@@ -1,30 +1,23 @@
 //! `bench client`: from the arguments to the report.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
+use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum, value_parser};
 use ringlog::client::ClientProperties;
 use serde_json::{Value, json};
 
+use super::kcat::{Backlog, find_kcat};
 use super::meter::{Interval, Meter};
 use super::{java, librdkafka};
 use crate::clients;
 use crate::compare::brokers::TOPIC_PREFIX;
 use crate::compare::options::setting;
-use crate::compare::process::{Process, find_program};
 use crate::disk_bytes::DiskArgs;
 use crate::host::BrokerCpu;
 use crate::interrupt::Interrupt;
 use crate::options::{AckClass, seconds};
 use crate::report::ACHIEVED_SHARE_MIN;
-
-const READ_TIME_MAX: Duration = Duration::from_secs(600);
-/// librdkafka pauses for a second when its queue is full, which would hide the broker's speed.
-const KCAT_OPTIONS: &str = "-C -q -o beginning -X queued.max.messages.kbytes=2097151 \
-                            -X queued.min.messages=10000000";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Client {
@@ -102,7 +95,7 @@ impl ClientArgs {
 
 pub(crate) fn run(args: &ClientArgs) -> Result<()> {
     BrokerCpu::of_processes(&args.broker_pid)?;
-    let kcat = args.read_twice.then(find_kcat).transpose()?;
+    args.read_twice.then(find_kcat).transpose()?;
     let interrupt = Interrupt::install()?;
     let mut admin = ClientProperties::default();
     admin.set(
@@ -112,18 +105,13 @@ pub(crate) fn run(args: &ClientArgs) -> Result<()> {
     );
     let topic = format!("{TOPIC_PREFIX}-client-{}", std::process::id());
     clients::create_topic(&admin, &topic, args.partitions.into(), args.class)?;
-    let report = measure(args, &topic, kcat.as_deref(), &interrupt);
+    let report = measure(args, &topic, &interrupt);
     let report = clients::delete_topic_after(report, &admin, &topic)?;
     println!("{report:#}");
     Ok(())
 }
 
-fn measure(
-    args: &ClientArgs,
-    topic: &str,
-    kcat: Option<&Path>,
-    interrupt: &Interrupt,
-) -> Result<Value> {
+fn measure(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Value> {
     let disk = args.disk.start()?;
     let whole = Meter::start(&args.broker_pid);
     let produced = match args.client {
@@ -151,33 +139,17 @@ fn measure(
         "ended_by": is_full.then(|| format!("--max-bytes {}", args.max_bytes)),
         "warnings": Vec::from_iter(shortfall.map(warning)),
     });
-    if let Some(kcat) = kcat {
-        let read = || read_all(args, kcat, topic, count, interrupt).context("kcat failed");
-        report["first_read"] = json!(read()?);
+    if args.read_twice {
+        let backlog = Backlog {
+            address: args.bootstrap_server.clone(),
+            topic: topic.to_owned(),
+            record_count: count,
+            record_size: args.record_size,
+        };
+        let read = || backlog.read(1, &args.broker_pid, interrupt);
+        report["first_read"] = read()?;
         report["produce_and_first_read"] = json!(whole.read(count, args.record_size));
-        report["second_read"] = json!(read()?);
+        report["second_read"] = read()?;
     }
     Ok(report)
-}
-
-pub(crate) fn find_kcat() -> Result<PathBuf> {
-    find_program(Path::new("kcat"), None)
-        .context("there is no `kcat` on PATH; install it, for example with `apt install kcat`")
-}
-
-fn read_all(
-    args: &ClientArgs,
-    kcat: &Path,
-    topic: &str,
-    record_count: u64,
-    interrupt: &Interrupt,
-) -> Result<Interval> {
-    let mut command = Command::new(kcat);
-    command.args(["-b", &args.bootstrap_server, "-t", topic, "-f", ""]);
-    command.args(KCAT_OPTIONS.split(' '));
-    command.args(["-c", &record_count.to_string()]);
-    let output = tempfile::tempdir()?;
-    let meter = Meter::start(&args.broker_pid);
-    Process::spawn(command, output.path())?.finish(READ_TIME_MAX, interrupt)?;
-    Ok(meter.read(record_count, args.record_size))
 }

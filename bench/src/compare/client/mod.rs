@@ -4,15 +4,18 @@
 //! |---|---|
 //! | `command` | the command line, the topic, the reads and the report |
 //! | `java`, `librdkafka` | the producers |
+//! | `kcat` | the reader |
 //! | `meter` | the rate and the broker's CPU time of an interval |
 
 mod command;
 mod java;
+mod kcat;
 mod librdkafka;
 mod meter;
 #[cfg(test)]
 mod tests;
 
-pub(super) use command::{Client, find_kcat};
+pub(super) use command::Client;
 pub(crate) use command::{ClientArgs, run};
+pub(super) use kcat::{Backlog, find_kcat};
 pub(super) use librdkafka::Library;
