@@ -1,5 +1,5 @@
 //! ShareAcknowledge (79), version 1: accepts, releases or rejects records that a member of a
-//! [share group](queues.md) holds.
+//! share group holds.
 //!
 //! The response is sent after the share coordinator has committed the change. If that fails, the
 //! member still holds the records. The acknowledgements for one partition apply together or not at

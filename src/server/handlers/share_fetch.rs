@@ -1,4 +1,4 @@
-//! ShareFetch (78), version 1: acquires records for a member of a [share group](queues.md), with
+//! ShareFetch (78), version 1: acquires records for a member of a share group, with
 //! long polling.
 //!
 //! Epoch 0 opens a share session, later epochs add and remove its partitions, and epoch -1 closes
