@@ -169,26 +169,18 @@ fn every_invariant_has_a_break_flag() {
     assert_eq!(deaf, None);
 }
 
-/// What a rule's test said when it failed, in one line.
+/// Returns a rule's row, with the first seed that detects it.
 fn rule_row(rule: BrokenRule) -> String {
     if let Some(own_test) = rules::own_test(rule) {
         return format!("| `{rule:?}` | `tests/sim/{own_test}.rs` | each test |\n");
     }
     let emphasis = rules::emphasis(rule);
-    let failed = (0..SEEDS_MAX).find_map(|seed| {
+    let failed = (0..SEEDS_MAX).find(|&seed| {
         let run = || rules::run(seed, &emphasis);
-        let panic = catch_unwind(run).err()?;
-        let text = panic
-            .downcast_ref::<String>()
-            .cloned()
-            .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        let text = text.unwrap_or_default();
-        // Behind it is the configuration.
-        let end = text.find(['\n', ';']).unwrap_or(text.len());
-        Some((seed, text[..end].to_owned()))
+        catch_unwind(run).is_err()
     });
-    let (seed, text) = failed.unwrap_or_else(|| panic!("{rule:?} is not noticed"));
-    format!("| `{rule:?}` | the log's model: {text} | {seed} |\n")
+    let seed = failed.unwrap_or_else(|| panic!("{rule:?} is not noticed"));
+    format!("| `{rule:?}` | the log's model | {seed} |\n")
 }
 
 fn promise_row(promise: BrokenPromise) -> String {
