@@ -228,7 +228,7 @@ fn document() -> String {
         };
         let (key, name) = (row.key.code(), row.name);
         let versions = versions(row);
-        let flexible = match row.decoded.contains(row.flexible_from) {
+        let flexible = match row.flexible_from <= row.decoded.max {
             true => row.flexible_from.to_string(),
             false => "none".to_owned(),
         };
