@@ -3,7 +3,7 @@
 //!
 //! # Non-obvious
 //! - A write that went astray stays in its own file. In the file of another partition it could be a
-//!   batch that fits there in every respect: no reader could tell (docs/reliability.md).
+//!   batch that fits there in every respect: no reader could tell (docs/testing.md).
 //! - Behind the end of a recycled segment lie old batches. Recovery believes only whole new ones
 //!   there, so nothing else shows that there was more.
 

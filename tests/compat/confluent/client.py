@@ -2,7 +2,7 @@
 
 usage: client.py version|produce|consume|admin
 
-The protocol is the one of every client that can hold arbitrary bytes; docs/clients.md writes it
+The protocol is the one of every client that can hold arbitrary bytes; docs/testing.md writes it
 down: the first line of standard input is a JSON object of options, each further line a record;
 standard output has one JSON object per line.
 """

@@ -59,7 +59,7 @@ PURPOSE = (
         rows("Metadata", "by neither name nor id") + "|" +
         rows("DescribeTopicPartitions", "illegal name 1") + "|" +
         rows("DescribeProducers", "the same partition twice"),
-        r"0\.", "docs/decisions/0014-where-administration-differs.md",
+        r"0\.", "docs/differences.md",
     ),
     Difference(
         ".*", r".*\.Configs\.flush\.before\.ack",
@@ -90,7 +90,7 @@ PURPOSE = (
         rows("IncrementalAlterConfigs", "operation 4", "operation -1") +
         "|IncrementalAlterConfigs: .*: (an unknown key|a topic's key)" +
         "|" + rows("AlterConfigs", "the same topic twice"), r"\d",
-        "docs/decisions/0012-settings-of-a-running-broker.md",
+        "docs/differences.md",
     ),
     Difference(
         "IncrementalAlterConfigs: .*: no effect here, (a throttle|of a listener)",
@@ -100,7 +100,7 @@ PURPOSE = (
     ),
     Difference(
         rows("Fetch", "the same partition twice"), r"0\.Responses",
-        "docs/decisions/0005-fetch-sessions.md",
+        "docs/differences.md",
     ),
     Difference(
         "DeleteRecords: .*", r"\d\.Topics\.[^.]+\.Partitions\.[^.]+\.(Offset|LeaderEpoch|Timestamp)$",
@@ -109,15 +109,15 @@ PURPOSE = (
     ),
     Difference(
         rows("Fetch", "partition size below 0", "size below 0", "isolation level 2"), r"0\.",
-        "docs/decisions/0014-where-administration-differs.md",
+        "docs/differences.md",
     ),
     Difference(
         rows("ListOffsets", "isolation level 2"), r"0\.",
-        "docs/decisions/0014-where-administration-differs.md",
+        "docs/differences.md",
     ),
     Difference(
         "ListConfigResources: .*", r"0\.ConfigResources",
-        "docs/decisions/0014-where-administration-differs.md: there are no loggers",
+        "docs/differences.md: there are no loggers",
     ),
     Difference(
         rows("Produce", "transactions: each identity: Ongoing"), r"5\.",
@@ -162,7 +162,7 @@ PURPOSE = (
     Difference(
         rows("ConsumerGroupHeartbeat", "a static member changes protocol twice"),
         r"[024]\..*(Epoch|GenerationId)$|[567]\.",
-        "docs/decisions/0014-where-administration-differs.md: every migration rebalances",
+        "docs/differences.md: every migration rebalances",
     ),
     Difference(
         "DescribeQuorum: .*", r"0\.(\w+\.)?Topics\..*\.(HighWatermark|LeaderEpoch|LogEndOffset)$",

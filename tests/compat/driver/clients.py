@@ -60,7 +60,7 @@ def decode(text):
 
 
 class JsonLines(Client):
-    """A client with a program of ours around it, which speaks JSON lines (docs/clients.md)."""
+    """A client with a program of ours around it, which speaks JSON lines (docs/testing.md)."""
 
     def command(self):
         raise NotImplementedError

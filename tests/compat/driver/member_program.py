@@ -1,4 +1,4 @@
-"""Shared code of the Python clients' `member` programs. docs/clients.md describes the events."""
+"""Shared code of the Python clients' `member` programs. docs/testing.md describes the events."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""What the Python clients' programs share: the JSON lines of docs/clients.md."""
+"""What the Python clients' programs share: the JSON lines of docs/testing.md."""
 
 import base64
 import json

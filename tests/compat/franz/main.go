@@ -1,6 +1,6 @@
 // Command franz runs franz-go (kgo and kadm) for the tests of foreign clients.
 //
-// The protocol is the one of every client that can hold arbitrary bytes; docs/clients.md writes it
+// The protocol is the one of every client that can hold arbitrary bytes; docs/testing.md writes it
 // down: the first line of standard input is a JSON object of options, each further line a record;
 // standard output has one JSON object per line.
 package main

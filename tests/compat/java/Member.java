@@ -20,7 +20,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import sun.misc.Signal;
 
-/** Consumes in a group and commits until SIGTERM. docs/clients.md describes input and output. */
+/** Consumes in a group and commits until SIGTERM. docs/testing.md describes input and output. */
 public final class Member implements ConsumerRebalanceListener {
     private static final ObjectMapper JSON = new ObjectMapper();
     private static final Duration POLL_TIMEOUT = Duration.ofMillis(200);

@@ -1,6 +1,6 @@
 """kafka-python as a process for the tests of foreign clients.
 
-usage: client.py version|produce|consume|admin; docs/clients.md has the protocol.
+usage: client.py version|produce|consume|admin; docs/testing.md has the protocol.
 """
 
 import json

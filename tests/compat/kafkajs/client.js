@@ -1,6 +1,6 @@
 // kafkajs as a process for the tests of foreign clients. It consumes only as a member of a group.
 //
-// usage: client.js version|produce|member|admin; docs/clients.md has the protocol.
+// usage: client.js version|produce|member|admin; docs/testing.md has the protocol.
 'use strict'
 
 const fs = require('fs')

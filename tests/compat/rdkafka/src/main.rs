@@ -1,6 +1,6 @@
 //! The rdkafka crate as a process for the tests of foreign clients.
 //!
-//! The protocol is the one of every client that can hold arbitrary bytes; docs/clients.md writes it
+//! The protocol is the one of every client that can hold arbitrary bytes; docs/testing.md writes it
 //! down.
 
 mod administrate;
