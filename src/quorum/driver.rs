@@ -7,7 +7,7 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{ProgressState, SnapshotStatus};
 
 use super::codec;
-use super::file::{QuorumFile, REMEDY};
+use super::file::QuorumFile;
 use super::interface::{Application, QuorumError};
 use super::membership::{Membership, node_id_of};
 use super::node::{Node, Status};
@@ -244,7 +244,7 @@ impl Node {
     }
 
     /// Handles a Raft message from `peer`.
-    pub(super) fn receive_raft(&self, peer: &Hello, message: Message) {
+    pub(super) fn receive_raft(&self, peer: &Hello, mut message: Message) {
         let replica = self.replica.borrow();
         if !replica.keeps_log || message.to != replica.id() {
             return;
@@ -254,15 +254,6 @@ impl Node {
         let may_campaign = replica.can_campaign() && !self.is_stopping.get();
         drop(replica);
         match kind {
-            // A heartbeat commits only entries that this voter has acknowledged.
-            MessageType::MsgHeartbeat if message.term >= term && message.commit > last_index => {
-                return self.fail(format!(
-                    "the quorum file {} ends at offset {last_index}, but this node acknowledged \
-                     offset {}. The file was truncated or replaced by an older copy. {REMEDY}",
-                    self.options.path.display(),
-                    message.commit
-                ));
-            }
             MessageType::MsgAppendResponse
                 if message.term <= term && message.index > last_index =>
             {
@@ -273,6 +264,9 @@ impl Node {
         }
         if let Some(address) = &peer.address {
             self.links.borrow_mut().announce(peer.node_id, address);
+        }
+        if !self.screen(&mut message) {
+            return;
         }
         self.drive(|replica| replica.step(message));
         if let MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse = kind {

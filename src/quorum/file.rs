@@ -29,8 +29,8 @@ const FILE_SIZE_MAX: usize = 16 << 30;
 /// The largest single write.
 const WRITE_SIZE_MAX: usize = 1 << 20;
 
-/// What to do about a quorum file that is corrupt or has lost acknowledged entries.
-pub(super) const REMEDY: &str = "If a majority of the voters is intact, move the file away and \
+/// What to do about a quorum file that is corrupt.
+const REMEDY: &str = "If a majority of the voters is intact, move the file away and \
     restart this node; it then copies the metadata from the leader. Otherwise restore the file \
     from a backup";
 

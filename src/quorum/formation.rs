@@ -21,7 +21,7 @@ use super::wire::{Hello, SNAPSHOT_SIZE_MAX};
 use crate::io::{Reactor, oneshot};
 
 /// How long a majority waits for the other listed voters, one of which may have metadata.
-const STRAGGLER_WAIT: Duration = Duration::from_secs(3);
+pub(super) const STRAGGLER_WAIT: Duration = Duration::from_secs(3);
 
 /// The time between two rounds of probes, and the time after the node has waited for a while.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
@@ -30,6 +30,14 @@ const FAST_PROBE_TIME: Duration = Duration::from_secs(10);
 
 /// Lets the other voters bootstrap before the first election.
 const FIRST_ELECTION_DELAY: Duration = Duration::from_millis(100);
+
+pub(super) fn probe_interval(waited: Duration) -> Duration {
+    if waited < FAST_PROBE_TIME {
+        PROBE_INTERVAL
+    } else {
+        SLOW_PROBE_INTERVAL
+    }
+}
 
 /// The Raft ID and log of a new quorum whose only voter is this node.
 fn founding_state(
@@ -140,11 +148,9 @@ impl Node {
             {
                 self.bootstrap();
             }
-            let interval = match now.since(started_at) < FAST_PROBE_TIME {
-                true => PROBE_INTERVAL,
-                false => SLOW_PROBE_INTERVAL,
-            };
-            self.reactor.sleep(interval).await;
+            self.reactor
+                .sleep(probe_interval(now.since(started_at)))
+                .await;
         }
     }
 

@@ -88,7 +88,7 @@ impl Quorum {
             node.spawn(|node| node.run_listener(listener));
         }
         if is_stored {
-            node.campaign_early(Duration::ZERO, None);
+            node.campaign_after_comparing();
         }
         Ok(Quorum { node })
     }

@@ -15,6 +15,7 @@
 //! | `wire`, `connection`, `links` | Messages, framing, and connections to and from peers |
 //! | `authentication` | TLS and SASL on those connections |
 //! | `formation` | The first start: bootstrap, or discovery of an existing quorum |
+//! | `rollback` | Voters whose file is an older copy |
 //! | `salvage` | Reading a stopped voter's log after its quorum is lost |
 //! | `observer` | Fetching from the leader and asking to join |
 //! | `requests`, `voters` | Request handlers; voter changes |
@@ -35,6 +36,7 @@ mod node;
 mod observer;
 mod replica;
 mod requests;
+mod rollback;
 mod salvage;
 mod store;
 #[cfg(test)]

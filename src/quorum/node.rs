@@ -204,6 +204,7 @@ impl Node {
             identity: replica.membership.identity,
             raft_id: replica.id(),
             has_log: replica.has_log(),
+            log_end: replica.log_end(),
             ..Hello::new(&self.options)
         }
     }

@@ -9,6 +9,7 @@ use super::codec;
 use super::file::Frame;
 use super::interface::{QuorumError, QuorumOptions};
 use super::membership::Membership;
+use super::rollback::Rollback;
 use super::store::Store;
 use crate::io::Reactor;
 
@@ -92,6 +93,7 @@ pub(super) struct Replica {
     /// Whether the node stores its log. Otherwise it must neither vote nor acknowledge entries.
     pub(super) keeps_log: bool,
     pub(super) writes: Writes,
+    pub(super) rollback: Rollback,
     /// The snapshot that the node started from, until the application has restored it.
     initial: Option<Snapshot>,
     held: VecDeque<Held>,
@@ -124,6 +126,7 @@ impl Replica {
             keeps_log: membership.is_some(),
             membership: membership.unwrap_or_default(),
             writes: Writes::default(),
+            rollback: Rollback::default(),
             initial,
             held: VecDeque::new(),
             reactor: reactor.clone(),
@@ -192,6 +195,7 @@ impl Replica {
             && self.held.is_empty()
             && log.persisted == log.last_index()
             && log.applied + 1 >= log.first_index()
+            && self.supports(self.log_end())
     }
 
     pub(super) fn tick(&mut self, is_stopping: bool) {

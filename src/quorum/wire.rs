@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::codec::{self, directory_text};
 use super::interface::{QuorumError, QuorumOptions, QuorumReply, QuorumRequest};
 use super::membership::{Address, Identity, ReplicaKey};
+use super::rollback::LogEnd;
 use crate::types::{DirectoryId, NodeId};
 
 const VERSION_MIN: u16 = 1;
@@ -41,6 +42,9 @@ pub(super) struct Hello {
     pub(super) address: Option<Address>,
     /// Whether the sender belongs to a quorum that was founded or has elected a leader.
     pub(super) has_log: bool,
+    /// Zero from a release that does not send it.
+    #[serde(default)]
+    pub(super) log_end: LogEnd,
 }
 
 impl Hello {
@@ -56,6 +60,7 @@ impl Hello {
             raft_id: 0,
             address: options.config.controller_address.clone(),
             has_log: false,
+            log_end: LogEnd::default(),
         }
     }
 

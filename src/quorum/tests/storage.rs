@@ -84,20 +84,75 @@ fn a_file_of_another_node_or_version_is_rejected() {
 }
 
 #[test]
-fn a_voter_that_lost_acknowledged_entries_stops_and_rejoins_without_its_file() {
+fn a_voter_that_lost_acknowledged_entries_copies_them_from_the_leader() {
+    for snapshot_bytes in [4096, u64::MAX] {
+        let mut cluster = Cluster::new(1, 3);
+        cluster.configure(|options| options.config.snapshot_bytes = snapshot_bytes);
+        cluster.start_all();
+        cluster.await_voters(&[0, 1, 2]);
+        let (leader, follower) = (cluster.leader(), (cluster.leader() + 1) % 3);
+        let old = cluster.file(follower).unwrap();
+        cluster.write(leader, 5, 8);
+        cluster.converge();
+        cluster.kill(follower);
+        cluster.sim.run_for(SECOND);
+        cluster.put_file(follower, &old);
+        cluster.start(follower);
+        cluster.converge();
+        cluster.kill(leader);
+        cluster.converge();
+    }
+}
+
+/// Stopped voters of which only 2 has the latest entries: 0 missed them, and 1 is an older copy.
+fn with_one_complete_log(seed: u64) -> Cluster {
+    let cluster = Cluster::started(seed, 3);
+    let old = cluster.file(1).unwrap();
+    cluster.kill(0);
+    cluster.write(2, 3, 8);
+    cluster.sim.run_for(SECOND);
+    (1..3).for_each(|node| cluster.kill(node));
+    cluster.sim.run_for(SECOND);
+    cluster.put_file(1, &old);
+    cluster
+}
+
+#[test]
+fn a_restored_voter_supports_only_the_most_complete_log() {
+    for seed in 0..3 {
+        let mut cluster = with_one_complete_log(seed);
+        for node in 0..3 {
+            cluster.start(node);
+            cluster.sim.run_for(SECOND * seed as u32);
+        }
+        assert_eq!(cluster.leader(), 2);
+        cluster.converge();
+    }
+}
+
+#[test]
+fn a_voter_stops_if_the_leader_lacks_its_committed_entries() {
+    for count in [1, 10] {
+        let mut cluster = with_one_complete_log(1);
+        for node in 0..2 {
+            cluster.members[node].history = Default::default();
+            cluster.start(node);
+        }
+        cluster.write(0, count, 8);
+        cluster.start(2);
+        assert!(
+            cluster
+                .await_failure(2)
+                .contains("without the committed metadata")
+        );
+    }
+}
+
+#[test]
+fn a_voter_rejoins_without_its_file() {
     let mut cluster = Cluster::started(1, 3);
     let follower = (cluster.leader() + 1) % 3;
-    let old = cluster.file(follower).unwrap();
-    cluster.converge();
-    cluster.sim.run_for(SECOND);
     cluster.kill(follower);
-    cluster.put_file(follower, &old);
-    cluster.start(follower);
-    assert!(
-        cluster
-            .await_failure(follower)
-            .contains("but this node acknowledged")
-    );
     let member = &cluster.members[follower];
     let path = member.options.path.clone();
     let removed = cluster
