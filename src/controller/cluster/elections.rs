@@ -71,7 +71,8 @@ impl Controller {
                 return None;
             }
             let ends = self.log_ends(change, image)?;
-            let reason = if is_best_possible(change, &ends) {
+            let reason = if is_best_possible(change, &ends) && !self.lacks_witnesses(change, image)
+            {
                 "no replica is known to have every committed record"
             } else if is_requested {
                 "requested with ElectLeaders"

@@ -2,12 +2,13 @@
 //!
 //! A restored backup or disk snapshot looks like a crash to its broker. An ELR member that cannot
 //! rule that out is *unverified*, and leads only after its log has been compared with those of
-//! other candidates.
+//! other candidates. A sole candidate is compared with all other replicas, because any of them may
+//! have been the last to leave the ISR.
 
 use super::draft::{Draft, partition_name};
 use super::elections::{LogEnd, most_complete};
 use super::partition_change::{NO_LEADER, PartitionChange};
-use super::request::ReplicaFault;
+use super::request::{LogEvidence, ReplicaFault};
 use crate::controller::Controller;
 use crate::metadata::MetadataImage;
 use crate::types::{Monotonic, NodeId, Offset, TopicIdPartition};
@@ -17,6 +18,8 @@ const WITNESS_COUNT_MIN: usize = 2;
 
 enum Choice {
     Leader(NodeId),
+    /// The sole candidate leads, although another log has records that it may once have had.
+    Disputed(LogEnd),
     /// The logs of these candidates end below an offset that a replica knows to be committed.
     Outdated(Vec<NodeId>, Offset),
 }
@@ -30,6 +33,10 @@ impl Controller {
             let choice = self.choose(now, change, image)?;
             match &choice {
                 Choice::Leader(id) => change.set_isr(vec![*id]),
+                Choice::Disputed((id, ..)) => {
+                    change.set_isr(vec![*id]);
+                    change.extra.has_unclean_history = true;
+                }
                 Choice::Outdated(ids, _) => {
                     for &id in ids {
                         change.apply_fault(image, id, ReplicaFault::MayLackTail);
@@ -45,7 +52,15 @@ impl Controller {
                 partition_name(&self.image, of)
             ));
         }
-        matches!(choice, Some(Some(Choice::Leader(_))))
+        if let Some(Some(Choice::Disputed((id, _, end)))) = &choice {
+            draft.notices.push(format!(
+                "broker {id} leads {} from offset {end} as its last in-sync replica; other \
+                 replicas quarantine their later records, which may have been committed if it was \
+                 restored from a backup",
+                partition_name(&self.image, of)
+            ));
+        }
+        matches!(choice, Some(Some(Choice::Leader(_) | Choice::Disputed(_))))
     }
 
     fn choose(
@@ -94,11 +109,22 @@ impl Controller {
             .max();
         Some(match committed_end.filter(|end| *end > best.2) {
             Some(end) => Choice::Outdated(witnesses.iter().map(|it| it.0).collect(), end),
+            None if change.has_sole_candidate() => choose_longest(change, best, &ends, evidence)?,
             None => Choice::Leader(best.0),
         })
     }
 
-    /// Returns whether a candidate has not reported, or the broker of any replica is starting.
+    /// Returns whether the partition has one candidate, and a replica to compare it with is absent.
+    pub(super) fn lacks_witnesses(&self, change: &PartitionChange, image: &MetadataImage) -> bool {
+        let is_absent = |id: &NodeId| {
+            image.broker(*id).is_some()
+                && !change.extra.adding.contains(id)
+                && self.report_of(change, image, *id).is_none()
+        };
+        change.has_sole_candidate() && change.state.replicas.iter().any(is_absent)
+    }
+
+    /// Returns whether a candidate or witness has not reported, or any replica is starting.
     fn expects_more_reports(
         &self,
         now: Monotonic,
@@ -115,7 +141,33 @@ impl Controller {
             .candidates()
             .any(|id| self.report_of(change, image, id).is_none())
             || change.state.replicas.iter().any(is_starting)
+            || self.lacks_witnesses(change, image)
     }
+}
+
+/// Prefers a log that continues the sole candidate's. Its further records may be committed, because
+/// a high watermark lags after a crash.
+fn choose_longest(
+    change: &PartitionChange,
+    candidate: LogEnd,
+    ends: &[LogEnd],
+    evidence: impl Fn(NodeId) -> Option<LogEvidence>,
+) -> Option<Choice> {
+    let (id, epoch, end) = candidate;
+    let ahead = ends.iter().copied().filter(|it| is_ahead(*it, candidate));
+    let Some(longest) = most_complete(&ahead.collect::<Vec<_>>()) else {
+        return Some(Choice::Leader(id));
+    };
+    let other = evidence(longest.0)?;
+    let is_continuation = (longest.1 == epoch || other.high_watermark >= end)
+        && other.log_start_offset >= evidence(id)?.log_start_offset
+        && !other.has_gaps
+        && !change.extra.has_unclean_history;
+    Some(if is_continuation {
+        Choice::Leader(longest.0)
+    } else {
+        Choice::Disputed(candidate)
+    })
 }
 
 /// A log whose records were all deleted has no epoch, so only its end offset counts.

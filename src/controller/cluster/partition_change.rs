@@ -71,6 +71,10 @@ impl PartitionChange {
         eligible.chain(&self.extra.last_known_elr).copied()
     }
 
+    pub(super) fn has_sole_candidate(&self) -> bool {
+        self.candidates().count() == 1
+    }
+
     pub(super) fn set_directory(&mut self, node_id: NodeId, directory: DirectoryId) {
         if let Some(index) = self.state.replicas.iter().position(|id| *id == node_id) {
             self.state.directories[index] = directory;

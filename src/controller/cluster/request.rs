@@ -146,6 +146,7 @@ pub(crate) struct LogEvidence {
     /// Records below the log's end are missing or corrupt.
     pub(crate) has_gaps: bool,
     pub(crate) high_watermark: Offset,
+    pub(crate) log_start_offset: Offset,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

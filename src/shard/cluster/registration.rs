@@ -52,6 +52,7 @@ pub(super) async fn register(
     }
     shutdown_record::load(core, &image).await;
     let broker_epoch = submit(starting, request).await?;
+    shutdown_record::remove(core).await;
     recovery_marker::create(core).await?;
     if !core.misses_directories() {
         core.report_vanished(&survey, &image).await;

@@ -56,11 +56,22 @@ pub(super) async fn load(core: &Core, image: &MetadataImage) {
             let ends = RecordedEnds(record.log_ends.into_iter().collect());
             core.replication.recorded_ends.replace(ends);
         }
+        Ok(record) if Some(record.broker_epoch) < previous => tracing::warn!(
+            "the log directory may have been restored from a backup: this broker has registered \
+             again since the shutdown that it records. Later records that no other replica has \
+             are then lost"
+        ),
         Err(error) if error.kind() != ErrorKind::NotFound => {
             tracing::warn!(%error, "cannot read {NAME}; elections treat the last stop as a crash");
         }
         _ => {}
     }
+}
+
+/// Removes the record after a new registration, so that an outdated one indicates a restore.
+pub(super) async fn remove(core: &Core) {
+    // A record that remains causes only a warning.
+    let _ = core.reactor.disk().remove_file(&path(core)).await;
 }
 
 /// Writes the record after all logs have been flushed and closed. Unverified logs stay so.

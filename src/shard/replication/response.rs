@@ -71,7 +71,12 @@ async fn change_log(
                 "the leader reports a divergence at offset {leader_end}"
             ));
         }
-        if end < replica.high_watermark() {
+        // The high watermark lags, so an unclean leader may lack committed records above it.
+        let is_unclean = core
+            .image()
+            .partition_extra(replica.partition())
+            .has_unclean_history;
+        if is_unclean || end < replica.high_watermark() {
             quarantine_committed(replica, position, end).await?;
         }
         return truncate(replica, end).await;
@@ -155,7 +160,7 @@ async fn restart(replica: &Replica, offset: Offset) -> Result<(), String> {
     Ok(())
 }
 
-/// Saves the records from `end` on, some of which are committed. They stay in the log on an error.
+/// Saves the records from `end` on, which may be committed. They stay in the log on an error.
 async fn quarantine_committed(replica: &Replica, at: Position, end: Offset) -> Result<(), String> {
     let (log, topic_id) = (replica.log(), replica.partition().topic_id);
     let saved = log.save_records(end, topic_id, at.leader_epoch).await;
@@ -164,9 +169,15 @@ async fn quarantine_committed(replica: &Replica, at: Position, end: Offset) -> R
     if !replica.role.follows_in(at.leader_epoch) {
         return Err("the leader has changed".to_owned());
     }
-    tracing::error!(partition = %log.partition(), from = end, to = replica.high_watermark(),
+    let high_watermark = replica.high_watermark();
+    let verb = if end < high_watermark {
+        "are"
+    } else {
+        "may be"
+    };
+    tracing::error!(partition = %log.partition(), from = end, to = at.offset, high_watermark,
         quarantine = %path.display(),
-        "committed records are lost: the leader does not have these offsets, after an unclean \
+        "committed records {verb} lost: the leader does not have these offsets, after an unclean \
          election or a loss on every in-sync replica. `ringlog log dump` reads their copy in \
          quarantine; delete it when you no longer need it");
     Ok(())

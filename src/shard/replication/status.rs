@@ -82,6 +82,7 @@ impl Core {
             is_unverified: !replica.role.was_in_sync(),
             has_gaps: self.has_gaps(&replica),
             high_watermark: replica.high_watermark(),
+            log_start_offset: replica.log().state().log_start_offset,
         });
         Some(LogEndReport {
             partition,

@@ -13,8 +13,8 @@ impl Cluster {
     ) {
         let evidence = LogEvidence {
             is_unverified: true,
-            has_gaps: false,
             high_watermark,
+            ..LogEvidence::default()
         };
         self.report_with(id, of, Some((0, end)), evidence);
     }
@@ -56,7 +56,7 @@ fn a_log_with_a_torn_end_leads_if_the_eligible_one_is_shorter() {
 
 #[test]
 fn the_high_watermark_of_a_starting_replica_exposes_the_only_candidate() {
-    for (committed_end, expected) in [(100, "leader 1 isr [1]"), (150, "leader 2 isr [2] unclean")]
+    for (committed_end, expected) in [(100, "leader 2 isr [2]"), (150, "leader 2 isr [2] unclean")]
     {
         let mut cluster = Cluster::of(2);
         let of = cluster.partition_on(&[1, 2]);
@@ -90,4 +90,44 @@ fn a_survivor_leads_after_a_recovery_only_if_it_was_in_sync() {
         cluster.elect(true);
         assert_eq!(cluster.state(of).leader, 3);
     }
+}
+
+/// Broker 1 was the last in-sync replica, and has restarted with 100 records.
+fn with_restarted_last_replica(faults: &[ReplicaFault]) -> (Cluster, TopicIdPartition) {
+    let mut cluster = Cluster::of(3);
+    let of = cluster.partition_on(&[1, 2, 3]);
+    cluster.configure((2, "t"), "min.insync.replicas", "1");
+    [3, 2, 1].into_iter().for_each(|id| cluster.kill(id));
+    cluster.restart(1, &Vec::from_iter(faults.iter().map(|it| (of, *it))));
+    cluster.report_unverified(1, of, 100, 0);
+    (cluster, of)
+}
+
+#[test]
+fn a_restarted_last_replica_waits_for_the_other_logs() {
+    for faults in [&[][..], &[ReplicaFault::MayLackTail]] {
+        for (end, leader) in [(100, 1), (200, 2)] {
+            let (mut cluster, of) = with_restarted_last_replica(faults);
+            for (id, end) in [(3, 50), (2, end)] {
+                assert_eq!(cluster.state(of).leader, -1);
+                cluster.restart(id, &[]);
+                cluster.report_unverified(id, of, end, 0);
+            }
+            assert_eq!(cluster.state(of).leader, leader);
+        }
+        let (mut cluster, of) = with_restarted_last_replica(faults);
+        cluster.elect(true);
+        assert_eq!(cluster.show(of), "leader 1 isr [1] unclean");
+    }
+}
+
+#[test]
+fn a_later_log_that_may_have_diverged_makes_the_election_unclean() {
+    let (mut cluster, of) = with_restarted_last_replica(&[]);
+    for id in [2, 3] {
+        cluster.restart(id, &[]);
+        cluster.report(id, of, Some((1, 200)));
+    }
+    assert_eq!(cluster.show(of), "leader 1 isr [1] unclean");
+    assert!(cluster.notices[0].contains("quarantine"));
 }
