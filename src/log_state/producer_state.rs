@@ -18,6 +18,12 @@ const SNAPSHOT_CRC_END: usize = 6;
 /// Brokers give out ids from 0 on and never come here.
 const GIVEN_IDS_END: ProducerId = 1 << 62;
 
+/// The producers that one partition remembers, unless more have open transactions.
+const PRODUCERS_MAX: usize = 100_000;
+
+/// How many producers are evicted together, because choosing them reads all entries.
+const EVICTION_COUNT: usize = PRODUCERS_MAX / 10;
+
 /// Size of a `.snapshot` file at most: of as many producers as it can count.
 pub const SNAPSHOT_SIZE_MAX: usize = SNAPSHOT_HEADER_SIZE + i32::MAX as usize * SNAPSHOT_ENTRY_SIZE;
 
@@ -268,7 +274,40 @@ impl ProducerState {
         }
     }
 
+    /// Returns whether producers have been evicted before their expiry, or soon will be.
+    pub(crate) fn is_near_limit(&self) -> bool {
+        self.len() > PRODUCERS_MAX - EVICTION_COUNT
+    }
+
+    /// Forgets the producers without an open transaction that have been silent for longest.
+    #[cold]
+    fn evict(&mut self) {
+        let idle = self
+            .iter()
+            .filter(|it| it.current_txn_first_offset.is_none());
+        // Clients choose timestamps, so those only order the producers that have no batch.
+        let ranks = idle.map(|it| {
+            let last_offset = it.batches().last().map_or(Offset::MAX, |it| it.last_offset);
+            let silent_since = it.silent_since.unwrap_or(Monotonic::MAX);
+            (silent_since, last_offset, it.last_timestamp, it.producer_id)
+        });
+        let mut ranks: Vec<_> = ranks.collect();
+        let count = self.len() + EVICTION_COUNT - PRODUCERS_MAX;
+        if count < ranks.len() {
+            ranks.select_nth_unstable(count);
+            ranks.truncate(count);
+        }
+        for (.., id) in ranks {
+            self.entries.remove(&id);
+        }
+    }
+
     fn entry(&mut self, id: ProducerId, epoch: ProducerEpoch) -> &mut ProducerEntry {
+        let count = self.len();
+        if count >= PRODUCERS_MAX && count.is_multiple_of(EVICTION_COUNT) && self.get(id).is_none()
+        {
+            self.evict();
+        }
         self.entries
             .entry(id)
             .or_insert_with(|| ProducerEntry::new(id, epoch))

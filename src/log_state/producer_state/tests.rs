@@ -215,3 +215,21 @@ fn an_id_that_nobody_gave_out_leaves_ids_to_others() {
         assert_eq!(state.next_id(), next);
     }
 }
+
+#[test]
+fn the_limit_evicts_the_least_recent_producers_without_a_transaction() {
+    let (mut state, limit) = (ProducerState::default(), PRODUCERS_MAX as ProducerId);
+    for (producer_id, offset) in (0..limit).chain([1, limit]).zip(0..) {
+        let batch = ProducerBatch {
+            producer_id,
+            is_transactional: producer_id == 0,
+            ..batch(0, 0, 1)
+        };
+        state.apply(&batch, offset, limit - offset);
+    }
+    let kept = [0, 1]
+        .into_iter()
+        .chain(EVICTION_COUNT as ProducerId + 2..=limit);
+    assert!(state.iter().map(|it| it.producer_id).eq(kept));
+    assert!(state.is_near_limit());
+}

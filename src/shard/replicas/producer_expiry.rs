@@ -26,6 +26,12 @@ async fn look(core: &Core) {
         // The state is given back before anybody else has a turn.
         let forgotten_count = {
             let mut state = replica.log().state();
+            if state.producers.is_near_limit() {
+                let (partition, producers) = (replica.log().partition(), state.producers.len());
+                tracing::warn!(%partition, producers,
+                    "the partition is near its limit of producers, beyond which it forgets the \
+                     least recent ones and cannot recognize their retries; reuse producers");
+            }
             state.producers.expire(now, wall_clock, expiration)
         };
         core.metrics
