@@ -4,6 +4,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -172,4 +173,37 @@ fn a_client_that_reads_nothing_holds_up_no_other_producer() {
         let answer = reactor.timeout(SOON, asked).await.expect("it has waited");
         assert_eq!(answer.error_code, 0);
     });
+}
+
+#[test]
+fn a_snapshot_replaces_the_metadata_log_and_is_verified() {
+    const ALWAYS: &str = "metadata.log.max.record.bytes.between.snapshots=1";
+    let (machine, directory) = (MachineId::FIRST, Path::new("/data/__cluster_metadata-0"));
+    let sim = Simulation::new(SimOptions::with_seed(1));
+    start_broker(&sim, 1, &[ALWAYS]);
+    sim.run(
+        machine,
+        |reactor| async move { make_topics(&reactor).await },
+    );
+    // Each start appends a registration, so each power loss hits another step of a snapshot.
+    for round in 0..20 {
+        sim.run_steps(round * 10);
+        sim.power_cut(machine);
+        start_broker(&sim, 1, &[ALWAYS]);
+    }
+    let count = sim.run(machine, |reactor| async move {
+        count_topics(&mut Frames::connect(&reactor).await).await
+    });
+    assert_eq!(count, TOPIC_COUNT);
+    sim.run_for(Duration::from_secs(1));
+    let mut segments = sim.files(machine, directory);
+    segments.retain(|name| name.ends_with(".log"));
+    assert!(
+        segments.len() == 1 && segments[0] != format!("{:020}.log", 0),
+        "{segments:?}"
+    );
+    sim.power_cut(machine);
+    assert!(sim.corrupt(machine, &directory.join("ringlog-snapshot"), 40));
+    let refusal = try_start_broker(&sim, 1).refusal.unwrap();
+    assert!(refusal.contains("ringlog-snapshot is corrupt"), "{refusal}");
 }

@@ -16,7 +16,7 @@ use crate::io::Disk;
 use crate::quorum::{Quorum, QuorumOptions};
 use crate::shard::core::Core;
 use crate::shard::error::ShardError;
-use crate::shard::metadata::metadata_log::MetadataLog;
+use crate::shard::metadata::metadata_log::{MetadataLog, SNAPSHOT_FILE};
 use crate::shard::startup::prepare::{self, Prepared};
 
 /// Its name in the directory of the metadata log.
@@ -77,7 +77,8 @@ async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardE
 async fn has_metadata_segment(disk: &Disk, options: &QuorumOptions) -> Result<bool, ShardError> {
     let path = options.path.parent().unwrap_or(&options.path);
     match disk.list_dir(path).await {
-        Ok(entries) => Ok((entries.iter()).any(|it| it.name.ends_with(".log") && it.size > 0)),
+        Ok(entries) => Ok((entries.iter())
+            .any(|it| it.name == SNAPSHOT_FILE || (it.name.ends_with(".log") && it.size > 0))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         Err(error) => Err(ShardError::directory(path, error)),
     }

@@ -177,7 +177,11 @@ impl ControllerDriver {
     pub(in crate::shard) async fn run(mut self) {
         let queue = ControllerQueue::default();
         *self.core.metadata.controller.borrow_mut() = Some(queue.clone());
+        let untrimmed_size_max = self.core.replication.config.snapshot_bytes;
         loop {
+            self.log
+                .trim_if_due(&self.controller, untrimmed_size_max)
+                .await;
             let (to, job) = queue.next().await;
             let failed = job.failed(ErrorCode::KafkaStorageError);
             match self.serve_job(job).await {

@@ -1,9 +1,13 @@
 //! The log of the metadata, `__cluster_metadata-0`: a log like any other, in class P, whose batches
 //! are groups of metadata records.
+//!
+//! A snapshot replaces the records when they grow too large. Its file holds a CRC-32C of the rest,
+//! the offset at which the log continues, and the state as a quorum's snapshot encodes it.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use crate::batch::{
     BatchBuilder, BatchIter, BatchOptions, CrcCheck, Decompressor, RecordIter, ValidatedBatch,
@@ -30,10 +34,16 @@ const READ_SIZE: usize = 1 << 20;
 /// Largest payload of a batch of the metadata log when decompressed (they are not compressed).
 const RECORDS_SIZE_MAX: usize = 64 << 20;
 
+/// Its name in the log's directory.
+pub(in crate::shard) const SNAPSHOT_FILE: &str = "ringlog-snapshot";
+const SNAPSHOT_SIZE_MAX: usize = 1 << 30;
+
 /// The metadata log; lives on shard 0.
 pub(in crate::shard) struct MetadataLog {
     log: Log,
     progress: Notify,
+    /// The bytes of the batches after the snapshot.
+    untrimmed_size: Cell<u64>,
 }
 
 impl MetadataLog {
@@ -53,15 +63,11 @@ impl MetadataLog {
             on_progress: std::rc::Rc::new(move |_| told.notify_all()),
         };
         let (log, _) = Log::open(directory, open).await.map_err(metadata_error)?;
-        let start = log.state().log_start_offset;
-        if start != 0 {
-            // Nothing moves it: what was there said which topics there are.
-            return Err(ShardError::Metadata(format!(
-                "the records before offset {start} are missing; restore {CLUSTER_METADATA_TOPIC}-0 \
-                 from a backup"
-            )));
-        }
-        Ok(MetadataLog { log, progress })
+        Ok(MetadataLog {
+            log,
+            progress,
+            untrimmed_size: Cell::new(0),
+        })
     }
 
     pub(in crate::shard) async fn close(self) -> Result<(), ShardError> {
@@ -72,17 +78,65 @@ impl MetadataLog {
         self.log.state().log_end_offset
     }
 
-    /// Replays the whole log into a controller; the ids of all topics that were ever deleted, for
-    /// what is left of them on disk. (Whoever compacts this log has to keep those.)
+    /// Loads the snapshot into a controller, and returns the offset of the first record after it.
+    async fn restore(&self, controller: &mut Controller) -> Result<Offset, ShardError> {
+        let invalid = |what: String| {
+            ShardError::Metadata(format!(
+                "{what}; restore {CLUSTER_METADATA_TOPIC}-0 from a backup"
+            ))
+        };
+        let stored = self
+            .log
+            .read_snapshot(SNAPSHOT_FILE, SNAPSHOT_SIZE_MAX)
+            .await;
+        let mut offset = 0;
+        if let Some(bytes) = stored.map_err(metadata_error)? {
+            let (end, state) = decode_snapshot(bytes.into())
+                .ok_or_else(|| invalid(format!("{SNAPSHOT_FILE} is corrupt")))?;
+            controller.restore(&state).map_err(ShardError::Metadata)?;
+            offset = end;
+        }
+        let start = self.log.state().log_start_offset;
+        if offset < start {
+            return Err(invalid(format!(
+                "the records before offset {start} are missing"
+            )));
+        }
+        if offset > self.end_offset() {
+            return Err(invalid(format!(
+                "the log ends before its snapshot at offset {offset}"
+            )));
+        }
+        Ok(offset)
+    }
+
+    /// Replaces the records with a snapshot if they exceed `size_max` bytes. `controller` must have
+    /// replayed all of them. A failure is retried after as many bytes again.
+    pub(in crate::shard) async fn trim_if_due(&self, controller: &Controller, size_max: u64) {
+        if self.untrimmed_size.get() < size_max {
+            return;
+        }
+        self.untrimmed_size.set(0);
+        let bytes = encode_snapshot(self.end_offset(), &controller.encode_snapshot());
+        if bytes.len() > SNAPSHOT_SIZE_MAX {
+            return tracing::warn!(
+                "the metadata is too large for a snapshot; its log keeps growing"
+            );
+        }
+        match self.log.replace_with_snapshot(SNAPSHOT_FILE, &bytes).await {
+            Ok(()) | Err(LogError::Closed) => {}
+            Err(error) => tracing::warn!(%error, "failed to trim the metadata log"),
+        }
+    }
+
+    /// Replays the snapshot and the log into a controller. Returns the IDs of the deleted topics,
+    /// whose directories may remain on disk.
     pub(in crate::shard) async fn replay_into(
         &self,
         controller: &mut Controller,
     ) -> Result<BTreeSet<TopicId>, ShardError> {
-        let mut deleted = BTreeSet::new();
-        let (mut offset, end) = {
-            let state = self.log.state();
-            (state.log_start_offset, state.log_end_offset)
-        };
+        let (mut offset, end) = (self.restore(controller).await?, self.end_offset());
+        let mut deleted = controller.image().deleted_topics();
         while offset < end {
             let request = ReadRequest {
                 offset,
@@ -97,6 +151,8 @@ impl MetadataLog {
                 )));
             }
             replay_batches(&read.pieces, controller, &mut deleted)?;
+            let size: usize = read.pieces.iter().map(Bytes::len).sum();
+            self.untrimmed_size.update(|it| it + size as u64);
             offset = read.next_offset;
         }
         Ok(deleted)
@@ -138,6 +194,8 @@ impl MetadataLog {
 
     /// Returns the new log end offset. The metadata log has no partition leader to assign offsets.
     fn append_batch(&self, batch: &ValidatedBatch, now: i64) -> Offset {
+        self.untrimmed_size
+            .update(|it| it + batch.size_in_bytes() as u64);
         self.log.prepare_append(&AppendPlan::of(batch), now);
         let base_offset = self.end_offset();
         {
@@ -149,6 +207,17 @@ impl MetadataLog {
             .append(BatchToAppend::of(batch, base_offset, EPOCH));
         self.end_offset()
     }
+}
+
+fn encode_snapshot(end: Offset, state: &[u8]) -> Vec<u8> {
+    let end = end.to_be_bytes();
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(&end), state);
+    [&checksum.to_be_bytes()[..], &end, state].concat()
+}
+
+fn decode_snapshot(mut bytes: Bytes) -> Option<(Offset, Bytes)> {
+    let is_valid = bytes.try_get_u32().ok()? == crc32c::crc32c(&bytes);
+    is_valid.then_some((bytes.try_get_i64().ok()?, bytes))
 }
 
 fn metadata_error(error: LogError) -> ShardError {
