@@ -113,7 +113,7 @@ impl Shard {
                 probe: RefCell::new(None),
                 connection_sampler: OnceCell::new(),
                 metadata: MetadataState::new(&plan.config, plan.published),
-                replicas: Replicas::default(),
+                replicas: Replicas::new(plan.offline),
                 cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
                 fetches: Fetches::new(&plan.config, reactor),
                 shares: Shares::new(&plan.config, plan.share_sessions),

@@ -7,6 +7,7 @@ use super::broker_connection::InterBrokerSecurity;
 use super::image_log::ImageLog;
 use super::message::Message;
 use super::metadata::published::Published;
+use super::replicas::state::OfflinePartitions;
 use super::replication::BrokenReplication;
 use super::replication::throttle::Throttles;
 use super::share::session::SessionTable;
@@ -37,6 +38,7 @@ pub struct ShardPlan {
     pub(super) landmarks: Landmarks,
     pub(super) image_log: Option<ImageLog>,
     pub(super) published: Published,
+    pub(super) offline: OfflinePartitions,
     pub(super) timelines: Timelines,
     pub(super) locks: DirectoryLocks,
     pub(super) inter_broker: InterBrokerSecurity,
@@ -60,6 +62,7 @@ impl ShardPlan {
             throttles: Throttles::default(),
             landmarks: Landmarks::default(),
             image_log: None,
+            offline: OfflinePartitions::default(),
             timelines: Timelines::new(shard_count),
             locks: DirectoryLocks::default(),
             inter_broker: InterBrokerSecurity::default(),

@@ -54,6 +54,7 @@ fn works_anew(file: &str, contents: &[u8], interferes: impl FnOnce(&Simulation))
         let mut client = Client::connect_again(&reactor, SHARD_COUNT).await;
         let error = client.try_produce(DAMAGED, 100).await;
         assert_eq!(error, ErrorCode::KafkaStorageError);
+        assert_eq!(client.leaderless().await, [DAMAGED]);
     });
     interferes(&sim);
     sim.run(MachineId::FIRST, |reactor| async move {

@@ -145,7 +145,7 @@ fn partition_response(
     partition: &PartitionImage,
 ) -> DescribeTopicPartitionsResponsePartition {
     let extra = topology.image.partition_extra(of);
-    let leader = topology.leader(partition);
+    let leader = topology.leader(of, partition);
     DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(of.partition)
         .with_leader_id(leader.map_or(NO_BROKER, |leader| leader.id))

@@ -19,6 +19,7 @@ use crate::protocol::{CheckedBody, StrBytes, coordinator_partition};
 use crate::server::answer::Answer;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::TopicIdPartition;
 
 /// The first version in which a request carries a list of keys.
 const KEY_LIST_VERSION_MIN: i16 = 4;
@@ -85,9 +86,14 @@ fn topic_of(key_type: i8) -> &'static str {
 
 /// Returns the leader of the key's partition, if the client can reach it.
 fn leader<'a>(topology: &'a Topology, topic: &str, key: &str) -> Option<&'a BrokerNode> {
-    let partitions = &topology.image.topic_by_name(topic)?.partitions;
-    let index = coordinator_partition(key, i32::try_from(partitions.len()).ok()?);
-    topology.leader(&partitions[index as usize]).ok()
+    let topic = topology.image.topic_by_name(topic)?;
+    let (topic_id, partitions) = (topic.topic_id, &topic.partitions);
+    let partition = coordinator_partition(key, i32::try_from(partitions.len()).ok()?);
+    let of = TopicIdPartition {
+        topic_id,
+        partition,
+    };
+    topology.leader(of, &partitions[partition as usize]).ok()
 }
 
 fn locate<'a>(

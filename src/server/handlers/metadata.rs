@@ -251,7 +251,7 @@ fn partition_response(
         .with_replica_nodes(broker_ids(&partition.replicas))
         .with_isr_nodes(broker_ids(&partition.isr))
         .with_offline_replicas(topology.offline_replicas(of, partition));
-    let error = match topology.leader(partition) {
+    let error = match topology.leader(of, partition) {
         Ok(leader) => {
             response.leader_id = leader.id;
             if version == 0 {

@@ -28,7 +28,7 @@ pub(super) struct BrokerNode {
 /// Why a client cannot use a partition's leader.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NoLeader {
-    /// There is none, it is fenced or isolated, or its log directory is offline.
+    /// There is none, it is fenced or isolated, or its log is offline.
     Unavailable,
     /// It does not advertise the client's listener.
     ListenerNotFound,
@@ -87,11 +87,15 @@ impl Topology<'_> {
         ids.min_by_key(|id| (!self.image.is_active(id.0), id.0 != own_id))
     }
 
-    pub(super) fn leader(&self, partition: &PartitionImage) -> Result<&BrokerNode, NoLeader> {
+    pub(super) fn leader(
+        &self,
+        of: TopicIdPartition,
+        partition: &PartitionImage,
+    ) -> Result<&BrokerNode, NoLeader> {
         let is_own = partition.leader == self.call.node.config.node_id;
         let may_be_replaced = partition.replicas.len() > 1 && self.call.node.shard.is_isolated();
         match self.live_broker(partition.leader) {
-            Some(_) if is_own && (may_be_replaced || self.has_lost(partition)) => {
+            Some(_) if is_own && (may_be_replaced || self.has_lost(of, partition)) => {
                 Err(NoLeader::Unavailable)
             }
             Some(leader) => Ok(leader),
@@ -111,14 +115,15 @@ impl Topology<'_> {
         let offline = partition.replicas.iter().filter(|&&id| {
             recorded.contains(&id)
                 || self.live_broker(id).is_none()
-                || (id == own_id && self.has_lost(partition))
+                || (id == own_id && self.has_lost(of, partition))
         });
         offline.map(|&id| BrokerId(id)).collect()
     }
 
-    /// A broker knows that its own directory has failed before the metadata does.
-    fn has_lost(&self, partition: &PartitionImage) -> bool {
-        self.call.node.shard.has_lost(partition)
+    /// A broker knows that its own log has failed before the metadata does.
+    fn has_lost(&self, of: TopicIdPartition, partition: &PartitionImage) -> bool {
+        let shard = &self.call.node.shard;
+        shard.has_lost(partition) || shard.is_offline(of)
     }
 }
 

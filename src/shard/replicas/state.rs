@@ -3,20 +3,25 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use super::moves::Moves;
 use super::replica::Replica;
 use crate::io::Notify;
 use crate::metrics::{Baseline, Traffic};
 use crate::partition::Effect;
-use crate::shard::core::Core;
+use crate::shard::core::{Core, Shard};
 use crate::types::{ErrorCode, Monotonic, TopicIdPartition};
+
+/// The offline partitions of all shards, because any shard responds to Metadata requests.
+pub(in crate::shard) type OfflinePartitions = Arc<RwLock<BTreeSet<TopicIdPartition>>>;
 
 #[derive(Default)]
 pub(in crate::shard) struct Replicas {
     pub(super) open: RefCell<BTreeMap<TopicIdPartition, Rc<Replica>>>,
     /// Partitions whose log cannot be opened or whose directory has failed.
     offline: RefCell<BTreeSet<TopicIdPartition>>,
+    offline_on_node: OfflinePartitions,
     /// Partitions whose log has progressed since their leader last stepped.
     pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
     pub(super) progress: Notify,
@@ -28,7 +33,24 @@ pub(in crate::shard) struct Replicas {
     earliest_timer: Cell<Option<Monotonic>>,
 }
 
+impl Shard {
+    /// Returns whether this node's replica cannot be opened, or its directory has failed.
+    pub(crate) fn is_offline(&self, partition: TopicIdPartition) -> bool {
+        let offline = self.core.replicas.offline_on_node.read();
+        offline
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(&partition)
+    }
+}
+
 impl Replicas {
+    pub(in crate::shard) fn new(offline_on_node: OfflinePartitions) -> Replicas {
+        Replicas {
+            offline_on_node,
+            ..Replicas::default()
+        }
+    }
+
     /// The open partitions, in order.
     pub(in crate::shard) fn all(&self) -> Vec<Rc<Replica>> {
         self.open.borrow().values().cloned().collect()
@@ -81,11 +103,19 @@ impl Replicas {
     }
 
     pub(in crate::shard) fn mark_offline(&self, partition: TopicIdPartition) {
+        let shared = self.offline_on_node.write();
+        shared
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(partition);
         self.offline.borrow_mut().insert(partition);
     }
 
     /// Forgets a deleted partition, and returns whether it was offline.
     pub(in crate::shard) fn forget_offline(&self, partition: &TopicIdPartition) -> bool {
+        let shared = self.offline_on_node.write();
+        shared
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(partition);
         self.offline.borrow_mut().remove(partition)
     }
 
