@@ -21,6 +21,9 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The first version of DescribeCluster that can list fenced brokers (KIP-1073).
 const FENCED_BROKERS_FROM: i16 = 2;
 
+/// Marks the DescribeCluster response of an impaired broker. Kafka's clients skip unknown tags.
+pub(crate) const IMPAIRED_TAG: i32 = 10_000;
+
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -87,6 +90,16 @@ impl Admin {
         let mut brokers: Vec<BrokerView> = brokers.collect();
         brokers.sort_by_key(|broker| broker.node_id);
         Ok(brokers)
+    }
+
+    /// Asks a broker once whether one of its log directories is full or has stalled.
+    pub(crate) async fn is_impaired(&self, broker: NodeId) -> Result<bool, ClientError> {
+        let connection = self.client.connection(broker).await?;
+        let version = connection.version_of::<DescribeClusterRequest>(i16::MAX)?;
+        let response = connection
+            .call(version, &DescribeClusterRequest::default())
+            .await?;
+        Ok(response.unknown_tagged_fields.contains_key(&IMPAIRED_TAG))
     }
 
     /// Describes the metadata quorum. Fails while it has no leader.

@@ -51,6 +51,7 @@ mod throttle;
 mod transaction_admin;
 
 pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
+pub(crate) use admin_cluster::IMPAIRED_TAG;
 pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};
 pub use admin_producers::ProducerView;
 pub use admin_replicas::{Election, PartitionChanges, Reassignment};

@@ -242,3 +242,16 @@ fn decommission_removes_a_running_voter_and_a_dead_broker() {
         );
     }
 }
+
+#[test]
+fn status_names_only_the_broker_with_a_full_disk() {
+    let mut cluster = TestCluster::new(&[(1, Roles::Combined), (2, Roles::Broker)], &[]);
+    cluster.configure(2, &format!("log.disk.reserve.bytes={}", 1_u64 << 60));
+    cluster.format_and_start(&[1, 2]);
+    let output = wait_for("the full disk", || {
+        let output = spawn(cluster.address(1), "status", "").wait_with_output();
+        let output = String::from_utf8(output.unwrap().stdout).unwrap();
+        output.contains("of broker 2 is full").then_some(output)
+    });
+    assert_eq!(output.matches(" impaired ").count(), 1, "{output}");
+}

@@ -20,6 +20,9 @@ use crate::types::{NodeId, Offset, Timestamp, TopicPartition};
 /// Without a quorum leader, the rest of the status is still printed after this time.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The wait for the brokers to report on their disks.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The rows of each list of partitions. JSON has all of them.
 const ROWS_MAX: usize = 20;
 
@@ -57,6 +60,8 @@ struct Status {
     cluster_id: Option<String>,
     layout: Layout,
     counts: BTreeMap<NodeId, Counts>,
+    /// Whether each broker that responded has a full or stalled log directory.
+    impaired: BTreeMap<NodeId, bool>,
     quorum: Result<QuorumView, String>,
     now: Timestamp,
 }
@@ -88,6 +93,7 @@ impl Status {
         };
         Ok(Status {
             cluster_id: session.client.view().cluster_id.clone(),
+            impaired: read_health(session, &layout).await,
             layout,
             counts,
             quorum,
@@ -123,17 +129,28 @@ impl Status {
         writeln!(out)?;
         let brokers = self.layout.brokers.iter().map(|broker| {
             let counts = self.counts(broker.node_id);
+            let state = match self.impaired.get(&broker.node_id) {
+                _ if broker.is_fenced => "fenced",
+                Some(true) => "impaired",
+                _ => "live",
+            };
             [
                 broker.node_id.to_string(),
                 broker.address.to_string(),
                 or_dash(broker.rack.as_ref()),
-                if broker.is_fenced { "fenced" } else { "live" }.to_owned(),
+                state.to_owned(),
                 counts.leaders.to_string(),
                 counts.replicas.to_string(),
             ]
         });
         let titles = ["BROKER", "ADDRESS", "RACK", "STATE", "LEADERS", "REPLICAS"];
         write_table(out, titles, brokers)?;
+        for (id, _) in self.impaired.iter().filter(|it| *it.1) {
+            writeln!(
+                out,
+                "A log directory of broker {id} is full or has stalled."
+            )?;
+        }
         let (under_replicated, offline) = (self.under_replicated(), self.offline());
         let reassignments = &self.layout.reassignments;
         writeln!(
@@ -194,6 +211,7 @@ impl Status {
                 "address": broker.address.to_string(),
                 "rack": broker.rack,
                 "is_fenced": broker.is_fenced,
+                "is_impaired": self.impaired.get(&broker.node_id),
                 "leader_count": counts.leaders,
                 "replica_count": counts.replicas,
             })
@@ -217,6 +235,26 @@ impl Status {
             "reassignments": reassignments.collect::<Value>(),
         })
     }
+}
+
+async fn read_health(session: &Session, layout: &Layout) -> BTreeMap<NodeId, bool> {
+    let live = layout.brokers.iter().filter(|it| !it.is_fenced);
+    let asked = live.map(|broker| {
+        let (reactor, admin, id) = (
+            session.reactor.clone(),
+            Admin::new(&session.client),
+            broker.node_id,
+        );
+        session.reactor.spawn(async move {
+            let is_impaired = reactor.timeout(HEALTH_TIMEOUT, admin.is_impaired(id)).await;
+            Some((id, is_impaired?.ok()?))
+        })
+    });
+    let mut impaired = BTreeMap::new();
+    for task in asked.collect::<Vec<_>>() {
+        impaired.extend(task.await);
+    }
+    impaired
 }
 
 /// Returns the number of committed entries that a member lacks.

@@ -1,12 +1,14 @@
 //! DescribeCluster (60), versions 0-2: lists the cluster's brokers (KIP-700, KIP-919).
 //!
 //! Brokers and the controller ID are those of Metadata. From v2, a request can also ask for fenced
-//! brokers (KIP-1073).
+//! brokers (KIP-1073). A cluster member whose log directory is full or has stalled adds an empty
+//! tagged field, number 10000, for `ringlog cluster status`.
 //!
 //! Not supported: endpoint type 2 (controllers), which only a controller endpoint serves. Types
 //! other than 1 and 2 are rejected with UNSUPPORTED_ENDPOINT_TYPE.
 
 use super::topology::{NO_BROKER, Topology};
+use crate::client::IMPAIRED_TAG;
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use crate::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
@@ -57,11 +59,14 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
         true => call.authorized_operations(Resource::Cluster),
         false => OPERATIONS_NOT_ASKED,
     };
-    let response = DescribeClusterResponse::default()
+    let mut response = DescribeClusterResponse::default()
         .with_endpoint_type(BROKERS)
         .with_cluster_id(StrBytes::from_string(call.node.cluster_id.to_string()))
         .with_controller_id(topology.controller().unwrap_or(NO_BROKER))
         .with_brokers(brokers.collect())
         .with_cluster_authorized_operations(operations);
+    if call.node.shard.has_impaired_directory() {
+        response = response.with_unknown_tagged_field(IMPAIRED_TAG, bytes::Bytes::new());
+    }
     call.reply_now(&response)
 }

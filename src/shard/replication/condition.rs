@@ -25,6 +25,11 @@ pub(in crate::shard) struct ShardReport {
 }
 
 impl Shard {
+    /// Returns whether a log directory of this cluster member is full or has stalled.
+    pub(crate) fn has_impaired_directory(&self) -> bool {
+        !self.core.replication.condition.borrow().impaired.is_empty()
+    }
+
     /// Returns whether this node sends the clients of replicated partitions to other brokers.
     pub(crate) fn is_isolated(&self) -> bool {
         self.core.replication.condition.borrow().is_isolated
