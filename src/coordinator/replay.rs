@@ -1,11 +1,8 @@
-//! Feeds the batches of a coordinator's log to its loader.
+//! Feeds the records of a coordinator's log to its loader.
 
 use super::machine::{Loader, StoredRecord, Unreadable};
-use crate::batch::{BatchError, BatchView, ControlRecord, Decompressor, RecordIter};
+use crate::batch::{BatchError, BatchHeader, ControlRecord, Record};
 use crate::types::Offset;
-
-/// The largest decompressed batch that is loaded.
-const RECORDS_SIZE_MAX: usize = 128 << 20;
 
 /// A load in progress.
 pub(crate) struct Replay<L> {
@@ -15,7 +12,6 @@ pub(crate) struct Replay<L> {
     /// Kafka, or by a producer before the topic was closed to producers.
     pub(crate) skipped_count: u64,
     pub(crate) first_skipped: Option<(Offset, Unreadable)>,
-    decompressor: Decompressor,
 }
 
 impl<L: Loader> Replay<L> {
@@ -25,37 +21,30 @@ impl<L: Loader> Replay<L> {
             record_count: 0,
             skipped_count: 0,
             first_skipped: None,
-            decompressor: Decompressor::new(),
         }
     }
 
-    pub(crate) fn batch(&mut self, batch: &BatchView<'_>) -> Result<(), BatchError> {
-        let header = batch.header();
-        if header.record_count == 0 {
+    pub(crate) fn record(
+        &mut self,
+        header: &BatchHeader,
+        record: &Record<'_>,
+    ) -> Result<(), BatchError> {
+        self.record_count += 1;
+        if header.is_control() {
+            if let ControlRecord::EndTransaction { is_commit, .. } = ControlRecord::parse(record)? {
+                self.loader.end_transaction(header.producer_id, is_commit);
+            }
             return Ok(());
         }
-        let records = self.decompressor.records(batch, RECORDS_SIZE_MAX)?;
-        for record in RecordIter::new(header, &records) {
-            let record = record?;
-            self.record_count += 1;
-            if header.is_control() {
-                if let ControlRecord::EndTransaction { is_commit, .. } =
-                    ControlRecord::parse(&record)?
-                {
-                    self.loader.end_transaction(header.producer_id, is_commit);
-                }
-                continue;
-            }
-            let stored = StoredRecord {
-                offset: record.offset,
-                transaction: header.is_transactional().then_some(header.producer_id),
-                key: record.key.unwrap_or_default(),
-                value: record.value,
-            };
-            if let Err(reason) = self.loader.replay(stored) {
-                self.skipped_count += 1;
-                self.first_skipped.get_or_insert((record.offset, reason));
-            }
+        let stored = StoredRecord {
+            offset: record.offset,
+            transaction: header.is_transactional().then_some(header.producer_id),
+            key: record.key.unwrap_or_default(),
+            value: record.value,
+        };
+        if let Err(reason) = self.loader.replay(stored) {
+            self.skipped_count += 1;
+            self.first_skipped.get_or_insert((record.offset, reason));
         }
         Ok(())
     }

@@ -1,14 +1,15 @@
 //! Loads a coordinator from its partition's log.
 
+use std::borrow::Cow;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::host::{Host, now};
-use crate::batch::{BatchError, BatchIter, CrcCheck};
+use crate::batch::{BatchError, BatchIter, BatchView, Codec, CrcCheck, Decompressor, RecordIter};
 use crate::coordinator::{Loader, Replay, Runtime, StateMachine};
-use crate::io::Semaphore;
+use crate::io::{Reactor, Semaphore};
 use crate::log::{LogError, ReadRequest};
 use crate::shard::core::Core;
 use crate::types::Offset;
@@ -19,6 +20,10 @@ const READ_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A load lets other tasks run after this many records.
 const RECORDS_PER_TURN: u64 = 1024;
+
+/// The most that a batch may expand to, and the most that is decompressed on the shard's thread.
+const RECORDS_SIZE_MAX: usize = 128 << 20;
+const INLINE_SIZE_MAX: usize = 256 << 10;
 
 /// The partitions of one topic that a shard loads at the same time.
 const LOADS_MAX: usize = 4;
@@ -130,7 +135,7 @@ async fn read_log<L: Loader<Machine: 'static>>(
         match log.read_cold(request).await {
             Ok(read) if read.next_offset <= offset => return Err(LoadError::Missing(offset)),
             Ok(read) => {
-                replay_batches(core, replay, offset, read.pieces).await?;
+                replay_batches(&core.reactor, replay, offset, read.pieces).await?;
                 next_offset = read.next_offset;
             }
             Err(error @ (LogError::Corrupt { .. } | LogError::Closed)) => {
@@ -147,7 +152,7 @@ async fn read_log<L: Loader<Machine: 'static>>(
 }
 
 async fn replay_batches<L: Loader>(
-    core: &Core,
+    reactor: &Reactor,
     replay: &mut Replay<L>,
     offset: Offset,
     pieces: Vec<Bytes>,
@@ -157,19 +162,92 @@ async fn replay_batches<L: Loader>(
         Err(pieces) => pieces.concat().into(),
     };
     let mut batches = BatchIter::new(&bytes, CrcCheck::Verify);
-    let mut turn_end = replay.record_count + RECORDS_PER_TURN;
-    for batch in &mut batches {
-        let base_offset = batch.header().base_offset;
-        replay
-            .batch(&batch)
-            .map_err(|error| LoadError::Batch(base_offset, error))?;
-        if replay.record_count >= turn_end {
-            turn_end = replay.record_count + RECORDS_PER_TURN;
-            core.reactor.yield_now().await;
+    let mut decompressor = Decompressor::new();
+    for batch in (&mut batches).filter(|it| it.header().record_count > 0) {
+        let header = batch.header();
+        let corrupt = |error| LoadError::Batch(header.base_offset, error);
+        let records = decompress(reactor, &mut decompressor, &batch)
+            .await
+            .map_err(corrupt)?;
+        for record in RecordIter::new(header, &records) {
+            record
+                .and_then(|it| replay.record(header, &it))
+                .map_err(corrupt)?;
+            if replay.record_count.is_multiple_of(RECORDS_PER_TURN) {
+                reactor.yield_now().await;
+            }
         }
     }
     match batches.position() == bytes.len() {
         true => Ok(()),
         false => Err(LoadError::Missing(offset)),
+    }
+}
+
+/// Returns a batch's records without blocking the shard for long. Kafka may have compressed them.
+async fn decompress<'a>(
+    reactor: &Reactor,
+    decompressor: &mut Decompressor,
+    batch: &BatchView<'a>,
+) -> Result<Cow<'a, [u8]>, BatchError> {
+    if batch.codec()? != Codec::None {
+        reactor.yield_now().await;
+    }
+    match decompressor.records(batch, INLINE_SIZE_MAX) {
+        Err(BatchError::DecompressedTooLarge(_)) => {}
+        records => return records,
+    }
+    let bytes = batch.bytes().to_vec();
+    let work = move || {
+        let records = Decompressor::new().records(&BatchView::parse(&bytes)?, RECORDS_SIZE_MAX);
+        records.map(Cow::into_owned)
+    };
+    reactor.beside(work).await.map(Cow::Owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_lite::future::poll_once;
+
+    use super::*;
+    use crate::batch::{BatchBuilder, BatchOptions, Compression};
+    use crate::config::BrokerConfig;
+    use crate::coordinator::MemoryBudget;
+    use crate::coordinator::groups::GroupLoader;
+    use crate::io::sim::{MachineId, SimOptions, Simulation};
+
+    #[test]
+    fn one_large_compressed_batch_is_loaded_in_many_turns() {
+        let options = BatchOptions {
+            compression: Compression::from(Codec::Lz4),
+            ..BatchOptions::default()
+        };
+        let mut builder = BatchBuilder::new(options, 0);
+        for _ in 0..8 * RECORDS_PER_TURN {
+            builder.append(0, None, Some(&[0; 64]), &[]);
+        }
+        let sim = Simulation::new(SimOptions::with_seed(1));
+        sim.run(MachineId::FIRST, |reactor| async move {
+            let settings = BrokerConfig::default().group_settings().into();
+            let mut replay = Replay::new(GroupLoader::new(
+                settings,
+                MemoryBudget::new(1 << 20),
+                [1, 2],
+            ));
+            let mut loading = Box::pin(replay_batches(
+                &reactor,
+                &mut replay,
+                0,
+                vec![builder.close()],
+            ));
+            let mut turn_count = 0;
+            while poll_once(&mut loading).await.is_none() {
+                turn_count += 1;
+                reactor.sleep(Duration::from_secs(1)).await;
+            }
+            drop(loading);
+            assert!(turn_count >= 8, "{turn_count}");
+            assert_eq!(replay.record_count, 8 * RECORDS_PER_TURN);
+        });
     }
 }
