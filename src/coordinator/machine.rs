@@ -147,6 +147,9 @@ pub(crate) trait StateMachine {
     fn on_timer(&mut self, now: Now, output: &mut Output<Self::Response>);
 
     fn next_deadline(&self) -> Monotonic;
+
+    /// Asserts what must hold between any two steps. Only simulations call it.
+    fn check_invariants(&self);
 }
 
 /// A record that a loader cannot parse.

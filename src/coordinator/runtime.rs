@@ -90,6 +90,26 @@ impl<M: StateMachine> Runtime<M> {
         &self.machine
     }
 
+    /// Asserts what must hold between any two steps, here and in the state machine.
+    pub(crate) fn check_invariants(&self) {
+        let last = self.committed + self.uncommitted.len();
+        assert_eq!(
+            last,
+            self.appended + self.closed.len() + usize::from(self.open.is_some())
+        );
+        assert_eq!(
+            self.uncommitted_size,
+            self.uncommitted.iter().map(|it| it.size).sum::<usize>()
+        );
+        assert!(
+            self.waiting
+                .iter()
+                .all(|it| it.batch > self.committed && it.batch <= last)
+        );
+        assert!(self.unappended.values().all(|it| it.0 > self.appended));
+        self.machine.check_invariants();
+    }
+
     pub(crate) fn handle(&mut self, now: Now, token: Token, request: M::Request) {
         if self.is_stalled(now) || self.uncommitted_size > UNCOMMITTED_SIZE_MAX {
             return self.ready.push_back((token, Err(unavailable())));

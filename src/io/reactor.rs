@@ -61,6 +61,11 @@ impl Reactor {
         on_side!(self, handle => handle.shard_count())
     }
 
+    /// Returns whether this is a simulation, in which state machines check their invariants.
+    pub(crate) fn is_simulated(&self) -> bool {
+        matches!(self.side, Side::Sim(_))
+    }
+
     /// Time that only goes forward.
     pub fn now(&self) -> Monotonic {
         on_side!(self, handle => handle.now())

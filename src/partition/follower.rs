@@ -46,6 +46,17 @@ impl Follower {
         true
     }
 
+    /// Asserts what must hold while no operation changes the log.
+    #[cold]
+    pub(crate) fn check_invariants(&self, log: &LogState) {
+        let bound = self.leader_high_watermark.min(log.log_end_offset);
+        assert!(
+            self.high_watermark <= bound,
+            "{self:?} with log end offset {}",
+            log.log_end_offset
+        );
+    }
+
     pub(crate) fn high_watermark(&self) -> Offset {
         self.high_watermark
     }

@@ -166,6 +166,30 @@ impl InSyncReplicas {
         }
     }
 
+    pub(super) fn check_invariants(&self, log_end_offset: Offset) {
+        let proposal = self.proposal.as_ref();
+        for follower in &self.followers {
+            let id = follower.node_id;
+            assert!(
+                id != self.leader_id && follower.end <= Some(log_end_offset),
+                "{self:?}"
+            );
+            assert!(!(follower.is_in_sync && follower.is_joining), "{self:?}");
+            if let Some(proposal) = proposal {
+                let is_new = proposal.isr.contains(&id) && !follower.is_in_sync;
+                assert_eq!(
+                    is_new,
+                    proposal.added.iter().any(|it| it.0 == id),
+                    "{self:?}"
+                );
+            }
+        }
+        assert!(
+            proposal.is_none_or(|it| it.partition_epoch == self.partition_epoch),
+            "{self:?}"
+        );
+    }
+
     pub(super) fn followers(&self) -> &[FollowerProgress] {
         &self.followers
     }

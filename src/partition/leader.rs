@@ -160,6 +160,40 @@ impl Leader {
         }
     }
 
+    /// Asserts what must hold between any two steps.
+    #[cold]
+    pub(crate) fn check_invariants(&self, log: &LogState) {
+        let (writes, commits) = (&self.waiting_for_write, &self.waiting_for_commit);
+        if self.role != Role::Leading {
+            return assert!(writes.is_empty() && commits.is_empty(), "{self:?}");
+        }
+        let end = log.log_end_offset;
+        self.check_progress(self.progress, log);
+        assert!(
+            self.high_watermark <= end && self.leader_epoch_start_offset <= end,
+            "{self:?}"
+        );
+        for (queue, reached) in [
+            (writes, self.progress.written_end),
+            (commits, self.high_watermark),
+        ] {
+            let timer = self.timer.unwrap_or(Monotonic::MAX);
+            let has_timer = queue.earliest_deadline().is_none_or(|at| timer <= at);
+            assert!(
+                has_timer && !queue.has_waiter_through(reached),
+                "a waiter is stuck: {self:?}"
+            );
+        }
+        let committed_end = self
+            .isr
+            .committed_end(self.progress.durable_end, self.policy.min_insync_replicas);
+        assert!(
+            committed_end <= Some(self.high_watermark),
+            "the high watermark lags: {self:?}"
+        );
+        self.isr.check_invariants(end);
+    }
+
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }

@@ -67,6 +67,13 @@ impl<T> DelayedProduce<T> {
         self.waiters.pop_front().map(|waiter| waiter.value)
     }
 
+    /// Returns whether [`DelayedProduce::pop_through`] would return a waiter.
+    pub(crate) fn has_waiter_through(&self, end_offset: Offset) -> bool {
+        self.waiters
+            .front()
+            .is_some_and(|it| it.required_offset <= end_offset)
+    }
+
     /// The earliest deadline of all, found by looking at all.
     pub fn earliest_deadline(&self) -> Option<Monotonic> {
         self.waiters.iter().map(|waiter| waiter.deadline).min()

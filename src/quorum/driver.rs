@@ -74,6 +74,7 @@ impl Node {
         self.publish(before);
         self.update_voter_details();
         self.trim_if_due(application, untrimmed)?;
+        self.check_invariants();
         let replica = self.replica.borrow();
         if replica.wants_write() {
             self.write_wanted.notify_all();

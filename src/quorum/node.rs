@@ -163,9 +163,16 @@ impl Node {
         }
     }
 
+    pub(super) fn check_invariants(&self) {
+        if self.reactor.is_simulated() {
+            self.replica.borrow().check_invariants();
+        }
+    }
+
     /// Changes the replica and wakes the driver.
     pub(super) fn drive<T>(&self, change: impl FnOnce(&mut Replica) -> T) -> T {
         let result = change(&mut self.replica.borrow_mut());
+        self.check_invariants();
         self.stepped.notify_all();
         result
     }

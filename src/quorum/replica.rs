@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use raft::eraftpb::{ConfChange, ConfChangeType, Entry, Message, MessageType, Snapshot};
+use raft::eraftpb::{ConfChange, ConfChangeType, Entry, HardState, Message, MessageType, Snapshot};
 use raft::{Config, INVALID_ID, RawNode, StateRole};
 
 use super::codec;
@@ -177,6 +177,38 @@ impl Replica {
         is_active.then(|| self.term())
     }
 
+    /// Asserts what must hold between any two steps.
+    pub(super) fn check_invariants(&self) {
+        let (raft, store) = (&self.raw.raft, self.raw.store());
+        let log = &raft.raft_log;
+        let stored = [
+            store.base_index(),
+            store.snapshot_index(),
+            store.hard_state.commit,
+            store.last(),
+        ];
+        assert!(
+            stored.is_sorted(),
+            "base, snapshot, commit and end: {stored:?}"
+        );
+        let indexes = [log.applied, log.committed, log.last_index()];
+        assert!(indexes.is_sorted(), "applied, commit and end: {indexes:?}");
+        assert!(self.writes.done <= self.writes.wanted);
+        assert!(
+            self.keeps_log || raft.vote == INVALID_ID,
+            "a vote that is not stored"
+        );
+        assert!(log.last_term() <= raft.term, "an entry of a future term");
+        if self.is_leader() {
+            assert!(self.is_voter() && raft.vote == self.id() && log.last_term() == raft.term);
+            assert!(
+                raft.prs()
+                    .iter()
+                    .all(|(_, it)| it.matched <= log.last_index())
+            );
+        }
+    }
+
     /// Replaces the election timeout that `raft` draws from the thread's generator, so that a
     /// simulation depends only on its seed. Must follow every call that can change the role.
     fn seed_timeout(&mut self) {
@@ -307,6 +339,7 @@ impl Replica {
         }
         assert!(store.append(ready.take_entries()), "the log has no gaps");
         if let Some(hard_state) = ready.hs() {
+            check_transition(&store.hard_state, hard_state);
             store.hard_state = hard_state.clone();
         }
         self.writes.wanted += u64::from(self.keeps_log && ready.must_sync());
@@ -387,4 +420,13 @@ impl Replica {
         self.writes.is_due = false;
         Some((frame, self.writes.wanted))
     }
+}
+
+/// Asserts that the term and the commit index never decrease, and that a term has one vote.
+fn check_transition(old: &HardState, new: &HardState) {
+    let keeps_vote = new.term == old.term && [INVALID_ID, new.vote].contains(&old.vote);
+    assert!(
+        new.commit >= old.commit && (new.term > old.term || keeps_vote),
+        "{new:?} after {old:?}"
+    );
 }

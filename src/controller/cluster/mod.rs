@@ -19,6 +19,7 @@ mod elections;
 mod eligible;
 mod health;
 mod heartbeats;
+mod invariants;
 mod isr;
 mod partition_change;
 mod placer;

@@ -114,7 +114,7 @@ impl Cluster {
             self.controller.replay_entry(&entry).expect("replays");
             self.index += 1;
             assert_eq!(MetadataDelta::between(&before, self.image()), delta);
-            check_invariants(&before, self.image());
+            self.controller.check_invariants(&before);
         }
         self.notices = decision.notices;
         through_json(decision.reply)
@@ -372,57 +372,5 @@ impl Cluster {
             text += " unclean";
         }
         text
-    }
-}
-
-fn min_isr(image: &MetadataImage, of: TopicIdPartition) -> usize {
-    let replicas = &image.partition(of).expect("exists").replicas;
-    let original = replicas.len() - image.partition_extra(of).adding.len();
-    image
-        .configured_min_isr(of.topic_id, replicas)
-        .min(original)
-}
-
-/// Includes `ValidControllerIsrAndElr` of the specification of KIP-966.
-fn check_invariants(before: &MetadataImage, image: &MetadataImage) {
-    for (of, state) in all_partitions(image) {
-        let extra = image.partition_extra(of);
-        let context = (state, extra);
-        let members = [&state.isr[..], &extra.elr[..], &extra.last_known_elr[..]].concat();
-        for list in [&state.replicas, &members, &extra.adding, &extra.removing] {
-            for (index, id) in list.iter().enumerate() {
-                assert!(state.replicas.contains(id), "{context:?}");
-                assert!(!list[..index].contains(id), "{context:?}");
-            }
-        }
-        assert!(
-            state.isr.iter().all(|id| image.is_active(*id)),
-            "{context:?}"
-        );
-        if state.isr.is_empty() {
-            assert_eq!(state.leader, -1);
-            // With more replicas, the election waits for their reports.
-            assert!(
-                state.replicas.len() > 1 || !extra.elr.iter().any(|id| image.is_active(*id)),
-                "{context:?}"
-            );
-        } else {
-            assert!(state.isr.contains(&state.leader), "{context:?}");
-        }
-        if state.isr.len() >= min_isr(image, of) {
-            assert_eq!(members, state.isr, "{context:?}");
-        }
-        if let Some(old) = before.partition(of) {
-            let is_changed = old != state || before.partition_extra(of) != extra;
-            assert_eq!(
-                state.partition_epoch,
-                old.partition_epoch + i32::from(is_changed)
-            );
-            let rise = state.leader_epoch - old.leader_epoch;
-            assert!(
-                rise == 1 || (rise == 0 && old.leader == state.leader),
-                "{context:?}"
-            );
-        }
     }
 }

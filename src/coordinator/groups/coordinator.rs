@@ -510,6 +510,26 @@ impl StateMachine for GroupCoordinator {
         }
     }
 
+    fn check_invariants(&self) {
+        let (mut size, mut transaction_count) = (0, 0);
+        for (id, entry) in &self.groups {
+            match &entry.group.membership {
+                Membership::Classic(group) => group.check_invariants(),
+                Membership::Consumer(group) => group.check_invariants(),
+                Membership::Share(_) => assert!(entry.group.offsets.topics().next().is_none()),
+            }
+            let has_members = entry.group.membership.member_count() > 0;
+            assert!(
+                !has_members || entry.timer.is_some(),
+                "no session of {id:?} can expire"
+            );
+            size += entry.size;
+            transaction_count += entry.producers.len();
+        }
+        assert_eq!(size, self.memory_size());
+        assert_eq!(transaction_count, self.transactions.len());
+    }
+
     fn next_deadline(&self) -> Monotonic {
         let timer = self.timers.next_deadline().unwrap_or(Monotonic::MAX);
         timer.min(self.next_expiry_check)

@@ -46,6 +46,8 @@ impl StateMachine for Writer {
     ) {
     }
 
+    fn check_invariants(&self) {}
+
     fn on_timer(&mut self, _: Now, _: &mut Output<()>) {}
 
     fn next_deadline(&self) -> Monotonic {

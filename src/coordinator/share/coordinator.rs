@@ -371,6 +371,26 @@ impl StateMachine for ShareCoordinator {
         output.after_commit(ShareStateResponse::Prune(self.first_needed_offset()));
     }
 
+    fn check_invariants(&self) {
+        let mut total = 0;
+        for (key, entry) in &self.entries {
+            let (state, batches) = (&entry.current.state, &entry.current.state.batches);
+            assert!(
+                batches.is_sorted_by(|a, b| a.last_offset < b.first_offset),
+                "{state:?}"
+            );
+            assert!(
+                batches
+                    .first()
+                    .is_none_or(|it| it.first_offset >= state.start_offset),
+                "{state:?}"
+            );
+            assert!(entry.snapshot_offset < self.log.end_offset);
+            total += entry.size(key);
+        }
+        assert_eq!(total, self.memory.size());
+    }
+
     fn next_deadline(&self) -> Monotonic {
         self.next_prune
     }

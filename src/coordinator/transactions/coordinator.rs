@@ -398,6 +398,39 @@ impl StateMachine for TransactionCoordinator {
         }
     }
 
+    fn check_invariants(&self) {
+        let mut total = 0;
+        for Entry {
+            transaction, size, ..
+        } in self.entries.values()
+        {
+            let is_prepared = matches!(transaction.state, State::Prepare { .. });
+            let is_open = transaction.state == State::Ongoing;
+            assert!(
+                is_open || is_prepared || transaction.partitions.is_empty(),
+                "{transaction:?}"
+            );
+            assert!(
+                is_prepared || transaction.next_producer_id.is_none(),
+                "{transaction:?}"
+            );
+            assert!(
+                !is_open || transaction.producer.epoch <= EPOCH_MAX,
+                "{transaction:?}"
+            );
+            total += size;
+        }
+        assert_eq!(total, self.memory.size());
+        for (deadline, id) in self.held.keys() {
+            let entry = &self.entries[id];
+            let is_prepared = matches!(entry.transaction.state, State::Prepare { .. });
+            assert!(
+                is_prepared && entry.deadline == *deadline,
+                "{id:?} holds requests in vain"
+            );
+        }
+    }
+
     fn next_deadline(&self) -> Monotonic {
         let held = self.held.keys().next().map_or(Monotonic::MAX, |key| key.0);
         held.min(self.abort_check_at).min(self.expiry_check_at)

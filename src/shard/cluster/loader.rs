@@ -88,7 +88,17 @@ impl Loader {
 
 impl Application for Loader {
     fn apply(&self, _index: u64, entry: &Bytes) -> Result<(), String> {
-        self.controller.borrow_mut().replay_entry(entry)
+        let mut controller = self.controller.borrow_mut();
+        let is_simulated = self
+            .core
+            .upgrade()
+            .is_some_and(|it| it.reactor.is_simulated());
+        let before = is_simulated.then(|| controller.image().clone());
+        controller.replay_entry(entry)?;
+        if let Some(before) = before {
+            controller.check_invariants(&before);
+        }
+        Ok(())
     }
 
     fn restore(&self, _index: u64, snapshot: &Bytes) -> Result<(), String> {

@@ -165,6 +165,9 @@ impl<M: StateMachine + 'static> Host<M> {
             return None;
         };
         let result = step(runtime);
+        if core.reactor.is_simulated() {
+            runtime.check_invariants();
+        }
         while let Some((token, outcome)) = runtime.next_response() {
             if let Some(caller) = self.callers.borrow_mut().remove(&token) {
                 core.answer(caller.to, (self.reply)(outcome));

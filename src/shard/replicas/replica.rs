@@ -262,6 +262,7 @@ impl Replica {
             self.carry_out(core, effect, None);
         }
         core.replicas.effects.set(effects);
+        self.check_invariants(core);
     }
 
     fn step_with(&self, core: &Core, event: Event, batch: Option<(Ticket, &ValidatedBatch)>) {
@@ -280,6 +281,18 @@ impl Replica {
             self.carry_out(core, effect, batch);
         }
         core.replicas.effects.set(effects);
+        self.check_invariants(core);
+    }
+
+    #[inline]
+    pub(super) fn check_invariants(&self, core: &Core) {
+        if core.reactor.is_simulated() && !self.role.is_busy() {
+            let log = self.log.state();
+            match self.role.follower() {
+                Some(follower) => follower.check_invariants(&log),
+                None => self.leader().check_invariants(&log),
+            }
+        }
     }
 
     fn carry_out(&self, core: &Core, effect: Effect, batch: Option<(Ticket, &ValidatedBatch)>) {

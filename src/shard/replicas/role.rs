@@ -282,6 +282,7 @@ impl Replica {
             Some(true) => self.high_watermark_moved(core, self.high_watermark()),
             _ => self.changed.notify_all(),
         }
+        self.check_invariants(core);
     }
 
     /// Returns whether a follower has stored all its records as safely as the topic requires. Only

@@ -64,6 +64,21 @@ pub(in crate::coordinator::groups) struct ClassicGroup {
 }
 
 impl ClassicGroup {
+    pub(in crate::coordinator::groups) fn check_invariants(&self) {
+        let is_member = |id| self.members.contains_key(id);
+        let is_valid = match self.state {
+            State::Empty => self.members.is_empty(),
+            State::PreparingRebalance => self.phase_deadline.is_some(),
+            State::CompletingRebalance | State::Stable => {
+                self.protocol.is_some() && self.leader.as_ref().is_some_and(is_member)
+            }
+        };
+        assert!(
+            is_valid && self.static_members.values().all(is_member),
+            "{self:?}"
+        );
+    }
+
     pub(in crate::coordinator::groups) fn size(&self) -> usize {
         let members = self.members.iter();
         let members =

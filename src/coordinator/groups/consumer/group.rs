@@ -42,6 +42,29 @@ pub(in crate::coordinator::groups) fn not_a_consumer_group(context: &Context<'_>
 }
 
 impl ConsumerGroup {
+    pub(in crate::coordinator::groups) fn check_invariants(&self) {
+        let mut held_count = 0;
+        for member in self.members.values() {
+            assert!(member.current.epoch <= self.target_epoch, "{self:?}");
+            for partition in member.current.held() {
+                assert!(self.held.contains(&partition), "{self:?}");
+                held_count += 1;
+            }
+        }
+        assert_eq!(
+            held_count,
+            self.held.len(),
+            "a partition has no or two owners: {self:?}"
+        );
+        assert!(self.target_epoch <= self.epoch, "{self:?}");
+        assert!(
+            self.static_members
+                .values()
+                .all(|id| self.members.contains_key(id)),
+            "{self:?}"
+        );
+    }
+
     pub(in crate::coordinator::groups) fn at_epoch(epoch: i32) -> ConsumerGroup {
         ConsumerGroup {
             epoch,
