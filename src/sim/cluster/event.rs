@@ -24,6 +24,10 @@ events! {
     SnapshotRestored, "fault: disk snapshot restored";
     HungDisk, "fault: hung disk";
     Isolation, "fault: node cut off from the other nodes";
+    OneWayIsolation, "fault: node cut off in one direction";
+    Outage, "fault: node down until the others work";
+    FailedDisk, "fault: disk failed until the others work";
+    DiskErrors, "fault: disk errors";
     ClockStep, "fault: clock step";
     Acknowledged, "client: acks=all batch acknowledged";
     AcknowledgedByLeader, "client: acks=1 batch acknowledged";
@@ -34,6 +38,8 @@ events! {
     CommitAcknowledged, "client: offset commit acknowledged";
     CommitChecked, "client: offset commit checked";
     CommitSurvivedFailover, "client: offset commit checked after failover";
+    ClassicOwner, "client: classic member committed as an owner";
+    ConsumerOwner, "client: consumer protocol member committed as an owner";
     TopicCreated, "admin: topic created";
     TopicDeleted, "admin: topic deleted";
     RecordsDeleted, "admin: records deleted";
@@ -51,6 +57,8 @@ events! {
     Rebuilt, "cluster: in sync after a destroyed replica";
     Compacted, "cluster: record removed by compaction";
     LogStartAdvanced, "cluster: read below the log start";
+    SecondDirectory, "cluster: replica in a second log directory";
+    ClientResumed, "check: client resumed during a fault";
     CandidateChecked, "check: ISR or ELR member has all committed records";
     ReplicasCompared, "check: replicas identical";
     LossForbidden, "check: partition that must lose nothing";

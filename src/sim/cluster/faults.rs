@@ -1,15 +1,17 @@
 //! The fault phase. Faults overlap, except that data is destroyed only in a recovered cluster.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::checker::DataLoss;
 use super::event::Event;
 use super::nodes::{Cluster, Corruption, Ending};
-use super::plan::{LOG_DIRECTORY, replica_directory};
+use super::plan::LOG_DIRECTORY;
 use super::recovery::RECOVERY_TIME_MAX;
 use super::segments::Replica;
 use crate::batch::HEADER_SIZE;
+use crate::io::sim::DiskFault;
 use crate::types::{NodeId, TopicIdPartition};
 
 /// How long a fault waits for the cluster to recover before it is skipped.
@@ -20,6 +22,14 @@ const LATE_WRITE_WAIT: Duration = Duration::from_millis(1_100);
 
 const STOP_TIME_MAX: Duration = Duration::from_secs(120);
 const ENDINGS: [Ending; 3] = [Ending::Stop, Ending::Kill, Ending::PowerLoss];
+
+/// The next `count` operations of a kind fail in one log directory.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskErrors {
+    pub(super) root: &'static str,
+    pub(super) kind: DiskFault,
+    pub(super) count: u64,
+}
 
 impl Cluster {
     /// Lets the workload run for a while, and then injects one of the seed's faults.
@@ -107,7 +117,12 @@ impl Cluster {
             }
             Event::DiskReplaced => self.replace_disk(id)?,
             Event::SnapshotRestored => self.restore_snapshot(id)?,
-            Event::HungDisk | Event::Isolation => self.outlast(id, fault)?,
+            Event::DiskErrors => self.inject_disk_errors(id),
+            Event::HungDisk
+            | Event::FailedDisk
+            | Event::Isolation
+            | Event::OneWayIsolation
+            | Event::Outage => self.outlast(id, fault)?,
             Event::ReplicaRemoved => self.remove_replica()?,
             Event::ReplicaCorrupted => self.corrupt_replica()?,
             other => unreachable!("{other:?} is not a fault"),
@@ -125,6 +140,53 @@ impl Cluster {
                 self.block(self.machine(id), self.machine(other), outage);
             }
         }
+    }
+
+    fn inject_disk_errors(&mut self, id: NodeId) {
+        let kinds = [
+            DiskFault::Read,
+            DiskFault::Write,
+            DiskFault::Flush,
+            DiskFault::Name,
+        ];
+        let errors = DiskErrors {
+            root: self.shared.pick(self.shared.plan.directories),
+            kind: self.shared.pick(&kinds),
+            count: self.shared.pick(&[1, 3, u64::MAX]),
+        };
+        self.with_disk_errors(id, errors, |cluster| cluster.run_for(cluster.outage()));
+    }
+
+    /// Runs `body` while a disk returns errors, and then restarts its node as an operator would.
+    pub(super) fn with_disk_errors(
+        &mut self,
+        id: NodeId,
+        errors: DiskErrors,
+        body: impl FnOnce(&mut Cluster),
+    ) {
+        self.log(format_args!("{errors:?} on node {id}"));
+        let lose_unflushed = |cluster: &Cluster| {
+            if errors.kind == DiskFault::Flush {
+                for history in cluster.shared.metadata().partitions.values_mut() {
+                    history.loss.lost(id, DataLoss::Unflushed);
+                }
+            }
+        };
+        let root = Arc::new(errors.root);
+        let failing = Arc::downgrade(&root);
+        let is_failing =
+            move |path: &Path| failing.upgrade().is_some_and(|it| path.starts_with(*it));
+        self.sim
+            .fail_disk(self.machine(id), errors.kind, errors.count, is_failing);
+        self.node(id).may_fail = true;
+        lose_unflushed(self);
+        body(self);
+        drop(root);
+        self.end_and_wait(id, self.shared.pick(&ENDINGS[..2]));
+        // The node may have been given more replicas meanwhile.
+        lose_unflushed(self);
+        self.node(id).may_fail = false;
+        self.restart_after(id, self.outage());
     }
 
     fn restart_all(&mut self, ending: Ending) {
@@ -256,33 +318,45 @@ impl Cluster {
         self.wait_for_redundancy()?;
         self.end_for_removal(id, None);
         self.log(format_args!("replacing node {id}'s disk"));
-        self.sim
-            .remove_directory(self.machine(id), Path::new(LOG_DIRECTORY));
+        self.erase_disks(id);
         self.format(id);
         self.restart_after(id, self.outage());
         Some(())
     }
 
-    /// Ends all nodes, and takes one back to an earlier state of its disk. It keeps its quorum
-    /// file, which must not be restored.
+    fn erase_disks(&self, id: NodeId) {
+        for root in self.shared.plan.directories {
+            self.sim.remove_directory(self.machine(id), Path::new(root));
+        }
+    }
+
+    /// Ends all nodes or one, and takes that one back to an earlier state of its disks.
     fn restore_snapshot(&mut self, id: NodeId) -> Option<()> {
         self.wait_for_redundancy()?;
-        let (machine, root) = (self.machine(id), Path::new(LOG_DIRECTORY));
-        let metadata = root.join("__cluster_metadata-0");
-        let mut files = self.read_tree(id, root);
-        files.retain(|(path, _)| !path.starts_with(&metadata));
+        let roots = self.shared.plan.directories.iter();
+        let mut files: Vec<_> = roots
+            .flat_map(|it| self.read_tree(id, Path::new(it)))
+            .collect();
         self.run_for(self.up_to(&[1_000]));
         self.wait_for_redundancy()?;
-        let ids = self.shared.shuffled(self.shared.plan.ids());
+        let restores_quorum = self.shared.plan.controllers() != [id] && self.shared.one_in(2);
+        let mut ids = self.shared.shuffled(self.shared.plan.ids());
+        if restores_quorum && self.shared.one_in(2) {
+            ids = vec![id];
+        }
         ids.iter()
             .for_each(|&other| self.end_and_wait(other, Ending::Kill));
         self.run_for(LATE_WRITE_WAIT);
         self.log(format_args!("restoring a snapshot of node {id}'s disk"));
-        files.extend(self.read_tree(id, &metadata));
-        self.sim.remove_directory(machine, root);
+        if !restores_quorum {
+            let metadata = Path::new(LOG_DIRECTORY).join("__cluster_metadata-0");
+            files.retain(|(path, _)| !path.starts_with(&metadata));
+            files.extend(self.read_tree(id, &metadata));
+        }
+        self.erase_disks(id);
         for (path, contents) in files {
             self.sim
-                .put_file(machine, &path, &contents)
+                .put_file(self.machine(id), &path, &contents)
                 .expect("the disk has space");
         }
         self.is_rebuilding = true;
@@ -291,6 +365,10 @@ impl Cluster {
         }
         ids.iter()
             .for_each(|&other| self.restart_after(other, self.outage()));
+        if restores_quorum {
+            // An older quorum file is safe only if the complete voters start in time.
+            self.without_other_faults(|cluster| cluster.eventually(Cluster::check_quorum));
+        }
         Some(())
     }
 
@@ -320,9 +398,9 @@ impl Cluster {
     }
 
     fn remove_replica(&mut self) -> Option<()> {
-        let (of, topic, id) = self.pick_replica()?;
+        let (of, _, id) = self.pick_replica()?;
         self.end_for_removal(id, Some(of));
-        let directory = replica_directory(topic, of.partition);
+        let directory = self.replica_directory(id, &self.shared.name(of));
         self.log(format_args!("removing {directory:?} on node {id}"));
         self.sim.remove_directory(self.machine(id), &directory);
         self.restart_after(id, self.outage());
@@ -336,7 +414,10 @@ impl Cluster {
         if self.shared.plan.topic(topic)?.allows_unclean_election {
             return None;
         }
-        let (machine, directory) = (self.machine(node), replica_directory(topic, of.partition));
+        let (machine, directory) = (
+            self.machine(node),
+            self.replica_directory(node, &self.shared.name(of)),
+        );
         let mut segments = Replica::read(&self.sim, machine, &directory, usize::MAX).segments;
         segments.truncate(segments.len().checked_sub(2)?);
         let segment = self.shared.shuffled(segments).pop()?;

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use super::checker::{PartitionHistory, Verdict};
 use super::event::Event;
-use super::nodes::Cluster;
+use super::faults::DiskErrors;
+use super::nodes::{Cluster, Ending};
 use super::plan::LOG_DIRECTORY;
-use crate::io::sim::FaultPlan;
+use super::shared::Activity;
+use crate::io::sim::{DiskFault, FaultPlan};
 use crate::types::{NodeId, Offset, TopicIdPartition};
 
 /// How long the other nodes may take to replace the faulty one, and then the clients to succeed.
@@ -23,48 +25,91 @@ fn can_do_without(history: &PartitionHistory, id: NodeId) -> bool {
     others.count() >= history.topic.min_isr
 }
 
+/// A fault of one node.
+#[derive(Clone, Copy, Debug)]
+enum Lasting {
+    HungDisk(&'static str),
+    FailedDisk(&'static str),
+    CutOff { inbound: bool, outbound: bool },
+    Down,
+}
+
 impl Cluster {
-    /// Hangs a node's disk or cuts it off from the other nodes, in an otherwise healthy cluster.
-    /// Writes and offset commits must resume during the fault.
-    pub(super) fn outlast(&mut self, id: NodeId, fault: Event) -> Option<()> {
+    /// Ends the temporary faults, and suspends the random ones while `body` runs.
+    pub(super) fn without_other_faults<T>(&mut self, body: impl FnOnce(&mut Cluster) -> T) -> T {
+        self.heal();
+        self.sim.set_faults(FaultPlan::none());
+        let result = body(self);
+        self.sim
+            .set_faults(self.shared.plan.background_faults.clone());
+        result
+    }
+
+    /// Injects a fault into an otherwise healthy cluster, and ends it after all work has resumed.
+    pub(super) fn outlast(&mut self, id: NodeId, event: Event) -> Option<()> {
         if self.shared.plan.controllers() == [id] {
             return None;
         }
-        self.heal();
-        self.wait_for_redundancy()?;
-        self.sim.set_faults(FaultPlan::none());
-        self.log(format_args!("{fault:?} on node {id}"));
-        self.sustain(id, fault, |cluster| cluster.check_replaced(id));
-        let (ends, commit_count) = (
+        let (root, inbound) = (
+            self.shared.pick(self.shared.plan.directories),
+            self.shared.one_in(2),
+        );
+        let fault = match event {
+            Event::HungDisk => Lasting::HungDisk(root),
+            Event::FailedDisk => Lasting::FailedDisk(root),
+            Event::Isolation => Lasting::CutOff {
+                inbound: true,
+                outbound: true,
+            },
+            Event::OneWayIsolation => Lasting::CutOff {
+                inbound,
+                outbound: !inbound,
+            },
+            _ => Lasting::Down,
+        };
+        self.without_other_faults(|cluster| {
+            cluster.wait_for_redundancy()?;
+            cluster.log(format_args!("{fault:?} on node {id}"));
+            match fault {
+                Lasting::FailedDisk(root) => {
+                    let errors = DiskErrors {
+                        root,
+                        kind: DiskFault::Flush,
+                        count: u64::MAX,
+                    };
+                    cluster.with_disk_errors(id, errors, |it| it.await_resumption(id, fault));
+                }
+                Lasting::Down => {
+                    cluster.end_and_wait(id, Ending::Kill);
+                    cluster.await_resumption(id, fault);
+                    cluster.restart_after(id, Duration::ZERO);
+                }
+                _ => cluster.await_resumption(id, fault),
+            }
+            Some(())
+        })
+    }
+
+    fn await_resumption(&mut self, id: NodeId, fault: Lasting) {
+        self.sustain(id, fault, |cluster| cluster.check_replaced(id, fault));
+        let (ends, successes) = (
             self.committed_ends(id),
-            self.shared.count_of(Event::CommitAcknowledged),
+            self.shared.successes.borrow().clone(),
         );
         self.sustain(id, fault, |cluster| {
             let mut current = cluster.committed_ends(id).into_iter();
             if let Some((of, _)) = current.find(|(of, end)| ends.get(of) == Some(end)) {
                 return Err(format!("{} commits no records", cluster.shared.name(of)));
             }
-            cluster.check_commits(id, commit_count)
+            cluster.check_activities(id, &successes)
         });
-        self.sim
-            .set_faults(self.shared.plan.background_faults.clone());
-        Some(())
     }
 
     /// Keeps up the fault until `check` succeeds.
-    fn sustain(&mut self, id: NodeId, fault: Event, check: impl Fn(&Cluster) -> Verdict) {
-        let (deadline, machine) = (self.sim.now() + RESUME_TIME_MAX, self.machine(id));
-        let duration = RENEWAL_INTERVAL * 2;
+    fn sustain(&mut self, id: NodeId, fault: Lasting, check: impl Fn(&Cluster) -> Verdict) {
+        let deadline = self.sim.now() + RESUME_TIME_MAX;
         while !self.shared.has_failed() {
-            if fault == Event::HungDisk {
-                self.sim
-                    .hang_disk(machine, Path::new(LOG_DIRECTORY), duration);
-            } else {
-                for other in self.shared.plan.ids().into_iter().filter(|it| *it != id) {
-                    self.block(machine, self.machine(other), duration);
-                    self.block(self.machine(other), machine, duration);
-                }
-            }
+            self.renew(id, fault);
             self.run_for(RENEWAL_INTERVAL);
             match check(self) {
                 Ok(()) => return,
@@ -77,9 +122,37 @@ impl Cluster {
         }
     }
 
-    fn check_replaced(&self, id: NodeId) -> Verdict {
-        for (_, history) in self.shared.metadata().live() {
-            if history.latest.isr.contains(&id) && can_do_without(history, id) {
+    fn renew(&mut self, id: NodeId, fault: Lasting) {
+        let (machine, duration) = (self.machine(id), RENEWAL_INTERVAL * 2);
+        match fault {
+            Lasting::HungDisk(root) => self.sim.hang_disk(machine, Path::new(root), duration),
+            Lasting::CutOff { inbound, outbound } => {
+                for other in self.shared.plan.ids().into_iter().filter(|it| *it != id) {
+                    if outbound {
+                        self.block(machine, self.machine(other), duration);
+                    }
+                    if inbound {
+                        self.block(self.machine(other), machine, duration);
+                    }
+                }
+            }
+            Lasting::FailedDisk(_) | Lasting::Down => {}
+        }
+    }
+
+    fn check_replaced(&self, id: NodeId, fault: Lasting) -> Verdict {
+        let is_affected = |name: &str| match fault {
+            Lasting::HungDisk(root) | Lasting::FailedDisk(root) if root != LOG_DIRECTORY => {
+                self.replica_directory(id, name).starts_with(root)
+            }
+            _ => true,
+        };
+        let metadata = self.shared.metadata();
+        for (_, history) in metadata.live() {
+            if history.latest.isr.contains(&id)
+                && can_do_without(history, id)
+                && is_affected(&history.name)
+            {
                 return Err(format!("{} still has {:?}", history.name, history.latest));
             }
         }
@@ -99,15 +172,30 @@ impl Cluster {
             .collect()
     }
 
-    fn check_commits(&self, id: NodeId, count_before: u64) -> Verdict {
-        let (metadata, topic) = (
-            self.shared.metadata(),
-            self.shared.plan.offsets_topic().name,
-        );
-        let partitions = metadata.live().filter(|(_, it)| it.topic.name == topic);
-        let is_possible = partitions.map(|(_, it)| can_do_without(it, id)).min() == Some(true);
-        if is_possible && self.shared.count_of(Event::CommitAcknowledged) == count_before {
-            return Err("no group commits an offset".to_owned());
+    /// Requires new successes of each activity whose partitions can do without node `id`.
+    fn check_activities(&self, id: NodeId, before: &BTreeMap<Activity, u64>) -> Verdict {
+        let (metadata, plan) = (self.shared.metadata(), &self.shared.plan);
+        let partitions = || metadata.live().map(|(_, history)| history);
+        let can_commit = partitions()
+            .filter(|it| it.topic.name == plan.offsets_topic().name)
+            .all(|it| can_do_without(it, id));
+        // A partition that has lost a marker or an epoch may reject a producer for good.
+        let can_transact = partitions()
+            .filter(|it| it.topic.name != plan.topics()[0].name)
+            .all(|it| can_do_without(it, id) && !it.loss.is_permitted);
+        for (activity, count) in before {
+            let required = match activity {
+                // Only the second commit shows that the markers of the first were written.
+                Activity::Transactions(_) if can_transact => 2,
+                Activity::Commits(_) | Activity::Ownership(_) if can_commit => 1,
+                _ => continue,
+            };
+            if self.shared.successes.borrow()[activity] < count + required {
+                return Err(format!("{activity:?} did not resume"));
+            }
+        }
+        if can_commit && !before.is_empty() {
+            self.shared.count(Event::ClientResumed);
         }
         Ok(())
     }

@@ -12,7 +12,7 @@
 //! | `liveness` | Faults that last until the other nodes work without the faulty one |
 //! | `recovery` | The conditions that a healed cluster must meet |
 //! | `segments` | Reads replicas directly from the simulated disks |
-//! | `clients/` | Producers, consumers, offset commits and an administrator |
+//! | `clients/` | Producers, consumers, offset commits, group members and an administrator |
 //! | `checker/` | Invariants of records and metadata, and the rules for permissible loss |
 //! | `transactions` | Adds the transactional clients |
 //! | `shared`, `event` | State shared by the driver and the clients; the tally's counters |

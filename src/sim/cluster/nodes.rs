@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,6 +36,8 @@ pub(super) struct Node {
     pub(super) process: Option<Process>,
     /// When the node starts again, provided that its process has ended.
     pub(super) restart_at: Option<Monotonic>,
+    /// Its disk has returned errors, so it may exit by itself.
+    pub(super) may_fail: bool,
     slow_until: Option<Monotonic>,
     /// The sum of the steps of its wall clock.
     clock_offset_ms: i64,
@@ -93,6 +95,14 @@ impl Cluster {
 
     pub(super) fn machine(&self, id: NodeId) -> MachineId {
         self.shared.plan.node(id).machine
+    }
+
+    /// Returns where a node has the replica `topic-partition`, or else where it could have it.
+    pub(super) fn replica_directory(&self, id: NodeId, name: &str) -> PathBuf {
+        let roots = self.shared.plan.directories;
+        let mut others = roots[1..].iter().map(|root| Path::new(root).join(name));
+        let found = others.find(|path| !self.sim.files(self.machine(id), path).is_empty());
+        found.unwrap_or_else(|| Path::new(roots[0]).join(name))
     }
 
     pub(super) fn log(&self, text: std::fmt::Arguments<'_>) {
@@ -245,7 +255,7 @@ impl Cluster {
         }
     }
 
-    /// Notices that a process has exited, which it may do only after a request to stop.
+    /// Notices that a process has exited, which it may do only on request or after a disk error.
     fn reap(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).expect("a planned node");
         let Some(process) = node.process.take_if(|it| !self.sim.is_running(it.id)) else {
@@ -254,7 +264,9 @@ impl Cluster {
         self.log(format_args!("node {id} exited"));
         self.shared.metadata().node_ended(id);
         if let Some(error) = process.error.take().filter(|it| !it.is_interrupted()) {
-            self.shared.fail(format!("node {id} failed: {error}"));
+            if !self.nodes[&id].may_fail {
+                self.shared.fail(format!("node {id} failed: {error}"));
+            }
         } else if !process.stop.is_set() {
             self.shared.fail(format!("node {id} exited by itself"));
         }

@@ -1,7 +1,7 @@
 //! What a seed selects before it starts: nodes, settings, topics and faults.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use super::event::Event;
@@ -9,15 +9,27 @@ use crate::config::BrokerConfig;
 use crate::io::sim::{FaultPlan, MachineId, Random, Simulation};
 use crate::metadata::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::sim::transactions::{Policy, TransactionPlan};
-use crate::types::{NodeId, PartitionIndex};
+use crate::types::NodeId;
 
 pub(super) const LOG_DIRECTORY: &str = "/data/ringlog";
+const SECOND_DIRECTORY: &str = "/second/ringlog";
 const CLUSTER_ID: &str = "c2ltdWxhdGVkLWNsdXN0ZQ";
 const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
 
+pub(super) const GROUP_SESSION_MS: u64 = 2_000;
+
+const GROUP_SETTINGS: [(&str, u64); 6] = [
+    ("initial.rebalance.delay.ms", 50),
+    ("min.session.timeout.ms", GROUP_SESSION_MS),
+    ("consumer.min.session.timeout.ms", GROUP_SESSION_MS),
+    ("consumer.session.timeout.ms", GROUP_SESSION_MS),
+    ("consumer.min.heartbeat.interval.ms", 500),
+    ("consumer.heartbeat.interval.ms", 500),
+];
+
 /// Each seed enables about half of these.
-const FAULTS: [Event; 21] = [
+const FAULTS: [Event; 25] = [
     Event::Kill,
     Event::KillAll,
     Event::Stop,
@@ -39,6 +51,10 @@ const FAULTS: [Event; 21] = [
     Event::SnapshotRestored,
     Event::HungDisk,
     Event::Isolation,
+    Event::OneWayIsolation,
+    Event::Outage,
+    Event::FailedDisk,
+    Event::DiskErrors,
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -97,12 +113,22 @@ impl TopicPlan {
     }
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(super) enum GroupProtocol {
+    Classic,
+    Consumer,
+}
+
 #[derive(Debug)]
 pub(super) struct Plan {
     /// Node IDs start at 1 and follow this order.
     pub(super) nodes: Vec<NodePlan>,
     /// Node 1 first runs alone, and is then converted.
     pub(super) starts_as_single_node: bool,
+    /// Those of every node, each on its own device.
+    pub(super) directories: &'static [&'static str],
+    /// The protocol of the group with members, if there is one.
+    pub(super) group_protocol: Option<GroupProtocol>,
     /// The first is never deleted. The last is `__consumer_offsets`.
     topics: Vec<TopicPlan>,
     pub(super) transactions: Option<TransactionPlan>,
@@ -146,6 +172,11 @@ impl Plan {
         let mut plan = Plan {
             nodes: nodes.collect(),
             starts_as_single_node,
+            directories: &[LOG_DIRECTORY, SECOND_DIRECTORY]
+                [..1 + usize::from(random.below(3) == 0)],
+            group_protocol: [GroupProtocol::Classic, GroupProtocol::Consumer]
+                .get(random.below(4) as usize)
+                .copied(),
             topics: draw_topics(random),
             transactions: None,
             transactional_topics: Vec::new(),
@@ -155,6 +186,9 @@ impl Plan {
             segment_size: random.between(8 << 10, 24 << 10),
             settings: Vec::new(),
         };
+        for node in &plan.nodes {
+            sim.mount(node.machine, Path::new("/second"));
+        }
         if has_transactions {
             plan.add_transactions(TransactionPlan::draw(random, sim.seed(), true));
         }
@@ -194,6 +228,7 @@ impl Plan {
             };
             self.transactional_topics.push(topic);
         }
+        self.group_protocol = None;
         self.topics.truncate(1);
         self.topics[0].partition_count = 1;
         self.topics.push(offsets);
@@ -255,7 +290,6 @@ impl Plan {
         let path = ["auto", "sendfile", "splice", "direct"][random.below(4) as usize];
         let mut settings = vec![
             format!("cluster.id={CLUSTER_ID}"),
-            format!("log.dirs={LOG_DIRECTORY}"),
             format!("fetch.path={path}"),
         ];
         settings.extend(numbers.map(|(key, value)| format!("{key}={value}")));
@@ -287,6 +321,8 @@ impl Plan {
             settings.push(format!("controller.quorum.voters={voters}"));
             settings.push("controller.listener.names=CONTROLLER".to_owned());
         }
+        settings.extend(GROUP_SETTINGS.map(|(key, value)| format!("group.{key}={value}")));
+        settings.push(format!("log.dirs={}", self.directories.join(",")));
         settings.push(format!("node.id={id}"));
         settings.push(format!("listeners={}", listeners.join(",")));
         let mut config = BrokerConfig::load(None, &settings).expect("valid settings");
@@ -329,10 +365,6 @@ impl Plan {
         let mut topics = self.topics.iter().chain(&self.transactional_topics);
         topics.find(|topic| topic.name == name)
     }
-}
-
-pub(super) fn replica_directory(topic: &str, partition: PartitionIndex) -> PathBuf {
-    Path::new(LOG_DIRECTORY).join(format!("{topic}-{partition}"))
 }
 
 fn draw_topics(random: &mut Random) -> Vec<TopicPlan> {

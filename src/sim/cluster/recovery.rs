@@ -7,7 +7,7 @@ use super::checker::{PartitionHistory, Verdict};
 use super::clients::{describe_voters, elect_unclean};
 use super::event::Event;
 use super::nodes::Cluster;
-use super::plan::{Cleanup, LOG_DIRECTORY, replica_directory};
+use super::plan::{Cleanup, LOG_DIRECTORY};
 use super::segments::Replica;
 use crate::log_state::MetaProperties;
 use crate::metadata::SHARE_GROUP_STATE_TOPIC;
@@ -28,7 +28,7 @@ impl Cluster {
             let latest = &history.latest;
             let candidates = latest.isr.iter().chain(&latest.elr);
             for &id in candidates.filter(|id| history.loss.must_be_complete(**id)) {
-                let end = self.replica(id, of, history, 1).end_offset();
+                let end = self.replica(id, history, 1).end_offset();
                 self.shared.count(Event::CandidateChecked);
                 if end < committed_end {
                     self.shared.fail(format!(
@@ -41,14 +41,13 @@ impl Cluster {
         }
     }
 
-    fn replica(
+    pub(super) fn replica(
         &self,
         id: NodeId,
-        of: TopicIdPartition,
         history: &PartitionHistory,
         segment_count_max: usize,
     ) -> Replica {
-        let directory = replica_directory(history.topic.name, of.partition);
+        let directory = self.replica_directory(id, &history.name);
         let (sim, machine) = (&self.sim, self.machine(id));
         Replica::read(sim, machine, &directory, segment_count_max)
             .with_journal(sim, machine, &directory)
@@ -135,47 +134,52 @@ impl Cluster {
         let metadata = self.shared.metadata();
         metadata.check_deletions()?;
         for id in self.shared.plan.ids() {
-            for name in self
-                .sim
-                .directories(self.machine(id), Path::new(LOG_DIRECTORY))
-            {
+            let roots = self.shared.plan.directories.iter();
+            let names = roots.flat_map(|it| self.sim.directories(self.machine(id), Path::new(it)));
+            let names: Vec<_> = names.collect();
+            for (index, name) in names.iter().enumerate() {
+                if names[..index].contains(name) {
+                    return Err(format!("node {id} has {name} in two log directories"));
+                }
                 let mut assigned = metadata.live();
                 let is_expected = assigned.any(|(_, it)| {
                     // After an unclean election, a copy in quarantine is left to the operator.
                     let is_kept =
                         name.starts_with(&format!("{}.", it.name)) && it.was_ever_unclean();
-                    is_kept || (it.name == name && it.latest.replicas.contains(&id))
+                    is_kept || (it.name == *name && it.latest.replicas.contains(&id))
                 });
                 // Committed records that a truncation removed outlive their topic.
                 let is_saved = metadata.partitions.values().any(|it| {
                     let is_own = name.starts_with(&format!("{}.", it.name));
-                    is_own && name.ends_with("-stray") && it.loss.is_permitted
+                    is_own
+                        && name.ends_with("-stray")
+                        && (it.loss.is_permitted || it.was_ever_unclean())
                 });
                 if !is_expected && !is_saved && !name.starts_with("__cluster_metadata") {
                     return Err(format!("node {id} still has the directory {name}"));
                 }
             }
         }
-        for (of, history) in metadata.live() {
-            self.compare_replicas(of, history)
+        for (_, history) in metadata.live() {
+            self.compare_replicas(history)
                 .map_err(|text| format!("{}: {text}", history.name))?;
         }
         Ok(())
     }
 
-    fn compare_replicas(&self, of: TopicIdPartition, history: &PartitionHistory) -> Verdict {
+    fn compare_replicas(&self, history: &PartitionHistory) -> Verdict {
         let leader_id = history.latest.leader;
         if leader_id < 0 {
             return Err("there is no leader".to_owned());
         }
-        let leader = self.replica(leader_id, of, history, usize::MAX);
+        let leader = self.replica(leader_id, history, usize::MAX);
         for &id in history
             .latest
             .replicas
             .iter()
             .filter(|it| **it != leader_id)
         {
-            let follower = self.replica(id, of, history, usize::MAX);
+            let follower = self.replica(id, history, usize::MAX);
             let start = leader.start_offset().max(follower.start_offset());
             // The share coordinator deletes old records; its topic is never compacted.
             let cleanup = match history.topic.name {
@@ -194,6 +198,12 @@ impl Cluster {
                 ));
             }
             self.shared.count(Event::ReplicasCompared);
+            if !self
+                .replica_directory(id, &history.name)
+                .starts_with(LOG_DIRECTORY)
+            {
+                self.shared.count(Event::SecondDirectory);
+            }
         }
         Ok(())
     }

@@ -76,11 +76,25 @@ pub struct ClusterOutcome {
 /// # Panics
 /// If one of the broker's own assertions fails. The seed is written to standard error.
 pub fn run_cluster_seed(options: &ClusterOptions) -> ClusterOutcome {
+    run_script(
+        options,
+        |_| (),
+        |cluster| cluster.inject_faults(options.steps),
+    )
+}
+
+/// Runs a seed with a plan that `adjust` has changed, and with `script` as its fault phase.
+pub(super) fn run_script(
+    options: &ClusterOptions,
+    adjust: impl FnOnce(&mut Plan),
+    script: impl FnOnce(&mut Cluster),
+) -> ClusterOutcome {
     let sim = Simulation::new(SimOptions {
         keep_trace: options.keep_trace,
         ..SimOptions::with_seed(options.seed)
     });
-    let plan = Plan::draw(&sim, options.has_transactions);
+    let mut plan = Plan::draw(&sim, options.has_transactions);
+    adjust(&mut plan);
     tracing::info!("{plan:?}");
     let shared = Shared::new(plan, sim.random("cluster"));
     let mut cluster = Cluster::new(sim, shared, options.broken);
@@ -88,12 +102,12 @@ pub fn run_cluster_seed(options: &ClusterOptions) -> ClusterOutcome {
         run_workload(reactor, Rc::clone(&cluster.shared))
     });
     let transactions = cluster.start_transactions();
-    cluster.run_fault_phase(options.steps);
+    cluster.start_nodes();
+    script(&mut cluster);
     cluster.run_healed_phase(workload, transactions.as_ref());
-    let tally = cluster.shared.tally();
     ClusterOutcome {
         violation: cluster.shared.violation(),
-        tally: transactions.map(|it| it.tally(&tally)).unwrap_or(tally),
+        tally: transactions.map_or_else(|| cluster.shared.tally(), |it| it.tally(&cluster)),
         trace_hash: cluster.sim.trace_hash(),
         trace: cluster.sim.trace_text(),
         simulator_steps: cluster.sim.step_count(),
@@ -102,7 +116,7 @@ pub fn run_cluster_seed(options: &ClusterOptions) -> ClusterOutcome {
 }
 
 impl Cluster {
-    fn run_fault_phase(&mut self, fault_count: u64) {
+    fn start_nodes(&mut self) {
         let shared = Rc::clone(&self.shared);
         if shared.plan.starts_as_single_node {
             self.grow_from_single_node();
@@ -112,6 +126,10 @@ impl Cluster {
                 self.start(id);
             }
         }
+    }
+
+    fn inject_faults(&mut self, fault_count: u64) {
+        let shared = Rc::clone(&self.shared);
         // In the other seeds, faults also hit the formation of the quorum.
         if !shared.one_in(5) {
             self.eventually(

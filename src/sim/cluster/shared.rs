@@ -1,7 +1,7 @@
 //! State that the driver and the clients of a seed share.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::checker::{MetadataChecker, RecordChecker, Verdict};
 use super::event::Event;
@@ -9,7 +9,19 @@ use super::plan::Plan;
 use crate::io::sim::Random;
 use crate::shard::ImageLog;
 use crate::sim::Tally;
-use crate::types::TopicIdPartition;
+use crate::sim::checker::GroupHistory;
+use crate::types::{PartitionIndex, TopicIdPartition};
+
+/// Work that must continue while one node has a fault.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Activity {
+    /// The offset commits of a group without members.
+    Commits(String),
+    /// Commits by whichever group member owns this partition.
+    Ownership(PartitionIndex),
+    /// The committed transactions of a transactional ID.
+    Transactions(usize),
+}
 
 pub(super) struct Shared {
     pub(super) plan: Plan,
@@ -21,6 +33,9 @@ pub(super) struct Shared {
     /// The clients that have not finished.
     pub(super) clients: RefCell<BTreeSet<String>>,
     pub(super) records: RefCell<RecordChecker>,
+    pub(super) groups: RefCell<GroupHistory>,
+    /// How often each activity has succeeded.
+    pub(super) successes: RefCell<BTreeMap<Activity, u64>>,
     metadata: RefCell<MetadataChecker>,
     random: RefCell<Random>,
     counts: Vec<Cell<u64>>,
@@ -36,6 +51,8 @@ impl Shared {
             is_healed: Cell::new(false),
             clients: RefCell::default(),
             records: RefCell::default(),
+            groups: RefCell::default(),
+            successes: RefCell::default(),
             metadata: RefCell::default(),
             random: RefCell::new(random),
             counts: vec![Cell::new(0); Event::ALL.len()],
@@ -90,6 +107,10 @@ impl Shared {
 
     pub(super) fn count(&self, event: Event) {
         self.counts[event as usize].update(|count| count + 1);
+    }
+
+    pub(super) fn succeeded(&self, activity: Activity) {
+        *self.successes.borrow_mut().entry(activity).or_default() += 1;
     }
 
     pub(super) fn count_of(&self, event: Event) -> u64 {

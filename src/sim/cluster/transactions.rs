@@ -5,8 +5,9 @@ use std::rc::Rc;
 
 use super::nodes::Cluster;
 use super::recovery::RECOVERY_TIME_MAX;
-use super::shared::Shared;
+use super::shared::{Activity, Shared};
 use crate::io::sim::ProcessId;
+use crate::metadata::SHARE_GROUP_STATE_TOPIC;
 use crate::sim::transactions::{Host, Partition, World, inspect, run_workload};
 use crate::sim::{Tally, Violation};
 use crate::types::{LeaderEpoch, NodeId, TopicIdPartition};
@@ -18,9 +19,13 @@ pub(super) struct Transactions {
 
 impl Transactions {
     /// The counters of a seed. Most topics of the other clients do not exist in it.
-    pub(super) fn tally(&self, cluster: &Tally) -> Tally {
+    pub(super) fn tally(&self, cluster: &Cluster) -> Tally {
         let mut tally = self.world.tally();
-        for (name, count) in cluster.iter() {
+        tally.add(
+            "queue: replica with pruned share state",
+            cluster.pruned_replica_count(),
+        );
+        for (name, count) in cluster.shared.tally().iter() {
             if count > 0 || name.starts_with("fault:") {
                 tally.add(name, count);
             }
@@ -39,6 +44,19 @@ impl Cluster {
             run_workload(reactor, Rc::clone(&world))
         });
         Some(Transactions { world, clients })
+    }
+
+    /// Counts the replicas of the share coordinator's topic that have dropped pruned segments.
+    fn pruned_replica_count(&self) -> u64 {
+        let metadata = self.shared.metadata();
+        let partitions = metadata
+            .live()
+            .filter(|(_, it)| it.topic.name == SHARE_GROUP_STATE_TOPIC);
+        let replicas = partitions.flat_map(|(_, history)| {
+            let ids = history.latest.replicas.iter();
+            ids.map(move |id| self.replica(*id, history, usize::MAX))
+        });
+        replicas.filter(|it| it.start_offset() > 0).count() as u64
     }
 
     /// Call after the fault phase.
@@ -89,6 +107,10 @@ impl Host for Shared {
     fn epoch_led_by(&self, node: NodeId, partition: Partition) -> Option<LeaderEpoch> {
         let of = self.find(partition)?;
         self.metadata().epoch_led_by(node, of)
+    }
+
+    fn committed(&self, id: usize) {
+        self.succeeded(Activity::Transactions(id));
     }
 
     fn fail(&self, violation: Violation) {

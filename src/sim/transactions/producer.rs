@@ -163,6 +163,9 @@ impl Producer {
         let has_ended = self.end(number, is_commit, written.ok()).await;
         // In the old protocol, only a new epoch resets sequence numbers and stops late requests.
         self.is_ready = has_ended && (is_v2 || (is_intact && !self.session.has_stray_request));
+        if has_ended && is_commit {
+            world.host.committed(identity.id);
+        }
         has_ended && is_commit
     }
 

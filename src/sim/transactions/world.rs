@@ -29,6 +29,8 @@ pub(in crate::sim) trait Host {
     fn epoch_led_by(&self, node: NodeId, partition: Partition) -> Option<LeaderEpoch>;
     /// Called at the start of each transaction.
     fn step(&self) {}
+    /// Called when a commit of this transactional ID is acknowledged.
+    fn committed(&self, _id: usize) {}
     fn fail(&self, violation: Violation);
 }
 

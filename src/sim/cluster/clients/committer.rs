@@ -8,10 +8,9 @@ use crate::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use crate::protocol::messages::{
-    FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest,
-};
+use crate::protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest};
 use crate::sim::cluster::event::Event;
+use crate::sim::cluster::shared::Activity;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 struct Committer {
@@ -43,18 +42,11 @@ pub(super) async fn run(link: Link, group: String) {
 
 impl Committer {
     async fn use_coordinator(&mut self) -> Option<()> {
-        let request = FindCoordinatorRequest::default().with_key(text(&self.group));
-        let response = self.link.call_any(3, request).await?;
-        if !self
-            .link
-            .succeeded("FindCoordinator", response.error_code, &[])
-        {
-            return None;
-        }
+        let node = self.link.coordinator(&self.group).await?;
         loop {
             let is_last = self.link.shared.is_healed.get();
-            self.fetch(response.node_id.0).await?;
-            self.commit(response.node_id.0).await?;
+            self.fetch(node).await?;
+            self.commit(node).await?;
             if is_last {
                 return Some(());
             }
@@ -82,6 +74,9 @@ impl Committer {
             return None;
         }
         self.link.shared.count(Event::CommitAcknowledged);
+        self.link
+            .shared
+            .succeeded(Activity::Commits(self.group.clone()));
         self.acknowledged = Some((offset, node));
         self.failed.clear();
         Some(())

@@ -8,8 +8,8 @@ use kafka_protocol::protocol::Request;
 
 use crate::io::Reactor;
 use crate::protocol::from_uuid;
-use crate::protocol::messages::MetadataRequest;
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
+use crate::protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use crate::sim::cluster::shared::Shared;
 use crate::sim::wire::Connections;
 pub(super) use crate::sim::wire::{text, topic_name};
@@ -94,6 +94,14 @@ impl Link {
             leader_epoch: found.leader_epoch,
             replicas: found.replica_nodes.iter().map(|id| id.0).collect(),
         })
+    }
+
+    /// Asks a random broker for a group's coordinator.
+    pub(super) async fn coordinator(&mut self, group: &str) -> Option<NodeId> {
+        let request = FindCoordinatorRequest::default().with_key(text(group));
+        let response = self.call_any(3, request).await?;
+        self.succeeded("FindCoordinator", response.error_code, &[])
+            .then_some(response.node_id.0)
     }
 
     /// Returns whether `code` is success. An error must be retriable or one of `expected`.

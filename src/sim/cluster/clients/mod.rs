@@ -5,6 +5,7 @@ mod admin;
 mod committer;
 mod consumer;
 mod link;
+mod member;
 mod producer;
 mod record;
 mod workload;

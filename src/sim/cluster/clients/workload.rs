@@ -2,13 +2,14 @@
 
 use std::rc::Rc;
 
-use super::{Link, admin, committer, consumer, producer};
+use super::{Link, admin, committer, consumer, member, producer};
 use crate::io::Reactor;
 use crate::sim::cluster::plan::Cleanup;
 use crate::sim::cluster::shared::Shared;
 
 const CONSUMER_COUNT: usize = 2;
 const GROUP_COUNT: usize = 2;
+const MEMBER_COUNT: usize = 2;
 
 /// Returns after the fault phase, once every client has succeeded again.
 pub(in crate::sim::cluster) async fn run_workload(reactor: Reactor, shared: Rc<Shared>) {
@@ -36,7 +37,16 @@ pub(in crate::sim::cluster) async fn run_workload(reactor: Reactor, shared: Rc<S
         let task = reactor.spawn(consumer::run(link()));
         tasks.push((format!("consumer {index}"), task));
     }
-    for group in (0..GROUP_COUNT).map(|index| format!("group-{index}")) {
+    if let Some(protocol) = shared.plan.group_protocol {
+        for index in 0..MEMBER_COUNT {
+            tasks.push((
+                format!("member {index}"),
+                reactor.spawn(member::run(link(), protocol)),
+            ));
+        }
+    }
+    let committer_count = GROUP_COUNT - usize::from(shared.plan.group_protocol.is_some());
+    for group in (0..committer_count).map(|index| format!("group-{index}")) {
         tasks.push((group.clone(), reactor.spawn(committer::run(link(), group))));
     }
     let task = reactor.spawn(admin::run(link()));
