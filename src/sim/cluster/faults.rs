@@ -165,13 +165,11 @@ impl Cluster {
         body: impl FnOnce(&mut Cluster),
     ) {
         self.log(format_args!("{errors:?} on node {id}"));
-        let lose_unflushed = |cluster: &Cluster| {
-            if errors.kind == DiskFault::Flush {
-                for history in cluster.shared.metadata().partitions.values_mut() {
-                    history.loss.lost(id, DataLoss::Unflushed);
-                }
+        if errors.kind == DiskFault::Flush {
+            for history in self.shared.metadata().partitions.values_mut() {
+                history.loss.lost(id, DataLoss::Unflushed);
             }
-        };
+        }
         let root = Arc::new(errors.root);
         let failing = Arc::downgrade(&root);
         let is_failing =
@@ -179,12 +177,13 @@ impl Cluster {
         self.sim
             .fail_disk(self.machine(id), errors.kind, errors.count, is_failing);
         self.node(id).may_fail = true;
-        lose_unflushed(self);
         body(self);
         drop(root);
         self.end_and_wait(id, self.shared.pick(&ENDINGS[..2]));
-        // The node may have been given more replicas meanwhile.
-        lose_unflushed(self);
+        if errors.kind == DiskFault::Flush {
+            // The directory stays offline until a reboot has discarded the cache.
+            self.end(id, Ending::PowerLoss);
+        }
         self.node(id).may_fail = false;
         self.restart_after(id, self.outage());
     }
