@@ -16,6 +16,9 @@ use crate::types::{NodeId, Offset, TopicIdPartition};
 /// How long the other nodes may take to replace the faulty one, and then the clients to succeed.
 const RESUME_TIME_MAX: Duration = Duration::from_secs(15);
 
+/// Longer than a broker waits for a hung disk before it goes on without it.
+const LONG_FAULT_TIME: Duration = Duration::from_secs(12);
+
 /// The fault is renewed at this interval, each time for twice as long.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -84,10 +87,21 @@ impl Cluster {
                     cluster.await_resumption(id, fault);
                     cluster.restart_after(id, Duration::ZERO);
                 }
+                Lasting::HungDisk(_) if cluster.shared.one_in(4) => cluster.prolong(id, fault),
                 _ => cluster.await_resumption(id, fault),
             }
             Some(())
         })
+    }
+
+    /// Requires the work to continue after a fault has outlasted the broker's own timeouts.
+    fn prolong(&mut self, id: NodeId, fault: Lasting) {
+        let end = self.sim.now() + LONG_FAULT_TIME;
+        while self.sim.now() < end && !self.shared.has_failed() {
+            self.renew(id, fault);
+            self.run_for(RENEWAL_INTERVAL);
+        }
+        self.await_resumption(id, fault);
     }
 
     fn await_resumption(&mut self, id: NodeId, fault: Lasting) {
