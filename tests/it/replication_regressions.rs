@@ -175,3 +175,30 @@ fn a_broker_that_missed_a_topics_recreation_replicates_the_new_topic() {
     }
     wait_for_copy(&cluster, 2, &new, &["new"]);
 }
+
+#[test]
+fn an_unclean_election_quarantines_records_above_an_outdated_high_watermark() {
+    let mut settings = vec!["replica.high.watermark.checkpoint.interval.ms=3600000"];
+    settings.extend(NO_TIMEOUTS);
+    let mut cluster = with_own_controller(&settings);
+    let unclean = ("unclean.leader.election.enable", "true");
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[unclean]);
+    cluster.produce(&topic, 0, &batch(&["kept"]));
+    cluster.stop(2);
+    let record = cluster.data(2).join(".ringlog-shutdown");
+    let backup = fs::read(&record).unwrap();
+    cluster.produce(&topic, 0, &batch(&["lost"]));
+    cluster.kill(1);
+    cluster.start_nodes(&[2]);
+    cluster.produce(&topic, 0, &batch(&["new"]));
+    cluster.start_nodes(&[1]);
+    wait_for_copy(&cluster, 1, &topic, &["kept", "new"]);
+    cluster.wait_for_log(1, "committed records may be lost");
+
+    // Only a restore can bring back the record of an earlier shutdown.
+    cluster.kill(2);
+    assert!(!record.exists());
+    fs::write(record, backup).unwrap();
+    cluster.start_nodes(&[2]);
+    cluster.wait_for_log(2, "may have been restored from a backup");
+}
