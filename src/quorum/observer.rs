@@ -1,7 +1,6 @@
 //! Follows the leader without being a voter, and asks to become one if the configuration says so.
 //!
 //! A voter without a leader also fetches, because it may have been removed while it was away.
-//! So does one that has lost entries.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use raft::eraftpb::MessageType;
 
 use super::codec;
 use super::interface::QuorumError;
-use super::membership::{Address, new_raft_id, node_id_of};
+use super::membership::{Address, node_id_of};
 use super::node::Node;
 use super::replica::Replica;
 use super::wire::{Request, Response};
@@ -76,7 +75,7 @@ impl Node {
 
     fn follows_by_raft(&self) -> bool {
         let replica = self.replica.borrow();
-        replica.is_voter() && replica.leader().is_some() && !replica.misses_entries()
+        replica.is_voter() && replica.leader().is_some()
     }
 
     /// Fetches once, and returns whether the peer served the fetch.
@@ -85,15 +84,8 @@ impl Node {
             self.is_listed() && !search.is_removed && !self.replica.borrow().is_voter();
         // Joining comes first, so that a node with a duplicate ID stops before it applies anything.
         let is_reachable = !is_joining || self.ask_to_join(address, search).await;
-        let is_repair = self.replica.borrow().misses_entries();
-        // The leader serves no fetch under a voter's ID.
-        let raft_id = if is_repair {
-            new_raft_id(self.options.node_id, self.reactor.random())
-        } else {
-            self.replica.borrow().id()
-        };
         let request = Request::Fetch {
-            raft_id,
+            raft_id: self.replica.borrow().id(),
             index: self.replica.borrow().committed(),
             wait_ms: match is_joining && search.join_count < FAST_JOIN_COUNT {
                 // The first response tells this node who the leader is.
@@ -107,7 +99,7 @@ impl Node {
             false => None,
         };
         match response {
-            Some((Response::Payload, payload)) if self.take_fetched(address, raft_id, &payload) => {
+            Some((Response::Payload, payload)) if self.take_fetched(address, &payload) => {
                 search.is_fetching = true;
                 return true;
             }
@@ -129,21 +121,16 @@ impl Node {
         false
     }
 
-    fn take_fetched(&self, address: &Address, raft_id: u64, payload: &Bytes) -> bool {
+    fn take_fetched(&self, address: &Address, payload: &Bytes) -> bool {
         let own_id = self.replica.borrow().id();
         let message = codec::get_message(&mut payload.clone()).filter(|message| {
             let kind = message.get_msg_type();
-            message.to == raft_id
+            message.to == own_id
                 && matches!(kind, MessageType::MsgAppend | MessageType::MsgSnapshot)
         });
-        let Some(mut message) = message.filter(|it| self.check_history(it)) else {
+        let Some(message) = message.filter(|it| self.check_history(it)) else {
             return false;
         };
-        message.to = own_id;
-        if let Some((membership, _)) = codec::split_snapshot(&message.get_snapshot().data) {
-            let metadata = message.mut_snapshot().mut_metadata();
-            metadata.set_conf_state(membership.conf_state(own_id));
-        }
         let leader_id = node_id_of(message.from);
         self.links.borrow_mut().announce(leader_id, address);
         self.drive(|replica| replica.step_fetched(message));

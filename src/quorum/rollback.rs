@@ -1,7 +1,8 @@
 //! Protects the log from a voter whose file is an older copy, which Raft does not allow for.
 //!
 //! - A voter that starts without a leader compares logs, and supports only the most complete one.
-//! - A voter that lacks entries which it has acknowledged fetches them as an observer would.
+//! - A voter that lacks entries which it has acknowledged supports no log without them. The
+//!   leader resends them after its next append, which every starting node causes.
 //! - A node stops if the leader's log contradicts an entry that it knows to be committed.
 //!
 //! The comparison has time limits. An older copy and a lagging voter look exactly like a majority
@@ -38,8 +39,6 @@ pub(super) struct Rollback {
     compared: LogEnd,
     /// A leader's term, and an index that this voter acknowledged to it and then lost.
     lost: LogEnd,
-    /// The entries up to this index must be fetched, because the leader does not send them again.
-    missing_index: u64,
     has_ignored_candidate: bool,
 }
 
@@ -52,10 +51,6 @@ impl Replica {
     pub(super) fn supports(&self, end: LogEnd) -> bool {
         let Rollback { compared, lost, .. } = self.rollback;
         end >= compared && (end >= lost || self.committed() >= lost.1)
-    }
-
-    pub(super) fn misses_entries(&self) -> bool {
-        self.committed() < self.rollback.missing_index
     }
 
     /// Returns the index of a committed entry that differs from the sender's log.
@@ -114,7 +109,6 @@ impl Node {
         }
         heartbeat.commit = replica.committed();
         let rollback = &mut replica.rollback;
-        rollback.missing_index = rollback.missing_index.max(commit);
         if commit > last_index.max(rollback.lost.1) {
             rollback.lost = (heartbeat.term, commit);
             tracing::warn!(
