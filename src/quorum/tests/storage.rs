@@ -98,6 +98,8 @@ fn a_voter_that_lost_acknowledged_entries_copies_them_from_the_leader() {
         cluster.sim.run_for(SECOND);
         cluster.put_file(follower, &old);
         cluster.start(follower);
+        // Heartbeats must reach it before the next append.
+        cluster.sim.run_for(SECOND);
         cluster.converge();
         cluster.kill(leader);
         cluster.converge();
