@@ -73,9 +73,16 @@ impl Controller {
             let mut reported = heartbeat.directories.iter();
             reported.find(|space| space.directory_id == *id).copied()
         });
+        // A stalled directory cannot be measured, so its last report remains.
+        let (impaired, healthy): (Vec<_>, Vec<_>) =
+            spaces.partition(|it| heartbeat.health.impaired.contains(&it.directory_id));
         let is_relieved = heartbeat.health.is_stalled && self.can_do_without(draft.now, node_id);
         let session = self.soft.renew(draft.now, node_id, broker_epoch);
-        session.directories = Some(spaces.collect());
+        session.directories = Some(if healthy.is_empty() {
+            impaired
+        } else {
+            healthy
+        });
         session.health.clone_from(&heartbeat.health);
         session.applied_index = session.applied_index.max(heartbeat.applied_index);
         session.is_stopping |= heartbeat.wants_shutdown || heartbeat.is_stopping;

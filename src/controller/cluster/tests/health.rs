@@ -82,3 +82,17 @@ fn replicas_in_a_full_directory_leave_the_isr_down_to_min_isr() {
         assert_eq!(cluster.show(of), "leader 2 isr [2, 3]");
     }
 }
+
+#[test]
+fn a_new_replica_avoids_a_stalled_directory() {
+    let mut cluster = Cluster::of(0);
+    let mut registration = cluster.registration(1);
+    registration.directories.push(directory(1, 2));
+    cluster.start(registration);
+    cluster.beat(1, |it| {
+        it.directories[1].free_bytes = 1 << 40;
+        it.health.impaired = vec![directory(1, 2)];
+    });
+    let of = cluster.partition_on(&[1]);
+    assert_eq!(cluster.state(of).directories, [directory(1, 1)]);
+}
