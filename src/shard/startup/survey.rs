@@ -51,19 +51,6 @@ enum Trouble {
 }
 
 impl Survey {
-    /// Notes where a partition is, which must be one place.
-    fn found(
-        &mut self,
-        partition: TopicIdPartition,
-        place: (DirectoryId, PathBuf),
-    ) -> Result<(), Trouble> {
-        let below = place.1.clone();
-        match self.found.insert(partition, place) {
-            Some((_, other)) => Err(Trouble::Mistake(is_twice(&below, &other))),
-            None => Ok(()),
-        }
-    }
-
     /// The partitions that are in another directory than the metadata has them, or that it has
     /// nowhere; what is nowhere at all is made in `first`.
     pub(in crate::shard) fn moved(
@@ -258,13 +245,15 @@ impl Core {
                     continue;
                 }
                 Some(Identity::Known(partition)) => {
-                    survey.found(partition, (directory_id, below))?;
+                    self.add_found(survey, known, partition, (directory_id, below))
+                        .await?;
                     continue;
                 }
                 Some(Identity::Flipped(partition)) => {
                     self.mend_metadata(directory, &entry.name, partition.topic_id)
                         .await?;
-                    survey.found(partition, (directory_id, below))?;
+                    self.add_found(survey, known, partition, (directory_id, below))
+                        .await?;
                     continue;
                 }
                 Some(Identity::Unknown(id)) if self.is_in_use(&below, id, name.1).await? => {
@@ -286,6 +275,40 @@ impl Core {
             synced.map_err(|error| Trouble::Disk(LogError::Flush { path, error }))?;
         }
         Ok(())
+    }
+
+    /// Records where a partition is. A broker in a cluster has a second copy if the replica was
+    /// reassigned away and back while its directory was stalled or offline; that becomes a stray.
+    async fn add_found(
+        &self,
+        survey: &mut Survey,
+        known: &KnownTopics<'_>,
+        partition: TopicIdPartition,
+        mut place: (DirectoryId, PathBuf),
+    ) -> Result<(), Trouble> {
+        let Some(kept) = survey.found.get_mut(&partition) else {
+            survey.found.insert(partition, place);
+            return Ok(());
+        };
+        let twice = Trouble::Mistake(is_twice(&place.1, &kept.1));
+        let state = known
+            .image
+            .partition(partition)
+            .filter(|_| self.cluster_node().is_some());
+        match state.map(|it| it.directory_of(self.config.node_id)) {
+            Some(assigned) if assigned == place.0 => std::mem::swap(kept, &mut place),
+            Some(assigned) if assigned == kept.0 || assigned == DirectoryId::UNASSIGNED => {}
+            _ => return Err(twice),
+        }
+        let (Some(directory), Some(name)) = (self.log_directory(place.0), place.1.file_name())
+        else {
+            return Err(twice);
+        };
+        let aside = directory.path_aside(&name.to_string_lossy(), STRAY_SUFFIX);
+        tracing::warn!(kept = %kept.1.display(), aside = %aside.display(),
+            "marking an outdated second copy of a replica as stray; delete it to free its space");
+        let renamed = self.reactor.disk().rename(&place.1, &aside).await;
+        renamed.map_err(|error| Trouble::Mistake(ShardError::directory(&place.1, error)))
     }
 
     /// Returns whether `text` names exactly a deleted topic, on a broker in a cluster. Such a

@@ -372,7 +372,7 @@ impl Cluster {
     }
 
     /// Reads the files below a directory, except for the large and empty reserve file.
-    fn read_tree(&self, id: NodeId, directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    pub(super) fn read_tree(&self, id: NodeId, directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
         let (machine, mut files) = (self.machine(id), Vec::new());
         for name in self.sim.files(machine, directory) {
             let path = directory.join(&name);
@@ -399,7 +399,7 @@ impl Cluster {
     fn remove_replica(&mut self) -> Option<()> {
         let (of, _, id) = self.pick_replica()?;
         self.end_for_removal(id, Some(of));
-        let directory = self.replica_directory(id, &self.shared.name(of));
+        let directory = self.replica_directory(id, &self.shared.metadata().partitions[&of]);
         self.log(format_args!("removing {directory:?} on node {id}"));
         self.sim.remove_directory(self.machine(id), &directory);
         self.restart_after(id, self.outage());
@@ -415,7 +415,7 @@ impl Cluster {
         }
         let (machine, directory) = (
             self.machine(node),
-            self.replica_directory(node, &self.shared.name(of)),
+            self.replica_directory(node, &self.shared.metadata().partitions[&of]),
         );
         let mut segments = Replica::read(&self.sim, machine, &directory, usize::MAX).segments;
         segments.truncate(segments.len().checked_sub(2)?);

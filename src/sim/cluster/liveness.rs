@@ -102,6 +102,11 @@ impl Cluster {
             self.run_for(RENEWAL_INTERVAL);
         }
         self.await_resumption(id, fault);
+        if self.shared.one_in(2) {
+            // The operations that have queued up for the disk never happen.
+            self.end(id, Ending::PowerLoss);
+            self.restart_after(id, RENEWAL_INTERVAL * 2);
+        }
     }
 
     fn await_resumption(&mut self, id: NodeId, fault: Lasting) {
@@ -155,9 +160,9 @@ impl Cluster {
     }
 
     fn check_replaced(&self, id: NodeId, fault: Lasting) -> Verdict {
-        let is_affected = |name: &str| match fault {
+        let is_affected = |history: &PartitionHistory| match fault {
             Lasting::HungDisk(root) | Lasting::FailedDisk(root) if root != LOG_DIRECTORY => {
-                self.replica_directory(id, name).starts_with(root)
+                self.replica_directory(id, history).starts_with(root)
             }
             _ => true,
         };
@@ -165,7 +170,7 @@ impl Cluster {
         for (_, history) in metadata.live() {
             if history.latest.isr.contains(&id)
                 && can_do_without(history, id)
-                && is_affected(&history.name)
+                && is_affected(history)
             {
                 return Err(format!("{} still has {:?}", history.name, history.latest));
             }

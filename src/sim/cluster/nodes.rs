@@ -1,7 +1,7 @@
 //! The nodes' processes and the network between them. Faults end by themselves as time advances.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -38,6 +38,8 @@ pub(super) struct Node {
     pub(super) restart_at: Option<Monotonic>,
     /// Its disk has returned errors, so it may exit by itself.
     pub(super) may_fail: bool,
+    /// The replicas that it has had in both log directories at a start.
+    pub(super) second_copies: BTreeSet<String>,
     slow_until: Option<Monotonic>,
     /// The sum of the steps of its wall clock.
     clock_offset_ms: i64,
@@ -97,14 +99,6 @@ impl Cluster {
         self.shared.plan.node(id).machine
     }
 
-    /// Returns where a node has the replica `topic-partition`, or else where it could have it.
-    pub(super) fn replica_directory(&self, id: NodeId, name: &str) -> PathBuf {
-        let roots = self.shared.plan.directories;
-        let mut others = roots[1..].iter().map(|root| Path::new(root).join(name));
-        let found = others.find(|path| !self.sim.files(self.machine(id), path).is_empty());
-        found.unwrap_or_else(|| Path::new(roots[0]).join(name))
-    }
-
     pub(super) fn log(&self, text: std::fmt::Arguments<'_>) {
         tracing::info!("{:.6} s: {text}", self.sim.now().0 as f64 / 1e9);
     }
@@ -131,6 +125,12 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, id: NodeId) {
+        if let [first, second] = self.shared.plan.directories {
+            let [mut names, others] =
+                [first, second].map(|it| self.sim.directories(self.machine(id), Path::new(it)));
+            names.retain(|name| others.contains(name));
+            self.node(id).second_copies.extend(names);
+        }
         let shard_count = 1 + self.shared.below(2) as usize;
         self.log(format_args!("starting node {id} with {shard_count} shards"));
         let config = self.shared.plan.config(id, self.shared.is_clustered.get());

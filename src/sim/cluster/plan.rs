@@ -12,7 +12,7 @@ use crate::sim::transactions::{Policy, TransactionPlan};
 use crate::types::NodeId;
 
 pub(super) const LOG_DIRECTORY: &str = "/data/ringlog";
-const SECOND_DIRECTORY: &str = "/second/ringlog";
+pub(super) const SECOND_DIRECTORY: &str = "/second/ringlog";
 const CLUSTER_ID: &str = "c2ltdWxhdGVkLWNsdXN0ZQ";
 const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;

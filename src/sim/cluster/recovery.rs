@@ -1,6 +1,6 @@
 //! Checks of the nodes and their disks, and the conditions that a healed cluster must meet.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::checker::{PartitionHistory, Verdict};
@@ -47,7 +47,7 @@ impl Cluster {
         history: &PartitionHistory,
         segment_count_max: usize,
     ) -> Replica {
-        let directory = self.replica_directory(id, &history.name);
+        let directory = self.replica_directory(id, history);
         let (sim, machine) = (&self.sim, self.machine(id));
         Replica::read(sim, machine, &directory, segment_count_max)
             .with_journal(sim, machine, &directory)
@@ -78,7 +78,7 @@ impl Cluster {
     pub(super) fn check_quorum(&mut self) -> Verdict {
         let voters = self.run_client(REQUEST_TIME_MAX, describe_voters).flatten();
         let controllers = self.shared.plan.controllers().into_iter();
-        let expected = controllers.map(|id| Some((id, self.directory_id(id)?)));
+        let expected = controllers.map(|id| Some((id, self.directory_id(id, LOG_DIRECTORY)?)));
         let expected: Option<Vec<_>> = expected.collect();
         match voters.is_some() && voters == expected {
             true => Ok(()),
@@ -86,8 +86,16 @@ impl Cluster {
         }
     }
 
-    fn directory_id(&self, id: NodeId) -> Option<DirectoryId> {
-        let path = Path::new(LOG_DIRECTORY).join("meta.properties");
+    /// Returns where the metadata places a node's replica.
+    pub(super) fn replica_directory(&self, id: NodeId, history: &PartitionHistory) -> PathBuf {
+        let is_assigned = |directory| history.latest.directories.contains(&directory);
+        let mut others = self.shared.plan.directories[1..].iter();
+        let root = others.find(|root| self.directory_id(id, root).is_some_and(is_assigned));
+        Path::new(root.unwrap_or(&LOG_DIRECTORY)).join(&history.name)
+    }
+
+    fn directory_id(&self, id: NodeId, root: &str) -> Option<DirectoryId> {
+        let path = Path::new(root).join("meta.properties");
         let text = String::from_utf8(self.sim.file_contents(self.machine(id), &path)?).ok()?;
         Some(MetaProperties::decode(&text).ok()?.directory_id)
     }
@@ -155,7 +163,15 @@ impl Cluster {
                         && name.ends_with("-stray")
                         && (it.loss.is_permitted || it.was_ever_unclean())
                 });
-                if !is_expected && !is_saved && !name.starts_with("__cluster_metadata") {
+                let is_second_copy = self.nodes[&id]
+                    .second_copies
+                    .iter()
+                    .any(|it| name.starts_with(&format!("{it}.")) && name.ends_with("-stray"));
+                if !is_expected
+                    && !is_saved
+                    && !is_second_copy
+                    && !name.starts_with("__cluster_metadata")
+                {
                     return Err(format!("node {id} still has the directory {name}"));
                 }
             }
@@ -199,7 +215,7 @@ impl Cluster {
             }
             self.shared.count(Event::ReplicasCompared);
             if !self
-                .replica_directory(id, &history.name)
+                .replica_directory(id, history)
                 .starts_with(LOG_DIRECTORY)
             {
                 self.shared.count(Event::SecondDirectory);

@@ -1,6 +1,12 @@
 //! Shows that the checks fail when replication is broken.
 
+use std::path::Path;
+
 use super::checker::{PartitionRecords, SentRecord};
+use super::event::Event;
+use super::nodes::{Cluster, Ending};
+use super::plan::{LOG_DIRECTORY, Plan, SECOND_DIRECTORY};
+use super::run::run_script;
 use super::{ClusterOptions, run_cluster_seed};
 use crate::shard::BrokenReplication;
 
@@ -37,6 +43,51 @@ fn acknowledging_before_the_isr_is_caught() {
 #[test]
 fn reporting_before_the_flush_is_caught() {
     assert_caught(BrokenReplication::ReportsBeforeFlush, 4);
+}
+
+#[test]
+fn a_broker_starts_with_second_copies_of_its_replicas() {
+    let adjust = |plan: &mut Plan| plan.directories = &[LOG_DIRECTORY, SECOND_DIRECTORY];
+    let script = |cluster: &mut Cluster| {
+        cluster.eventually(|it| {
+            let has_topics = it.shared.count_of(Event::CommitAcknowledged) > 0;
+            has_topics.then_some(()).ok_or("no commit")?;
+            it.check_in_sync()
+        });
+        let id = cluster
+            .shared
+            .metadata()
+            .live()
+            .next()
+            .unwrap()
+            .1
+            .latest
+            .leader;
+        cluster.end_and_wait(id, Ending::Stop);
+        for (_, history) in cluster.shared.metadata().live() {
+            let own = cluster.replica_directory(id, history);
+            let other = cluster
+                .shared
+                .plan
+                .directories
+                .iter()
+                .find(|it| !own.starts_with(it));
+            let copy = Path::new(other.unwrap()).join(&history.name);
+            for (path, bytes) in cluster.read_tree(id, &own) {
+                let path = copy.join(path.file_name().unwrap());
+                cluster
+                    .sim
+                    .put_file(cluster.machine(id), &path, &bytes)
+                    .unwrap();
+            }
+        }
+        cluster.start(id);
+        assert!(!cluster.nodes[&id].second_copies.is_empty());
+    };
+    assert_eq!(
+        run_script(&ClusterOptions::new(0), adjust, script).violation,
+        None
+    );
 }
 
 /// Records 0 to 2 of one producer, with the keys 0, 1 and 0. Record 1 is committed at offset 5.

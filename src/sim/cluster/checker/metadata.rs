@@ -8,7 +8,7 @@ use super::loss::LossRules;
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Plan, TopicPlan};
-use crate::types::{LeaderEpoch, NodeId, ShardId, TopicId, TopicIdPartition};
+use crate::types::{DirectoryId, LeaderEpoch, NodeId, ShardId, TopicId, TopicIdPartition};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::sim::cluster) struct PartitionState {
@@ -19,6 +19,7 @@ pub(in crate::sim::cluster) struct PartitionState {
     pub(in crate::sim::cluster) isr: Vec<NodeId>,
     pub(in crate::sim::cluster) elr: Vec<NodeId>,
     last_known_elr: Vec<NodeId>,
+    pub(in crate::sim::cluster) directories: Vec<DirectoryId>,
     adding: Vec<NodeId>,
     removing: Vec<NodeId>,
     has_unclean_history: bool,
@@ -35,6 +36,7 @@ impl PartitionState {
             isr: partition.isr.clone(),
             elr: extra.elr.clone(),
             last_known_elr: extra.last_known_elr.clone(),
+            directories: partition.directories.clone(),
             adding: extra.adding.clone(),
             removing: extra.removing.clone(),
             has_unclean_history: extra.has_unclean_history,
