@@ -57,19 +57,27 @@ fn transactions_are_atomic_in_a_cluster() {
     });
 }
 
-/// Seeds 3, 7, 11 and so on have a share group.
+/// Seeds 3, 7, 11 and so on have a share group. Cluster seeds run until one has compared replicas
+/// of pruned share state.
 #[test]
 fn a_share_group_finishes_every_record_once() {
+    const PRUNED: &str = "queue: replica with pruned share state";
     let single = run_single(3, 100);
     let command = "ringlog sim --transactions --seed 3 --steps 100";
     assert_eq!(single.violation, None, "{command}");
-    let mut options = ClusterOptions::new(7);
-    (options.has_transactions, options.steps) = (true, 5);
-    let cluster = run_cluster_seed(&options);
-    assert_eq!(cluster.violation, None, "{}", options.command());
     let mut tally = single.tally;
-    tally.merge(&cluster.tally);
+    for seed in (7..40).step_by(4) {
+        let mut options = ClusterOptions::new(seed);
+        (options.has_transactions, options.steps) = (true, 5);
+        let cluster = run_cluster_seed(&options);
+        assert_eq!(cluster.violation, None, "{}", options.command());
+        tally.merge(&cluster.tally);
+        if tally.iter().any(|it| it.0 == PRUNED && it.1 > 0) {
+            break;
+        }
+    }
     for event in [
+        PRUNED,
         "queue: record delivered again",
         "queue: acceptance or rejection confirmed",
         "queue: every committed record processed",
@@ -85,13 +93,4 @@ fn a_seed_with_transactions_is_deterministic() {
     let first = hash(1);
     assert_eq!(hash(1), first);
     assert_ne!(hash(2), first);
-}
-
-/// In this seed the share coordinator prunes its topic, and a replica restarts at the new start.
-#[test]
-fn pruned_share_state_is_equal_on_all_replicas() {
-    let mut options = ClusterOptions::new(3);
-    (options.has_transactions, options.steps) = (true, 20);
-    let outcome = run_cluster_seed(&options);
-    assert_eq!(outcome.violation, None, "{}", options.command());
 }
