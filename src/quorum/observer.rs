@@ -128,7 +128,7 @@ impl Node {
             message.to == own_id
                 && matches!(kind, MessageType::MsgAppend | MessageType::MsgSnapshot)
         });
-        let Some(message) = message else {
+        let Some(message) = message.filter(|it| self.check_history(it)) else {
             return false;
         };
         let leader_id = node_id_of(message.from);

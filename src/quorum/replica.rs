@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 
-use raft::eraftpb::{ConfChange, ConfChangeType, Entry, Message, MessageType, Snapshot};
+use raft::eraftpb::{ConfChange, ConfChangeType, Entry, HardState, Message, MessageType, Snapshot};
 use raft::{Config, INVALID_ID, RawNode, StateRole};
 
 use super::codec;
 use super::file::Frame;
 use super::interface::{QuorumError, QuorumOptions};
 use super::membership::Membership;
+use super::rollback::Rollback;
 use super::store::Store;
 use crate::io::Reactor;
 
@@ -92,6 +93,7 @@ pub(super) struct Replica {
     /// Whether the node stores its log. Otherwise it must neither vote nor acknowledge entries.
     pub(super) keeps_log: bool,
     pub(super) writes: Writes,
+    pub(super) rollback: Rollback,
     /// The snapshot that the node started from, until the application has restored it.
     initial: Option<Snapshot>,
     held: VecDeque<Held>,
@@ -124,6 +126,7 @@ impl Replica {
             keeps_log: membership.is_some(),
             membership: membership.unwrap_or_default(),
             writes: Writes::default(),
+            rollback: Rollback::default(),
             initial,
             held: VecDeque::new(),
             reactor: reactor.clone(),
@@ -174,6 +177,38 @@ impl Replica {
         is_active.then(|| self.term())
     }
 
+    /// Asserts what must hold between any two steps.
+    pub(super) fn check_invariants(&self) {
+        let (raft, store) = (&self.raw.raft, self.raw.store());
+        let log = &raft.raft_log;
+        let stored = [
+            store.base_index(),
+            store.snapshot_index(),
+            store.hard_state.commit,
+            store.last(),
+        ];
+        assert!(
+            stored.is_sorted(),
+            "base, snapshot, commit and end: {stored:?}"
+        );
+        let indexes = [log.applied, log.committed, log.last_index()];
+        assert!(indexes.is_sorted(), "applied, commit and end: {indexes:?}");
+        assert!(self.writes.done <= self.writes.wanted);
+        assert!(
+            self.keeps_log || raft.vote == INVALID_ID,
+            "a vote that is not stored"
+        );
+        assert!(log.last_term() <= raft.term, "an entry of a future term");
+        if self.is_leader() {
+            assert!(self.is_voter() && raft.vote == self.id() && log.last_term() == raft.term);
+            assert!(
+                raft.prs()
+                    .iter()
+                    .all(|(_, it)| it.matched <= log.last_index())
+            );
+        }
+    }
+
     /// Replaces the election timeout that `raft` draws from the thread's generator, so that a
     /// simulation depends only on its seed. Must follow every call that can change the role.
     fn seed_timeout(&mut self) {
@@ -192,6 +227,7 @@ impl Replica {
             && self.held.is_empty()
             && log.persisted == log.last_index()
             && log.applied + 1 >= log.first_index()
+            && self.supports(self.log_end())
     }
 
     pub(super) fn tick(&mut self, is_stopping: bool) {
@@ -303,6 +339,7 @@ impl Replica {
         }
         assert!(store.append(ready.take_entries()), "the log has no gaps");
         if let Some(hard_state) = ready.hs() {
+            check_transition(&store.hard_state, hard_state);
             store.hard_state = hard_state.clone();
         }
         self.writes.wanted += u64::from(self.keeps_log && ready.must_sync());
@@ -383,4 +420,13 @@ impl Replica {
         self.writes.is_due = false;
         Some((frame, self.writes.wanted))
     }
+}
+
+/// Asserts that the term and the commit index never decrease, and that a term has one vote.
+fn check_transition(old: &HardState, new: &HardState) {
+    let keeps_vote = new.term == old.term && [INVALID_ID, new.vote].contains(&old.vote);
+    assert!(
+        new.commit >= old.commit && (new.term > old.term || keeps_vote),
+        "{new:?} after {old:?}"
+    );
 }

@@ -1,8 +1,8 @@
 //! The nodes' processes and the network between them. Faults end by themselves as time advances.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,6 +36,10 @@ pub(super) struct Node {
     pub(super) process: Option<Process>,
     /// When the node starts again, provided that its process has ended.
     pub(super) restart_at: Option<Monotonic>,
+    /// Its disk has returned errors, so it may exit by itself.
+    pub(super) may_fail: bool,
+    /// The replicas that it has had in both log directories at a start.
+    pub(super) second_copies: BTreeSet<String>,
     slow_until: Option<Monotonic>,
     /// The sum of the steps of its wall clock.
     clock_offset_ms: i64,
@@ -121,6 +125,12 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, id: NodeId) {
+        if let [first, second] = self.shared.plan.directories {
+            let [mut names, others] =
+                [first, second].map(|it| self.sim.directories(self.machine(id), Path::new(it)));
+            names.retain(|name| others.contains(name));
+            self.node(id).second_copies.extend(names);
+        }
         let shard_count = 1 + self.shared.below(2) as usize;
         self.log(format_args!("starting node {id} with {shard_count} shards"));
         let config = self.shared.plan.config(id, self.shared.is_clustered.get());
@@ -245,7 +255,7 @@ impl Cluster {
         }
     }
 
-    /// Notices that a process has exited, which it may do only after a request to stop.
+    /// Notices that a process has exited, which it may do only on request or after a disk error.
     fn reap(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).expect("a planned node");
         let Some(process) = node.process.take_if(|it| !self.sim.is_running(it.id)) else {
@@ -254,7 +264,9 @@ impl Cluster {
         self.log(format_args!("node {id} exited"));
         self.shared.metadata().node_ended(id);
         if let Some(error) = process.error.take().filter(|it| !it.is_interrupted()) {
-            self.shared.fail(format!("node {id} failed: {error}"));
+            if !self.nodes[&id].may_fail {
+                self.shared.fail(format!("node {id} failed: {error}"));
+            }
         } else if !process.stop.is_set() {
             self.shared.fail(format!("node {id} exited by itself"));
         }
