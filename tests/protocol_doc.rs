@@ -1,5 +1,5 @@
-//! Generates `docs/protocol.md` from the API table, the handlers' module headers and the list of
-//! unsupported Kafka 4.1 APIs, and checks that the committed page is current.
+//! Generates `docs/protocol.md` from the API table and the list of unsupported Kafka 4.1 APIs.
+//! Checks that the committed page is current, and that the handlers' headers match the table.
 //!
 //! Regenerate it with `UPDATE=1 cargo test --test protocol_doc`.
 
@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use ringlog::protocol::{APIS, ApiSpec, FEATURES, OrderingClass};
 
@@ -19,14 +19,15 @@ const DOCUMENT: &str = "docs/protocol.md";
 const INTRODUCTION: &str = "\
 # Kafka protocol support
 
-<!-- Generated from `src/protocol/api.rs` and the module headers in `src/server/handlers/`.
+<!-- Generated from `src/protocol/api.rs` and `tests/protocol_doc.rs`.
 Regenerate with `UPDATE=1 cargo test --test protocol_doc`. -->
 
 Ringlog implements the Kafka 4.1 wire protocol. Each [supported API](#supported-apis) is available
 in every version that Kafka 4.1 serves. [Unsupported APIs](#unsupported-apis) are not advertised.
+[Differences from Kafka](differences.md) lists the deliberate deviations.
 
-- An unknown API key or version closes the connection and is logged. The exception is
-  [ApiVersions](#apiversions-18).
+- An unknown API key or version closes the connection and is logged. Only a newer ApiVersions
+  request gets a response: version 0, with `UNSUPPORTED_VERSION` and the versions of that API.
 - Responses on a connection are sent in request order.
 - Unknown tagged fields and bytes after the request body are ignored. A length that exceeds the
   remaining bytes closes the connection.
@@ -35,9 +36,15 @@ in every version that Kafka 4.1 serves. [Unsupported APIs](#unsupported-apis) ar
   the connection until the client has [authenticated](security.md#before-authentication).
 ";
 
-const PIPELINING: &str = "\
+const SUPPORTED: &str = "\
+Each name links to the API's handler, whose header comment gives its behaviour, errors and limits.
 For a pipelined API, the broker starts on the connection's next request while the first is still in
 progress. For the others, it waits until the response is ready.
+";
+
+const UNSUPPORTED: &str = "\
+The versions are those that Kafka 4.1 serves. Only Kafka's nodes use its internal APIs; Ringlog's
+quorum has its own protocol.
 ";
 
 /// A Kafka 4.1 API that Ringlog does not support.
@@ -57,7 +64,7 @@ const fn absent(key: i16, name: &'static str, versions: &'static str, why: &'sta
     }
 }
 
-const INTERNAL: &str = "Used only between Kafka's nodes; Ringlog's quorum has its own protocol";
+const INTERNAL: &str = "Internal to Kafka";
 const TOKENS: &str = "Delegation tokens are not supported";
 const TELEMETRY: &str = "Ringlog has no client telemetry receiver";
 
@@ -100,8 +107,8 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// `CreateTopics` is in `create_topics.rs`.
-fn handler_path(name: &str) -> PathBuf {
+/// Returns a handler's path from the root: `CreateTopics` is in `create_topics.rs`.
+fn handler_path(name: &str) -> String {
     let mut file = String::new();
     for (index, c) in name.char_indices() {
         if c.is_ascii_uppercase() && index > 0 {
@@ -109,60 +116,17 @@ fn handler_path(name: &str) -> PathBuf {
         }
         file.push(c.to_ascii_lowercase());
     }
-    root()
-        .join("src/server/handlers")
-        .join(format!("{file}.rs"))
+    format!("src/server/handlers/{file}.rs")
 }
 
-/// Returns a module's `//!` header as Markdown.
-fn head(path: &Path) -> String {
-    let text = std::fs::read_to_string(path).unwrap_or_else(|error| {
-        panic!(
-            "{}: {error}: each API needs a handler file named after it",
-            path.display()
-        )
+/// Returns a module's `//!` header without the comment markers.
+fn head(path: &str) -> String {
+    let text = std::fs::read_to_string(root().join(path)).unwrap_or_else(|error| {
+        panic!("{path}: {error}: each API needs a handler file named after it")
     });
-    markdown(&text)
-}
-
-/// Converts a `//!` header to Markdown. Line breaks are kept, so that lists and tables survive, and
-/// headings move below the API's own third-level heading.
-fn markdown(source: &str) -> String {
-    let lines = source.lines().map_while(|line| line.strip_prefix("//!"));
-    let lines = lines.map(|line| match line.strip_prefix(' ').unwrap_or(line) {
-        heading if heading.starts_with('#') => format!("###{heading}"),
-        line => line.to_owned(),
-    });
-    without_code_links(&lines.collect::<Vec<_>>().join("\n"))
-}
-
-#[test]
-fn lists_keep_their_lines_and_headings_nest_under_the_api() {
-    let source = "//! A.\n//!\n//! # Notes\n//! - b\n//!   c\n//! - d\n\nuse e;\n";
-    assert_eq!(markdown(source), "A.\n\n#### Notes\n- b\n  c\n- d");
-}
-
-/// Links into the code, `[text](crate::module)` and `[text]`, become their text.
-fn without_code_links(paragraph: &str) -> String {
-    let mut plain = String::new();
-    let mut rest = paragraph;
-    while let Some((before, link)) = rest.split_once('[') {
-        plain.push_str(before);
-        let (text, behind) = link.split_once(']').expect("a bracket is closed");
-        plain.push_str(text);
-        rest = match behind.strip_prefix("(crate::") {
-            Some(target) => target.split_once(')').map_or("", |(_, behind)| behind),
-            None => behind,
-        };
-    }
-    plain.push_str(rest);
-    plain
-}
-
-#[test]
-fn links_into_the_code_become_their_text() {
-    let plain = without_code_links("see [`a`](crate::a), [b] and (c)");
-    assert_eq!(plain, "see `a`, b and (c)");
+    let lines = text.lines().map_while(|line| line.strip_prefix("//!"));
+    let lines = lines.map(|line| line.strip_prefix(' ').unwrap_or(line));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 fn versions(row: &ApiSpec) -> String {
@@ -172,25 +136,26 @@ fn versions(row: &ApiSpec) -> String {
     }
 }
 
-/// Returns the header of the API's handler, without its leading name and versions.
-fn prose(row: &ApiSpec) -> String {
-    let path = handler_path(row.name);
-    let header = head(&path);
-    let (min, max) = (row.decoded.min, row.decoded.max);
-    let range = match min == max {
-        true => format!("version {min}"),
-        false => format!("versions {min}-{max}"),
-    };
-    let start = format!("{} ({}), {range}: ", row.name, row.key.code());
-    let summary = header.strip_prefix(&start).unwrap_or_else(|| {
-        panic!(
-            "{} must begin with `{start}`, to match the API table",
-            path.display()
-        )
-    });
-    let mut letters = summary.chars();
-    let capital = letters.next().map(|c| c.to_ascii_uppercase());
-    capital.into_iter().chain(letters).collect()
+#[test]
+fn every_handler_header_matches_the_table() {
+    for row in APIS {
+        let path = handler_path(row.name);
+        let header = head(&path);
+        let (min, max) = (row.decoded.min, row.decoded.max);
+        let range = match min == max {
+            true => format!("version {min}"),
+            false => format!("versions {min}-{max}"),
+        };
+        let start = format!("{} ({}), {range}: ", row.name, row.key.code());
+        assert!(
+            header.starts_with(&start),
+            "{path} must begin with `{start}`, to match the API table"
+        );
+        assert!(
+            header.rfind('[') <= header.rfind(']'),
+            "{path}: a bracket in the header is not closed"
+        );
+    }
 }
 
 fn document() -> String {
@@ -211,7 +176,7 @@ fn document() -> String {
         )
         .unwrap();
     }
-    writeln!(out, "\n## Supported APIs\n\n{PIPELINING}").unwrap();
+    writeln!(out, "\n## Supported APIs\n\n{SUPPORTED}").unwrap();
     writeln!(out, "| Key | API | Versions | Flexible from | Pipelined |").unwrap();
     writeln!(out, "|---|---|---|---|---|").unwrap();
     for row in APIS {
@@ -227,6 +192,7 @@ fn document() -> String {
             ),
         };
         let (key, name) = (row.key.code(), row.name);
+        let api = format!("[{name}](../{})", handler_path(name));
         let versions = versions(row);
         let flexible = match row.flexible_from <= row.decoded.max {
             true => row.flexible_from.to_string(),
@@ -234,16 +200,11 @@ fn document() -> String {
         };
         writeln!(
             out,
-            "| {key} | {name} | {versions}{advertised} | {flexible} | {order} |"
+            "| {key} | {api} | {versions}{advertised} | {flexible} | {order} |"
         )
         .unwrap();
     }
-    for row in APIS {
-        writeln!(out, "\n### {} ({})\n", row.name, row.key.code()).unwrap();
-        writeln!(out, "{}", prose(row)).unwrap();
-    }
-    writeln!(out, "\n## Unsupported APIs\n").unwrap();
-    writeln!(out, "The versions are those that Kafka 4.1 serves.\n").unwrap();
+    writeln!(out, "\n## Unsupported APIs\n\n{UNSUPPORTED}").unwrap();
     writeln!(out, "| Key | API | Versions | Reason |\n|---|---|---|---|").unwrap();
     for absent in ABSENT {
         let Absent {
