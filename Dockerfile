@@ -15,7 +15,7 @@ RUN apt-get update \
 WORKDIR /src
 # rust-toolchain.toml is not copied, because it would install rustfmt and clippy.
 ENV RUSTUP_TOOLCHAIN=1.95.0
-COPY Cargo.toml Cargo.lock ./
+COPY Cargo.toml Cargo.lock build.rs ./
 COPY .cargo .cargo
 COPY src src
 COPY bench bench

@@ -54,4 +54,6 @@ pub(crate) use thread_clock::{ThreadClock, ThreadTimes};
 pub(crate) use uring::CpuProfile;
 pub(crate) use uring::memory_limit;
 pub use uring::{Shards, StartError, available_cpus, preflight, preflight_threads, start};
-pub(crate) use uring::{allowed_cpus, pinnable_cpus, set_worker_limit, warn_of_slow_paths};
+pub(crate) use uring::{
+    allowed_cpus, pinnable_cpus, set_worker_limit, use_huge_pages_for_code, warn_of_slow_paths,
+};

@@ -112,6 +112,7 @@ impl Broker {
                 io::set_worker_limit(budgets.kernel_workers_max);
                 // One probe creates a ring, which must not take locked memory from the shards.
                 io::warn_of_slow_paths(send_call);
+                io::use_huge_pages_for_code();
                 Ok(Broker {
                     info,
                     memory,

@@ -7,7 +7,7 @@
 //! | `start` | the threads, their placement, their end |
 //! | `handle`, `tasks`, `timers`, `threads` | clocks, randomness, tasks, timers, blocking calls |
 //! | `driver`, `ring`, `wakes` | submissions, completions, sleep and wake-up |
-//! | `memory` | aligned memory for direct I/O |
+//! | `memory`, `huge_code` | aligned memory for direct I/O; huge pages for the code |
 //! | `locked_memory` | ring sizes and registered buffers under RLIMIT_MEMLOCK |
 //! | `file`, `direct`, `primer`, `extents` | files opened for direct IO |
 //! | `page_cache` | files read through the page cache, for sendfile and splice |
@@ -43,6 +43,7 @@ mod facts;
 mod fast_paths;
 mod file;
 mod handle;
+mod huge_code;
 mod listener;
 mod locked_memory;
 mod mapped;
@@ -70,6 +71,7 @@ pub use directory::UringFileLock;
 pub(crate) use fast_paths::warn_of_slow_paths;
 pub use file::UringFile;
 pub use handle::Handle;
+pub(crate) use huge_code::use_huge_pages_for_code;
 pub use listener::{UringListener, UringSocket};
 pub(crate) use mapped::UringMappedFile;
 pub use memory::DmaMemory;
