@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::buffer::{BufferFiller, BufferSide};
 use super::reactor::Side;
 use super::{Reactor, Semaphore, Task, WriteBuffer, sim, uring};
-use crate::metrics::{BackgroundWork, Counter, Distribution, Gauge, ShardMetrics};
+use crate::metrics::{BackgroundWork, Counter, Distribution, ExtraCounter, Gauge, ShardMetrics};
 use crate::types::Monotonic;
 
 pub(crate) use cached::{CachedFile, FileSlice, FileStamp};
@@ -413,6 +413,9 @@ impl File {
             let metrics = &file.disk.metrics;
             metrics.increment(Counter::DiskWrites);
             metrics.add(Counter::DiskWrittenBytes, size as u64);
+            if position + size as u64 > file.size() {
+                metrics.add_extra(ExtraCounter::DiskExtendingWrites, 1);
+            }
             metrics.record(Distribution::DiskWriteSize, size as u64);
             let writing = file.write_now(buffer, position);
             let measured = (class, size, Distribution::DiskWriteTime);
@@ -504,6 +507,13 @@ impl File {
     /// either is written to. Only then a flush of the device is enough for what is written there.
     pub async fn has_own_blocks(&self) -> Result<bool> {
         on_file!(&self.side, file => file.has_own_blocks().await)
+    }
+
+    /// Allocates blocks for a range, which read as zeros, and extends the file to its end. Data
+    /// that the range holds stays. A failure may leave a part of it allocated.
+    pub(crate) async fn allocate(&self, position: u64, size: u64) -> Result<()> {
+        let _running = self.disk.metrics.begin_work(BackgroundWork::Preallocation);
+        on_file!(&self.side, file => file.allocate(position, size).await)
     }
 
     /// Cuts or extends (with a hole) to `size` bytes, any number. Durable after [`File::sync_all`].

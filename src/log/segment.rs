@@ -9,6 +9,7 @@ use super::LogError;
 use super::aborts::aborted::AbortIndex;
 use super::log::LogInner;
 use super::segment_index::SegmentIndex;
+use super::write::allocate_ahead::Allocation;
 use super::write::written_mark::WrittenMark;
 use super::zero_copy::CachedSegment;
 use crate::io::{File, Notify, WRITE_UNIT};
@@ -107,10 +108,12 @@ pub(super) struct Segment {
     pub(super) mark: Cell<Option<WrittenMark>>,
     /// Its end was taken back, by recovery or a truncation of this process.
     pub(super) was_cut: Cell<bool>,
-    /// The part that is being zeroed, or a mark moved: nothing else may be written there.
+    /// The part that is being zeroed, or a mark moved: nothing else may be written there. It is
+    /// empty while the file only grows.
     pub(super) zeroing: Cell<Option<(u64, u64)>>,
-    /// Bytes of the directory's budget for zeros that it holds.
+    /// Bytes of the directory's budget for zeros and allocated blocks that it holds.
     pub(super) zero_reserved: Cell<u64>,
+    pub(super) allocation: Cell<Allocation>,
     /// Told when sealed, or when zeroing has ended.
     pub(super) changed: Notify,
 }
@@ -194,6 +197,7 @@ impl Segment {
             was_cut: Cell::new(false),
             zeroing: Cell::new(None),
             zero_reserved: Cell::new(0),
+            allocation: Cell::default(),
             changed: Notify::new(),
         })
     }

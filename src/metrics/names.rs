@@ -137,6 +137,8 @@ metrics! {
         JournalBytes, "journal_bytes", Bytes, "Batch bytes that were acknowledged from a journal.";
         JournalOverflowBytes, "journal_overflow_bytes", Bytes,
             "Batch bytes that waited for their segment because a journal had no space for them.";
+        DiskExtendingWrites, "disk_extending_writes", Count,
+            "Direct writes that extended their file, which needs a kernel worker.";
     }
 }
 

@@ -1,4 +1,4 @@
-//! Direct reads, writes and syncs as operations of the ring.
+//! Direct reads, writes, syncs and allocations as operations of the ring.
 
 use std::fs::File;
 use std::io::{Error, ErrorKind, Result};
@@ -95,6 +95,14 @@ impl Handle {
         // SAFETY: the operation shares the file.
         let (synced, _) = unsafe { self.ring().start(sync.build(), Rc::clone(file)) }.await;
         synced.map(drop)
+    }
+
+    pub(super) async fn allocate_range(&self, file: &Rc<File>, from: u64, size: u64) -> Result<()> {
+        let _in_flight = self.in_flight();
+        let entry = opcode::Fallocate::new(Fd(file.as_raw_fd()), size).offset(from);
+        // SAFETY: the operation shares the file.
+        let (allocated, _) = unsafe { self.ring().start(entry.build(), Rc::clone(file)) }.await;
+        allocated.map(drop)
     }
 }
 

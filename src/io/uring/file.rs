@@ -185,6 +185,16 @@ impl UringFile {
         self.handle.blocking(release).await
     }
 
+    pub(in crate::io) async fn allocate(&self, position: u64, size: u64) -> Result<()> {
+        let allocated = self.handle.allocate_range(&self.file, position, size).await;
+        let end = match allocated {
+            Ok(()) => position + size,
+            Err(_) => self.file.metadata()?.len(),
+        };
+        self.size.update(|size| size.max(end));
+        allocated
+    }
+
     pub(in crate::io) async fn set_size(&self, size: u64) -> Result<()> {
         let file = self.file.try_clone()?;
         self.handle.blocking(move || file.set_len(size)).await?;

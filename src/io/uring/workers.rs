@@ -13,7 +13,7 @@ use std::os::fd::RawFd;
 use nix::libc;
 
 /// Of each kind, for a shard: as many syncs of files as a directory has under way, and as many
-/// writes beside them (docs/performance.md).
+/// writes beside them.
 const WORKERS_MAX: u32 = 32;
 
 /// `IORING_REGISTER_IOWQ_MAX_WORKERS`, since Linux 5.15.

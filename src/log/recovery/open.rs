@@ -190,7 +190,7 @@ async fn settle(
     }
     log.directory.register(log);
     match found {
-        Found::New => zero_ahead::zero_if_needed(log, &active),
+        Found::New => zero_ahead::prepare_ahead(log, &active),
         Found::Changed => log.directory.want_checkpoint(log),
         Found::WithoutCheckpoint | Found::AsStopped => {}
     }

@@ -1,20 +1,22 @@
 //! Frees the blocks after the end of an active segment when disk space is low: zeros written ahead,
-//! and the rest of a recycled file, which can be a whole segment of deleted records.
+//! allocated blocks, and the rest of a recycled file, which can be a whole segment of deleted
+//! records. An idle log always frees its allocated blocks, so that busy ones get the budget.
 
 use std::rc::Rc;
 
 use crate::io::File;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_up};
-use crate::log::write::zero_ahead;
+use crate::log::write::{allocate_ahead, zero_ahead};
 use crate::log::{Log, LogError};
 
 impl Log {
-    /// Truncates the active segment's file to its last used unit if disk space is low. Does nothing
-    /// while the segment has pending writes.
-    pub(crate) async fn trim_if_low_on_space(&self) -> Result<(), LogError> {
+    /// Truncates the active segment's file to its last used unit if disk space is low, or if it has
+    /// not used its allocated blocks since the last call. Does nothing while writes are pending.
+    pub(crate) async fn trim_if_needed(&self) -> Result<(), LogError> {
         let log = &self.inner;
-        if !log.directory.is_low_on_space() {
+        let is_unused = allocate_ahead::is_unused(log.core.borrow().active());
+        if !is_unused && !log.directory.is_low_on_space() {
             return Ok(());
         }
         let _sealing = log.sealing.acquire(1).await;

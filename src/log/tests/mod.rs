@@ -1,6 +1,7 @@
 //! Logs on the simulated disk: batches in and out, files looked at.
 
 mod adoption;
+mod allocate_ahead;
 mod checkpoints;
 mod compaction;
 mod failure;

@@ -6,15 +6,15 @@ use crate::io::{FileSystem, IoClass, OpenOptions};
 use crate::log::space::space_budget::ShardSpace;
 use crate::metrics::Counter;
 
-const MIB: u64 = 1 << 20;
+pub(super) const MIB: u64 = 1 << 20;
 const RESERVE: u64 = 8 * MIB;
 const LARGE_DISK: u64 = 1 << 30;
 const SEEDS: u64 = 30;
 
 /// Long enough for a measurement of free space and for every limited retry.
-const SETTLE: Duration = Duration::from_secs(10);
+pub(super) const SETTLE: Duration = Duration::from_secs(10);
 
-async fn open_managed(reactor: &Reactor, config: LogConfig) -> (LogDirectory, Log) {
+pub(super) async fn open_managed(reactor: &Reactor, config: LogConfig) -> (LogDirectory, Log) {
     let (disk, path) = (reactor.disk(), Path::new(DIRECTORY));
     disk.create_dir_all(path).await.unwrap();
     disk.sync_dir(Path::new("/")).await.unwrap();
@@ -29,13 +29,13 @@ async fn open_managed(reactor: &Reactor, config: LogConfig) -> (LogDirectory, Lo
 }
 
 /// Sets the disk's capacity so that `size` bytes are free.
-async fn leave_free(world: &Simulation, reactor: &Reactor, size: u64) {
+pub(super) async fn leave_free(world: &Simulation, reactor: &Reactor, size: u64) {
     world.set_disk_capacity(MachineId::FIRST, LARGE_DISK);
     let space = reactor.disk().space(Path::new("/")).await.unwrap();
     world.set_disk_capacity(MachineId::FIRST, LARGE_DISK - space.free_bytes + size);
 }
 
-fn segments_of(size: u64) -> LogConfig {
+pub(super) fn segments_of(size: u64) -> LogConfig {
     LogConfig {
         segment_size_max: size,
         ..small_segments()
@@ -43,7 +43,7 @@ fn segments_of(size: u64) -> LogConfig {
 }
 
 /// Recovers the log, checks that every batch is readable, and returns the end offset.
-fn recovered_end(sim: &Simulation) -> Offset {
+pub(super) fn recovered_end(sim: &Simulation) -> Offset {
     sim.set_disk_capacity(MachineId::FIRST, LARGE_DISK);
     sim.run(MachineId::FIRST, |reactor| async move {
         let (_, log) = open(&reactor, small_segments()).await;
@@ -192,7 +192,7 @@ fn low_space_frees_the_blocks_after_the_active_segments_end() {
             reactor.sleep(SETTLE).await;
             let file = log.inner.core.borrow().active().open_file().unwrap();
             assert!(file.size() > 32 << 10);
-            log.trim_if_low_on_space().await.unwrap();
+            log.trim_if_needed().await.unwrap();
             assert_eq!(file.size(), 4096);
             append(&reactor, &log, 1 + seed as usize % 9).await;
             assert!(file.size() <= 16 << 10, "no zeros are written ahead");

@@ -1,5 +1,6 @@
 //! The write path: from the tail to durable segments.
 
+pub(super) mod allocate_ahead;
 pub(super) mod append_types;
 pub(super) mod committer;
 pub(super) mod flush_file;

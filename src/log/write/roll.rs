@@ -112,7 +112,7 @@ pub(in crate::log) async fn create(
     };
     segment.file.replace(Some(file));
     log.directory.mark_dirty(&log);
-    zero_ahead::zero_if_needed(&log, &segment);
+    zero_ahead::prepare_ahead(&log, &segment);
     let path = segment_path(&log.path, segment.base_offset, extension::SNAPSHOT);
     log.space_wait().write_file(&path, &snapshot).await?;
     let synced = disk.sync_dir(&log.path).await;

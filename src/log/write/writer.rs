@@ -381,7 +381,7 @@ fn completed(
     log.directory.tail_budget().evict();
     log.directory.mark_dirty(log);
     flush_by_policy(log);
-    crate::log::write::zero_ahead::zero_if_needed(log, segment);
+    crate::log::write::zero_ahead::prepare_ahead(log, segment);
     log.tell_progress();
 }
 

@@ -12,7 +12,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::written_mark;
+use super::{allocate_ahead, written_mark};
 use crate::io::IoClass;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
@@ -80,36 +80,35 @@ pub(in crate::log) fn distance(bytes_per_second: u64) -> u64 {
     in_time(HORIZON).max(slow).clamp(AHEAD_MIN, AHEAD_MAX)
 }
 
-/// Starts zeroing ahead of the active segment when it is time to: when it was made, and whenever
-/// a write has completed. In a recycled file it moves the mark instead.
-pub(in crate::log) fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
+/// Prepares the file ahead of the active segment's writes: when it was made, and whenever a write
+/// has completed. A recycled file needs its mark moved, and any other zeros or allocated blocks.
+pub(in crate::log) fn prepare_ahead(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     if let Some(mark) = segment.mark.get() {
         written_mark::move_if_needed(log, segment, mark);
     }
-    if segment.mark.get().is_some() {
+    let is_busy = segment.mark.get().is_some() || segment.zeroing.get().is_some();
+    if is_busy || log.is_closed.get() || !Rc::ptr_eq(log.core.borrow().active(), segment) {
         return;
     }
-    if !log.flushes_before_ack() || !log.directory.flushes_by_device() {
-        return;
+    if gains_from_zeros(log) {
+        zero_if_needed(log, segment);
+    } else {
+        allocate_ahead::allocate_if_needed(log, segment);
     }
+}
+
+fn gains_from_zeros(log: &LogInner) -> bool {
     // The journal takes small writes, and large ones gain nothing from zeros.
-    if log.can_use_journal() && log.directory.has_journal() {
-        return;
-    }
-    {
-        let core = log.core.borrow();
-        if !Rc::ptr_eq(core.active(), segment) {
-            return;
-        }
-    }
-    if segment.zeroing.get().is_some() || log.is_closed.get() {
-        return;
-    }
-    let bytes_per_second = bytes_per_second(log);
-    if bytes_per_second > RATE_MAX || log.mean_write_size.get() > WRITE_SIZE_WORTH_MAX {
-        return;
-    }
-    let target = distance(bytes_per_second);
+    let has_journal = log.can_use_journal() && log.directory.has_journal();
+    log.flushes_before_ack()
+        && log.directory.flushes_by_device()
+        && !has_journal
+        && bytes_per_second(log) <= RATE_MAX
+        && log.mean_write_size.get() <= WRITE_SIZE_WORTH_MAX
+}
+
+fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
+    let target = distance(bytes_per_second(log));
     let submitted = align_up(segment.submitted_position.get());
     let zeroed_to = segment.covered.get().zeroed_to;
     let ahead = zeroed_to.saturating_sub(submitted);
@@ -119,19 +118,10 @@ pub(in crate::log) fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) 
     if ahead >= target / 2 || to <= from {
         return;
     }
-    // What the appender has passed is no longer ahead.
-    let passed = segment.zero_reserved.get().saturating_sub(ahead);
-    log.directory.release_zeros(passed);
-    segment
-        .zero_reserved
-        .set(segment.zero_reserved.get() - passed);
-    let granted = reserve(log, to - from);
+    let granted = reserve(log, segment, ahead, to - from);
     if granted == 0 {
         return;
     }
-    segment
-        .zero_reserved
-        .set(segment.zero_reserved.get() + granted);
     segment.zeroing.set(Some((from, from)));
     let reactor = log.reactor.clone();
     let (log, segment) = (Rc::clone(log), Rc::clone(segment));
@@ -150,10 +140,15 @@ pub(in crate::log) fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) 
         .detach();
 }
 
-/// Takes up to `size` bytes from the budget for zeros and from the free disk space.
-fn reserve(log: &LogInner, size: u64) -> u64 {
+/// Takes up to `size` bytes from the directory's budget and from the free disk space, for a segment
+/// whose appender has passed all but `ahead` bytes of what it took before.
+pub(super) fn reserve(log: &LogInner, segment: &Segment, ahead: u64, size: u64) -> u64 {
+    let kept = segment.zero_reserved.get().min(ahead);
+    log.directory
+        .release_zeros(segment.zero_reserved.replace(kept) - kept);
     let granted = align_down(log.directory.reserve_zeros(size));
     if granted == 0 || log.directory.space().claim_optional(granted) {
+        segment.zero_reserved.set(kept + granted);
         return granted;
     }
     log.directory.release_zeros(granted);

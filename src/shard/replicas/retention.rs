@@ -103,7 +103,7 @@ pub(in crate::shard) async fn drop_old_segments(core: &Core, directory: usize) {
         let log = replica.log().clone();
         let step = async move {
             log.drop_old_segments(noted_start).await?;
-            log.trim_if_low_on_space().await
+            log.trim_if_needed().await
         };
         run_step(&core.reactor, &replica, step).await;
     }

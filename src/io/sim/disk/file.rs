@@ -318,6 +318,14 @@ impl SimFile {
             .await
     }
 
+    pub(in crate::io) async fn allocate(&self, position: u64, size: u64) -> Result<()> {
+        let (descriptor, size) = (self.opened.descriptor, position + size);
+        let operation = DiskOperation::Extend { descriptor, size };
+        self.handle.done(operation).await?;
+        self.size.update(|known| known.max(size));
+        Ok(())
+    }
+
     pub(in crate::io) async fn set_size(&self, size: u64) -> Result<()> {
         let descriptor = self.opened.descriptor;
         self.handle

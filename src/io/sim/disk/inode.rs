@@ -404,6 +404,11 @@ impl Inode {
         self.size = size;
     }
 
+    /// Grows the file if it is smaller, and leaves its units as they are.
+    pub(super) fn extend(&mut self, size: u64) {
+        self.size = self.size.max(size);
+    }
+
     /// Moves to the medium what had landed by `sequence`.
     pub(super) fn flush_data(&mut self, sequence: u64) {
         let units = &mut self.units;

@@ -107,6 +107,11 @@ pub(in crate::io::sim) enum DiskOperation {
         descriptor: u64,
         size: u64,
     },
+    /// Grows a file that is smaller. The new range takes its space only when it is written.
+    Extend {
+        descriptor: u64,
+        size: u64,
+    },
 }
 
 impl DiskOperation {
@@ -115,6 +120,7 @@ impl DiskOperation {
             DiskOperation::Write { descriptor, .. }
             | DiskOperation::Read { descriptor, .. }
             | DiskOperation::Sync { descriptor, .. }
+            | DiskOperation::Extend { descriptor, .. }
             | DiskOperation::SetSize { descriptor, .. } => Some(*descriptor),
             _ => None,
         }
@@ -152,6 +158,7 @@ impl DiskOperation {
             | DiskOperation::RemoveFile { .. }
             | DiskOperation::Rename { .. }
             | DiskOperation::ListDir { .. }
+            | DiskOperation::Extend { .. }
             | DiskOperation::SetSize { .. } => DiskFault::Name,
         }
     }
@@ -204,7 +211,7 @@ impl DiskOperation {
             }
             DiskOperation::Read { position, size, .. } => position << 32 ^ *size as u64,
             DiskOperation::Sync { descriptor, all } => descriptor << 1 | u64::from(*all),
-            DiskOperation::SetSize { size, .. } => *size,
+            DiskOperation::SetSize { size, .. } | DiskOperation::Extend { size, .. } => *size,
         }
     }
 }

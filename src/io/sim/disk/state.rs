@@ -430,6 +430,9 @@ impl DiskState {
                 inode.set_size(*size, sequence);
                 self.used_unit_count -= before - inode.unit_count();
             }
+            DiskOperation::Extend { descriptor, size } => {
+                self.inode_of(*descriptor).extend(*size);
+            }
         }
         Ok(DiskOutput::Done)
     }
