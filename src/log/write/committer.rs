@@ -20,7 +20,7 @@ const FILE_SYNCS_IN_FLIGHT_MAX: usize = 16;
 
 /// The device is flushed when logs that do not wait for flushes have left so many bytes in its
 /// volatile cache, per directory and shard. Else the next flush that somebody needs would take as
-/// long as all of them, and everybody's writes with it (docs/performance.md).
+/// long as all of them, and everybody's writes with it.
 /// `shard.flush.step.bytes` replaces this default.
 const CACHED_BYTES_MAX: usize = 16 << 20;
 

@@ -2,7 +2,7 @@
 //!
 //! A flush takes as long as what was written since the last one, whoever wrote it, and a write
 //! waits for those before it. A disk that is given more than keeps it busy makes nobody faster and
-//! everybody wait (docs/performance.md). So there is a window: logs that find it closed wait their
+//! everybody wait (design decision 21). So there is a window: logs that find it closed wait their
 //! turn, and write in one piece what they have gathered by then.
 
 use std::cell::{Cell, RefCell};

@@ -1,5 +1,5 @@
-//! One file per API. Each file's header gives the API's versions, behavior and limits, and is
-//! copied into `docs/protocol.md`.
+//! One file per API. Each file's header gives the API's versions, behavior and limits, and
+//! `docs/protocol.md` links to it.
 //!
 //! A handler runs in two stages. Work done before it returns, such as enqueuing messages to other
 //! shards, follows the order of the connection's requests. It returns a future that does the rest
