@@ -97,9 +97,11 @@ impl Core {
         image: Arc<MetadataImage>,
         delta: &MetadataDelta,
     ) -> Result<(), ShardError> {
+        let mut _applying = None;
         if self.is_cluster() {
+            _applying = Some(self.metadata.applying.acquire(1).await);
             let deleting = self.delete_reassigned(&image, delta);
-            self.unless_it_hangs(deleting).await;
+            self.unless_it_hangs(all_ended(deleting)).await;
         }
         if self.are_ours(&delta.configs_changed) {
             self.apply_broker_configs(&image);
@@ -132,11 +134,12 @@ impl Core {
         self.unless_it_hangs(all_ended(deleting)).await;
     }
 
-    fn is_unopened(&self, partition: &TopicIdPartition) -> bool {
+    pub(super) fn is_unopened(&self, partition: &TopicIdPartition) -> bool {
         let metadata = &self.metadata;
         let is_taken = self.replica(partition).is_some()
             || metadata.opening.has(partition)
             || metadata.held.has(partition)
+            || self.is_leaving(partition)
             // Its partition changes with every election, and only a repair opens it again.
             || (self.is_cluster() && self.replicas.is_offline(partition));
         !is_taken

@@ -8,4 +8,5 @@ pub(super) mod metadata_log;
 mod opening;
 pub(super) mod producer_ids;
 pub(super) mod published;
+mod reassigned;
 pub(super) mod state;

@@ -9,6 +9,7 @@ use super::opening::Opening;
 use super::producer_ids::ProducerIds;
 use super::published::Published;
 use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig, TopicSettings};
+use crate::io::Semaphore;
 use crate::metadata::MetadataImage;
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, Shard};
@@ -28,6 +29,10 @@ pub(in crate::shard) struct MetadataState {
     pub(super) opening: Opening,
     /// Partitions that are closed while their files are moved.
     pub(super) held: Opening,
+    /// Replicas that a reassignment has taken away, until they are deleted.
+    pub(super) leaving: RefCell<BTreeSet<TopicIdPartition>>,
+    /// Held while an image is applied.
+    pub(super) applying: Semaphore,
     /// On shard 0 of a single node: the end offset of the metadata log.
     pub(super) log_end: Cell<i64>,
     pub(super) producer_ids: ProducerIds,
@@ -61,6 +66,8 @@ impl MetadataState {
             missing: RefCell::default(),
             opening: Opening::default(),
             held: Opening::default(),
+            leaving: RefCell::default(),
+            applying: Semaphore::new(1),
             log_end: Cell::new(0),
             producer_ids: ProducerIds::default(),
             controller: RefCell::default(),

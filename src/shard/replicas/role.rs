@@ -121,8 +121,9 @@ impl Replica {
         // Another process may have registered with this node ID.
         let is_registered = image.broker(node_id).map(|it| it.broker_epoch)
             == Some(core.replication.broker_epoch());
+        let is_kept = is_registered && !core.is_leaving(&self.partition());
         let state = image.partition(self.partition());
-        let Some(state) = state.filter(|it| is_registered && it.replicas.contains(&node_id)) else {
+        let Some(state) = state.filter(|it| is_kept && it.replicas.contains(&node_id)) else {
             self.stop_replicating(core);
             return false;
         };

@@ -4,6 +4,7 @@
 //! partitions. The leader serves it as it serves consumers, through the mesh.
 
 pub(super) mod condition;
+mod directories;
 mod fetcher;
 mod gauges;
 mod isr_changes;

@@ -108,6 +108,10 @@ impl Core {
             .detach();
         self.reactor.spawn(repair::run(Rc::clone(self))).detach();
         self.reactor.spawn(check_replicas(Rc::clone(self))).detach();
+        if self.has_several_directories() {
+            let correcting = super::directories::run(Rc::clone(self));
+            self.reactor.spawn(correcting).detach();
+        }
     }
 
     /// Stops fetching, and waits until no operation is changing a log.

@@ -1,14 +1,18 @@
 //! Shows that the checks fail when replication is broken.
 
 use std::path::Path;
+use std::time::Duration;
 
 use super::checker::{PartitionRecords, SentRecord};
+use super::clients::reassign;
 use super::event::Event;
 use super::nodes::{Cluster, Ending};
 use super::plan::{LOG_DIRECTORY, Plan, SECOND_DIRECTORY};
 use super::run::run_script;
 use super::{ClusterOptions, run_cluster_seed};
+use crate::protocol::messages::BrokerId;
 use crate::shard::BrokenReplication;
+use crate::types::{NodeId, TopicIdPartition};
 
 const SEED_COUNT_MAX: u64 = 60;
 
@@ -45,15 +49,75 @@ fn reporting_before_the_flush_is_caught() {
     assert_caught(BrokenReplication::ReportsBeforeFlush, 4);
 }
 
+fn wait_for_topics(cluster: &mut Cluster) {
+    cluster.eventually(|it| {
+        let has_topics = it.shared.count_of(Event::CommitAcknowledged) > 0;
+        has_topics.then_some(()).ok_or("no commit")?;
+        it.check_in_sync()
+    });
+}
+
+/// Takes a node's replicas away or gives them back, one after the other.
+fn reassign_all(cluster: &mut Cluster, id: NodeId, all: &[TopicIdPartition], is_wanted: bool) {
+    for of in all {
+        let (topic, mut target) = {
+            let history = &cluster.shared.metadata().partitions[of];
+            (history.topic.clone(), history.latest.replicas.clone())
+        };
+        target.retain(|it| *it != id);
+        target.extend(is_wanted.then_some(id));
+        cluster.run_client(Duration::from_millis(200), |mut link| {
+            let target = target.iter().copied().map(BrokerId).collect();
+            let (topic, index) = (topic.clone(), of.partition);
+            async move { reassign(&mut link, &topic, index, Some(target)).await }
+        });
+    }
+}
+
+/// Reassigns a node's replicas away and back while its second disk hangs.
+fn reassign_away_and_back(seed: u64, pause: Duration) {
+    let adjust = |plan: &mut Plan| plan.directories = &[LOG_DIRECTORY, SECOND_DIRECTORY];
+    let script = |cluster: &mut Cluster| {
+        wait_for_topics(cluster);
+        let id = *cluster.shared.plan.brokers().last().unwrap();
+        let metadata = cluster.shared.metadata();
+        let own = metadata
+            .live()
+            .filter(|(_, it)| it.latest.replicas.contains(&id));
+        let mut own: Vec<_> = own.collect();
+        // The first deletion hangs, and the node applies the other changes together.
+        own.sort_by_key(|(_, it)| cluster.replica_directory(id, it).starts_with(LOG_DIRECTORY));
+        let mut own: Vec<_> = own.into_iter().map(|(of, _)| of).collect();
+        drop(metadata);
+        let (machine, hang) = (cluster.machine(id), pause + Duration::from_secs(8));
+        cluster
+            .sim
+            .hang_disk(machine, Path::new(SECOND_DIRECTORY), hang);
+        reassign_all(cluster, id, &own, false);
+        cluster.run_for(pause);
+        own.rotate_left(1);
+        reassign_all(cluster, id, &own, true);
+        cluster.run_for(hang - pause);
+    };
+    let outcome = run_script(&ClusterOptions::new(seed), adjust, script);
+    assert_eq!(outcome.violation, None, "seed {seed}");
+}
+
+#[test]
+fn a_replica_that_is_given_back_at_once_has_its_directory_recorded() {
+    reassign_away_and_back(0, Duration::ZERO);
+}
+
+#[test]
+fn a_replica_that_is_given_back_during_its_deletion_is_copied_again() {
+    reassign_away_and_back(1, Duration::from_secs(6));
+}
+
 #[test]
 fn a_broker_starts_with_second_copies_of_its_replicas() {
     let adjust = |plan: &mut Plan| plan.directories = &[LOG_DIRECTORY, SECOND_DIRECTORY];
     let script = |cluster: &mut Cluster| {
-        cluster.eventually(|it| {
-            let has_topics = it.shared.count_of(Event::CommitAcknowledged) > 0;
-            has_topics.then_some(()).ok_or("no commit")?;
-            it.check_in_sync()
-        });
+        wait_for_topics(cluster);
         let id = cluster
             .shared
             .metadata()

@@ -162,7 +162,7 @@ async fn move_replicas(link: &mut Link, topic: &TopicPlan, index: PartitionIndex
 }
 
 /// Cancels the partition's reassignment if there is no `target`.
-async fn reassign(
+pub(in crate::sim::cluster) async fn reassign(
     link: &mut Link,
     topic: &TopicPlan,
     index: PartitionIndex,

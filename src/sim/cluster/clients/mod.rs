@@ -10,6 +10,8 @@ mod producer;
 mod record;
 mod workload;
 
+#[cfg(test)]
+pub(super) use admin::reassign;
 pub(super) use admin::{describe_voters, elect_unclean};
 pub(super) use consumer::read_everything;
 pub(super) use link::Link;
