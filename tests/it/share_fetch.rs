@@ -53,6 +53,8 @@ fn members_share_a_partition_and_only_released_records_return() {
     assert_eq!(acquired(&data), [(1, 1, 2), (4, 5, 2)]);
     assert_eq!(values(&data), ["1", "4", "5"]);
     assert_eq!(a.take_now(), NOTHING);
+    // The response can precede the end of the wait on the partition's shard.
+    wait_for_waiters(&broker, 0);
 
     let seen = figures(&broker);
     assert_eq!((&*seen.group, &*seen.topic, seen.partition), ("g", "t", 0));
