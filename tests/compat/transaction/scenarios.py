@@ -78,6 +78,7 @@ def send_offsets(case: Case) -> None:
         if case.program.client.sends_offsets_early:
             state.check_pending(case.address, case.name, (source, 0), committed)
         producer.call(end)
+        state.wait_for_stable(case.address, case.name, (source, 0))
         check_equal(ledger.committed(case.nodes, case.name), {(source, 0): offset}, f"after {end}")
         committed = offset
     case.wait_for_state("CompleteCommit")

@@ -51,3 +51,17 @@ def check_pending(address: str, group: str, partition: Partition, committed: int
     found = [fetch_offset(address, group, partition, is_stable) for is_stable in (True, False)]
     expected = [(UNSTABLE_OFFSET_COMMIT, -1), (0, committed)]
     check_equal(found, expected, f"stable and unstable OffsetFetch of {group}")
+
+
+def wait_for_stable(address: str, group: str, partition: Partition) -> None:
+    """Waits for the marker of an ended transaction, which is written after EndTxn has returned.
+
+    An OffsetFetch of all partitions cannot wait for it: as in Kafka, it omits a partition whose
+    only offset is pending.
+    """
+
+    def check_stable() -> None:
+        error_code, _ = fetch_offset(address, group, partition, True)
+        check_equal(error_code, 0, f"stable OffsetFetch of {group}")
+
+    eventually(check_stable)
