@@ -23,8 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// A log gets one at once when so many bytes are behind its last one.
 const BYTES_BEHIND_MAX: u64 = 64 << 20;
 
-/// All get one when their flushes have made so many bytes durable since the last round, of all logs
-/// of a directory and shard: what a start has to read is bounded, however many logs there are.
+/// All logs of a directory and shard get one when they have written this many bytes since the last
+/// round. That bounds what recovery reads, however many logs there are.
 const ROUND_BYTES_MAX: u64 = 256 << 20;
 
 /// Bytes of index entries that a checkpoint holds itself at most. More go to the index files, which
@@ -39,7 +39,7 @@ const IN_FLIGHT_MAX: usize = 32;
 pub(in crate::log) struct Schedule {
     pub(in crate::log) changed: Notify,
     wanted: RefCell<Vec<Weak<LogInner>>>,
-    /// Made durable since the last round.
+    /// Written to segments since the last round.
     round_bytes: Cell<u64>,
 }
 
@@ -52,14 +52,15 @@ impl Schedule {
         }
     }
 
-    /// To be called when a flush has made `bytes` more of a log durable, `durable_bytes` in all.
-    pub(in crate::log) fn flushed(&self, log: &Rc<LogInner>, bytes: u64, durable_bytes: u64) {
+    /// Counts `bytes` that a log has written to its segments, which makes `written_bytes` in all.
+    /// Counting flushed bytes would miss kill-safe logs, which only a checkpoint flushes.
+    pub(in crate::log) fn written(&self, log: &Rc<LogInner>, bytes: u64, written_bytes: u64) {
         let before = self.round_bytes.get();
         self.round_bytes.set(before + bytes);
         if before < ROUND_BYTES_MAX && before + bytes >= ROUND_BYTES_MAX {
             self.changed.notify_all();
         }
-        if durable_bytes - log.checkpoint.covered_bytes.get() >= BYTES_BEHIND_MAX {
+        if written_bytes >= log.checkpoint.captured_bytes.get() + BYTES_BEHIND_MAX {
             self.want(log);
         }
     }
@@ -150,6 +151,8 @@ pub(in crate::log) struct CheckpointFile {
     promised_gaps_end: Cell<Offset>,
     /// Bytes of the log (since it was opened) behind the recovery point.
     covered_bytes: Cell<u64>,
+    /// The same for the newest checkpoint that was begun.
+    captured_bytes: Cell<u64>,
     is_wanted: Cell<bool>,
     /// Entries of the active segment's index files that are durable.
     index_synced: Cell<IndexSynced>,
@@ -190,6 +193,7 @@ impl CheckpointFile {
             unflushed_bytes_max: Cell::new(checkpoint.unflushed_bytes_max),
             gaps_end: Cell::new(checkpoint.gaps_end),
             covered_bytes: Cell::new(0),
+            captured_bytes: Cell::new(0),
             is_wanted: Cell::new(false),
             index_synced: Cell::default(),
             running: Semaphore::new(1),
@@ -362,6 +366,7 @@ pub(in crate::log) async fn make(log: &Rc<LogInner>) -> Result<(), LogError> {
     // and its append: the state is ahead of the log for good then.
     log.directory.check_works()?;
     let (mut checkpoint, segment, bytes) = capture(log);
+    log.checkpoint.captured_bytes.set(bytes);
     let aborts = Unsaved::of(log);
     log.checkpoint.tighten(checkpoint.unflushed_bytes_max);
     let older: Vec<_> = {

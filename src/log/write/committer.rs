@@ -299,7 +299,6 @@ fn finish(log: &Rc<LogInner>, mut mark: FlushMark) {
         mark.written_bytes >= core.durable_bytes,
         "flushes of a log are in order"
     );
-    let bytes = mark.written_bytes - core.durable_bytes;
     core.durable_end = mark.written_end;
     core.durable_bytes = mark.written_bytes;
     core.segments_progressed();
@@ -310,8 +309,6 @@ fn finish(log: &Rc<LogInner>, mut mark: FlushMark) {
     if phase == FlushPhase::RunningAndWanted {
         log.directory.request_flush(log);
     }
-    let checkpoints = log.directory.checkpoints();
-    checkpoints.flushed(log, bytes, mark.written_bytes);
     log.directory.mark_dirty(log);
     log.tell_progress();
 }

@@ -365,6 +365,8 @@ fn completed(
     log.directory.unwritten().update(&mut core);
     log.directory.space().settle(written);
     log.directory.tail_budget().remove_unwritten(written);
+    let checkpoints = log.directory.checkpoints();
+    checkpoints.written(log, written, core.written_bytes);
     drop(core);
     if !waits_for_flush {
         let committer = log.directory.committer();
