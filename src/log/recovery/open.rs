@@ -243,7 +243,13 @@ impl<'a> Opening<'a> {
                 // Not those above it: a log directory that is gone is not to come back with this
                 // log alone.
                 disk.create_dir(&self.path).await.map_err(failed)?;
-                Vec::new()
+                let created = self.write_metadata().await;
+                if created.is_err() {
+                    // No later startup could tell whose it is. The first error is the one to report.
+                    let _ = disk.remove_dir_all(&self.path).await;
+                }
+                created?;
+                return self.take_inventory(Vec::new()).await;
             }
             Err(error) => return Err(failed(error)),
         };
@@ -276,15 +282,21 @@ impl<'a> Opening<'a> {
                 );
                 return Err(LogError::corrupt(&metadata_path, 0, fault));
             }
-            self.report.created = true;
-            // Also when the directory was there: a dead process may not have come to this.
-            let synced = disk.sync_dir(self.directory.path()).await;
-            synced.map_err(|error| LogError::flush(self.directory.path(), error))?;
-            let text = encode_partition_metadata(self.options.topic_id);
-            let written = disk.write_file(&metadata_path, text.into_bytes()).await;
-            written.map_err(|error| LogError::replacing(&metadata_path, error))?;
+            self.write_metadata().await?;
         }
         self.take_inventory(entries).await
+    }
+
+    /// Makes a directory without segments the partition's.
+    async fn write_metadata(&mut self) -> Result<(), LogError> {
+        let (disk, path) = (self.directory.disk(), self.path.join(PARTITION_METADATA));
+        self.report.created = true;
+        // Also when the directory was there: a dead process may not have come to this.
+        let synced = disk.sync_dir(self.directory.path()).await;
+        synced.map_err(|error| LogError::flush(self.directory.path(), error))?;
+        let text = encode_partition_metadata(self.options.topic_id);
+        let written = disk.write_file(&path, text.into_bytes()).await;
+        written.map_err(|error| LogError::replacing(&path, error))
     }
 
     pub(in crate::log) async fn read_text(&self, path: &Path) -> Result<String, LogError> {

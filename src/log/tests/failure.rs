@@ -300,3 +300,33 @@ fn the_flush_file_does_not_grow_old() {
         assert_eq!(left[0], 2, "seed {seed}");
     }
 }
+
+#[test]
+fn a_failed_creation_leaves_no_directory() {
+    let sim = Rc::new(simulation(1));
+    let world = Rc::clone(&sim);
+    run(&sim, |reactor| async move {
+        let directory = open_directory(&reactor).await;
+        world.fail_disk(MachineId::FIRST, DiskFault::Flush, 1, |_| true);
+        assert!(try_open(&directory, lazy()).await.is_err());
+    });
+    let left = sim.directories(MachineId::FIRST, Path::new(DIRECTORY));
+    assert!(left.is_empty(), "{left:?}");
+}
+
+#[test]
+fn a_log_that_is_never_flushed_gets_a_checkpoint_by_size() {
+    run(&simulation(1), |reactor| async move {
+        let (_directory, log) = open(&reactor, lazy()).await;
+        let began = reactor.now();
+        for _ in 0..65 {
+            append_sized(&reactor, &log, 1 << 20);
+            written(&reactor, &log).await;
+        }
+        while log.inner.checkpoint.recovery_point() == 0 {
+            reactor.sleep(Duration::from_millis(10)).await;
+        }
+        // In simulated time. The periodic checkpoint comes after 5 s.
+        assert!(reactor.now().since(began) < Duration::from_secs(4));
+    });
+}
