@@ -46,7 +46,10 @@ fn a_follower_catches_up_when_compaction_left_no_batch_below_the_high_watermark(
     cluster.stop(1);
     // As after a crash. It cannot advance until the follower is back in the ISR.
     let checkpoint = cluster.data(1).join("replication-offset-checkpoint");
-    assert_eq!(fs::read_to_string(&checkpoint).unwrap(), "0\n1\nt 0 11\n");
+    let id = ringlog::types::TopicId(topic.id.into_bytes());
+    let stored = fs::read_to_string(&checkpoint).unwrap();
+    assert_eq!(stored, format!("0\n1\nt:{id} 0 11\n"));
+    // Release 0.2.0 writes no topic ID.
     fs::write(checkpoint, "0\n1\nt 0 5\n").unwrap();
     fs::remove_dir_all(cluster.data(2).join("t-0")).unwrap();
     cluster.start_nodes(&[1, 2]);

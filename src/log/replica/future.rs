@@ -174,7 +174,9 @@ impl FutureLog {
             return Err(LogError::io(&copy.path, ErrorKind::StorageFull.into()).into());
         }
         let now = copy.reactor.wall_clock();
-        self.copy.append_replicated(records, now, || true).await?;
+        self.copy
+            .append_replicated(records, now, || true, |_| {})
+            .await?;
         let has_room =
             copy.wait_until(|it| it.appended_bytes - it.written_bytes <= UNWRITTEN_SIZE_MAX);
         Ok(has_room.await?)

@@ -1,6 +1,8 @@
 //! A log directory's `replication-offset-checkpoint`: the high watermark of each replica.
 //!
-//! The file may lag, which only delays consumers after a restart until the ISR has fetched.
+//! The file may lag, which only delays consumers after a restart until the ISR has fetched. It may
+//! also outlive a topic, so each entry names its topic as `NAME:ID`: otherwise a recreated topic
+//! would take the deleted one's high watermark.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,12 +10,29 @@ use std::collections::BTreeMap;
 use crate::log::log::LogInner;
 use crate::log::{Log, LogDirectory, LogError};
 use crate::log_state::encode_offsets;
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Offset, TopicId, TopicPartition};
 
 pub(in crate::log) const REPLICATION_CHECKPOINT: &str = "replication-offset-checkpoint";
 
+/// No topic name contains it.
+const ID_SEPARATOR: char = ':';
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct HighWatermark {
+    /// Kafka and release 0.2.0 record none.
+    topic_id: Option<TopicId>,
+    offset: Offset,
+}
+
+impl HighWatermark {
+    fn of(log: &LogInner) -> Option<(TopicPartition, HighWatermark)> {
+        let (topic_id, offset) = (Some(log.topic_id), log.replication.high_watermark.get()?);
+        Some((log.partition.clone(), HighWatermark { topic_id, offset }))
+    }
+}
+
 /// High watermarks by partition.
-pub(crate) type ReplicationOffsets = BTreeMap<TopicPartition, Offset>;
+pub(crate) type ReplicationOffsets = BTreeMap<TopicPartition, HighWatermark>;
 
 /// What one shard knows about the file.
 #[derive(Default)]
@@ -27,28 +46,37 @@ pub(in crate::log) struct HighWatermarkFile {
 }
 
 impl HighWatermarkFile {
-    pub(in crate::log) fn load(&self, found: ReplicationOffsets) {
-        self.found.replace(found);
+    pub(in crate::log) fn load(&self, entries: BTreeMap<TopicPartition, Offset>) {
+        let found = entries.into_iter().filter_map(|(entry, offset)| {
+            let (topic, topic_id) = match entry.topic.split_once(ID_SEPARATOR) {
+                Some((topic, id)) => (topic, Some(TopicId::parse(id)?)),
+                None => (&*entry.topic, None),
+            };
+            let partition = TopicPartition::new(topic, entry.partition);
+            Some((partition, HighWatermark { topic_id, offset }))
+        });
+        self.found.replace(found.collect());
     }
 
     /// Gives a log that has just been opened its checkpointed high watermark.
     pub(in crate::log) fn opened(&self, log: &LogInner) {
         let (state, own) = (log.state.borrow(), &log.replication);
         let known = self.take(&log.partition);
-        let known = known.map(|it| it.clamp(state.log_start_offset, state.log_end_offset));
+        let known = known.filter(|it| it.topic_id.is_none_or(|id| id == log.topic_id));
+        let known = known.map(|it| {
+            it.offset
+                .clamp(state.log_start_offset, state.log_end_offset)
+        });
         own.high_watermark.set(known);
         own.checkpointed_high_watermark.set(known.unwrap_or(0));
     }
 
     pub(in crate::log) fn stopped(&self, log: &LogInner) {
-        if let Some(offset) = log.replication.high_watermark.get() {
-            let mut stopped = self.stopped.borrow_mut();
-            stopped.insert(log.partition.clone(), offset);
-        }
+        self.stopped.borrow_mut().extend(HighWatermark::of(log));
     }
 
     /// Forgets and returns the high watermark of a partition whose log is not open.
-    pub(in crate::log) fn take(&self, partition: &TopicPartition) -> Option<Offset> {
+    pub(in crate::log) fn take(&self, partition: &TopicPartition) -> Option<HighWatermark> {
         let found = self.found.borrow_mut().remove(partition);
         self.stopped.borrow_mut().remove(partition).or(found)
     }
@@ -73,10 +101,8 @@ impl LogDirectory {
     /// Returns the high watermarks of this shard's open and stopped logs.
     pub(crate) fn high_watermarks(&self) -> ReplicationOffsets {
         let mut offsets = self.high_watermark_file().stopped.borrow().clone();
-        for Log { inner: log } in self.logs() {
-            let offset = log.replication.high_watermark.get();
-            offsets.extend(offset.map(|offset| (log.partition.clone(), offset)));
-        }
+        let logs = self.logs();
+        offsets.extend(logs.iter().filter_map(|log| HighWatermark::of(&log.inner)));
         offsets
     }
 
@@ -90,7 +116,18 @@ impl LogDirectory {
             return Ok(());
         }
         self.current_space(self.disk()).await?;
-        let text = encode_offsets(offsets.iter().map(|(name, &offset)| (name, offset)));
+        let entries = offsets.iter().map(|(partition, known)| {
+            let topic = match known.topic_id {
+                Some(id) => format!("{}{ID_SEPARATOR}{id}", partition.topic).into(),
+                None => partition.topic.clone(),
+            };
+            (
+                TopicPartition::new(topic, partition.partition),
+                known.offset,
+            )
+        });
+        let entries: Vec<_> = entries.collect();
+        let text = encode_offsets(entries.iter().map(|(name, offset)| (name, *offset)));
         self.replace_file(REPLICATION_CHECKPOINT, text).await?;
         file.written.replace(offsets);
         Ok(())

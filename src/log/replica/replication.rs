@@ -112,7 +112,8 @@ struct Checked {
 impl Log {
     /// Appends the whole batches in `records` byte for byte, and returns their size. It waits only
     /// before a gap, before a replaced epoch and for a restart, and returns 0 if `is_wanted` is
-    /// false after that. The caller has called [`Log::admit`].
+    /// false after that. If this empty log must restart at a lower offset, `will_restart` is
+    /// called with that offset first. The caller has called [`Log::admit`].
     ///
     /// **Invariant:** one call at a time, awaited to its end.
     pub(crate) async fn append_replicated(
@@ -120,6 +121,7 @@ impl Log {
         records: Bytes,
         now: Timestamp,
         is_wanted: impl Fn() -> bool,
+        will_restart: impl FnOnce(Offset),
     ) -> Result<usize, ReplicateError> {
         let log = &self.inner;
         let end = log.state.borrow().log_end_offset;
@@ -130,6 +132,7 @@ impl Log {
         // The leader's log start offset lies inside its first batch.
         let is_restart = checked.first_offset < end;
         if is_restart {
+            will_restart(checked.first_offset);
             Box::pin(self.restart_at(checked.first_offset)).await?;
             if !is_wanted() {
                 return Ok(0);

@@ -91,6 +91,9 @@ async fn change_log(
         append(core, replica, position, records).await?;
     }
     if !replica.role.follows_in(position.leader_epoch) {
+        // A restart may have lowered the high watermark below the start, which is committed.
+        let start = replica.log().state().log_start_offset;
+        replica.role.update(|it| it.confirmed(start));
         return Ok(());
     }
     replica.role.update(|it| it.confirmed(data.high_watermark));
@@ -123,7 +126,10 @@ async fn append(
         core.tail_budget.request_received(records.len());
     }
     let is_wanted = || replica.role.follows_in(position.leader_epoch);
-    let appended = log.append_replicated(records, core.reactor.recent_wall_clock(), is_wanted);
+    // The log's end goes back, and stays there if the leader changes during the restart.
+    let will_restart = |offset| lower_high_watermark(replica, offset);
+    let now = core.reactor.recent_wall_clock();
+    let appended = log.append_replicated(records, now, is_wanted, will_restart);
     match appended.await.map_err(|error| error.to_string())? {
         0 if is_wanted() => Err("the leader's response has no new batch".to_owned()),
         size => {
@@ -192,14 +198,16 @@ async fn truncate(replica: &Replica, end: Offset) -> Result<(), String> {
     if end < start || log.is_compacted_beyond(end) {
         return restart(replica, start.min(end)).await;
     }
-    let lower = |end| {
-        replica.role.update(|it| it.truncated(end));
-        log.set_high_watermark(replica.high_watermark());
-    };
-    lower(end);
+    lower_high_watermark(replica, end);
     // A batch that contains `end` goes as a whole.
-    lower(log.truncate_to(end).await.map_err(|it| it.to_string())?);
+    let end = log.truncate_to(end).await.map_err(|it| it.to_string())?;
+    lower_high_watermark(replica, end);
     Ok(())
+}
+
+fn lower_high_watermark(replica: &Replica, end: Offset) {
+    replica.role.update(|it| it.truncated(end));
+    replica.log().set_high_watermark(replica.high_watermark());
 }
 
 /// For simulations only: the rule that KIP-101 replaced.

@@ -31,7 +31,7 @@ pub(super) fn placed_of(
 
 pub(super) async fn try_replicate(log: &Log, bytes: &[u8]) -> Result<usize, ReplicateError> {
     let (records, now) = (Bytes::copy_from_slice(bytes), 1000);
-    log.append_replicated(records, now, || true).await
+    log.append_replicated(records, now, || true, |_| {}).await
 }
 
 pub(super) async fn replicate(log: &Log, bytes: &[u8]) {
@@ -163,7 +163,8 @@ fn invalid_batches_append_nothing() {
             assert!(error.contains(expected), "{error}");
         }
         let gap = Bytes::from(placed(9, 3, 1));
-        assert_eq!(log.append_replicated(gap, 0, || false).await.unwrap(), 0);
+        let appended = log.append_replicated(gap, 0, || false, |_| {});
+        assert_eq!(appended.await.unwrap(), 0);
         assert_eq!(read_all(&log).await.unwrap(), placed(0, 3, 2));
     });
 }
@@ -274,6 +275,46 @@ fn the_high_watermark_survives_reopening_and_a_restart() {
         let again = try_open(&directory, config()).await.unwrap();
         replicate(&again, &placed(0, 1, 9)).await;
         assert_eq!(again.checkpointed_high_watermark(), 0);
+    });
+}
+
+#[test]
+fn a_recreated_topic_does_not_take_the_high_watermark_of_the_deleted_one() {
+    let recreated = || OpenLog {
+        topic_id: TopicId([8; 16]),
+        ..open_options(config())
+    };
+    let sim = formatted(9);
+    run(&sim, |reactor| async move {
+        let (directory, log) = open(&reactor, config()).await;
+        replicate(&log, &placed(0, 1, 9)).await;
+        log.set_high_watermark(6);
+        let offsets = directory.high_watermarks();
+        directory.write_high_watermarks(offsets).await.unwrap();
+        log.delete().await.unwrap();
+        let (log, _) = Log::open(&directory, recreated()).await.unwrap();
+        replicate(&log, &placed(0, 1, 9)).await;
+        log.flush_all().await.unwrap();
+    });
+    run(&sim, |reactor| async move {
+        let directory = open_directory(&reactor).await;
+        let (log, _) = Log::open(&directory, recreated()).await.unwrap();
+        assert_eq!(log.state().log_end_offset, 9);
+        assert_eq!(log.checkpointed_high_watermark(), 0);
+    });
+}
+
+#[test]
+fn a_restart_inside_the_first_batch_is_announced_while_the_log_is_unchanged() {
+    run(&formatted(9), |reactor| async move {
+        let (_directory, log) = open(&reactor, config()).await;
+        log.restart_at(5).await.unwrap();
+        let mut announced = None;
+        let will_restart = |offset| announced = Some((offset, log.state().log_end_offset));
+        let appended = log.append_replicated(placed(2, 1, 9).into(), 0, || false, will_restart);
+        assert_eq!(appended.await.unwrap(), 0);
+        assert_eq!(announced, Some((2, 5)));
+        assert_eq!(log.state().log_end_offset, 2);
     });
 }
 
