@@ -100,6 +100,9 @@ class Nodes:
         self.is_kafka = arguments.kafka
         self.overrides = arguments.overrides
         self.binary = None if self.is_kafka else arguments.binary or broker.build()
+        # The nodes that still run an earlier release, with its program.
+        earlier = getattr(arguments, "upgrade_from", None)
+        self.earlier: dict[int, str] = dict.fromkeys(NODE_IDS, earlier) if earlier else {}
         self.directory = Path(tempfile.mkdtemp(prefix="ringlog-cluster-"))
         self.network = network
         self.all = {each: Node(each, self.directory, network) for each in NODE_IDS}
@@ -141,7 +144,7 @@ class Nodes:
         node.properties.write_text("".join(f"{key}={value}\n" for key, value in merged.items()))
 
     def format(self, settings: dict[str, object]) -> None:
-        command = [self.binary, "format"]
+        command = [self.earlier.get(NODE_IDS[0], self.binary), "format"]
         if self.is_kafka:
             voters = ",".join(
                 f"{node.id}@{node.controller}:"
@@ -161,10 +164,10 @@ class Nodes:
 
     def start(self, *node_ids: int) -> None:
         """Starts the nodes together and waits until each one lists itself as a broker."""
-        command = [self.binary, "start", "-c"]
-        if self.is_kafka:
-            command = kafka.java(*self.java_options, "kafka.Kafka")
         for node_id in node_ids:
+            command = [self.earlier.get(node_id, self.binary), "start", "-c"]
+            if self.is_kafka:
+                command = kafka.java(*self.java_options, "kafka.Kafka")
             self[node_id].launch(command)
 
         def are_listed() -> None:

@@ -154,11 +154,15 @@ class Rounds:
             time.sleep(self.rng.uniform(0, 2))
         self.nodes.network.heal()
 
-    def restart_each(self) -> dict[str, float]:
-        """A rolling restart. Returns the longest pause of each producer's writes."""
+    def restart_each(self, count: int = len(NODE_IDS)) -> dict[str, float]:
+        """Restarts `count` nodes in turn, which upgrades them if they run an earlier release.
+
+        Returns the longest pause of each producer's writes.
+        """
         since_ms = now_ms()
-        for node_id in self.rng.sample(NODE_IDS, len(NODE_IDS)):
+        for node_id in self.rng.sample(NODE_IDS, count):
             self.nodes.stop(node_id)
+            self.nodes.earlier.pop(node_id, None)
             self.wait_for_writes()
             self.nodes.start(node_id)
             eventually(self.nodes.check_in_sync)
