@@ -1,6 +1,5 @@
 //! Administration of the cluster's nodes: brokers and the metadata quorum.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 use uuid::Uuid;
 
@@ -14,7 +13,7 @@ use crate::protocol::messages::{
     AddRaftVoterRequest, DescribeClusterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest,
     UnregisterBrokerRequest, add_raft_voter_request,
 };
-use crate::types::{DirectoryId, ErrorCode, NodeId, Offset, Timestamp};
+use crate::types::{DirectoryId, ErrorCode, KafkaErrorCode, NodeId, Offset, Timestamp};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -153,7 +152,7 @@ impl Admin {
             let response = self.call_controller(request).await?;
             let (code, message) = (response.error_code, &response.error_message);
             let subject = || format!("voter {node_id}");
-            has_changed(code, ResponseError::DuplicateVoter, subject, message)
+            has_changed(code, KafkaErrorCode::DUPLICATE_VOTER, subject, message)
         })
         .await
     }
@@ -172,7 +171,7 @@ impl Admin {
             let response = self.call_controller(request).await?;
             let (code, message) = (response.error_code, &response.error_message);
             let subject = || format!("voter {node_id}");
-            has_changed(code, ResponseError::VoterNotFound, subject, message)
+            has_changed(code, KafkaErrorCode::VOTER_NOT_FOUND, subject, message)
         })
         .await
     }
@@ -185,7 +184,12 @@ impl Admin {
             let response = self.call_controller(request).await?;
             let (code, message) = (response.error_code, &response.error_message);
             let subject = || format!("broker {node_id}");
-            has_changed(code, ResponseError::BrokerIdNotRegistered, subject, message)
+            has_changed(
+                code,
+                KafkaErrorCode::BROKER_ID_NOT_REGISTERED,
+                subject,
+                message,
+            )
         })
         .await
     }
@@ -204,7 +208,7 @@ impl Admin {
 /// Returns false for the error that means the cluster is already in the requested state.
 pub(super) fn has_changed(
     code: i16,
-    not_needed: ResponseError,
+    not_needed: KafkaErrorCode,
     subject: impl FnOnce() -> String,
     message: &Option<StrBytes>,
 ) -> Result<bool, ClientError> {

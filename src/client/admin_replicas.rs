@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::ResponseError;
-
 use super::admin::{Admin, millis, topic_name};
 use super::admin_cluster::{has_changed, text};
 use super::error::ClientError;
@@ -15,7 +13,7 @@ use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest,
     ListPartitionReassignmentsRequest,
 };
-use crate::types::{NodeId, PartitionIndex, TopicPartition};
+use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicPartition};
 
 /// Which replica an election may choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +89,7 @@ impl Admin {
         for topic in response.replica_election_results {
             for result in topic.partition_result {
                 let key = TopicPartition::new(topic.topic.as_str(), result.partition_id);
-                let (code, not_needed) = (result.error_code, ResponseError::ElectionNotNeeded);
+                let (code, not_needed) = (result.error_code, KafkaErrorCode::ELECTION_NOT_NEEDED);
                 let change =
                     has_changed(code, not_needed, || key.to_string(), &result.error_message);
                 changes.insert(key, change);
@@ -134,8 +132,10 @@ impl Admin {
         for topic in response.responses {
             for result in topic.partitions {
                 let key = TopicPartition::new(topic.name.as_str(), result.partition_index);
-                let (code, not_needed) =
-                    (result.error_code, ResponseError::NoReassignmentInProgress);
+                let (code, not_needed) = (
+                    result.error_code,
+                    KafkaErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
+                );
                 let change =
                     has_changed(code, not_needed, || key.to_string(), &result.error_message);
                 changes.insert(key, change);

@@ -7,8 +7,6 @@ mod acls;
 mod quotas;
 mod scram;
 
-use kafka_protocol::ResponseError;
-
 pub use self::acl_types::{
     AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
     AclResourceType,
@@ -16,9 +14,9 @@ pub use self::acl_types::{
 pub use self::quotas::{ClientQuota, QuotaEntity, QuotaFilter, QuotaName};
 pub use self::scram::{ScramCredentialInfo, ScramMechanism, ScramUser};
 use super::admin_cluster::text;
-use super::error::{ClientError, code_text};
+use super::error::ClientError;
 use crate::protocol::StrBytes;
-use crate::types::ErrorCode;
+use crate::types::{ErrorCode, KafkaErrorCode};
 
 /// An error of an ACL, SCRAM or quota call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +32,7 @@ pub enum SecurityAdminError {
     #[error(
         "{}: this client's principal needs the {} operation on the cluster; add that ACL, or \
          connect as a super user",
-        code_text(ErrorCode::ClusterAuthorizationFailed.code()),
+        KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         .0.name()
     )]
     NotAuthorized(AclOperation),
@@ -42,7 +40,7 @@ pub enum SecurityAdminError {
     #[error("{0} does not exist")]
     NotFound(String),
     /// Any other error code from a broker.
-    #[error("{subject}: {}{}", code_text(*.code), after_colon(.message))]
+    #[error("{subject}: {}{}", KafkaErrorCode::from_code(*.code), after_colon(.message))]
     Rejected {
         subject: String,
         code: i16,
@@ -64,13 +62,13 @@ fn check(
     needed: AclOperation,
     subject: impl FnOnce() -> String,
 ) -> Result<(), SecurityAdminError> {
-    Err(match ResponseError::try_from_code(code) {
+    Err(match KafkaErrorCode::error_of(code) {
         None => return Ok(()),
-        Some(ResponseError::SecurityDisabled) => SecurityAdminError::NoAuthorizer,
-        Some(ResponseError::ClusterAuthorizationFailed) => {
+        Some(KafkaErrorCode::SECURITY_DISABLED) => SecurityAdminError::NoAuthorizer,
+        Some(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
             SecurityAdminError::NotAuthorized(needed)
         }
-        Some(ResponseError::ResourceNotFound) => SecurityAdminError::NotFound(subject()),
+        Some(KafkaErrorCode::RESOURCE_NOT_FOUND) => SecurityAdminError::NotFound(subject()),
         Some(_) => SecurityAdminError::Rejected {
             subject: subject(),
             code,

@@ -3,13 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
+use super::error_tag::{self, Tag};
 use crate::protocol::{Api, ApiKey};
-use crate::types::{ErrorCode, NodeId};
-
-/// The start of the message of an authentication failure. The released enum cannot get a variant.
-const AUTHENTICATION_PREFIX: &str = "authentication with ";
+use crate::types::{ErrorCode, KafkaErrorCode, NodeId};
 
 /// An error of the client. Cheap to clone: one broken connection fails all that is in flight on it.
 ///
@@ -39,8 +35,9 @@ pub enum ClientError {
         api: ApiKey,
         reason: Arc<str>,
     },
-    /// What a broker answered; `subject` is the topic, partition or request it is about.
-    #[error("{subject}: {code}{}", after_colon(.message))]
+    /// A broker's error code; `subject` is the topic, partition or request that it is about.
+    /// [`ClientError::kafka_code`] returns the code even if [`ErrorCode`] lacks it.
+    #[error("{subject}: {}", describe(*.code, .message.as_deref()))]
     Broker {
         subject: Arc<str>,
         code: ErrorCode,
@@ -69,16 +66,25 @@ pub enum ClientError {
     Corrupt { subject: Arc<str>, reason: Arc<str> },
     /// An invalid option or argument, or an
     /// [authentication failure](ClientError::is_authentication_failure).
-    #[error("{0}")]
+    #[error("{}", error_tag::split(Tag::Authentication, .0).0)]
     Invalid(Arc<str>),
     #[error("the client is closed")]
     Closed,
 }
 
-fn after_colon(message: &Option<Arc<str>>) -> String {
-    match message {
-        Some(message) => format!(": {message}"),
-        None => String::new(),
+/// Returns the real code of a [`ClientError::Broker`], and its message without the tag.
+fn untagged(code: ErrorCode, message: Option<&str>) -> (KafkaErrorCode, &str) {
+    let message = message.unwrap_or_default();
+    match (code, error_tag::split(Tag::Broker, message)) {
+        (ErrorCode::UnknownServerError, (text, Some(real))) => (real, text),
+        _ => (code.into(), message),
+    }
+}
+
+fn describe(code: ErrorCode, message: Option<&str>) -> String {
+    match untagged(code, message) {
+        (code, "") => code.to_string(),
+        (code, message) => format!("{code}: {message}"),
     }
 }
 
@@ -91,7 +97,9 @@ impl ClientError {
             | ClientError::RequestTimeout { .. }
             | ClientError::Malformed { .. }
             | ClientError::UnknownBroker(_) => true,
-            ClientError::Broker { code, .. } => code.is_retriable(),
+            ClientError::Broker { code, message, .. } => {
+                untagged(*code, message.as_deref()).0.is_retriable()
+            }
             ClientError::UnsupportedApi { .. }
             | ClientError::UnknownPartition { .. }
             | ClientError::DeliveryTimeout { .. }
@@ -107,14 +115,42 @@ impl ClientError {
     /// the listener reported that it uses another protocol or mechanism. Such an error is
     /// [`ClientError::Invalid`] and is not retriable.
     pub fn is_authentication_failure(&self) -> bool {
-        matches!(self, ClientError::Invalid(text) if text.starts_with(AUTHENTICATION_PREFIX))
+        self.authentication_code().is_some()
     }
 
+    fn authentication_code(&self) -> Option<KafkaErrorCode> {
+        match self {
+            ClientError::Invalid(text) => error_tag::split(Tag::Authentication, text).1,
+            _ => None,
+        }
+    }
+
+    /// Returns an authentication failure that no error code of a broker reports.
     pub(super) fn authentication(peer: &str, reason: impl std::fmt::Display) -> ClientError {
-        ClientError::Invalid(format!("{AUTHENTICATION_PREFIX}{peer} failed: {reason}").into())
+        ClientError::authentication_rejected(peer, KafkaErrorCode::NONE, reason)
     }
 
-    /// The broker's error code, if a broker answered with one.
+    pub(super) fn authentication_rejected(
+        peer: &str,
+        code: KafkaErrorCode,
+        reason: impl std::fmt::Display,
+    ) -> ClientError {
+        let text = format!("authentication with {peer} failed: {reason}");
+        ClientError::Invalid(error_tag::append(Tag::Authentication, &text, code))
+    }
+
+    /// Returns the error code with which a broker responded, also to an authentication attempt.
+    pub fn kafka_code(&self) -> Option<KafkaErrorCode> {
+        match self {
+            ClientError::Broker { code, message, .. } => {
+                Some(untagged(*code, message.as_deref()).0)
+            }
+            _ => (self.authentication_code()).filter(|code| *code != KafkaErrorCode::NONE),
+        }
+    }
+
+    /// Returns the code of a [`ClientError::Broker`]. A code that [`ErrorCode`] lacks becomes
+    /// [`ErrorCode::UnknownServerError`], so prefer [`ClientError::kafka_code`].
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             ClientError::Broker { code, .. } => Some(*code),
@@ -165,36 +201,26 @@ impl ClientError {
         subject: impl FnOnce() -> String,
         message: Option<&str>,
     ) -> Result<(), ClientError> {
-        if code == 0 {
-            return Ok(());
+        match KafkaErrorCode::error_of(code) {
+            None => Ok(()),
+            Some(code) => Err(ClientError::broker(subject(), code, message)),
         }
-        let (listed, mut message) = (ErrorCode::from_code(code), message.map(Arc::from));
-        // `ErrorCode` lacks some of Kafka's codes, such as those of groups.
-        if listed.code() != code {
-            message = Some(format!("{}{}", code_text(code), after_colon(&message)).into());
-        }
-        Err(ClientError::Broker {
-            subject: subject().into(),
-            code: listed,
-            message,
-        })
     }
-}
 
-/// Returns any of Kafka's error codes in the form `GROUP_AUTHORIZATION_FAILED (30)`.
-pub(super) fn code_text(code: i16) -> String {
-    let name = match ResponseError::try_from_code(code) {
-        None | Some(ResponseError::Unknown(_)) => return format!("error code {code}"),
-        Some(error) => error.to_string(),
-    };
-    let mut text = String::new();
-    for c in name.chars() {
-        if c.is_ascii_uppercase() && !text.is_empty() {
-            text.push('_');
+    pub(super) fn broker(subject: String, code: KafkaErrorCode, message: Option<&str>) -> Self {
+        let (listed, text) = (ErrorCode::from(code), message.unwrap_or_default());
+        // A broker's own text must not be mistaken for a tag.
+        let needs_tag = untagged(listed, message) != (code, text);
+        ClientError::Broker {
+            subject: subject.into(),
+            code: listed,
+            message: if needs_tag {
+                Some(error_tag::append(Tag::Broker, text, code))
+            } else {
+                message.map(Arc::from)
+            },
         }
-        text.push(c.to_ascii_uppercase());
     }
-    format!("{text} ({code})")
 }
 
 #[cfg(test)]
@@ -202,13 +228,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_without_a_variant_is_named_in_the_message() {
-        let text = |code| {
-            let checked = ClientError::check(code, || "g".into(), Some("denied"));
-            checked.unwrap_err().to_string()
-        };
-        assert_eq!(text(29), "g: TOPIC_AUTHORIZATION_FAILED (29): denied");
-        assert!(text(30).ends_with(": GROUP_AUTHORIZATION_FAILED (30): denied"));
-        assert!(text(9999).ends_with(": error code 9999: denied"));
+    fn every_code_and_message_of_a_broker_can_be_read_back() {
+        let lookalike = "no [Kafka error: GROUP_AUTHORIZATION_FAILED (30)]";
+        for number in (-2..140).chain([i16::MAX]).filter(|number| *number != 0) {
+            let code = KafkaErrorCode::from_code(number);
+            for message in [None, Some("denied"), Some(lookalike)] {
+                let error = ClientError::check(number, || "g".into(), message).unwrap_err();
+                assert_eq!(error.kafka_code(), Some(code));
+                assert_eq!(error.code(), Some(ErrorCode::from_code(number)));
+                assert_eq!(error.is_retriable(), code.is_retriable());
+                let detail = message.map_or(String::new(), |it| format!(": {it}"));
+                assert_eq!(error.to_string(), format!("g: {code}{detail}"));
+                assert!(!error.is_authentication_failure());
+            }
+        }
+    }
+
+    #[test]
+    fn an_authentication_failure_does_not_depend_on_its_wording() {
+        let code = KafkaErrorCode::SASL_AUTHENTICATION_FAILED;
+        let rejected = ClientError::authentication_rejected("b:1", code, "wrong");
+        assert_eq!(rejected.kafka_code(), Some(code));
+        let local = ClientError::authentication("b:1", "wrong");
+        assert_eq!(local.kafka_code(), None);
+        for error in [rejected, local] {
+            assert!(error.is_authentication_failure() && error.code().is_none());
+            assert_eq!(error.to_string(), "authentication with b:1 failed: wrong");
+            let same_words = ClientError::Invalid(error.to_string().into());
+            assert!(!same_words.is_authentication_failure());
+        }
     }
 }

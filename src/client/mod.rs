@@ -37,6 +37,7 @@ mod connection;
 mod consumer;
 mod coordinator;
 mod error;
+mod error_tag;
 mod fetcher;
 mod group_admin;
 mod options;

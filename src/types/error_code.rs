@@ -1,8 +1,8 @@
-//! Error codes of the Kafka protocol (org.apache.kafka.common.protocol.Errors).
+//! The error codes of the first release. [`KafkaErrorCode`] has all of Kafka's.
 
-use kafka_protocol::ResponseError;
+use super::{KafkaErrorCode, error_name};
 
-/// What a client sees. Only the codes that Ringlog answers or its client understands.
+/// A subset of Kafka's error codes. It cannot gain variants; [`KafkaErrorCode`] is complete.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord)]
 #[repr(i16)]
 pub enum ErrorCode {
@@ -88,61 +88,14 @@ impl ErrorCode {
 
     /// Whether a client may simply try again (Kafka's `RetriableException`).
     pub fn is_retriable(self) -> bool {
-        use ErrorCode::*;
-        matches!(
-            self,
-            CorruptMessage
-                | UnknownTopicOrPartition
-                | LeaderNotAvailable
-                | NotLeaderOrFollower
-                | RequestTimedOut
-                | ReplicaNotAvailable
-                | NetworkException
-                | CoordinatorLoadInProgress
-                | CoordinatorNotAvailable
-                | NotCoordinator
-                | NotEnoughReplicas
-                | NotEnoughReplicasAfterAppend
-                | NotController
-                | KafkaStorageError
-                | FetchSessionIdNotFound
-                | InvalidFetchSessionEpoch
-                | ListenerNotFound
-                | FencedLeaderEpoch
-                | UnknownLeaderEpoch
-                | OffsetNotAvailable
-                | ThrottlingQuotaExceeded
-                | UnknownTopicId
-                | InconsistentTopicId
-                | FetchSessionTopicIdError
-        )
+        // Kafka retries this one too, but the released method never said so.
+        self != ErrorCode::UnstableOffsetCommit && KafkaErrorCode::from(self).is_retriable()
     }
-}
 
-impl ErrorCode {
     /// Kafka's name of it: `UNKNOWN_TOPIC_OR_PARTITION`.
     pub fn name(self) -> String {
-        constant_case(&format!("{self:?}"))
+        error_name(self.code())
     }
-}
-
-/// Returns Kafka's name of any error code, also of those that [`ErrorCode`] lacks.
-pub(crate) fn error_name(code: i16) -> String {
-    match ResponseError::try_from_code(code) {
-        None | Some(ResponseError::Unknown(_)) => ErrorCode::from_code(code).name(),
-        Some(error) => constant_case(&format!("{error:?}")),
-    }
-}
-
-fn constant_case(camel: &str) -> String {
-    let mut name = String::with_capacity(camel.len() + 8);
-    for (index, c) in camel.chars().enumerate() {
-        if c.is_ascii_uppercase() && index > 0 {
-            name.push('_');
-        }
-        name.push(c.to_ascii_uppercase());
-    }
-    name
 }
 
 impl std::fmt::Display for ErrorCode {
@@ -225,7 +178,8 @@ mod tests {
     fn every_listed_code_survives_the_wire() {
         for &error in ALL {
             assert_eq!(ErrorCode::from_code(error.code()), error);
-            assert_eq!(error_name(error.code()), error.name());
+            let variant = format!("{error:?}").to_uppercase();
+            assert_eq!(error.name().replace('_', ""), variant);
         }
         assert_eq!(error_name(25), "UNKNOWN_MEMBER_ID");
         assert_eq!(ErrorCode::from_code(9999), ErrorCode::UnknownServerError);

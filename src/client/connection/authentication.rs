@@ -10,16 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 
 use super::{Answer, InFlight, Outgoing, Shared};
-use crate::client::error::{ClientError, code_text};
+use crate::client::error::ClientError;
 use crate::io::oneshot;
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use crate::protocol::{Api, StrBytes, encode_request_frame};
 use crate::security::sasl::{ClientExchange, SaslClient};
-use crate::types::Monotonic;
+use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The first version after which SASL messages travel in SaslAuthenticate requests.
 pub(super) const HANDSHAKE_VERSION: i16 = 1;
@@ -127,23 +126,25 @@ impl Shared {
         let request = SaslHandshakeRequest::default();
         let request = request.with_mechanism(StrBytes::from_static_str(mechanism));
         let response = self.call_ahead(HANDSHAKE_VERSION, &request).await?;
-        let reason = match ResponseError::try_from_code(response.error_code) {
-            None => return Ok(()),
-            Some(ResponseError::UnsupportedSaslMechanism) => {
+        let code = KafkaErrorCode::from_code(response.error_code);
+        let reason = match code {
+            KafkaErrorCode::NONE => return Ok(()),
+            KafkaErrorCode::UNSUPPORTED_SASL_MECHANISM => {
                 let enabled: Vec<&str> = response.mechanisms.iter().map(|it| it.as_str()).collect();
                 format!(
                     "the listener does not enable {mechanism}; set sasl.mechanism to one of: {}",
                     enabled.join(", ")
                 )
             }
-            Some(ResponseError::IllegalSaslState) => format!(
-                "{}; if the listener does not use SASL, set security.protocol={}",
-                code_text(response.error_code),
+            KafkaErrorCode::ILLEGAL_SASL_STATE => format!(
+                "{code}; if the listener does not use SASL, set security.protocol={}",
                 self.security.tls.as_ref().map_or("PLAINTEXT", |_| "SSL")
             ),
-            Some(_) => code_text(response.error_code),
+            _ => code.to_string(),
         };
-        Err(ClientError::authentication(&self.peer, reason))
+        Err(ClientError::authentication_rejected(
+            &self.peer, code, reason,
+        ))
     }
 
     async fn log_in(&self, sasl: &SaslClient) -> Result<(ClientExchange, Vec<u8>), ClientError> {
@@ -165,12 +166,12 @@ impl Shared {
             "OAUTHBEARER" => "the broker's audit log says why it rejected the token",
             _ => "check the user name, the password and sasl.mechanism",
         };
-        let code = code_text(code);
+        let code = KafkaErrorCode::from_code(code);
         let reason = match message.filter(|message| !message.is_empty()) {
             Some(message) => format!("{code}: {message}; {advice}"),
             None => format!("{code}; {advice}"),
         };
-        ClientError::authentication(&self.peer, reason)
+        ClientError::authentication_rejected(&self.peer, code, reason)
     }
 
     /// Picks a time between 85 and 95 % of the session's lifetime, as Kafka's client does.

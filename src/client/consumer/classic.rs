@@ -4,7 +4,6 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures_lite::future::{or, pending};
-use kafka_protocol::ResponseError;
 
 use super::assignment::{self, Candidate, Claim};
 use super::error::ConsumerError;
@@ -22,6 +21,7 @@ use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use crate::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
+use crate::types::KafkaErrorCode;
 
 /// The first version of LeaveGroup that takes a list of members.
 const BATCHED_LEAVE_FROM: i16 = 3;
@@ -57,8 +57,8 @@ impl Protocol for Classic<'_> {
             }
         };
         match error.response_error() {
-            Some(ResponseError::IllegalGeneration) => Exit::Fenced,
-            Some(ResponseError::UnknownMemberId) => {
+            Some(KafkaErrorCode::ILLEGAL_GENERATION) => Exit::Fenced,
+            Some(KafkaErrorCode::UNKNOWN_MEMBER_ID) => {
                 self.member_id = StrBytes::default();
                 Exit::Fenced
             }
@@ -106,12 +106,14 @@ impl<'a> Classic<'a> {
                 Err(error) => error,
             };
             match error.response_error() {
-                Some(ResponseError::MemberIdRequired)
+                Some(KafkaErrorCode::MEMBER_ID_REQUIRED)
                     if had_no_id && !self.member_id.is_empty() =>
                 {
                     continue;
                 }
-                Some(ResponseError::MemberIdRequired | ResponseError::RebalanceInProgress) => {}
+                Some(
+                    KafkaErrorCode::MEMBER_ID_REQUIRED | KafkaErrorCode::REBALANCE_IN_PROGRESS,
+                ) => {}
                 _ if error.is_retriable() => {}
                 _ => return Err(error),
             }
@@ -184,7 +186,7 @@ impl<'a> Classic<'a> {
             .with_protocols(protocols.collect());
         let response = coordinator.call_once(self.rebalance_timeout(), |_| request);
         let response = response.await?;
-        if [0, ResponseError::MemberIdRequired.code()].contains(&response.error_code) {
+        if [0, KafkaErrorCode::MEMBER_ID_REQUIRED.code()].contains(&response.error_code) {
             self.member_id = response.member_id.clone();
         }
         ConsumerError::check(response.error_code, || coordinator.subject(), None)?;
@@ -287,7 +289,7 @@ impl<'a> Classic<'a> {
             };
             backoff.reset();
             pause = interval;
-            if response.error_code == ResponseError::RebalanceInProgress.code() {
+            if response.error_code == KafkaErrorCode::REBALANCE_IN_PROGRESS.code() {
                 is_rebalancing.set(true);
                 shared.changed.notify_all();
             } else {

@@ -4,8 +4,6 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use kafka_protocol::ResponseError;
-
 use super::error::ConsumerError;
 use super::state::{Member, Shared, by_topic};
 use crate::client::admin::topic_name;
@@ -20,7 +18,7 @@ use crate::protocol::messages::offset_fetch_request::{
 use crate::protocol::messages::{
     OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
-use crate::types::{Monotonic, Offset, TopicPartition};
+use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicPartition};
 
 /// The first version of OffsetFetch that can wait for transactional commits (KIP-447).
 const REQUIRE_STABLE_FROM: i16 = 7;
@@ -183,16 +181,16 @@ fn classify(
     let may_retry = match error.response_error() {
         // The next heartbeat or rebalance either updates the epoch or ends the membership.
         Some(
-            ResponseError::RebalanceInProgress
-            | ResponseError::IllegalGeneration
-            | ResponseError::StaleMemberEpoch,
+            KafkaErrorCode::REBALANCE_IN_PROGRESS
+            | KafkaErrorCode::ILLEGAL_GENERATION
+            | KafkaErrorCode::STALE_MEMBER_EPOCH,
         ) => {
             let state = shared.state.borrow();
             state.member.is_some() && state.partitions.contains_key(partition)
         }
-        Some(ResponseError::UnknownMemberId | ResponseError::FencedMemberEpoch) => false,
+        Some(KafkaErrorCode::UNKNOWN_MEMBER_ID | KafkaErrorCode::FENCED_MEMBER_EPOCH) => false,
         // Retrying for a deleted topic would delay its revocation.
-        Some(ResponseError::UnknownTopicOrPartition) => return (error, false),
+        Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return (error, false),
         _ => {
             let may_retry = error.is_retriable();
             return (error, may_retry);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future::or;
-use kafka_protocol::ResponseError;
 
 use super::error::ConsumerError;
 use super::membership::{Exit, Protocol, send_heartbeat};
@@ -18,7 +17,7 @@ use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions
 use crate::protocol::messages::consumer_group_heartbeat_response::Assignment;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use crate::protocol::{StrBytes, from_uuid, to_uuid};
-use crate::types::{PartitionIndex, TopicId, TopicPartition};
+use crate::types::{KafkaErrorCode, PartitionIndex, TopicId, TopicPartition};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -82,9 +81,11 @@ impl Protocol for ConsumerGroup<'_> {
         let heartbeats = self.heartbeats(coordinator, &progress);
         let error = or(heartbeats, reconcile(shared, &progress)).await;
         match error.response_error() {
-            Some(ResponseError::FencedMemberEpoch | ResponseError::UnknownMemberId) => Exit::Fenced,
+            Some(KafkaErrorCode::FENCED_MEMBER_EPOCH | KafkaErrorCode::UNKNOWN_MEMBER_ID) => {
+                Exit::Fenced
+            }
             // The group was deleted after this member's session had expired.
-            Some(ResponseError::GroupIdNotFound) if self.epoch != JOIN_EPOCH => Exit::Fenced,
+            Some(KafkaErrorCode::GROUP_ID_NOT_FOUND) if self.epoch != JOIN_EPOCH => Exit::Fenced,
             _ => Exit::Failed(error),
         }
     }

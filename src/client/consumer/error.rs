@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
-use crate::client::error::{ClientError, code_text};
-use crate::types::{Offset, TopicPartition};
+use crate::client::error::ClientError;
+use crate::types::{KafkaErrorCode, Offset, TopicPartition};
 
 /// An error of a [`Consumer`](super::Consumer) or a [`ShareConsumer`](super::ShareConsumer).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -80,9 +78,9 @@ impl ConsumerError {
         })
     }
 
-    pub(super) fn response_error(&self) -> Option<ResponseError> {
+    pub(super) fn response_error(&self) -> Option<KafkaErrorCode> {
         match self {
-            ConsumerError::Coordinator { code, .. } => ResponseError::try_from_code(*code),
+            ConsumerError::Coordinator { code, .. } => KafkaErrorCode::error_of(*code),
             _ => None,
         }
     }
@@ -98,27 +96,27 @@ impl ConsumerError {
 
 /// Returns Kafka's name of an error code, followed by the broker's message or a remedy.
 fn describe(code: i16, message: Option<&str>) -> String {
-    let text = code_text(code);
-    match message.or(ResponseError::try_from_code(code).and_then(remedy)) {
-        Some(detail) => format!("{text}: {detail}"),
-        None => text,
+    let code = KafkaErrorCode::from_code(code);
+    match message.or(remedy(code)) {
+        Some(detail) => format!("{code}: {detail}"),
+        None => code.to_string(),
     }
 }
 
-fn remedy(error: ResponseError) -> Option<&'static str> {
+fn remedy(error: KafkaErrorCode) -> Option<&'static str> {
     Some(match error {
-        ResponseError::InconsistentGroupProtocol => {
+        KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL => {
             "the group's members share no assignor with this consumer; check \
              partition.assignment.strategy"
         }
-        ResponseError::InvalidSessionTimeout => {
+        KafkaErrorCode::INVALID_SESSION_TIMEOUT => {
             "session.timeout.ms must be between the broker's group.min.session.timeout.ms and \
              group.max.session.timeout.ms"
         }
-        ResponseError::FencedInstanceId | ResponseError::UnreleasedInstanceId => {
+        KafkaErrorCode::FENCED_INSTANCE_ID | KafkaErrorCode::UNRELEASED_INSTANCE_ID => {
             "another consumer has the same group.instance.id"
         }
-        ResponseError::OffsetMetadataTooLarge => {
+        KafkaErrorCode::OFFSET_METADATA_TOO_LARGE => {
             "the metadata exceeds the broker's offset.metadata.max.bytes"
         }
         _ => return None,

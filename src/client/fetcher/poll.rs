@@ -22,7 +22,7 @@ use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, Forgo
 use crate::protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 use crate::protocol::messages::{FetchRequest, FetchResponse, TopicName};
 use crate::protocol::{Api, StrBytes, from_uuid, to_uuid};
-use crate::types::{ErrorCode, Monotonic, NodeId, Offset, TopicId, TopicPartition};
+use crate::types::{ErrorCode, KafkaErrorCode, Monotonic, NodeId, Offset, TopicId, TopicPartition};
 
 /// First version in which topics go by id alone.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -246,7 +246,7 @@ impl Shared {
         }
         drop(assignment);
         for (wanted, code) in leaderless {
-            self.refused(&wanted, code);
+            self.refused(&wanted, code.into());
         }
         for wanted in made_anew {
             self.start_anew(wanted);
@@ -339,10 +339,10 @@ impl Shared {
     }
 
     fn received_partition(self: &Rc<Self>, part: &Wanted, data: PartitionData) {
-        match ErrorCode::from_code(data.error_code) {
-            ErrorCode::None => self.received_records(part, data),
-            ErrorCode::OffsetOutOfRange => self.out_of_range(part),
-            ErrorCode::CorruptMessage => self.fail(part, damaged(part)),
+        match KafkaErrorCode::from_code(data.error_code) {
+            KafkaErrorCode::NONE => self.received_records(part, data),
+            KafkaErrorCode::OFFSET_OUT_OF_RANGE => self.out_of_range(part),
+            KafkaErrorCode::CORRUPT_MESSAGE => self.fail(part, damaged(part)),
             code => self.refused(part, code),
         }
     }
@@ -400,8 +400,8 @@ impl Shared {
     fn out_of_range(self: &Rc<Self>, part: &Wanted) {
         let reset = self.options.reset;
         if reset == OffsetReset::Error {
-            let code = ErrorCode::OffsetOutOfRange;
-            return self.fail(part, broker_error(part.place(), code));
+            let code = KafkaErrorCode::OFFSET_OUT_OF_RANGE;
+            return self.fail(part, ClientError::broker(part.place(), code, None));
         }
         let part = Wanted {
             partition: part.partition.clone(),
@@ -469,7 +469,7 @@ impl Shared {
         loop {
             let found = start_position(&self.client, topic, *partition, start, isolation).await;
             let may_repeat = found.as_ref().is_err_and(|error| {
-                error.is_retriable() && !error.code().is_some_and(is_unknown_topic)
+                error.is_retriable() && !error.kafka_code().is_some_and(is_unknown_topic)
             });
             let is_wanted = self
                 .assignment
@@ -485,7 +485,7 @@ impl Shared {
     }
 
     /// A code that may go away by itself postpones the partition, any other one ends it.
-    fn refused(&self, part: &Wanted, code: ErrorCode) {
+    fn refused(&self, part: &Wanted, code: KafkaErrorCode) {
         let mut assignment = self.assignment.borrow_mut();
         let Some(assigned) = assignment.get(&part.partition, part.number) else {
             return;
@@ -497,7 +497,8 @@ impl Shared {
             || is_unknown_topic(code) && assigned.backoff.attempts() >= UNKNOWN_TOPIC_ATTEMPTS_MAX;
         if !code.is_retriable() || is_given_up {
             drop(assignment);
-            return self.fail(part, broker_error(part.partition.to_string(), code));
+            let error = ClientError::broker(part.partition.to_string(), code, None);
+            return self.fail(part, error);
         }
         assigned.retry_at = now + assigned.backoff.next(&self.reactor);
         drop(assignment);
@@ -611,19 +612,11 @@ fn replaced(part: &Wanted) -> ClientError {
     }
 }
 
-fn is_unknown_topic(code: ErrorCode) -> bool {
+fn is_unknown_topic(code: KafkaErrorCode) -> bool {
     matches!(
         code,
-        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId
+        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION | KafkaErrorCode::UNKNOWN_TOPIC_ID
     )
-}
-
-fn broker_error(subject: String, code: ErrorCode) -> ClientError {
-    ClientError::Broker {
-        subject: subject.into(),
-        code,
-        message: None,
-    }
 }
 
 /// One poll, on its connection or a new one.
@@ -650,7 +643,7 @@ async fn poll(
         let request = shared.request(version, &plan, &wanted);
         let timeout = shared.client.options().request_timeout + shared.options.max_wait;
         let response = connection.call_within(version, &request, timeout).await?;
-        if session.refused(ErrorCode::from_code(response.error_code)) {
+        if session.refused(KafkaErrorCode::from_code(response.error_code)) {
             // The next poll opens another one.
             return Ok(connection);
         }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::poll::Wanted;
-use crate::types::{ErrorCode, Offset, TopicId, TopicPartition};
+use crate::types::{KafkaErrorCode, Offset, TopicId, TopicPartition};
 
 /// First version of Fetch with sessions.
 const SESSIONS_FROM: i16 = 7;
@@ -140,10 +140,11 @@ impl Session {
     }
 
     /// Whether an error of the whole answer is about the session; the next plan then opens one.
-    pub(super) fn refused(&mut self, error: ErrorCode) -> bool {
+    pub(super) fn refused(&mut self, error: KafkaErrorCode) -> bool {
         match error {
-            ErrorCode::FetchSessionIdNotFound => self.id = NO_SESSION,
-            ErrorCode::InvalidFetchSessionEpoch | ErrorCode::FetchSessionTopicIdError => {}
+            KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND => self.id = NO_SESSION,
+            KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH
+            | KafkaErrorCode::FETCH_SESSION_TOPIC_ID_ERROR => {}
             _ => return false,
         }
         // A full request that is refused as such is somebody else's matter.

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
-
 use super::error::GroupError;
 use super::groups::non_empty;
 use crate::client::admin::Admin;
@@ -13,7 +11,7 @@ use crate::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE};
 use crate::protocol::messages::consumer_group_describe_response::Member;
 use crate::protocol::messages::describe_groups_response::DescribedGroupMember;
 use crate::protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
-use crate::types::{ErrorCode, NodeId, TopicPartition};
+use crate::types::{ErrorCode, KafkaErrorCode, NodeId, TopicPartition};
 
 /// A group and its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,8 +76,8 @@ async fn describe_consumer_group(
         response => response?.groups.pop(),
     };
     let group = group.ok_or_else(|| GroupError::omitted(coordinator.subject()))?;
-    if let Some(ResponseError::GroupIdNotFound | ResponseError::UnsupportedVersion) =
-        ResponseError::try_from_code(group.error_code)
+    if let Some(KafkaErrorCode::GROUP_ID_NOT_FOUND | KafkaErrorCode::UNSUPPORTED_VERSION) =
+        KafkaErrorCode::error_of(group.error_code)
     {
         return Ok(None);
     }

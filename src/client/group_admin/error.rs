@@ -1,8 +1,7 @@
 //! Errors of the group admin calls.
 
-use kafka_protocol::ResponseError;
-
-use crate::client::error::{ClientError, code_text};
+use crate::client::error::ClientError;
+use crate::types::KafkaErrorCode;
 
 /// An error of a group admin call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,7 +17,7 @@ pub enum GroupError {
     #[error("group `{group_id}` is subscribed to topic `{topic}`; stop its consumers first")]
     Subscribed { group_id: String, topic: String },
     /// Any other error code from the coordinator. `subject` names the group or partition.
-    #[error("{subject}: {}", code_text(*.code))]
+    #[error("{subject}: {}", KafkaErrorCode::from_code(*.code))]
     Rejected { subject: String, code: i16 },
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -27,14 +26,14 @@ pub enum GroupError {
 impl GroupError {
     /// Converts the error code of a group.
     pub(super) fn check(code: i16, group_id: &str) -> Result<(), GroupError> {
-        Err(match ResponseError::try_from_code(code) {
+        Err(match KafkaErrorCode::error_of(code) {
             None => return Ok(()),
-            Some(ResponseError::GroupIdNotFound) => GroupError::NotFound(group_id.to_owned()),
+            Some(KafkaErrorCode::GROUP_ID_NOT_FOUND) => GroupError::NotFound(group_id.to_owned()),
             // A commit without a member ID gets UNKNOWN_MEMBER_ID unless the group is empty.
             Some(
-                ResponseError::NonEmptyGroup
-                | ResponseError::UnknownMemberId
-                | ResponseError::RebalanceInProgress,
+                KafkaErrorCode::NON_EMPTY_GROUP
+                | KafkaErrorCode::UNKNOWN_MEMBER_ID
+                | KafkaErrorCode::REBALANCE_IN_PROGRESS,
             ) => GroupError::Active(group_id.to_owned()),
             Some(_) => GroupError::Rejected {
                 subject: format!("group `{group_id}`"),
@@ -51,10 +50,12 @@ impl GroupError {
         partition: i32,
     ) -> Result<(), GroupError> {
         GroupError::check(code, group_id).map_err(|error| match error {
-            _ if code == ResponseError::GroupSubscribedToTopic.code() => GroupError::Subscribed {
-                group_id: group_id.to_owned(),
-                topic: topic.to_owned(),
-            },
+            _ if code == KafkaErrorCode::GROUP_SUBSCRIBED_TO_TOPIC.code() => {
+                GroupError::Subscribed {
+                    group_id: group_id.to_owned(),
+                    topic: topic.to_owned(),
+                }
+            }
             GroupError::Rejected { subject, code } => GroupError::Rejected {
                 subject: format!("{topic}-{partition} in {subject}"),
                 code,

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::ResponseError;
-
 use super::describe::{GroupDescription, GroupMember, flatten};
 use super::error::GroupError;
 use super::groups::non_empty;
@@ -20,7 +18,7 @@ use crate::protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
 };
-use crate::types::{ErrorCode, TopicPartition};
+use crate::types::{ErrorCode, KafkaErrorCode, TopicPartition};
 
 const SHARE: &str = "share";
 
@@ -49,7 +47,7 @@ impl Admin {
             response => response?.groups.pop(),
         };
         let group = group.ok_or_else(|| GroupError::omitted(coordinator.subject()))?;
-        if group.error_code == ResponseError::UnsupportedVersion.code() {
+        if group.error_code == KafkaErrorCode::UNSUPPORTED_VERSION.code() {
             return Err(not_found());
         }
         GroupError::check(group.error_code, group_id)?;

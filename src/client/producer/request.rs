@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 
 use super::accumulator::Partition;
 use super::batch::{Acknowledged, Batch};
@@ -11,7 +10,7 @@ use crate::client::error::ClientError;
 use crate::protocol::messages::ProduceResponse;
 use crate::protocol::messages::produce_response::PartitionProduceResponse;
 use crate::protocol::{ProduceRequestParts, ProduceTopicParts, ProducedPartition, from_uuid};
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{KafkaErrorCode, TopicId};
 
 /// First version in which topics go by id alone.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -144,7 +143,7 @@ impl<'a> Answers<'a> {
 }
 
 fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
-    let code = ErrorCode::from_code(part.error_code);
+    let code = KafkaErrorCode::from_code(part.error_code);
     let record_fault = part.record_errors.first();
     let record_fault = record_fault.and_then(|fault| fault.batch_index_error_message.as_deref());
     let message = part.error_message.as_deref().or(record_fault);
@@ -157,29 +156,29 @@ fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
     };
     let is_idempotent = sent.batch.producer.is_some();
     match code {
-        _ if part.error_code == ResponseError::ConcurrentTransactions.code() => {
-            Verdict::Postpone(error)
-        }
+        KafkaErrorCode::CONCURRENT_TRANSACTIONS => Verdict::Postpone(error),
         // The broker has it, but no longer knows where.
-        ErrorCode::DuplicateSequenceNumber if is_idempotent => {
+        KafkaErrorCode::DUPLICATE_SEQUENCE_NUMBER if is_idempotent => {
             Verdict::Acknowledged(Acknowledged {
                 base_offset: -1,
                 log_append_time: None,
             })
         }
         // Behind a batch that failed and is sent again this is only the echo of that failure.
-        ErrorCode::OutOfOrderSequenceNumber if is_idempotent => {
+        KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if is_idempotent => {
             if sent.partition.queue.borrow().is_next(&sent.batch) {
                 Verdict::Restart(error)
             } else {
                 Verdict::Retry(error)
             }
         }
-        ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch if is_idempotent => {
+        KafkaErrorCode::UNKNOWN_PRODUCER_ID | KafkaErrorCode::INVALID_PRODUCER_EPOCH
+            if is_idempotent =>
+        {
             Verdict::Restart(error)
         }
         // As Kafka's `Sender.completeBatch`.
-        ErrorCode::MessageTooLarge if sent.batch.record_count > 1 => Verdict::Halve,
+        KafkaErrorCode::MESSAGE_TOO_LARGE if sent.batch.record_count > 1 => Verdict::Halve,
         code if code.is_retriable() => Verdict::Retry(error),
         _ => Verdict::GiveUp(error),
     }
@@ -189,12 +188,12 @@ fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
 /// leadership may have ended behind the append.
 pub(super) fn leaves_doubt(error: &ClientError) -> bool {
     !matches!(
-        error.code(),
+        error.kafka_code(),
         Some(
-            ErrorCode::OutOfOrderSequenceNumber
-                | ErrorCode::NotEnoughReplicas
-                | ErrorCode::UnknownTopicOrPartition
-                | ErrorCode::UnknownTopicId
+            KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+                | KafkaErrorCode::NOT_ENOUGH_REPLICAS
+                | KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                | KafkaErrorCode::UNKNOWN_TOPIC_ID
         )
     )
 }

@@ -3,10 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
-
-use crate::client::error::{ClientError, code_text};
-use crate::types::ErrorCode;
+use crate::client::error::ClientError;
+use crate::types::KafkaErrorCode;
 
 /// What an application may do after a [`TransactionError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,32 +69,30 @@ impl TransactionError {
 
     /// Classifies the error code of a response. `subject` names the request.
     pub(super) fn from_code(subject: &str, code: i16) -> Self {
-        let remedy = match ResponseError::try_from_code(code) {
-            Some(ResponseError::InvalidTransactionTimeout) => {
+        let remedy = match KafkaErrorCode::error_of(code) {
+            Some(KafkaErrorCode::INVALID_TRANSACTION_TIMEOUT) => {
                 ": transaction.timeout.ms exceeds the broker's transaction.max.timeout.ms"
             }
-            Some(ResponseError::InvalidProducerIdMapping) => ": the transactional ID has expired",
+            Some(KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING) => {
+                ": the transactional ID has expired"
+            }
             Some(
-                ResponseError::UnknownMemberId
-                | ResponseError::IllegalGeneration
-                | ResponseError::StaleMemberEpoch,
+                KafkaErrorCode::UNKNOWN_MEMBER_ID
+                | KafkaErrorCode::ILLEGAL_GENERATION
+                | KafkaErrorCode::STALE_MEMBER_EPOCH,
             ) => ": the consumer group has rebalanced",
             _ => "",
         };
         TransactionError {
             kind: kind_of(code),
             code: Some(code),
-            cause: format!("{subject}: {}{remedy}", code_text(code)).into(),
+            cause: format!("{subject}: {}{remedy}", KafkaErrorCode::from_code(code)).into(),
         }
     }
 
     /// Classifies the failure of a record or a request that will not be retried.
     pub(super) fn from_client(error: &ClientError) -> Self {
-        // `ErrorCode` also uses this variant for the codes that it lacks.
-        let code = error
-            .code()
-            .filter(|it| *it != ErrorCode::UnknownServerError);
-        let code = code.map(ErrorCode::code);
+        let code = error.kafka_code().map(KafkaErrorCode::code);
         TransactionError {
             kind: code.map_or(TransactionErrorKind::Abortable, kind_of),
             code,
@@ -104,7 +100,7 @@ impl TransactionError {
         }
     }
 
-    pub(super) fn has_code(&self, error: ResponseError) -> bool {
+    pub(super) fn has_code(&self, error: KafkaErrorCode) -> bool {
         self.code == Some(error.code())
     }
 
@@ -124,13 +120,13 @@ impl TransactionError {
 /// INVALID_PRODUCER_EPOCH is abortable (KIP-588): only the coordinator's response to the abort
 /// distinguishes a timed-out transaction from a fenced producer.
 fn kind_of(code: i16) -> TransactionErrorKind {
-    match ResponseError::try_from_code(code) {
-        Some(ResponseError::ProducerFenced) => TransactionErrorKind::Fenced,
+    match KafkaErrorCode::error_of(code) {
+        Some(KafkaErrorCode::PRODUCER_FENCED) => TransactionErrorKind::Fenced,
         Some(
-            ResponseError::InvalidProducerIdMapping
-            | ResponseError::TransactionalIdAuthorizationFailed
-            | ResponseError::ClusterAuthorizationFailed
-            | ResponseError::UnsupportedVersion,
+            KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING
+            | KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+            | KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED
+            | KafkaErrorCode::UNSUPPORTED_VERSION,
         ) => TransactionErrorKind::Fatal,
         _ => TransactionErrorKind::Abortable,
     }

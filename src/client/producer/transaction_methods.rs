@@ -1,12 +1,10 @@
 //! The transaction methods of [`Producer`].
 
-use kafka_protocol::ResponseError;
-
 use super::producer_handle::{Flush, Producer};
 use super::transaction_error::{TransactionError, TransactionErrorKind as Kind};
 use super::transaction_state::{Phase, Transactions};
 use crate::client::consumer::{GroupMetadata, Offsets};
-use crate::types::Monotonic;
+use crate::types::{KafkaErrorCode, Monotonic};
 
 /// Transactions require [`transactional_id`](super::ProducerBuilder::transactional_id). Only one of
 /// these methods can run at a time, and each waits at most `max.block.ms`. Dropping a method's
@@ -119,7 +117,8 @@ impl Producer {
             // Protocol 1 rejects an abort if the coordinator has not started the transaction.
             let may_be_unknown = !state.is_v2.get() && !state.is_confirmed.get();
             match state.end(false, deadline).await {
-                Err(error) if may_be_unknown && error.has_code(ResponseError::InvalidTxnState) => {}
+                Err(error)
+                    if may_be_unknown && error.has_code(KafkaErrorCode::INVALID_TXN_STATE) => {}
                 ended => ended.map_err(|error| fatal_unless_retriable(state, error))?,
             }
         }
@@ -181,7 +180,7 @@ fn fatal_unless_retriable(state: &Transactions, error: TransactionError) -> Tran
     match error.kind() {
         Kind::Retriable => error,
         // Old request versions report fencing with this code.
-        _ if error.has_code(ResponseError::InvalidProducerEpoch) => {
+        _ if error.has_code(KafkaErrorCode::INVALID_PRODUCER_EPOCH) => {
             state.fail(error.or_kind(Kind::Fenced))
         }
         _ => state.fail(error.or_kind(Kind::Fatal)),
@@ -191,9 +190,9 @@ fn fatal_unless_retriable(state: &Transactions, error: TransactionError) -> Tran
 fn commit_failure(state: &Transactions, error: TransactionError) -> TransactionError {
     // After aborting on a timeout, Kafka 4.1 responds with INVALID_TXN_STATE, and Ringlog with
     // INVALID_PRODUCER_EPOCH (KAFKA-20785).
-    let is_rejected = error.has_code(ResponseError::TransactionAbortable)
-        || error.has_code(ResponseError::InvalidTxnState)
-        || (state.is_v2.get() && error.has_code(ResponseError::InvalidProducerEpoch));
+    let is_rejected = error.has_code(KafkaErrorCode::TRANSACTION_ABORTABLE)
+        || error.has_code(KafkaErrorCode::INVALID_TXN_STATE)
+        || (state.is_v2.get() && error.has_code(KafkaErrorCode::INVALID_PRODUCER_EPOCH));
     if is_rejected {
         state.phase.set(Phase::Flushing);
         return state.fail(error);

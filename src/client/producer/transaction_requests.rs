@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
 use super::accumulator::Partition;
 use super::transaction_error::{TransactionError, TransactionErrorKind};
 use super::transaction_state::Transactions;
@@ -22,7 +20,7 @@ use crate::protocol::messages::{
     TransactionalId, TxnOffsetCommitRequest,
 };
 use crate::protocol::{Api, StrBytes};
-use crate::types::Monotonic;
+use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The pause after CONCURRENT_TRANSACTIONS, which lasts only while the previous transaction's
 /// markers are written. The Java producer uses the same value.
@@ -238,7 +236,7 @@ impl Transactions {
                         return Ok(response);
                     };
                     let pause = match error {
-                        ResponseError::ConcurrentTransactions => Some(CONCURRENT_BACKOFF),
+                        KafkaErrorCode::CONCURRENT_TRANSACTIONS => Some(CONCURRENT_BACKOFF),
                         _ => error.is_retriable().then(|| backoff.next(reactor)),
                     };
                     (TransactionError::from_code(&subject(), error.code()), pause)
@@ -261,10 +259,10 @@ impl Transactions {
 }
 
 /// Returns the most severe error of a response. OPERATION_NOT_ATTEMPTED only accompanies others.
-fn first_error<R: GroupRequest>(response: &R::Response) -> Option<ResponseError> {
-    let errors = R::error_codes(response).filter_map(ResponseError::try_from_code);
+fn first_error<R: GroupRequest>(response: &R::Response) -> Option<KafkaErrorCode> {
+    let errors = R::error_codes(response).filter_map(KafkaErrorCode::error_of);
     errors.min_by_key(|error| {
-        let is_secondary = *error == ResponseError::OperationNotAttempted;
+        let is_secondary = *error == KafkaErrorCode::OPERATION_NOT_ATTEMPTED;
         (is_secondary, error.is_retriable())
     })
 }

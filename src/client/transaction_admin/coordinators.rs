@@ -12,7 +12,7 @@ use crate::protocol::messages::{
     ListTransactionsRequest, ProducerId, TransactionalId,
 };
 use crate::protocol::{Api, StrBytes};
-use crate::types::{ErrorCode, NodeId, Timestamp, TopicPartition};
+use crate::types::{ErrorCode, KafkaErrorCode, NodeId, Timestamp, TopicPartition};
 
 /// The `key_type` of a transactional ID in FindCoordinator.
 const TRANSACTION_KEY_TYPE: i8 = 1;
@@ -120,7 +120,7 @@ impl Admin {
             .with_duration_filter(filter.older_than.map_or(-1, age_ms))
             .with_transactional_id_pattern(filter.id_pattern.as_deref().map(text));
         let response = connection.call(version, &request).await?;
-        if response.error_code == kafka_protocol::ResponseError::InvalidRegularExpression.code() {
+        if response.error_code == KafkaErrorCode::INVALID_REGULAR_EXPRESSION.code() {
             let message = "the pattern for transactional IDs is not a valid regular expression";
             return Err(ClientError::Invalid(message.into()));
         }

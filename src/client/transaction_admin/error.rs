@@ -1,9 +1,7 @@
 //! Errors of the transaction admin calls.
 
-use kafka_protocol::ResponseError;
-
-use crate::client::error::{ClientError, code_text};
-use crate::types::{ErrorCode, Offset, TopicPartition};
+use crate::client::error::ClientError;
+use crate::types::{ErrorCode, KafkaErrorCode, Offset, TopicPartition};
 
 /// An error of a transaction admin call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,7 +16,7 @@ pub enum TransactionAdminError {
         start_offset: Offset,
     },
     /// Any other error code from a broker. `subject` names the transactional ID or partition.
-    #[error("{subject}: {}", code_text(*.code))]
+    #[error("{subject}: {}", KafkaErrorCode::from_code(*.code))]
     Rejected { subject: String, code: i16 },
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -27,9 +25,9 @@ pub enum TransactionAdminError {
 impl TransactionAdminError {
     /// Converts the error code of a transactional ID.
     pub(super) fn check(code: i16, transactional_id: &str) -> Result<(), TransactionAdminError> {
-        Err(match ResponseError::try_from_code(code) {
+        Err(match KafkaErrorCode::error_of(code) {
             None => return Ok(()),
-            Some(ResponseError::TransactionalIdNotFound) => {
+            Some(KafkaErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => {
                 TransactionAdminError::NotFound(transactional_id.to_owned())
             }
             Some(_) => TransactionAdminError::Rejected {
@@ -49,11 +47,11 @@ pub(super) fn check_retriable(
     code: i16,
     subject: impl FnOnce() -> String,
 ) -> Result<(), ClientError> {
-    if code == ResponseError::ConcurrentTransactions.code() {
+    if code == KafkaErrorCode::CONCURRENT_TRANSACTIONS.code() {
         let message = "its previous transaction has not completed yet";
         return ClientError::check(ErrorCode::RequestTimedOut.code(), subject, Some(message));
     }
-    match ErrorCode::from_code(code).is_retriable() {
+    match KafkaErrorCode::from_code(code).is_retriable() {
         true => ClientError::check(code, subject, None),
         false => Ok(()),
     }

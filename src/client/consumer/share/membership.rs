@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
-use kafka_protocol::ResponseError;
 
 use super::state::Shared;
 use crate::client::admin::topic_name;
@@ -14,7 +13,7 @@ use crate::client::consumer::topics::INTERVAL_MIN;
 use crate::client::coordinator::Coordinator;
 use crate::protocol::from_uuid;
 use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use crate::types::TopicIdPartition;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -53,9 +52,9 @@ async fn send_heartbeats(shared: &Shared, coordinator: &Coordinator) {
             Err(error) => error,
         };
         let is_fenced = match error.response_error() {
-            Some(ResponseError::FencedMemberEpoch | ResponseError::UnknownMemberId) => true,
+            Some(KafkaErrorCode::FENCED_MEMBER_EPOCH | KafkaErrorCode::UNKNOWN_MEMBER_ID) => true,
             // The group was deleted after this member's session had expired.
-            Some(ResponseError::GroupIdNotFound) => epoch != JOIN_EPOCH,
+            Some(KafkaErrorCode::GROUP_ID_NOT_FOUND) => epoch != JOIN_EPOCH,
             _ => false,
         };
         if is_fenced {

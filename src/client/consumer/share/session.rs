@@ -4,8 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use kafka_protocol::ResponseError;
-
 use super::acknowledgements::{Acknowledgements, Run, Runs};
 use super::records::{ShareRecord, Source, extract};
 use super::state::Shared;
@@ -13,7 +11,7 @@ use crate::batch::{CrcCheck, Decompressor};
 use crate::client::admin::millis;
 use crate::client::connection::Connection;
 use crate::client::consumer::ConsumerError;
-use crate::client::error::{ClientError, code_text};
+use crate::client::error::ClientError;
 use crate::io::Notify;
 use crate::protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
@@ -23,7 +21,7 @@ use crate::protocol::messages::share_fetch_request::{
 };
 use crate::protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
 use crate::protocol::{from_uuid, to_uuid};
-use crate::types::{NodeId, TopicIdPartition, TopicPartition};
+use crate::types::{KafkaErrorCode, NodeId, TopicIdPartition, TopicPartition};
 
 const OPEN_EPOCH: i32 = 0;
 const CLOSE_EPOCH: i32 = -1;
@@ -223,8 +221,8 @@ impl Driver {
             return self.shared.accepted_count.update(|it| it + count);
         }
         let reason = match message.filter(|it| !it.is_empty()) {
-            Some(message) => format!("{}: {message}", code_text(code)),
-            None => code_text(code),
+            Some(message) => format!("{}: {message}", KafkaErrorCode::from_code(code)),
+            None => KafkaErrorCode::from_code(code).to_string(),
         };
         self.shared.fail_acknowledgement(&runs.partition, &reason);
     }
@@ -372,7 +370,7 @@ impl Driver {
                 let read = || extract(&source, data, crc_check, decompressor, &mut records);
                 if let Err(error) = checked.and_then(|()| read()) {
                     has_failed = true;
-                    if !ResponseError::try_from_code(code).is_some_and(|it| it.is_retriable()) {
+                    if !KafkaErrorCode::error_of(code).is_some_and(|it| it.is_retriable()) {
                         self.shared
                             .report(ConsumerError::Fetch { partition, error });
                     }

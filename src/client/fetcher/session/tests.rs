@@ -54,7 +54,7 @@ fn a_session_is_ended_by_its_id_and_only_where_there_is_one() {
     assert!(end.named.is_empty() && end.forgotten.is_empty());
     // Not known to the broker any more.
     asked(&mut session, &all);
-    session.refused(ErrorCode::FetchSessionIdNotFound);
+    session.refused(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND);
     assert_eq!(session.end(), None);
 }
 
@@ -82,9 +82,9 @@ fn a_session_that_is_refused_or_lost_is_opened_anew() {
         session
     };
     for (error, id) in [
-        (ErrorCode::FetchSessionIdNotFound, 0),
-        (ErrorCode::InvalidFetchSessionEpoch, 9),
-        (ErrorCode::FetchSessionTopicIdError, 9),
+        (KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND, 0),
+        (KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH, 9),
+        (KafkaErrorCode::FETCH_SESSION_TOPIC_ID_ERROR, 9),
     ] {
         let mut session = opened();
         assert!(session.refused(error));
@@ -93,7 +93,7 @@ fn a_session_that_is_refused_or_lost_is_opened_anew() {
         assert!(!session.refused(error), "{error}");
     }
     let mut session = opened();
-    assert!(!session.refused(ErrorCode::KafkaStorageError));
+    assert!(!session.refused(KafkaErrorCode::KAFKA_STORAGE_ERROR));
     // The connection broke: the broker is to forget the old one.
     session.restart();
     assert_eq!(asked(&mut session, &all), (9, 0, vec![0], vec![]));
