@@ -25,7 +25,8 @@ const FAREWELL: &str = "ringlog: exiting immediately after a second signal\n";
 // Not a doc comment, because clap would use it as the description of the command.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ServerArgs {
-    /// Brokers to connect to first, separated by commas [default: 127.0.0.1:9092]
+    /// Brokers to connect to first, separated by commas; a missing port is 9092
+    /// [default: 127.0.0.1:9092]
     #[arg(short, long, value_name = "HOST:PORT", global = true)]
     bootstrap_server: Option<String>,
     #[command(flatten)]

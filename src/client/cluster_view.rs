@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use super::error::ClientError;
@@ -9,6 +10,8 @@ use crate::protocol::from_uuid;
 use crate::protocol::messages::MetadataResponse;
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::types::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId};
+
+const DEFAULT_PORT: u16 = 9092;
 
 /// Where a broker listens.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,9 +23,10 @@ pub struct BrokerAddress {
 impl BrokerAddress {
     /// Parses `host:port` in the forms that Kafka accepts. A listener name such as `PLAINTEXT://`
     /// is ignored, brackets around an IPv6 address are optional, and an empty host is `localhost`.
+    /// As in librdkafka, a host without a port stands for port 9092.
     pub fn parse(text: &str) -> Result<BrokerAddress, ClientError> {
         let address = text.split_once("://").map_or(text, |(_, address)| address);
-        let parsed = address.rsplit_once(':').and_then(|(host, port)| {
+        let parsed = split_port(address).and_then(|(host, port)| {
             let bracketed = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
             let host = match bracketed.unwrap_or(host) {
                 "" => "localhost",
@@ -31,16 +35,27 @@ impl BrokerAddress {
             let is_valid = host
                 .chars()
                 .all(|c| c.is_alphanumeric() || "-._:%".contains(c));
-            let port = port.parse().ok()?;
             (is_valid && port != 0).then(|| BrokerAddress {
                 host: host.to_owned(),
                 port,
             })
         });
         parsed.ok_or_else(|| {
-            let expected = "expected HOST:PORT, such as localhost:9092 or [::1]:9092";
+            let expected = "expected HOST:PORT or HOST, such as localhost:9092 or [::1]:9092";
             ClientError::Invalid(format!("invalid broker address `{text}`; {expected}").into())
         })
+    }
+}
+
+fn split_port(address: &str) -> Option<(&str, u16)> {
+    let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
+    match address.rsplit_once(':') {
+        // A number is a port without its host, although the resolver would take it as an address.
+        None if address.bytes().all(|byte| byte.is_ascii_digit()) => None,
+        Some((host, port)) if !address.ends_with(']') && (is_ipv6(host) || !is_ipv6(address)) => {
+            Some((host, port.parse().ok()?))
+        }
+        _ => Some((address, DEFAULT_PORT)),
     }
 }
 

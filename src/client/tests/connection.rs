@@ -157,7 +157,7 @@ fn nobody_there_is_one_sentence() {
         assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
         for wrong in [
             "",
-            "host",
+            "9092",
             "host:",
             "host:0",
             "host:1/",
@@ -187,4 +187,18 @@ fn bootstrap_lists_are_accepted_in_kafkas_forms() {
         "[fe80::1%eth0]:6",
     ];
     assert_eq!(addresses.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn a_host_without_a_port_has_port_9092() {
+    for (text, host) in [
+        ("broker", "broker"),
+        ("SSL://192.0.2.1", "192.0.2.1"),
+        ("[::1]", "::1"),
+        ("::1", "::1"),
+        ("2001:db8::7", "2001:db8::7"),
+    ] {
+        let address = BrokerAddress::parse(text).unwrap();
+        assert_eq!((address.host.as_str(), address.port), (host, 9092));
+    }
 }
