@@ -271,6 +271,8 @@ fn an_invalid_acl_or_filter_fails_alone() {
         (valid().with_principal(long.clone()), "1024 bytes"),
         (valid().with_resource_name(long.clone()), "1024 bytes"),
         (valid().with_host(long.clone()), "1024 bytes"),
+        (valid().with_host(text("10.0.0.0/33")), "CIDR notation"),
+        (valid().with_host(text("::ffff:0:0/96")), "IPv4 notation"),
     ] {
         let results = create(wire, 3, [invalid, valid()]);
         assert_eq!(
@@ -331,6 +333,31 @@ fn a_change_applies_to_the_next_request_of_open_connections() {
     assert_eq!(visible_topics(&mut users[0]), ["orders", "other"]);
     delete_all(admin);
     assert!(visible_topics(&mut users[0]).is_empty());
+}
+
+#[test]
+fn an_address_range_allows_and_denies_its_clients() {
+    let broker = start(&[]);
+    let (admin, user) = (&mut admin(&broker), &mut user(&broker));
+    let (topic, orders) = (
+        topics::create(admin, "orders", 1, &[]),
+        Resource::Topic("orders"),
+    );
+    for (acl, range, code) in [
+        (allow(Write, orders), "127.0.1.0/24", TOPIC_DENIED),
+        (allow(Write, orders), "127.0.0.0/24", 0),
+        (deny(Write, orders), "::/0", 0),
+        (deny(Write, orders), "127.0.0.0/8", TOPIC_DENIED),
+    ] {
+        add(admin, [acl.with_host(text(range))]);
+        assert_eq!(try_produce(user, &topic), code, "{range}");
+    }
+    delete(
+        admin,
+        3,
+        [any().with_host_filter(Some(text("127.0.0.0/8")))],
+    );
+    assert_eq!(try_produce(user, &topic), 0);
 }
 
 #[test]

@@ -197,6 +197,9 @@ fn shortcuts_add_the_acls_of_kafka_acls() {
     });
     assert_eq!(ringlog(&broker, line).objects(), [expected]);
     assert_eq!(acls(&broker, "--deny-host ::1").len(), 1);
+    let line = "acl add --json --cluster --deny User:x --deny-host 192.0.2.0/24 --operation Alter";
+    assert_eq!(ringlog(&broker, line).objects()[0]["host"], "192.0.2.0/24");
+    assert_eq!(acls(&broker, "--deny-host 192.0.2.0/24").len(), 1);
 }
 
 #[test]
@@ -241,7 +244,8 @@ fn acls_that_could_never_match_are_rejected() {
         ("--allow User:a -g g --operation write", "choose from all"),
         ("--allow User:a -t t -g g --producer", "nothing on --group"),
         ("--allow User:a --deny-host ::1", "needs --deny-principal"),
-        ("--allow User:a --allow-host 192.0.2.0/24", "one IP address"),
+        ("--allow User:a --allow-host localhost", "not a host name"),
+        ("--allow User:a --allow-host 192.0.2.0/33", "0 and 32"),
         ("--allow User:a -t t --pattern any", "literal or prefixed"),
     ] {
         ringlog(&broker, &format!("acl add {options}")).failed(expected);

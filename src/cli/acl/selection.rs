@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::cli::escapes::escape_control;
@@ -11,6 +11,7 @@ use crate::client::{
     AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
     AclResourceType,
 };
+use crate::security::acl::AddressRange;
 
 const WILDCARD: &str = "*";
 
@@ -42,10 +43,10 @@ pub(super) struct Selection {
     /// A principal that is denied (repeatable)
     #[arg(long, value_name = "PRINCIPAL", visible_alias = "deny", value_parser = principal)]
     deny_principal: Vec<String>,
-    /// An IP address of the allowed principals (repeatable) [default: any]
+    /// An IP address or CIDR range of the allowed principals (repeatable) [default: any]
     #[arg(long, value_name = "ADDRESS")]
     allow_host: Vec<String>,
-    /// An IP address of the denied principals (repeatable) [default: any]
+    /// An IP address or CIDR range of the denied principals (repeatable) [default: any]
     #[arg(long, value_name = "ADDRESS")]
     deny_host: Vec<String>,
     /// Operations such as read, write, describe or all, separated by commas (repeatable)
@@ -106,6 +107,18 @@ fn canonical_host(host: &str) -> Option<String> {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|it| format!("{it:x}")).join(":"),
     })
+}
+
+/// Returns the host of a new ACL. A range stays as written, as it does with `kafka-acls.sh`.
+fn new_host(host: &str) -> Result<String> {
+    match AddressRange::parse(host) {
+        Some(Ok(_)) => Ok(host.to_owned()),
+        Some(Err(reason)) => bail!("is not a valid range: {reason}"),
+        None if host == WILDCARD => Ok(host.to_owned()),
+        None => canonical_host(host).ok_or_else(|| {
+            anyhow!("would match no client; specify an IP address, a range or *, not a host name")
+        }),
+    }
 }
 
 impl Selection {
@@ -249,13 +262,7 @@ impl Selection {
             );
             let wildcard = [WILDCARD.to_owned()];
             for host in if hosts.is_empty() { &wildcard } else { hosts } {
-                let Some(host) = canonical_host(host).or((host == WILDCARD).then(|| host.clone()))
-                else {
-                    bail!(
-                        "--{side}-host `{host}` would match no client; specify one IP address or \
-                         *, not a host name or a range"
-                    );
-                };
+                let host = new_host(host).map_err(|it| anyhow!("--{side}-host `{host}` {it}"))?;
                 for principal in principals {
                     let kind = principal.split(':').next().unwrap_or_default();
                     ensure!(

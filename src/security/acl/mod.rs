@@ -3,6 +3,7 @@
 //! [`Acls`] is part of the metadata image. A check looks up the resource's name, its prefixes and
 //! the wildcard, and allocates nothing.
 
+mod address_range;
 mod authorizer;
 mod binding;
 mod filter;
@@ -10,6 +11,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use address_range::AddressRange;
 pub(crate) use authorizer::{Requester, StandardAuthorizer};
 pub(crate) use binding::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
 pub(crate) use filter::{AclFilter, PatternFilter};

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
+use super::address_range::AddressRange;
 use super::binding::{Acl, AclOperation, PatternType, Permission, ResourceType, WILDCARD};
 use super::filter::{AclFilter, PatternFilter};
 
@@ -22,7 +23,9 @@ pub(super) struct Rule {
 enum Clients {
     All,
     At(IpAddr),
-    /// Kafka stores any text as a host, but resolves no names.
+    Within(AddressRange),
+    /// A host name, which Kafka stores but does not resolve, or a malformed range that an older
+    /// release stored.
     None,
 }
 
@@ -31,7 +34,10 @@ impl Rule {
         let clients = match acl.host.parse::<IpAddr>() {
             Ok(ip) => Clients::At(ip.to_canonical()),
             Err(_) if acl.host == WILDCARD => Clients::All,
-            Err(_) => Clients::None,
+            Err(_) => match AddressRange::parse(&acl.host) {
+                Some(Ok(range)) => Clients::Within(range),
+                Some(Err(_)) | None => Clients::None,
+            },
         };
         Rule {
             host: acl.host.as_str().into(),
@@ -43,7 +49,12 @@ impl Rule {
 
     /// `ip` must be canonical.
     pub(super) fn applies_to(&self, ip: IpAddr) -> bool {
-        self.clients == Clients::All || self.clients == Clients::At(ip)
+        match self.clients {
+            Clients::All => true,
+            Clients::At(address) => address == ip,
+            Clients::Within(range) => range.contains(ip),
+            Clients::None => false,
+        }
     }
 }
 

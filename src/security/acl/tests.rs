@@ -210,14 +210,29 @@ fn listings_and_filters_agree_with_a_plain_set() {
 }
 
 #[test]
-fn a_host_matches_every_notation_of_its_address() {
+fn a_host_matches_every_notation_of_its_addresses() {
     for (host, client, is_allowed) in [
         ("0:0:0:0:0:0:0:1", "::1", true),
         ("::1", "::1", true),
         ("10.0.0.1", "::ffff:10.0.0.1", true),
         ("::1", "127.0.0.1", false),
         ("localhost", "127.0.0.1", false),
-        ("10.0.0.0/8", "10.0.0.1", false),
+        ("10.0.0.0/8", "10.0.0.0", true),
+        ("10.0.0.0/8", "10.255.255.255", true),
+        ("10.0.0.0/8", "11.0.0.0", false),
+        ("10.0.0.0/8", "::ffff:10.0.0.1", true),
+        ("010.1.2.3/09", "10.127.0.1", true),
+        ("010.1.2.3/09", "10.128.0.1", false),
+        ("10.0.0.1/32", "10.0.0.1", true),
+        ("10.0.0.1/32", "10.0.0.0", false),
+        ("0.0.0.0/0", "192.0.2.1", true),
+        ("0.0.0.0/0", "::1", false),
+        ("::/0", "2001:db8::1", true),
+        ("::/0", "::ffff:10.0.0.1", false),
+        ("2001:DB8::/33", "2001:db8:7fff::1", true),
+        ("2001:DB8::/33", "2001:db8:8000::1", false),
+        ("[fe80::1%1]/128", "fe80::1", true),
+        ("10.0.0.0/33", "10.0.0.0", false),
     ] {
         let mut acls = Acls::default();
         acls.insert(&Acl {
@@ -232,5 +247,29 @@ fn a_host_matches_every_notation_of_its_address() {
         let ip = client.parse().unwrap();
         let decision = authorizer(true).allows_cluster_action(&acls, "User:a", ip);
         assert_eq!(decision, is_allowed, "{client} by {host}");
+    }
+}
+
+#[test]
+fn a_range_that_kafka_rejects_is_malformed() {
+    for host in [
+        "/",
+        "*/8",
+        "localhost/8",
+        "10.0.0/8",
+        "10.0.0.256/8",
+        "0010.0.0.0/8",
+        " 10.0.0.0/8",
+        "10.0.0.0/",
+        "10.0.0.0/+8",
+        "10.0.0.0/008",
+        "10.0.0.0/8/8",
+        "10.0.0.0/255.0.0.0",
+        "::/129",
+        "::/-1",
+        "1::2::3/64",
+        "::ffff:10.0.0.0/104",
+    ] {
+        assert!(matches!(AddressRange::parse(host), Some(Err(_))), "{host}");
     }
 }

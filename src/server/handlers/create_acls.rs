@@ -3,7 +3,8 @@
 //! It requires ALTER on the cluster. A broker without an authorizer returns SECURITY_DISABLED. The
 //! response is sent once the ACLs are durable and this broker enforces them. An ACL with an unknown
 //! code or ANY gets INVALID_REQUEST, where Kafka may fail the whole request. Exceeding a
-//! limit on the number of ACLs gets POLICY_VIOLATION.
+//! limit on the number of ACLs gets POLICY_VIOLATION. A host with a `/` must be an address range
+//! (KIP-1276).
 
 use kafka_protocol::ResponseError;
 use serde_json::Value;
@@ -16,7 +17,7 @@ use crate::protocol::messages::create_acls_request::AclCreation;
 use crate::protocol::messages::create_acls_response::AclCreationResult;
 use crate::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use crate::security::acl::{
-    Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType,
+    Acl, AclOperation, AddressRange, CLUSTER_NAME, PatternType, Permission, ResourceType,
 };
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
@@ -80,6 +81,10 @@ fn validate(creation: &AclCreation) -> Checked<Acl> {
             "Could not parse principal from `{principal}` (no colon is present separating the \
              principal type from the principal name)"
         )));
+    }
+    if let Some(Err(reason)) = AddressRange::parse(&acl.host) {
+        let message = format!("Invalid CIDR notation '{}': {reason}", acl.host);
+        return Err(Rejection::invalid(message));
     }
     Ok(acl)
 }

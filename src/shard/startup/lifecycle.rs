@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::acl_notices;
 use super::bootstrap;
 use super::identity::KnownTopics;
 use super::journals;
@@ -137,14 +138,7 @@ impl Shard {
             true => cluster::start::start(core, &prepared, sockets).await?,
             false => start_single_node(core, sockets.endpoints).await?,
         };
-        let acls = core.published_image().acls().count();
-        if acls > 0 && core.config.authorizer().is_none() {
-            tracing::warn!(
-                acls,
-                "the metadata has ACLs, but this node allows every request because \
-                 authorizer.class.name is not set"
-            );
-        }
+        acl_notices::log(&core.config, core.published_image().acls());
         for (index, directory) in core.opened_directories() {
             directory.start_space_monitor().await;
             let writing = high_watermark_file::run(Rc::clone(core), index);
@@ -348,7 +342,8 @@ async fn register(
     if driver.end_offset() == 0 {
         core.check_is_first_start().await?;
         let directory = core.metadata_directory();
-        let credentials = bootstrap::read(&core.reactor.disk(), directory.path()).await?;
+        let mut credentials = bootstrap::read(&core.reactor.disk(), directory.path()).await?;
+        credentials.extend(bootstrap::from_variables(core).await);
         driver.bootstrap(credentials).await?;
     }
     let noted = latest_epoch::noted(core).await;
