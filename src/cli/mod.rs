@@ -26,6 +26,8 @@ mod describe_producers;
 pub mod disk_probe;
 mod escapes;
 mod format;
+#[doc(hidden)]
+pub mod fuzzing;
 mod group;
 mod log;
 mod log_output;
@@ -64,5 +66,6 @@ pub use {
     command::parse_arguments,
     escapes::escape_control,
     man::ManArgs,
+    profile::{draw_flame_graph, wait_for_stacks},
     time_options::{parse_milliseconds, parse_seconds},
 };

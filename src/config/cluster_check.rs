@@ -11,6 +11,7 @@ use super::cluster::{
     VOTERS, address, is_loopback, is_same_host, voter,
 };
 use super::error::ConfigErrors;
+use super::initial_voters::InitialVoters;
 use super::listener;
 use super::security_check::{self, INTER_BROKER_PROTOCOL};
 use super::settings::Settings;
@@ -23,6 +24,23 @@ impl BrokerConfig {
     /// so call it when a log directory or a command selects cluster mode.
     pub(crate) fn check_cluster(&self) -> Checked {
         check(&self.settings, self.node_id, &self.cluster())
+    }
+
+    /// Checks that the other initial voters can reach this node's listeners.
+    pub(crate) fn check_initial_voters(&self, voters: &InitialVoters) -> Checked {
+        let voters = voters.as_slice().iter().map(|it| it.endpoint.clone());
+        let cluster = ClusterConfig {
+            voters: voters.collect(),
+            ..self.cluster()
+        };
+        let rules = Rules {
+            settings: &self.settings,
+            node_id: self.node_id,
+            cluster: &cluster,
+            own: OwnListeners::read(&self.settings),
+        };
+        rules.controller_address()?;
+        rules.inter_broker_listener()
     }
 }
 
@@ -98,7 +116,7 @@ fn check_syntax(settings: &Settings) -> Checked {
     )
 }
 
-fn is_unroutable(host: &str, port: u16) -> bool {
+pub(super) fn is_unroutable(host: &str, port: u16) -> bool {
     port == 0 || host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
 }
 

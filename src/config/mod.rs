@@ -4,6 +4,8 @@
 //!   and description. A key that is only stored says why it has no effect.
 //! - [`kafka_names`]: Kafka's other broker keys, with the reason why each has no effect.
 //! - [`decode_properties`] and [`properties`]: the encoding and syntax of `server.properties`.
+//! - [`jaas`] and [`regex`]: the Java syntaxes that values use.
+//! - [`images`]: the settings that the scripts of Kafka's container images derive.
 //! - [`Settings`]: the file, the environment and the `-o` overrides, validated against the table.
 //! - [`BrokerConfig`] and `TopicSettings`: the typed values that the rest of the broker reads.
 //!   [`TopicConfig`] is the public subset of the latter.
@@ -39,18 +41,24 @@ mod fetch_path;
 pub(crate) mod group_overrides;
 mod groups;
 mod host_share;
+mod images;
 mod ineffective;
+mod initial_voters;
 mod inputs;
 mod io_budgets;
+pub(crate) mod jaas;
 pub mod kafka_names;
 mod key;
 mod listener;
+mod listener_stores;
 mod loader;
+mod logins;
 mod memory;
 mod per_listener;
 mod profiling;
 pub mod properties;
-mod providers;
+pub(crate) mod providers;
+pub(crate) mod regex;
 mod replication;
 mod security;
 mod security_check;
@@ -69,19 +77,25 @@ mod value;
 mod zookeeper;
 
 pub use broker::{BrokerConfig, MetricsListener};
-pub(crate) use cluster::{ClusterConfig, QuorumVoter};
+pub(crate) use cluster::ClusterConfig;
+#[cfg(test)]
+pub(crate) use cluster::QuorumVoter;
 pub(crate) use compaction::{CleanerConfig, CompactionConfig};
 pub use describe::{ConfigSource, Described, DescribedSynonym, TopicDescription};
 pub use document::document;
 pub(crate) use dynamic::alterable_broker_key;
 pub use dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
+pub(crate) use encoding::as_java_reads;
 pub use encoding::decode_properties;
 pub use error::{ConfigError, ConfigErrors, InvalidBrokerConfig, InvalidTopicConfig, Place};
 pub use fetch_path::FetchPath;
 pub(crate) use groups::{GroupSettings, ServerAssignor};
+pub(crate) use initial_voters::{InitialVoter, InitialVoters, VOTER_COUNT_MAX};
+pub(crate) use images::ScramUser;
 pub(crate) use inputs::{Host, Inputs, Variables};
 pub use key::{Key, Kind, Scope, Support, Synonym, Valid};
 pub use listener::{HostPort, Listener};
+pub(crate) use listener_stores::StoreKey;
 pub use memory::MemoryBudget;
 pub(crate) use replication::{ReplicationRates, Throttled, allows_unclean_election};
 pub(crate) use security::{AuthorizerConfig, SecurityProperties, SecurityProtocol};

@@ -164,7 +164,8 @@ impl Controller {
             // A client that starts before all brokers must not get fewer replicas for good.
             Some(_) => {
                 let cluster = self.config.cluster();
-                let voters = cluster.voters.len() as i64 * i64::from(cluster.is_broker);
+                let voters = cluster.voters.len().max(self.soft.voter_count);
+                let voters = voters as i64 * i64::from(cluster.is_broker);
                 registered
                     .max(voters)
                     .max(settings.number("default.replication.factor"))

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::FormatError;
+use super::first_quorum::FirstQuorum;
 use super::format_version::{
-    CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FORMAT_KEY, FOUNDER_LINE, INITIAL_FORMAT_VERSION,
-    JOURNAL_FORMAT_VERSION, RELEASE, RELEASE_KEY, founds_quorum,
+    CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FORMAT_KEY, INITIAL_FORMAT_VERSION,
+    JOURNAL_FORMAT_VERSION, RELEASE, RELEASE_KEY,
 };
+use crate::config::properties;
 use crate::types::{DirectoryId, NodeId, Offset, TopicId, TopicPartition};
 
 /// The text of a per-directory checkpoint (`recovery-point-offset-checkpoint`,
@@ -110,8 +112,35 @@ pub fn decode_partition_metadata(text: &str) -> Result<TopicId, FormatError> {
 /// Directories that were formatted before there was the key go without.
 const CHECKSUM_KEY: &str = "ringlog.crc32c";
 
+/// Marks a file of ours whose cluster ID has Java's escapes, as Kafka's files always have. Without
+/// the key, the ID is literal, which is how every release reads it.
+const ESCAPED_KEY: &str = "ringlog.cluster.id.escaped";
+
+/// Returns the line of the cluster ID, with escapes only if a literal one would not be read back.
+fn cluster_id_lines(id: &str) -> String {
+    if id.trim() == id && !id.contains('\n') {
+        return format!("cluster.id={id}\n");
+    }
+    let mut escaped = String::new();
+    for unit in id.encode_utf16() {
+        write!(escaped, "\\u{unit:04X}").expect("writing to a string cannot fail");
+    }
+    format!("cluster.id={escaped}\n{ESCAPED_KEY}=true\n")
+}
+
+/// Resolves the escapes of the cluster ID, such as the `\=` that Kafka writes for base64 padding.
+fn unescaped_cluster_id(text: &str) -> Result<String, FormatError> {
+    let parsed = properties::parse(text).map_err(|error| FormatError::Line {
+        line: error.line,
+        fault: error.reason.to_owned(),
+    })?;
+    let found = parsed.into_iter().rfind(|it| it.key == "cluster.id");
+    let missing = || FormatError::Content("cluster.id is missing".to_owned());
+    Ok(found.ok_or_else(missing)?.value)
+}
+
 fn check_sum(text: &str) -> Result<(), FormatError> {
-    let Some((before, stored)) = text.split_once(CHECKSUM_KEY) else {
+    let Some((before, stored)) = text.rsplit_once(CHECKSUM_KEY) else {
         return Ok(());
     };
     let stored = stored.trim_start_matches('=').trim();
@@ -146,11 +175,8 @@ impl MetaProperties {
     }
 
     /// Returns the text for a cluster member's directory.
-    pub(crate) fn encode_for_cluster(&self, founds_quorum: bool) -> String {
-        match founds_quorum {
-            true => self.encode_with(CLUSTER_FORMAT_VERSION, &format!("{FOUNDER_LINE}\n")),
-            false => self.encode_with_format(CLUSTER_FORMAT_VERSION),
-        }
+    pub(crate) fn encode_for_cluster(&self, first_quorum: &FirstQuorum) -> String {
+        self.encode_with(CLUSTER_FORMAT_VERSION, &first_quorum.line())
     }
 
     /// Returns `text` with another data format version, and with or without the journal's.
@@ -164,17 +190,17 @@ impl MetaProperties {
             format = JOURNAL_FORMAT_VERSION;
             more_lines = format!("{DATA_FORMAT_KEY}={data_format}\n");
         }
-        if founds_quorum(text) {
-            more_lines += &format!("{FOUNDER_LINE}\n");
-        }
+        more_lines += &FirstQuorum::read(text)?.line();
         Ok(MetaProperties::decode(text)?.encode_with(format, &more_lines))
     }
 
     fn encode_with(&self, format: u32, more_lines: &str) -> String {
         let text = format!(
-            "version=1\ncluster.id={}\nnode.id={}\ndirectory.id={}\n\
+            "version=1\n{}node.id={}\ndirectory.id={}\n\
              {RELEASE_KEY}={RELEASE}\n{FORMAT_KEY}={format}\n{more_lines}",
-            self.cluster_id, self.node_id, self.directory_id
+            cluster_id_lines(&self.cluster_id),
+            self.node_id,
+            self.directory_id
         );
         format!(
             "{text}{CHECKSUM_KEY}={:08x}\n",
@@ -209,8 +235,13 @@ impl MetaProperties {
             return Err(FormatError::Version(version.parse().unwrap_or(-1)));
         }
         let (node_id, directory_id) = (get("node.id")?, get("directory.id")?);
+        let cluster_id = if values.contains_key(FORMAT_KEY) && !values.contains_key(ESCAPED_KEY) {
+            get("cluster.id")?.to_owned()
+        } else {
+            unescaped_cluster_id(text)?
+        };
         Ok(MetaProperties {
-            cluster_id: get("cluster.id")?.to_owned(),
+            cluster_id,
             node_id: node_id.parse().map_err(|_| wrong("node.id", node_id))?,
             directory_id: DirectoryId::parse(directory_id)
                 .ok_or_else(|| wrong("directory.id", directory_id))?,

@@ -19,9 +19,6 @@ pub(crate) const CLUSTER_FORMAT_VERSION: u32 = 3;
 /// The highest version of a single node's directory.
 pub(crate) const SINGLE_NODE_FORMAT_VERSION: u32 = 2;
 
-/// The line that `ringlog format --standalone` adds to `meta.properties`.
-pub(super) const FOUNDER_LINE: &str = "ringlog.quorum=standalone";
-
 /// The version of a new directory. It is raised when a feature first needs a higher one.
 pub(super) const INITIAL_FORMAT_VERSION: u32 = 1;
 
@@ -64,7 +61,7 @@ pub(crate) fn is_from_older_release(meta_properties: &str) -> bool {
         && value_under(RELEASE_KEY, meta_properties).is_none_or(|it| numbers(it) < numbers(RELEASE))
 }
 
-fn value_under<'a>(wanted: &str, meta_properties: &'a str) -> Option<&'a str> {
+pub(super) fn value_under<'a>(wanted: &str, meta_properties: &'a str) -> Option<&'a str> {
     meta_properties.lines().find_map(|line| {
         let (key, value) = line.split_once('=')?;
         (key.trim() == wanted).then_some(value.trim())
@@ -81,13 +78,6 @@ fn version_under(wanted: &str, meta_properties: &str) -> Result<Option<u32>, For
             "invalid version in {wanted}={value}"
         ))),
     }
-}
-
-/// Returns whether a `meta.properties` marks its node as the first voter of a dynamic quorum.
-pub(crate) fn founds_quorum(meta_properties: &str) -> bool {
-    meta_properties
-        .lines()
-        .any(|line| line.trim() == FOUNDER_LINE)
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@
 mod abort_summary;
 mod checkpoint_text;
 mod error;
+mod first_quorum;
 mod format_version;
 mod index_entry;
 pub(crate) mod journal;
@@ -37,9 +38,10 @@ pub use checkpoint_text::{
     encode_partition_metadata,
 };
 pub use error::FormatError;
+pub(crate) use first_quorum::FirstQuorum;
 pub(crate) use format_version::{
-    CLUSTER_FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION, data_format_version, founds_quorum,
-    has_journal, is_from_older_release,
+    CLUSTER_FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
+    is_from_older_release,
 };
 pub use format_version::{FORMAT_VERSION, format_version};
 pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};

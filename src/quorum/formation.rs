@@ -19,6 +19,7 @@ use super::replica::Replica;
 use super::store::Store;
 use super::wire::{Hello, SNAPSHOT_SIZE_MAX};
 use crate::io::{Reactor, oneshot};
+use crate::log_state::FirstQuorum;
 
 /// How long a majority waits for the other listed voters, one of which may have metadata.
 pub(super) const STRAGGLER_WAIT: Duration = Duration::from_secs(3);
@@ -116,6 +117,7 @@ impl Node {
     /// Returns when this node has quorum state, or knows that a peer has.
     pub(super) async fn form(self: &Rc<Self>) {
         let started_at = self.reactor.now();
+        let listed = self.options.listed_voters();
         let mut majority_since = None;
         while !self.has_promised() {
             let peers = self.probe().await;
@@ -129,21 +131,22 @@ impl Node {
                 return self.fail(reason);
             }
             let (config, now) = (&self.options.config, self.reactor.now());
-            let is_sole = self.is_listed() && config.voters.len() == 1;
-            if is_sole || (config.is_controller && self.options.founds_quorum) {
+            let is_sole = self.is_listed() && listed.len() == 1;
+            let is_standalone = self.options.first_quorum == FirstQuorum::Standalone;
+            if is_sole || (config.is_controller && is_standalone) {
                 let (raft_id, store) = founding_state(&self.reactor, &self.options, 1, &[]);
                 self.replace_replica(raft_id, store);
                 self.flush().await;
                 return self.campaign_early(Duration::ZERO, None);
             }
-            let present = config.voters.iter().filter(|voter| {
+            let present = listed.iter().map(|it| &it.endpoint).filter(|voter| {
                 voter.node_id == self.options.node_id
                     || peers.iter().any(|peer| peer.node_id == voter.node_id)
             });
             let present = present.count();
-            if !self.is_listed() || present <= config.voters.len() / 2 {
+            if !self.is_listed() || present <= listed.len() / 2 {
                 majority_since = None;
-            } else if present == config.voters.len()
+            } else if present == listed.len()
                 || now.since(*majority_since.get_or_insert(now)) >= STRAGGLER_WAIT
             {
                 self.bootstrap();
@@ -195,7 +198,7 @@ impl Node {
     fn bootstrap(self: &Rc<Self>) {
         if !self.replica.borrow().keeps_log {
             let raft_id = bootstrap_raft_id(self.options.node_id);
-            let membership = Membership::bootstrap(&self.options.config.voters);
+            let membership = Membership::bootstrap(&self.options.listed_voters());
             let snapshot = codec::build_snapshot((1, 1), &membership, &[], raft_id);
             self.replace_replica(raft_id, Store::of(snapshot));
             self.campaign_early(FIRST_ELECTION_DELAY, None);
@@ -214,13 +217,13 @@ impl Node {
         if self.has_seen_leader.get() {
             return Ok(());
         }
-        let (own_id, voters) = (&self.options.cluster_id, &self.options.config.voters);
+        let (own_id, voters) = (&self.options.cluster_id, self.options.listed_voters());
         let links = self.links.borrow();
         let mut peers = links.handshakes.values();
         let is_established = self.replica.borrow().has_log()
             || peers.any(|peer| peer.cluster_id == *own_id && peer.has_log);
         for (address, peer) in &links.handshakes {
-            let agreeing = voters.iter().filter(|voter| {
+            let agreeing = voters.iter().map(|it| &it.endpoint).filter(|voter| {
                 let other = links.handshakes.get(&(voter.host.clone(), voter.port));
                 other.is_some_and(|other| other.cluster_id == peer.cluster_id)
             });

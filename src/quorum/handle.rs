@@ -98,6 +98,11 @@ impl Quorum {
         self.node.status.get().active_term
     }
 
+    /// The number of voters, as of the last applied entry.
+    pub(crate) fn voter_count(&self) -> usize {
+        self.node.replica.borrow().membership.voters.len()
+    }
+
     pub(crate) fn leader_id(&self) -> Option<NodeId> {
         self.node.status.get().leader_id
     }
@@ -253,7 +258,7 @@ impl Quorum {
             format!(
                 "this node has no metadata log; it needs the leader of an existing quorum, or a \
                  new quorum needs {}",
-                majority_of(node.options.config.voters.len())
+                majority_of(node.options.listed_voters().len())
             )
         } else {
             "this node is not a voter and has not found the leader".to_owned()

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::authentication::QuorumSecurity;
 use super::codec::directory_text;
-use crate::config::ClusterConfig;
+use crate::config::{ClusterConfig, InitialVoter};
+use crate::log_state::FirstQuorum;
 use crate::types::{DirectoryId, NodeId, Timestamp};
 
 /// The identity and configuration of one node.
@@ -24,9 +25,24 @@ pub(crate) struct QuorumOptions {
     pub(crate) config: ClusterConfig,
     /// The quorum file. It is created, with its directory, when the node first has to store state.
     pub(crate) path: PathBuf,
-    /// Whether a node without state starts a quorum of one voter if it finds no existing quorum.
-    pub(crate) founds_quorum: bool,
+    /// The quorum that a node without state starts if it finds no existing one.
+    pub(crate) first_quorum: FirstQuorum,
     pub(crate) security: QuorumSecurity,
+}
+
+impl QuorumOptions {
+    /// Returns the voters of a new quorum: those of `controller.quorum.voters`, whose directory IDs
+    /// are unassigned, or else those of `--initial-controllers`.
+    pub(super) fn listed_voters(&self) -> Vec<InitialVoter> {
+        if let (FirstQuorum::Listed(voters), []) = (&self.first_quorum, &self.config.voters[..]) {
+            return voters.as_slice().to_vec();
+        }
+        let unassigned = |endpoint| InitialVoter {
+            endpoint,
+            directory_id: DirectoryId::UNASSIGNED,
+        };
+        self.config.voters.iter().cloned().map(unassigned).collect()
+    }
 }
 
 /// The replicated state machine. Only the quorum's own tasks call it.

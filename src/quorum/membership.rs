@@ -4,7 +4,7 @@ use raft::eraftpb::ConfState;
 use serde::{Deserialize, Serialize};
 
 use super::codec::directory_text;
-use crate::config::QuorumVoter;
+use crate::config::InitialVoter;
 use crate::types::{DirectoryId, NodeId};
 
 /// How many removed voters are remembered, so that they do not join again by themselves.
@@ -54,7 +54,7 @@ impl Identity {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Voter {
     pub(super) raft_id: u64,
-    /// Unassigned until the leader has heard from a bootstrap voter.
+    /// Unassigned until the leader has heard from a bootstrap voter of a static quorum.
     #[serde(with = "directory_text")]
     pub(super) directory_id: DirectoryId,
     pub(super) address: Option<Address>,
@@ -93,17 +93,24 @@ pub(super) struct Membership {
 
 impl Membership {
     /// The membership that all nodes with this voter list derive independently.
-    pub(super) fn bootstrap(listed: &[QuorumVoter]) -> Membership {
+    pub(super) fn bootstrap(listed: &[InitialVoter]) -> Membership {
         let mut membership = Membership::default();
         for voter in listed {
+            let endpoint = &voter.endpoint;
             membership.add(Voter {
-                raft_id: bootstrap_raft_id(voter.node_id),
-                directory_id: DirectoryId::UNASSIGNED,
-                address: Some((voter.host.clone(), voter.port)),
+                raft_id: bootstrap_raft_id(endpoint.node_id),
+                directory_id: voter.directory_id,
+                address: Some((endpoint.host.clone(), endpoint.port)),
             });
         }
-        let ids = membership.voters.iter().map(|voter| voter.raft_id);
-        let checksum = ids.fold(0, |sum, id| crc32c::crc32c_append(sum, &id.to_be_bytes()));
+        let mut checksum = 0;
+        for voter in &membership.voters {
+            checksum = crc32c::crc32c_append(checksum, &voter.raft_id.to_be_bytes());
+            // Nodes with other directory IDs in their lists have another first snapshot.
+            if voter.directory_id != DirectoryId::UNASSIGNED {
+                checksum = crc32c::crc32c_append(checksum, &voter.directory_id.0);
+            }
+        }
         membership.identity.origin = u64::from(checksum) + 1;
         membership
     }

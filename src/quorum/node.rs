@@ -228,12 +228,22 @@ impl Node {
         Some((voter.host.clone(), voter.port))
     }
 
-    /// Whether this node is a controller that its own voter list names.
-    pub(super) fn is_listed(&self) -> bool {
-        self.options.config.is_controller && self.listed_address(self.options.node_id).is_some()
+    /// The address of a node in `--initial-controllers`, which it may have left since.
+    fn initial_address(&self, node_id: NodeId) -> Option<Address> {
+        let voter = &self.options.first_quorum.listed_voter(node_id)?.endpoint;
+        Some((voter.host.clone(), voter.port))
     }
 
-    /// The configured address of a voter, else the one it last announced, else the replicated one.
+    /// Whether this node is a controller that its own list of voters or initial voters names.
+    pub(super) fn is_listed(&self) -> bool {
+        let node_id = self.options.node_id;
+        let address = self.listed_address(node_id);
+        self.options.config.is_controller
+            && address.or_else(|| self.initial_address(node_id)).is_some()
+    }
+
+    /// The configured address of a voter, else the one it last announced, else the replicated one,
+    /// else its initial one.
     pub(super) fn address_of(&self, node_id: NodeId) -> Option<Address> {
         self.listed_address(node_id)
             .or_else(|| self.links.borrow().announced.get(&node_id).cloned())
@@ -241,6 +251,7 @@ impl Node {
                 let replica = self.replica.borrow();
                 replica.membership.voter(node_id)?.address.clone()
             })
+            .or_else(|| self.initial_address(node_id))
     }
 
     pub(super) fn leader_address(&self) -> Option<Address> {
@@ -275,10 +286,10 @@ impl Node {
 /// The listed voters and bootstrap servers, except this node.
 pub(super) fn configured_peers(options: &QuorumOptions) -> Vec<Address> {
     let config = &options.config;
-    let voters = config.voters.iter();
+    let voters = options.listed_voters().into_iter().map(|it| it.endpoint);
     let voters = voters.filter(|voter| voter.node_id != options.node_id);
     let mut addresses: Vec<Address> = voters
-        .map(|voter| (voter.host.clone(), voter.port))
+        .map(|voter| (voter.host, voter.port))
         .chain(config.bootstrap_servers.iter().cloned())
         .filter(|address| Some(address) != config.controller_address.as_ref())
         .collect();

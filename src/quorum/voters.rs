@@ -11,15 +11,8 @@ use super::interface::{QuorumError, QuorumReply};
 use super::membership::{Address, Membership, ReplicaKey, Voter, address_text, node_id_of};
 use super::node::Node;
 use super::wire::{Hello, Request, Response};
-use crate::types::DirectoryId;
-
-/// Kafka's error codes.
-const REQUEST_TIMED_OUT: i16 = 7;
-const INVALID_REQUEST: i16 = 42;
-const DUPLICATE_VOTER: i16 = 126;
-const VOTER_NOT_FOUND: i16 = 127;
-
-const VOTER_COUNT_MAX: usize = 64;
+use crate::config::VOTER_COUNT_MAX;
+use crate::types::{DirectoryId, KafkaErrorCode};
 
 /// How many entries an observer may lag when it becomes a voter.
 const LAG_MAX: u64 = 100;
@@ -27,7 +20,8 @@ const LAG_MAX: u64 = 100;
 /// How long a future voter may take to store its log.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
-fn rejected(code: i16, message: String) -> Result<QuorumReply, QuorumError> {
+fn rejected(error: KafkaErrorCode, message: String) -> Result<QuorumReply, QuorumError> {
+    let code = error.code();
     Ok(QuorumReply::Rejected { code, message })
 }
 
@@ -207,18 +201,18 @@ impl Node {
         let is_valid = key.node_id >= 0 && key.directory_id != DirectoryId::UNASSIGNED;
         if !is_valid || !(1..=255).contains(&address.0.len()) {
             let message = "a voter needs a node ID, a directory ID and a host".to_owned();
-            return rejected(INVALID_REQUEST, message);
+            return rejected(KafkaErrorCode::INVALID_REQUEST, message);
         }
         let _turn = self.voter_change.acquire(1).await;
         if let Some(voter) = self.membership().voter(key.node_id) {
             let (node_id, directory_id) = (key.node_id, voter.directory_id);
             let message =
                 format!("node {node_id} is already a voter, with directory ID {directory_id}");
-            return rejected(DUPLICATE_VOTER, message);
+            return rejected(KafkaErrorCode::DUPLICATE_VOTER, message);
         }
         match self.enlist(key, address).await {
             Ok(voter) => self.change_voters(term, |next| next.add(voter)).await?,
-            Err(message) => return rejected(REQUEST_TIMED_OUT, message),
+            Err(message) => return rejected(KafkaErrorCode::REQUEST_TIMED_OUT, message),
         }
         Ok(QuorumReply::Changed)
     }
@@ -236,12 +230,12 @@ impl Node {
         let Some(voter) = membership.voter(node_id).filter(|voter| voter.key() == key) else {
             let id = key.directory_id;
             let message = format!("node {node_id} with directory ID {id} is not a voter");
-            return rejected(VOTER_NOT_FOUND, message);
+            return rejected(KafkaErrorCode::VOTER_NOT_FOUND, message);
         };
         let remaining = membership.voters.len() - 1;
         if remaining == 0 {
             let message = format!("cannot remove node {node_id}, because it is the only voter");
-            return rejected(VOTER_NOT_FOUND, message);
+            return rejected(KafkaErrorCode::VOTER_NOT_FOUND, message);
         }
         let own_id = self.replica.borrow().id();
         let live = self.live_followers().into_iter().chain([own_id]);
@@ -249,7 +243,7 @@ impl Node {
             let message = format!(
                 "cannot remove node {node_id}, because no majority of the other voters is running"
             );
-            return rejected(REQUEST_TIMED_OUT, message);
+            return rejected(KafkaErrorCode::REQUEST_TIMED_OUT, message);
         }
         if voter.raft_id == own_id {
             // The sender repeats the request to the next leader.

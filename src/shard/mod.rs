@@ -66,5 +66,5 @@ pub use replicas::replica::ProduceOutcome;
 pub(crate) use replication::BrokenReplication;
 pub(crate) use share::message::{AcquireTerms, AcquiredRecords, Capacity};
 pub(crate) use share::session::{ShareConnection, ShareSession, ShareWait};
-pub(crate) use startup::format::FormatMode;
+pub(crate) use startup::format::FormatOutcome;
 pub use startup::lifecycle::{Formatted, Opened, ServerStart};

@@ -3,10 +3,15 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster};
+use kafka_protocol::messages::FindCoordinatorRequest;
+
+use crate::cluster_admin::describe_quorum;
+use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
 use crate::formats::{FORMAT_1, contents, copy};
 use crate::kafkas_directories::SAMPLE;
 use crate::process::start_in_vain;
+use crate::records::batch;
+use crate::topics::text;
 
 pub(crate) const THREE: [(i32, Roles); 3] = [
     (1, Roles::Combined),
@@ -49,8 +54,8 @@ fn a_member_needs_an_explicit_format_with_a_cluster_id() {
     let mut cluster = TestCluster::new(&THREE, &[]);
     assert_start_refused(&mut cluster, 1, &["ringlog format --cluster-id"]);
     assert_refused(&cluster.try_format(1, &[]), "ringlog cluster random-uuid");
-    for id in ["", "a\nnode.id=7", "--standalone"] {
-        assert_refused(&cluster.try_format(1, &["--cluster-id", id]), "letters");
+    for (id, cause) in [("", "1024 bytes"), ("--standalone", "missing")] {
+        assert_refused(&cluster.try_format(1, &["--cluster-id", id]), cause);
     }
     assert!(!cluster.data(1).exists());
 
@@ -189,4 +194,133 @@ fn the_compose_files_settings_format_three_members() {
         let text = meta_properties(directory.path());
         assert!(text.contains(&format!("node.id={id}\n")) && text.contains("format=3"));
     }
+}
+
+const DIRECTORY_IDS: [&str; 3] = [
+    "JEXY6aqzQY-32P5TStzaFg",
+    "MvDxzVmcRsaTz33bUuRU6A",
+    "07R5amHmR32VDA6jHkGbTA",
+];
+
+/// Configures three nodes whose only bootstrap server is the first. Returns their voter list too.
+fn dynamic_cluster() -> (TestCluster, String) {
+    let cluster = TestCluster::new(&THREE, &["controller.quorum.voters="]);
+    let first = cluster.controller_address(1);
+    let entries = (1..).zip(DIRECTORY_IDS).map(|(id, directory_id)| {
+        cluster.configure(id, &format!("controller.quorum.bootstrap.servers={first}"));
+        format!("{id}@{}:{directory_id}", cluster.controller_address(id))
+    });
+    let list = entries.collect::<Vec<_>>().join(",");
+    (cluster, list)
+}
+
+/// Returns the output of a format that must succeed.
+fn formatted(cluster: &TestCluster, id: i32, arguments: &[&str]) -> String {
+    let output = cluster.try_format(id, arguments);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn initial_controllers_form_a_cluster_with_any_cluster_id() {
+    const ID: &str = " ciWo7IWazngRchmPES6q5A==\nnode.id=7";
+    let (mut cluster, list) = dynamic_cluster();
+    let arguments = ["-t", ID, "--initial-controllers", &list];
+    for id in 1..=3 {
+        assert_eq!(formatted(&cluster, id, &arguments).lines().count(), 1);
+    }
+    cluster.start_nodes(&[1, 2]);
+    assert_eq!(cluster.metadata(2).cluster_id, Some(text(ID)));
+    let quorum = describe_quorum(&mut cluster.connect(1), 2);
+    let voters = quorum.topics[0].partitions[0].current_voters.iter();
+    let ids = voters.map(|it| ringlog::types::DirectoryId(it.replica_directory_id.into_bytes()));
+    assert!(ids.map(|id| id.to_string()).eq(DIRECTORY_IDS));
+
+    // The offsets topic waits for the third voter instead of getting two replicas for good.
+    let find = FindCoordinatorRequest::default().with_key(text("g"));
+    assert_ne!(cluster.connect(1).call(3, &find).error_code, 0);
+    cluster.start_nodes(&[3]);
+    let replica_count = wait_for("the offsets topic", || {
+        cluster.connect(1).call(3, &find);
+        let topics = cluster.metadata(1).topics;
+        Some(topics.first()?.partitions.first()?.replica_nodes.len())
+    });
+    assert_eq!(replica_count, 3);
+
+    // An empty disk gets the directory ID of the lost one, but neither its vote nor its records.
+    let topic = cluster.create_topic("t", &[&[3, 1, 2]], &[]);
+    cluster.produce(&topic, 0, &batch(&[b"kept"]));
+    cluster.kill(3);
+    cluster.wipe(3);
+    cluster.wait_for_isr(&topic, 0, &[1, 2]);
+    formatted(&cluster, 3, &arguments);
+    cluster.start_nodes(&[3]);
+    cluster.wait_for_isr(&topic, 0, &[1, 2, 3]);
+    cluster.stop(1);
+    cluster.create_topic("decided-by-2-and-3", &[&[2, 3]], &[]);
+    assert_eq!(cluster.produce(&topic, 0, &batch(&[b"next"])), 1);
+}
+
+#[test]
+fn kafkas_options_take_effect_or_are_reported() {
+    let (cluster, list) = dynamic_cluster();
+    let refused = |arguments: &[&str], cause| {
+        let output = cluster.try_format(1, &[&["-t", CLUSTER_ID], arguments].concat());
+        assert_refused(&output, cause);
+    };
+    refused(&["-I", &list, "-s"], "cannot be used with");
+    refused(&["-I", "1@host:9093"], "id@host:port:directory");
+    refused(
+        &["-I", &list, "-o", "controller.quorum.voters=1@h:1"],
+        "static",
+    );
+    refused(&["-s", "-r", "2.8"], "from 3.3 to 4.4");
+    refused(&["-s", "-f", "nothing=1"], "unknown feature");
+    refused(&["-s", "-f", "group.version=2"], "levels 0 to 1");
+    refused(
+        &["-s", "-r", "4.1", "-f", "metadata.version=27"],
+        "omit one",
+    );
+    assert!(!cluster.data(1).exists());
+
+    let line = "-t a -g --release-version=3.9 -f kraft.version=1 -f group.version=0 --standalone";
+    let output = formatted(&cluster, 1, &Vec::from_iter(line.split(' ')));
+    for note in [
+        "--release-version has no effect: it asks for metadata.version=21",
+        "kraft.version=1 is in effect",
+        "always uses group.version=1",
+    ] {
+        assert!(output.contains(note), "{note}: {output}");
+    }
+    let before = meta_properties(&cluster.data(1));
+    let output = formatted(&cluster, 1, &["-t", "a", "--initial", &list]);
+    assert!(
+        output.contains("--initial-controllers has no effect"),
+        "{output}"
+    );
+    assert_eq!(meta_properties(&cluster.data(1)), before);
+
+    let (first, _) = list.split_once(',').unwrap();
+    let output = formatted(&cluster, 2, &["-t", "a", "-I", first]);
+    assert!(output.contains("starts as an observer"), "{output}");
+
+    let mut format = cluster.command(3, "format --env -t a");
+    format.env_clear().env("KAFKA_INITIAL_CONTROLLERS", &list);
+    assert!(format.output().unwrap().status.success());
+    let stored = meta_properties(&cluster.data(3));
+    assert!(stored.contains(&list), "{stored}");
+    assert!(stored.contains(&format!("directory.id={}", DIRECTORY_IDS[2])));
+}
+
+#[test]
+fn ignore_formatted_skips_kafkas_directory_of_the_same_cluster() {
+    let cluster = TestCluster::new(&THREE[..1], &[]);
+    copy(Path::new(SAMPLE), &cluster.data(1));
+    let before = contents(&cluster.data(1));
+    let other = cluster.try_format(1, &["-g", "-t", CLUSTER_ID]);
+    assert_refused(&other, "belongs to cluster");
+    let output = formatted(&cluster, 1, &["-g", "-t", "MkU3OEVBNTcwNTJENDM2Qg"]);
+    assert!(output.contains("`ringlog start` imports it"), "{output}");
+    assert!(contents(&cluster.data(1)) == before);
 }

@@ -1,5 +1,7 @@
 //! The subcommands of `ringlog cluster`.
 
+use std::io::Write;
+
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
@@ -40,7 +42,7 @@ pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
         ClusterCommand::Recover(args) => recover::run(args),
         ClusterCommand::Local(args) => local::run(args),
         ClusterCommand::RandomUuid => {
-            println!("{}", random_cluster_id()?);
+            writeln!(std::io::stdout(), "{}", random_cluster_id()?)?;
             Ok(())
         }
     }

@@ -41,6 +41,11 @@ impl Controller {
         }
     }
 
+    /// Records the current size of the quorum, which a dynamic one has in no configuration.
+    pub(crate) fn set_voter_count(&mut self, voter_count: usize) {
+        self.soft.voter_count = voter_count;
+    }
+
     /// Renews a session when a heartbeat arrives, so that its time in the queue does not count.
     pub(crate) fn touch(&mut self, now: Monotonic, node_id: NodeId, broker_epoch: i64) {
         if self.check_broker_epoch(node_id, broker_epoch).is_ok() {
@@ -113,6 +118,11 @@ impl Controller {
                 partitions,
             } => return Ok(self.alter_reassignments(draft, allows_factor_change, partitions)),
             ClusterRequest::UnregisterBroker { node_id } => self.unregister(draft, node_id)?,
+            ClusterRequest::AlterListenerStores { node_id, request } => {
+                let decision = self.alter_configs(request, true, Some(node_id));
+                self.apply_configs(draft, decision.records)?;
+                return Ok(ClusterReply::Base(decision.reply));
+            }
             ClusterRequest::Security(request) => {
                 let (records, results) = self.decide_security(request);
                 draft.append(records);
@@ -150,6 +160,20 @@ impl Controller {
         records
     }
 
+    fn apply_configs(&self, draft: &mut Draft, records: Vec<AnyRecord>) -> Result<(), Rejection> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        for record in records {
+            draft.apply(record)?;
+        }
+        // A lower min ISR can clear an ELR or complete a reassignment.
+        for (of, _) in self.image.partition_extras() {
+            draft.change(of, |_, _| ());
+        }
+        Ok(())
+    }
+
     fn decide_base(
         &self,
         draft: &mut Draft,
@@ -172,14 +196,8 @@ impl Controller {
         }
         let alters_configs = matches!(request, ControllerRequest::AlterConfigs(_));
         let decision = self.decide(draft.now, &[], request);
-        if alters_configs && !decision.records.is_empty() {
-            for record in decision.records {
-                draft.apply(record)?;
-            }
-            // A lower min ISR can clear an ELR or complete a reassignment.
-            for (of, _) in self.image.partition_extras() {
-                draft.change(of, |_, _| ());
-            }
+        if alters_configs {
+            self.apply_configs(draft, decision.records)?;
         } else {
             draft.append(decision.records);
         }

@@ -22,6 +22,7 @@ pub(in crate::controller) struct SoftState {
     pub(super) reports: BTreeMap<TopicIdPartition, BTreeMap<NodeId, Report>>,
     pub(super) last_tick: Monotonic,
     pub(super) last_rebalance: Monotonic,
+    pub(in crate::controller) voter_count: usize,
 }
 
 #[derive(Debug)]

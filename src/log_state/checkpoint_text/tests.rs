@@ -70,3 +70,29 @@ fn a_changed_byte_of_meta_properties_is_noticed() {
     }
     assert_eq!(MetaProperties::decode(&text[..sum]), Ok(meta));
 }
+
+#[test]
+fn any_cluster_id_is_read_from_kafkas_file_and_from_ours() {
+    let kafkas = |id| {
+        format!(
+            "version=1\nnode.id=1\ndirectory.id={:A<22}\ncluster.id={id}\n",
+            ""
+        )
+    };
+    for (written, id) in [
+        (r"ciWo7IWazngRchmPES6q5A\=\=", "ciWo7IWazngRchmPES6q5A=="),
+        (r"\ a\:b\#c\\d ", r" a:b#c\d "),
+        (r"a\nnode.id\=7\r", "a\nnode.id=7\r"),
+        (r"\u96C6\u7FA4\uD83D\uDE00\t", "集群😀\t"),
+    ] {
+        let meta = MetaProperties::decode(&kafkas(written)).unwrap();
+        assert_eq!(meta.cluster_id, id);
+        assert_eq!(MetaProperties::decode(&meta.encode()), Ok(meta));
+    }
+    // Release 0.2.0 wrote and read an ID literally, and its nodes must agree with newer ones.
+    let older = kafkas(r"a\=b") + "ringlog.format=1\n";
+    let rewritten = MetaProperties::with_format(&older, 2, false).unwrap();
+    assert!(rewritten.contains("\ncluster.id=a\\=b\n"), "{rewritten}");
+    let meta = MetaProperties::decode(&rewritten).unwrap();
+    assert_eq!(meta.cluster_id, r"a\=b");
+}

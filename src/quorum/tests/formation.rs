@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::cluster::{Cluster, PORT, SECOND, encode};
-use crate::quorum::Quorum;
+use crate::config::InitialVoters;
+use crate::log_state::FirstQuorum;
+use crate::quorum::{Quorum, QuorumReply, QuorumRequest};
 use crate::types::DirectoryId;
 
 fn check_founding(cluster: &Cluster, node: usize) -> Result<(), String> {
@@ -132,7 +134,7 @@ fn a_node_may_not_found_a_quorum_beside_another() {
             .contains("has cluster ID")
     );
     cluster.members[0].options.cluster_id = "first".to_owned();
-    cluster.members[0].options.founds_quorum = true;
+    cluster.members[0].options.first_quorum = FirstQuorum::Standalone;
     cluster.start(0);
     cluster.await_voters(&[0, 1, 2]);
 }
@@ -236,4 +238,45 @@ fn an_observer_finds_the_leader_through_one_bootstrap_server() {
     assert!(state.last_caught_up > 0 && state.last_caught_up == state.last_fetch);
     cluster.isolate(cluster.leader());
     cluster.write(observer, 1, 8);
+}
+
+#[test]
+fn initial_voters_form_a_quorum_and_may_then_move_or_leave() {
+    let mut cluster = Cluster::new(1, 3);
+    let entries = (0..3).map(|node| {
+        let directory_id = cluster.members[node].options.directory_id;
+        format!("{node}@{}:{PORT}:{directory_id},", cluster.host(node))
+    });
+    let voters = InitialVoters::parse(&entries.collect::<String>()).unwrap();
+    cluster.configure(|options| {
+        options.config.voters.clear();
+        options.first_quorum = FirstQuorum::Listed(voters.clone());
+    });
+    cluster.start(0);
+    cluster.sim.run_for(SECOND * 10);
+    let reason = cluster.quorum(0).unwrap().waiting_reason();
+    assert!(reason.contains("needs 2 of its 3 voters"), "{reason}");
+    cluster.start(1);
+    cluster.write(cluster.leader(), 3, 8);
+    let absent = cluster.describe(0).voters.remove(2);
+    assert_eq!(absent.directory_id, cluster.members[2].options.directory_id);
+
+    // Node 2 first starts on another machine than the listed one.
+    let spare = cluster.add(true);
+    let spare = cluster.members.remove(spare);
+    cluster.members[2].machine = spare.machine;
+    cluster.members[2].options.config = spare.options.config;
+    cluster.start(2);
+    cluster.await_voters(&[0, 1, 2]);
+
+    let (node_id, directory_id) = (2, absent.directory_id);
+    let request = QuorumRequest::RemoveVoter {
+        node_id,
+        directory_id,
+    };
+    assert_eq!(cluster.admin(0, request), QuorumReply::Changed);
+    cluster.kill(2);
+    cluster.start(2);
+    cluster.converge();
+    cluster.await_voters(&[0, 1]);
 }

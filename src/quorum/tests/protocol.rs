@@ -81,7 +81,7 @@ fn messages_round_trip_and_mutations_never_panic() {
     let mut snapshot = append.clone();
     append.set_entries(vec![entry].into());
     snapshot.set_msg_type(MessageType::MsgSnapshot);
-    let membership = Membership::bootstrap(&Cluster::new(1, 3).members[0].options.config.voters);
+    let membership = Membership::bootstrap(&Cluster::new(1, 3).members[0].options.listed_voters());
     snapshot.set_snapshot(codec::build_snapshot((4, 2), &membership, b"state", 2));
     let mut random = Random::stream(1, "mutations", 0);
     for message in [append, snapshot] {

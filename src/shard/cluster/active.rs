@@ -16,6 +16,7 @@ use crate::metadata::{AnyRecord, MetadataRecord, encode_entry};
 use crate::quorum::QuorumError;
 use crate::shard::core::Core;
 use crate::shard::metadata::controller_log::{RECORDS_SIZE_MAX, descriptor_refusal};
+use crate::shard::startup::bootstrap;
 use crate::types::ErrorCode;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
@@ -51,6 +52,17 @@ fn respond<T>(caller: Option<crate::io::OneshotSender<T>>, reply: T) {
 }
 
 async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64) {
+    let is_new_cluster = node
+        .loader
+        .controller
+        .borrow()
+        .image()
+        .features()
+        .is_empty();
+    if is_new_cluster {
+        let credentials = bootstrap::from_variables(core).await;
+        (node.loader.controller.borrow_mut()).set_bootstrap(&credentials);
+    }
     let mut tick_at = core.reactor.now();
     node.loader.controller.borrow_mut().activate(tick_at);
     let mut watches = Watches::default();
@@ -129,6 +141,7 @@ fn is_administrative(request: &ClusterRequest) -> bool {
         ClusterRequest::Base(ControllerRequest::AutoCreateTopics(_)) => false,
         ClusterRequest::Base(_)
         | ClusterRequest::Security(_)
+        | ClusterRequest::AlterListenerStores { .. }
         | ClusterRequest::ElectLeaders { .. }
         | ClusterRequest::AlterReassignments { .. }
         | ClusterRequest::UnregisterBroker { .. } => true,
@@ -144,12 +157,16 @@ fn is_outdated(node: &ClusterNode, registration: &Registration, known_epoch: i64
 }
 
 fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDecision {
-    let is_from_client = matches!(request, ClusterRequest::Base(_));
+    let is_from_client = matches!(
+        request,
+        ClusterRequest::Base(_) | ClusterRequest::AlterListenerStores { .. }
+    );
     let is_automatic = matches!(
         request,
         ClusterRequest::Base(ControllerRequest::AutoCreateTopics(_))
     );
     let mut controller = node.loader.controller.borrow_mut();
+    controller.set_voter_count(node.quorum.voter_count());
     let next_index = node.quorum.applied_index() + 1;
     let decision = controller.decide_cluster(core.reactor.now(), next_index, request);
     let (true, ClusterReply::Base(reply)) = (is_from_client, &decision.reply) else {

@@ -17,7 +17,7 @@ use super::{active, conversion, health, heartbeat, publisher, recovery_marker};
 use crate::client::ClientSecurity;
 use crate::config::BrokerConfig;
 use crate::controller::{ClusterReply, ClusterRequest};
-use crate::io::{Listener, StopSignal};
+use crate::io::{Listener, Reactor, StopSignal};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
 use crate::quorum::{Quorum, QuorumOptions, QuorumSecurity};
 use crate::shard::core::Core;
@@ -193,22 +193,31 @@ pub(in crate::shard) async fn start(
 }
 
 pub(super) fn quorum_options(
+    reactor: &Reactor,
     config: &BrokerConfig,
     prepared: &Prepared,
     security: QuorumSecurity,
 ) -> QuorumOptions {
     let first = &prepared.directories[0];
+    let mut cluster = config.cluster();
+    // A listener on all interfaces that advertises no host is known by its listed name.
+    if let Some(listed) = prepared.first_quorum.listed_voter(config.node_id)
+        && let Some((host, _)) = &mut cluster.controller_address
+        && host.is_empty()
+    {
+        host.clone_from(&listed.endpoint.host);
+    }
     QuorumOptions {
         node_id: config.node_id,
         directory_id: first
             .directory_id
             .expect("the first directory is formatted"),
         cluster_id: prepared.cluster_id.clone(),
-        config: config.cluster(),
+        config: cluster.with_host_name(&reactor.host_name()),
         path: first
             .path
             .join(format!("{CLUSTER_METADATA_TOPIC}-0/{QUORUM_FILE}")),
-        founds_quorum: prepared.founds_quorum,
+        first_quorum: prepared.first_quorum.clone(),
         security,
     }
 }
@@ -220,7 +229,7 @@ async fn join_quorum(
     security: QuorumSecurity,
 ) -> Result<Rc<ClusterNode>, ShardError> {
     let first = &prepared.directories[0];
-    let options = quorum_options(&core.config, prepared, security);
+    let options = quorum_options(&core.reactor, &core.config, prepared, security);
     conversion::convert(core, prepared, &options).await?;
     let loader = Rc::new(Loader::new(core));
     let credentials = bootstrap::read(&core.reactor.disk(), &first.path).await?;

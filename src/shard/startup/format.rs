@@ -1,30 +1,24 @@
 //! Formats log directories without starting a node.
 
 use super::bootstrap;
+use super::directory_format::{Origin, origin};
 use super::lifecycle::Formatted;
 use super::prepare::{self, DirectoryLocks, Purpose};
 use crate::config::BrokerConfig;
 use crate::io::Reactor;
+use crate::log_state::FirstQuorum;
 use crate::metadata::SecurityRecord;
 use crate::shard::core::Shard;
 use crate::shard::directories::METADATA_DIRECTORY;
 use crate::shard::error::ShardError;
-
-/// What a new node is formatted as. A node that is already formatted keeps its mode.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum FormatMode {
-    /// A cluster member if the configuration names other nodes, and otherwise a single node.
-    AsConfigured,
-    Member,
-    /// The first voter of a dynamic quorum.
-    Founder,
-}
 
 /// The result of [`Shard::format_as`].
 pub(crate) struct FormatOutcome {
     pub(crate) formatted: Formatted,
     /// Whether the directories are a cluster member's.
     pub(crate) is_member: bool,
+    /// What the directories were first formatted with.
+    pub(crate) first_quorum: FirstQuorum,
     /// Whether the node has started before. If it has metadata, it ignores the credentials.
     pub(crate) has_started: bool,
 }
@@ -33,23 +27,20 @@ impl Shard {
     /// Formats the configured log directories that are empty, without starting anything. A new
     /// node whose configuration names other nodes needs `cluster_id`.
     pub async fn format(reactor: &Reactor, config: &BrokerConfig) -> Result<Formatted, ShardError> {
-        let outcome = Shard::format_as(reactor, config, FormatMode::AsConfigured, &[]).await?;
+        let outcome = Shard::format_as(reactor, config, None, &[]).await?;
         Ok(outcome.formatted)
     }
 
-    /// Like [`Shard::format`]. `credentials` become part of the first metadata.
+    /// Like [`Shard::format`]. `credentials` become part of the first metadata. With `member_of`,
+    /// a new node is a cluster member even if its configuration names no other node. A node that is
+    /// already formatted keeps its mode.
     pub(crate) async fn format_as(
         reactor: &Reactor,
         config: &BrokerConfig,
-        mode: FormatMode,
+        member_of: Option<&FirstQuorum>,
         credentials: &[SecurityRecord],
     ) -> Result<FormatOutcome, ShardError> {
-        let purpose = match mode {
-            FormatMode::AsConfigured => Purpose::Format,
-            FormatMode::Member | FormatMode::Founder => Purpose::FormatMember {
-                founds_quorum: mode == FormatMode::Founder,
-            },
-        };
+        let purpose = member_of.map_or(Purpose::Format, Purpose::FormatMember);
         let locks = DirectoryLocks::default();
         let claimed = prepare::claim(reactor, config, purpose, &locks).await?;
         let mut directories = Vec::new();
@@ -70,7 +61,26 @@ impl Shard {
         Ok(FormatOutcome {
             formatted,
             is_member: claimed.has_cluster_format,
+            first_quorum: claimed.first_quorum,
             has_started: prepare::has_metadata(&disk, first).await?,
         })
+    }
+
+    /// Returns whether Kafka formatted the first log directory, for this single node and cluster.
+    /// Changes nothing. Other problems are left to formatting, which reports them.
+    pub(crate) async fn is_formatted_by_kafka(
+        reactor: &Reactor,
+        config: &BrokerConfig,
+    ) -> Result<bool, ShardError> {
+        let (disk, first) = (reactor.disk(), &config.log_dirs[METADATA_DIRECTORY]);
+        let is_kafkas = matches!(origin(&disk, first).await, Ok(Origin::Kafkas(_)));
+        if !is_kafkas || config.cluster().names_other_nodes {
+            return Ok(false);
+        }
+        let Some(identity) = prepare::read_identity(&disk, first).await.ok().flatten() else {
+            return Ok(false);
+        };
+        prepare::check_owner(config, first, &identity)?;
+        Ok(true)
     }
 }

@@ -10,17 +10,16 @@ use super::prepare::{PreparedDirectory, Purpose};
 use crate::config::BrokerConfig;
 use crate::io::{Disk, Reactor};
 use crate::log_state::{
-    CLUSTER_FORMAT_VERSION, MetaProperties, data_format_version, founds_quorum, has_journal,
+    CLUSTER_FORMAT_VERSION, FirstQuorum, MetaProperties, data_format_version, has_journal,
 };
 use crate::shard::directories::METADATA_DIRECTORY;
 use crate::shard::error::ShardError;
 
 /// The mode of a node. See the fields of `Prepared`.
-#[derive(Clone, Copy)]
 pub(super) struct Membership {
     pub(super) is_cluster: bool,
     pub(super) has_cluster_format: bool,
-    pub(super) founds_quorum: bool,
+    pub(super) first_quorum: FirstQuorum,
 }
 
 /// Refuses to create a single node whose bootstrap server may be another host. An existing single
@@ -28,7 +27,7 @@ pub(super) struct Membership {
 pub(super) async fn check_bootstrap_server(
     reactor: &Reactor,
     config: &BrokerConfig,
-    purpose: Purpose,
+    purpose: Purpose<'_>,
 ) -> Result<(), ShardError> {
     let host = config.ambiguous_bootstrap_host();
     let host = host.filter(|host| !host.eq_ignore_ascii_case(&reactor.host_name()));
@@ -61,9 +60,9 @@ pub(super) async fn check_bootstrap_server(
 pub(super) async fn check_before_claim(
     disk: &Disk,
     config: &BrokerConfig,
-    purpose: Purpose,
+    purpose: Purpose<'_>,
 ) -> Result<(), ShardError> {
-    let wants_member = matches!(purpose, Purpose::FormatMember { .. });
+    let wants_member = matches!(purpose, Purpose::FormatMember(_));
     if !wants_member && !config.cluster().names_other_nodes {
         return Ok(());
     }
@@ -101,21 +100,20 @@ pub(super) async fn check_before_claim(
 pub(super) async fn decide(
     disk: &Disk,
     config: &BrokerConfig,
-    purpose: Purpose,
+    purpose: Purpose<'_>,
     identities: &[Option<MetaProperties>],
 ) -> Result<Membership, ShardError> {
     let cluster = config.cluster();
     let path = &config.log_dirs[METADATA_DIRECTORY];
     if identities[METADATA_DIRECTORY].is_none() {
-        let is_cluster =
-            cluster.names_other_nodes || matches!(purpose, Purpose::FormatMember { .. });
+        let is_cluster = cluster.names_other_nodes || matches!(purpose, Purpose::FormatMember(_));
         return Ok(Membership {
             is_cluster,
             has_cluster_format: is_cluster,
-            founds_quorum: purpose
-                == Purpose::FormatMember {
-                    founds_quorum: true,
-                },
+            first_quorum: match purpose {
+                Purpose::FormatMember(first_quorum) => first_quorum.clone(),
+                Purpose::Start | Purpose::Format => FirstQuorum::Configured,
+            },
         });
     }
     let text = read_meta_properties(disk, path).await;
@@ -123,7 +121,8 @@ pub(super) async fn decide(
     let membership = Membership {
         is_cluster: is_cluster_format(&text) || cluster.names_other_nodes,
         has_cluster_format: is_cluster_format(&text),
-        founds_quorum: founds_quorum(&text),
+        first_quorum: FirstQuorum::read(&text)
+            .map_err(|error| ShardError::directory(path, format!("{META_PROPERTIES}: {error}")))?,
     };
     if membership.has_cluster_format {
         check_member(config, path)?;

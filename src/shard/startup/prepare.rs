@@ -14,7 +14,7 @@ use super::takeover::{self, TakeOverError};
 use crate::config::BrokerConfig;
 use crate::io::{Disk, DiskFacts, FileLock, FileSystem, Reactor, WriteCache};
 use crate::log::is_foreign_entry;
-use crate::log_state::MetaProperties;
+use crate::log_state::{FirstQuorum, MetaProperties};
 use crate::shard::directories::METADATA_DIRECTORY;
 use crate::shard::error::ShardError;
 use crate::types::{DirectoryId, TopicId};
@@ -68,12 +68,11 @@ pub(in crate::shard) struct Prepared {
     /// Whether the first directory is already a cluster member's. If not, a node in cluster mode
     /// has a single node's directory to convert.
     pub(in crate::shard) has_cluster_format: bool,
-    /// Whether the node was formatted with `--standalone`. It stays true after the quorum exists.
-    pub(in crate::shard) founds_quorum: bool,
+    pub(in crate::shard) first_quorum: FirstQuorum,
 }
 
 /// Why a directory cannot be used.
-enum Trouble {
+pub(super) enum Trouble {
     /// Its disk: the others can do without it, unless it has the metadata.
     Disk(ShardError),
     /// Somebody has to correct something first.
@@ -92,14 +91,12 @@ impl Trouble {
 
 /// What the directories are claimed for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::shard) enum Purpose {
+pub(in crate::shard) enum Purpose<'a> {
     /// One of Kafka's is taken over.
     Start,
     Format,
     /// Formats a new node as a cluster member, even if its configuration names no other node.
-    FormatMember {
-        founds_quorum: bool,
-    },
+    FormatMember(&'a FirstQuorum),
 }
 
 /// Checks, locks and if need be formats the broker's log directories.
@@ -129,7 +126,7 @@ pub(in crate::shard) async fn prepare(
 pub(in crate::shard) async fn claim(
     reactor: &Reactor,
     config: &BrokerConfig,
-    purpose: Purpose,
+    purpose: Purpose<'_>,
     locks: &DirectoryLocks,
 ) -> Result<Prepared, ShardError> {
     let disk = reactor.disk();
@@ -158,12 +155,15 @@ pub(in crate::shard) async fn claim(
         directory.directory_id = match &identities[index] {
             Some(identity) => Some(identity.directory_id),
             None => {
+                let listed = membership.first_quorum.listed_voter(config.node_id);
+                let listed = listed.filter(|_| index == METADATA_DIRECTORY);
+                let random = || DirectoryId(random_id(reactor));
                 let properties = MetaProperties {
                     cluster_id: cluster_id.clone(),
                     node_id: config.node_id,
-                    directory_id: DirectoryId(random_id(reactor)),
+                    directory_id: listed.map_or_else(random, |voter| voter.directory_id),
                 };
-                match format_directory(&disk, &directory.path, &properties, membership).await {
+                match format_directory(&disk, &directory.path, &properties, &membership).await {
                     Ok(()) => Some(properties.directory_id),
                     Err(trouble) => {
                         directory.refused = Some(trouble.survived(index)?);
@@ -185,7 +185,7 @@ pub(in crate::shard) async fn claim(
         were_formatted: identities.iter().map(Option::is_some).collect(),
         is_cluster: membership.is_cluster,
         has_cluster_format: membership.has_cluster_format,
-        founds_quorum: membership.founds_quorum,
+        first_quorum: membership.first_quorum,
     })
 }
 
@@ -251,7 +251,7 @@ fn check_names(directories: &[PreparedDirectory]) -> Result<(), ShardError> {
 async fn take_all(
     reactor: &Reactor,
     config: &BrokerConfig,
-    purpose: Purpose,
+    purpose: Purpose<'_>,
     directories: &mut [PreparedDirectory],
     locks: &DirectoryLocks,
 ) -> Result<Vec<Option<MetaProperties>>, ShardError> {
@@ -273,7 +273,7 @@ async fn take_all(
 async fn take(
     reactor: &Reactor,
     config: &BrokerConfig,
-    purpose: Purpose,
+    purpose: Purpose<'_>,
     path: &Path,
     locks: &DirectoryLocks,
 ) -> Result<Option<MetaProperties>, Trouble> {
@@ -293,7 +293,7 @@ async fn take(
     let taken_over = match (origin, purpose) {
         (Origin::Ours, _) => Ok(()),
         (Origin::Refused(refusal), _) => return Err(Trouble::Mistake(refusal)),
-        (Origin::Kafkas(file), Purpose::Format | Purpose::FormatMember { .. }) => {
+        (Origin::Kafkas(file), Purpose::Format | Purpose::FormatMember(_)) => {
             let what = format!(
                 "was written by Apache Kafka (it contains {file}); run `ringlog start` to import \
                  it, or change log.dirs"
@@ -331,7 +331,10 @@ async fn lock(reactor: &Reactor, disk: &Disk, path: &Path) -> std::io::Result<Fi
     }
 }
 
-async fn read_identity(disk: &Disk, path: &Path) -> Result<Option<MetaProperties>, Trouble> {
+pub(super) async fn read_identity(
+    disk: &Disk,
+    path: &Path,
+) -> Result<Option<MetaProperties>, Trouble> {
     let fail = |what: String| ShardError::directory(path, what);
     match read_meta_properties(disk, path).await {
         Ok(text) => {
@@ -345,6 +348,31 @@ async fn read_identity(disk: &Disk, path: &Path) -> Result<Option<MetaProperties
     }
 }
 
+/// Checks that a directory has the configured cluster ID and node ID.
+pub(super) fn check_owner(
+    config: &BrokerConfig,
+    path: &Path,
+    properties: &MetaProperties,
+) -> Result<(), ShardError> {
+    let fail = |what: String| Err(ShardError::directory(path, what));
+    if let Some(wanted) = &config.cluster_id
+        && *wanted != properties.cluster_id
+    {
+        return fail(format!(
+            "belongs to cluster {}, but cluster.id is {wanted}; correct cluster.id or \
+             log.dirs",
+            properties.cluster_id
+        ));
+    }
+    if properties.node_id != config.node_id {
+        return fail(format!(
+            "belongs to node {}, but node.id is {}; correct node.id or log.dirs",
+            properties.node_id, config.node_id
+        ));
+    }
+    Ok(())
+}
+
 /// Whether the directories belong to this broker and to each other; the cluster that they are of.
 fn check_identities(
     config: &BrokerConfig,
@@ -356,21 +384,7 @@ fn check_identities(
     let known: Vec<(&PathBuf, &MetaProperties)> = known.collect();
     for (index, (path, properties)) in known.iter().enumerate() {
         let fail = |what: String| Err(ShardError::directory(path, what));
-        if let Some(wanted) = &config.cluster_id
-            && *wanted != properties.cluster_id
-        {
-            return fail(format!(
-                "belongs to cluster {}, but cluster.id is {wanted}; correct cluster.id or \
-                 log.dirs",
-                properties.cluster_id
-            ));
-        }
-        if properties.node_id != config.node_id {
-            return fail(format!(
-                "belongs to node {}, but node.id is {}; correct node.id or log.dirs",
-                properties.node_id, config.node_id
-            ));
-        }
+        check_owner(config, path, properties)?;
         for (other_path, other) in &known[..index] {
             if other.cluster_id != properties.cluster_id {
                 return fail(format!(
@@ -473,7 +487,7 @@ async fn format_directory(
     disk: &Disk,
     path: &Path,
     properties: &MetaProperties,
-    membership: Membership,
+    membership: &Membership,
 ) -> Result<(), Trouble> {
     let fail = |what: String| Trouble::Disk(ShardError::directory(path, what));
     let entries = disk.list_dir(path).await;
@@ -494,7 +508,7 @@ async fn format_directory(
     }
     sync_ancestors(disk, path).await.map_err(fail)?;
     let text = match membership.has_cluster_format {
-        true => properties.encode_for_cluster(membership.founds_quorum),
+        true => properties.encode_for_cluster(&membership.first_quorum),
         false => properties.encode(),
     };
     let written = (disk.write_file(&path.join(META_PROPERTIES), text.into_bytes())).await;

@@ -252,11 +252,12 @@ fn walk(contents: &[u8]) {
     assert!(walk.position() <= file.size());
 }
 
-/// A properties file is a configuration, or somebody is told why not.
+/// Reads the text as the value of a command-line option, and as a properties file.
 fn configuration(bytes: &[u8]) {
     let Ok(text) = str::from_utf8(bytes) else {
         return;
     };
+    ringlog::cli::fuzzing::option_value(text);
     if let Err(errors) = BrokerConfig::load(Some(("server.properties", text)), &[]) {
         assert!(!errors.to_string().is_empty());
     }

@@ -152,12 +152,18 @@ impl Seeds {
         }
     }
 
-    /// Configuration files.
+    /// Configuration files, and values of command-line options.
     fn configurations(&mut self) {
         for text in [
             "log.dirs=/data\nlisteners=PLAINTEXT://127.0.0.1:9092,X://[::1]:9093\n",
             "# a comment\nlisteners = A://:1\nadvertised.listeners=A://host:2\nnode.id: 3\n",
             "log.segment.bytes=1048576\nlog.retention.ms=-1\ncompression.type=zstd\n\\\n",
+            "1@host:9093:JEXY6aqzQY-32P5TStzaFg,2@[::1]:9094:MvDxzVmcRsaTz33bUuRU6A==",
+            " ciWo7IWazngRchmPES6q5A==\\\r\n",
+            "transaction.version=2",
+            "4.1-IV1",
+            "192.0.2.0/24",
+            "[2001:db8::%1]/32",
         ] {
             self.add("files", &[&[22], text.as_bytes()]);
         }
