@@ -64,7 +64,8 @@ impl ProfileClient {
     }
 
     /// Like [`ProfileClient::begin`]. With a frequency, the broker also samples stacks.
-    pub(crate) fn begin_sampling(
+    #[doc(hidden)]
+    pub fn begin_sampling(
         &self,
         time_max: Duration,
         frequency: Option<u64>,

@@ -99,7 +99,8 @@ fn watch(args: &ProfileArgs, client: &ProfileClient, time: Duration) -> Result<(
     Ok(printed.and_then(|()| out.flush())?)
 }
 
-fn wait_for_stacks(client: &ProfileClient, window: WindowId) -> Result<String> {
+/// Returns the folded stacks of a closed window, once the broker has resolved their symbols.
+pub fn wait_for_stacks(client: &ProfileClient, window: WindowId) -> Result<String> {
     let began = Instant::now();
     while began.elapsed() < STACKS_TIME_MAX {
         match client.stacks(window)? {

@@ -51,7 +51,8 @@ impl Drop for FlameGraphFile {
     }
 }
 
-fn draw(title: String, folded: &str) -> std::io::Result<Vec<u8>> {
+/// Draws folded stacks, weighted in microseconds, as SVG.
+pub fn draw(title: String, folded: &str) -> std::io::Result<Vec<u8>> {
     let mut options = Options::default();
     options.title = title;
     options.count_name = "microseconds".to_owned();

@@ -4,4 +4,6 @@ mod command;
 mod flame_graph;
 mod text;
 
+pub use command::wait_for_stacks;
 pub(super) use command::{ProfileArgs, run};
+pub use flame_graph::draw as draw_flame_graph;
