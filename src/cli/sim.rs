@@ -87,7 +87,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
         if let Some(violation) = &outcome.violation {
             // Whoever reads the figures or not, it has failed.
             let _ = print(&tally, args, &outcome);
-            eprintln!("ringlog: seed {seed}: {violation}");
+            print_error(format!("ringlog: seed {seed}: {violation}"));
             tell_how_to_replay(args, options);
             bail!("seed {seed} failed");
         }
@@ -122,9 +122,17 @@ fn print(tally: &Tally, args: &SimArgs, last: &Outcome) -> std::io::Result<()> {
     output.flush()
 }
 
+/// Writes a line to standard error. Unlike `eprintln!`, it does not panic if that is closed.
+fn print_error(line: impl std::fmt::Display) {
+    let _ = writeln!(std::io::stderr(), "{line}");
+}
+
 /// Prints the command that plays a failing seed, and the shortest one that does so.
 fn tell_how_to_replay(args: &SimArgs, options: SeedOptions) {
-    eprintln!("ringlog: to reproduce, run: {}", args.command(&options));
+    print_error(format!(
+        "ringlog: to reproduce, run: {}",
+        args.command(&options)
+    ));
     if args.no_shrink {
         return;
     }
@@ -142,7 +150,10 @@ fn tell_how_to_replay(args: &SimArgs, options: SeedOptions) {
         fails(&args.command(&with(attempt)))
     });
     let shortest = with(&shortest);
-    eprintln!("ringlog: shortest failing run: {}", args.command(&shortest));
+    print_error(format!(
+        "ringlog: shortest failing run: {}",
+        args.command(&shortest)
+    ));
 }
 
 /// Plays a seed in a process of its own, which a failing assertion may end.
@@ -163,8 +174,11 @@ fn fails(command_line: &str) -> bool {
 fn exit_on_panic(args: &SimArgs, options: SeedOptions) {
     let args = args.clone();
     std::panic::set_hook(Box::new(move |panic| {
-        eprintln!("{panic}");
-        eprintln!("ringlog: seed {}: a broker assertion failed", options.seed);
+        print_error(panic);
+        print_error(format!(
+            "ringlog: seed {}: a broker assertion failed",
+            options.seed
+        ));
         tell_how_to_replay(&args, options);
         std::process::exit(1);
     }));

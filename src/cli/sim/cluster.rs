@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail};
 
-use super::SimArgs;
+use super::{SimArgs, print_error};
 use crate::cli::output::Output;
 use crate::sim::{ClusterOptions, ClusterOutcome, Tally, run_cluster_seed};
 
@@ -18,7 +18,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
         options.has_transactions = args.transactions;
         options.keep_trace = args.trace.is_some();
         std::panic::set_hook(Box::new(move |panic| {
-            eprintln!("{panic}");
+            print_error(panic);
             report_failure(&options, "a broker assertion failed");
             std::process::exit(1);
         }));
@@ -42,9 +42,11 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
 }
 
 fn report_failure(options: &ClusterOptions, violation: &str) {
-    eprintln!("ringlog: seed {}: {violation}", options.seed);
+    print_error(format!("ringlog: seed {}: {violation}", options.seed));
     let command = options.command();
-    eprintln!("ringlog: to reproduce with the nodes' log, run: RINGLOG_LOG=debug {command}");
+    print_error(format!(
+        "ringlog: to reproduce with the nodes' log, run: RINGLOG_LOG=debug {command}"
+    ));
 }
 
 fn print(tally: &Tally, args: &SimArgs, last: &ClusterOutcome) -> std::io::Result<()> {
