@@ -28,7 +28,7 @@ use crate::queue_consume::{self, QueueProgress};
 use crate::raw;
 use crate::report::{ConsumeReport, CpuReport, RateReport};
 use crate::stages;
-use crate::target::Target;
+use crate::target::{Target, inspect_host};
 use crate::workspace::{Manifest, Workspace};
 
 /// How often a consumer that receives nothing checks whether it must stop.
@@ -84,7 +84,12 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
     let stopped = target.stop();
     let mut report = read?;
     stopped?;
-    report.host = Some(host::facts(workspace.as_ref().map(Workspace::path)));
+    let (host, warnings) = match &workspace {
+        Some(workspace) => inspect_host(&args.broker, workspace.path(), None),
+        None => (host::facts(None), Vec::new()),
+    };
+    report.host = Some(host);
+    report.warnings.extend(warnings);
     report
         .warnings
         .extend(workspace.as_ref().and_then(Workspace::durability_warning));

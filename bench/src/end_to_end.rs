@@ -1,4 +1,4 @@
-//! The consumer group of `bench e2e`, which reads and verifies records while they are produced.
+//! The consumer groups of `bench e2e`, which read and verify records while they are produced.
 //!
 //! Each value carries the time at which it was due, on the clock that all client threads share. A
 //! producer that falls behind its schedule therefore adds to the latency instead of hiding it.
@@ -24,7 +24,10 @@ use crate::{clients, consume, payload};
 /// The fields that `bench e2e` adds to the report of `bench produce`.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct EndToEndReport {
+    /// Of each group.
     pub(crate) consumers: usize,
+    /// Every group reads all records of its topic, and `consumed` counts each reading.
+    pub(crate) groups: usize,
     /// From the end of the warm-up to the last record that was consumed.
     pub(crate) consumed: RateReport,
     /// From when a record was due until a poll returned it.
@@ -37,6 +40,13 @@ pub(crate) struct EndToEndReport {
 }
 
 impl EndToEndReport {
+    pub(crate) fn consumers_text(&self) -> String {
+        match self.groups {
+            1 => format!("{} in one group", self.consumers),
+            count => format!("{} in each of {count} groups", self.consumers),
+        }
+    }
+
     pub(crate) fn lag_text(&self) -> String {
         let count = thousands(self.lag_records);
         match self.lag_records {
@@ -49,9 +59,10 @@ impl EndToEndReport {
     }
 }
 
-/// What the producers and members of a run share.
+/// What the members of a group share with the producers of its topic.
 pub(crate) struct Group {
     id: String,
+    topic: String,
     run: u32,
     member_count: usize,
     /// By partition, because partitions can move between members.
@@ -89,6 +100,11 @@ impl Tally {
         }
     }
 
+    fn merge(&mut self, other: &Tally) {
+        self.latencies.merge(&other.latencies);
+        self.elapsed = self.elapsed.max(other.elapsed);
+    }
+
     /// Records the latencies of what a poll returned at `now`.
     fn add(&mut self, records: &[ConsumerRecord], now: Monotonic, measured_from: Monotonic) {
         if records.is_empty() || now < measured_from {
@@ -107,27 +123,42 @@ impl Tally {
 }
 
 impl Group {
-    pub(crate) fn new(plan: &ProducePlan, partition_count: usize, member_count: usize) -> Group {
+    /// Group `index` reads the topic of the producer with that index.
+    pub(crate) fn new(
+        plan: &ProducePlan,
+        index: usize,
+        partition_count: usize,
+        member_count: usize,
+    ) -> Group {
         Group {
-            id: group_consume::new_name(),
+            id: format!("{}-{index}", group_consume::new_name()),
+            topic: plan.topic_of(index).to_owned(),
             run: plan.run,
             member_count,
             checkers: (0..partition_count).map(|_| Mutex::default()).collect(),
             consumed_count: AtomicU64::new(0),
-            produced: Mutex::new(vec![None; plan.args.producers]),
+            produced: Mutex::new(vec![None; plan.producers_per_topic()]),
             ending: OnceLock::new(),
             is_aborted: AtomicBool::new(false),
             tally: Mutex::new(Tally::new()),
         }
     }
 
-    /// Takes the result of a producer; `None` if it failed.
-    pub(crate) fn end_producer(&self, index: usize, produced: Option<&Produced>) {
+    /// Takes the result of any producer of the run; `None` if it failed.
+    pub(crate) fn end_producer(
+        &self,
+        plan: &ProducePlan,
+        index: usize,
+        produced: Option<&Produced>,
+    ) {
         let Some(produced) = produced else {
             return self.is_aborted.store(true, Ordering::Release);
         };
+        if plan.topic_of(index) != self.topic {
+            return;
+        }
         let mut all = lock(&self.produced);
-        all[index] = Some(produced.counts.clone());
+        all[plan.number_in_topic(index)] = Some(produced.counts.clone());
         if all.iter().all(Option::is_some) {
             let counts: Vec<Vec<u64>> = all.iter().flatten().cloned().collect();
             let record_count: u64 = counts.iter().flatten().sum();
@@ -172,6 +203,7 @@ impl Group {
         }
         Consumed {
             group: self.id.clone(),
+            group_count: 1,
             member_count: self.member_count,
             record_count: self.consumed_count(),
             lag: ending.map_or(0, |it| it.lag),
@@ -190,10 +222,10 @@ pub(crate) async fn run_member(reactor: &Reactor, plan: &ProducePlan, group: &Gr
             properties.set("bench e2e", "isolation.level", "read_committed");
         }
         let client = clients::connect(reactor, &properties, ClientRole::Consumer).await?;
-        client.created_topic(&plan.topic).await?;
+        client.created_topic(&group.topic).await?;
         let consumer = member.insert(group_consume::new_member(&client, &properties, &group.id)?);
         let membership = Membership {
-            topic: &plan.topic,
+            topic: &group.topic,
             partition_count: group.checkers.len(),
             member_count: group.member_count,
         };
@@ -237,13 +269,11 @@ async fn read(
         } else if ending.is_none() || count != progress.0 {
             progress = (count, now);
         } else if now - progress.1 >= timeout {
-            ensure_at_end(client, consumer, &plan.topic).await?;
+            ensure_at_end(client, consumer, &group.topic).await?;
             break;
         }
     }
-    let mut total = lock(&group.tally);
-    total.latencies.merge(&tally.latencies);
-    total.elapsed = total.elapsed.max(tally.elapsed);
+    lock(&group.tally).merge(&tally);
     Ok(())
 }
 
@@ -261,9 +291,11 @@ async fn ensure_at_end(client: &Client, consumer: &Consumer, topic: &str) -> Res
     Ok(())
 }
 
-/// What the group has read.
+/// What the groups have read.
 pub(crate) struct Consumed {
+    /// The first one.
     group: String,
+    group_count: usize,
     member_count: usize,
     /// Including the warm-up.
     record_count: u64,
@@ -273,6 +305,15 @@ pub(crate) struct Consumed {
 }
 
 impl Consumed {
+    pub(crate) fn merge(mut self, other: Consumed) -> Consumed {
+        self.group_count += other.group_count;
+        self.record_count += other.record_count;
+        self.lag += other.lag;
+        self.tally.merge(&other.tally);
+        self.faults.merge(other.faults);
+        self
+    }
+
     /// Adds the consumers' side to the producers' report.
     pub(crate) fn add_to(self, report: &mut ProduceReport, topic: &str) {
         let Tally { latencies, elapsed } = &self.tally;
@@ -282,6 +323,7 @@ impl Consumed {
         report.latencies.add("end_to_end", latencies, *elapsed);
         report.end_to_end = Some(EndToEndReport {
             consumers: self.member_count,
+            groups: self.group_count,
             consumed: rate(end_to_end_us.count, elapsed_s),
             end_to_end_us,
             lag_records: self.lag,

@@ -8,6 +8,8 @@ use anyhow::{Result, ensure};
 use nix::sys::statfs::statfs;
 use nix::unistd::{SysconfVar, sysconf};
 
+use crate::tuning::Finding;
+
 /// What a reader of a report must know of the machine.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct HostFacts {
@@ -18,6 +20,9 @@ pub(crate) struct HostFacts {
     pub(crate) memory_bytes: u64,
     /// Type and options of the filesystem that the run's directory is on.
     pub(crate) file_system: Option<String>,
+    /// Only for a broker that the run started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) tune_findings: Vec<Finding>,
 }
 
 /// Reads the facts; `directory` is where the run writes.
@@ -28,6 +33,7 @@ pub(crate) fn facts(directory: Option<&Path>) -> HostFacts {
         kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
         memory_bytes: memory_bytes("MemTotal"),
         file_system: directory.and_then(file_system),
+        tune_findings: Vec::new(),
     }
 }
 
@@ -190,6 +196,14 @@ impl CpuMeter {
         }
     }
 
+    /// Returns the CPU time of each thread at the last sample, in seconds.
+    pub(crate) fn thread_times(&self) -> BTreeMap<i32, f64> {
+        let threads = self.threads.iter();
+        threads
+            .map(|(id, ticks)| (*id, *ticks as f64 / self.ticks_per_second))
+            .collect()
+    }
+
     fn sample_threads(&mut self) {
         let Ok(entries) = fs::read_dir("/proc/self/task") else {
             return;
@@ -219,17 +233,23 @@ impl CpuMeter {
         if self.broker != BrokerCpu::Embedded {
             return false;
         }
-        let name = |thread: i32| read(&format!("/proc/self/task/{thread}/comm"));
-        let own = name(thread);
-        match own.trim().strip_prefix("iou-wrk-") {
+        let own = thread_name(thread);
+        match own.strip_prefix("iou-wrk-") {
             // Nearly all that is left to workers is disk work: the broker's, if in doubt.
             Some(owner) => match owner.parse() {
-                Ok(owner) => !name(owner).starts_with(crate::clients::THREAD_NAME),
+                Ok(owner) => !thread_name(owner).starts_with(crate::clients::THREAD_NAME),
                 Err(_) => true,
             },
             None => own.starts_with("shard-"),
         }
     }
+}
+
+/// Returns the name of a thread of this process, or nothing if it has ended.
+pub(crate) fn thread_name(thread: i32) -> String {
+    read(&format!("/proc/self/task/{thread}/comm"))
+        .trim()
+        .to_owned()
 }
 
 /// User and system time of a `stat` file, in clock ticks.

@@ -13,6 +13,7 @@ use ringlog::client::{
 use ringlog::io::Reactor;
 use ringlog::protocol::ApiKey;
 
+use crate::baseline::{self, Baseline};
 use crate::clients::{self, failed};
 use crate::explanation::{ClientTail, Explanation};
 use crate::host::{self, StealClock};
@@ -28,7 +29,7 @@ use crate::profiler::{Profiled, Profiler};
 use crate::progress::Phase;
 use crate::raw::{self, DiskProbe};
 use crate::report::LatencyReport;
-use crate::target::Target;
+use crate::target::{Target, inspect_host};
 use crate::timeline;
 use crate::workspace::{Base, Workspace};
 
@@ -42,9 +43,10 @@ pub(crate) fn run(args: &LatencyArgs) -> Result<()> {
     if producer_options(&properties)?.acks == Acks::None {
         bail!("latency cannot be measured with acks=0; use --acks 1 or --acks all");
     }
+    let saved = Baseline::load(&args.baseline)?;
     let outputs = Outputs::open(&args.report.format, args.hdr_log.as_deref())?;
     let interrupt = Interrupt::install()?;
-    let report = match Target::external(&args.broker, args.dir.as_deref(), &properties)? {
+    let mut report = match Target::external(&args.broker, args.dir.as_deref(), &properties)? {
         Some(target) => {
             let mut report = measure_on(args, &target, &interrupt)?;
             report.host = host::facts(None);
@@ -52,7 +54,9 @@ pub(crate) fn run(args: &LatencyArgs) -> Result<()> {
         }
         None => run_embedded(args, &properties, &interrupt)?,
     };
-    outputs.write(&report)
+    let compared = saved.compare(&report).map(|it| report.baseline = it);
+    outputs.write(&report)?;
+    compared.and(baseline::verdict(&report.baseline))
 }
 
 fn producer_options(properties: &ClientProperties) -> Result<ProducerOptions> {
@@ -88,7 +92,9 @@ fn run_embedded(
         report.write_flush_us = Some(probe.small_write_latency(true)?);
     }
     report.warnings.extend(workspace.durability_warning());
-    report.host = host::facts(Some(workspace.path()));
+    let (host, warnings) = inspect_host(&args.broker, workspace.path(), report.mode);
+    report.host = host;
+    report.warnings.extend(warnings);
     Ok(report)
 }
 

@@ -14,6 +14,9 @@ const INTERVAL_COUNT_MAX: usize = 512;
 /// Points of the percentile curve from one nine to the next.
 const POINTS_PER_NINE: u32 = 10;
 
+/// With fewer values, p99.99 would only repeat the maximum.
+const P9999_COUNT_MIN: u64 = 10_000;
+
 /// Counts by the lowest value of a histogram bucket. Much smaller than a histogram.
 type Counts = BTreeMap<u64, u64>;
 
@@ -53,7 +56,25 @@ pub(crate) struct LatencySummary {
     pub(crate) p90: f64,
     pub(crate) p99: f64,
     pub(crate) p999: f64,
+    /// `None` with fewer than [`P9999_COUNT_MIN`] values.
+    pub(crate) p9999: Option<f64>,
     pub(crate) max: f64,
+}
+
+impl LatencySummary {
+    /// Returns p50, p90, p99, p99.9, p99.99 and the maximum.
+    pub(crate) fn columns(&self) -> [Option<f64>; 6] {
+        let [p50, p90, p99, p999, max] =
+            [self.p50, self.p90, self.p99, self.p999, self.max].map(Some);
+        [p50, p90, p99, p999, self.p9999, max]
+    }
+
+    /// Names the lowest percentile that the values are too few for, if there is one.
+    pub(crate) fn shortage(&self) -> Option<String> {
+        let needs = [(100, "p99"), (1000, "p99.9"), (P9999_COUNT_MIN, "p99.99")];
+        let (_, name) = needs.into_iter().find(|(min, _)| self.count < *min)?;
+        Some(format!("too few for {name}"))
+    }
 }
 
 impl LatencyLog {
@@ -154,6 +175,7 @@ impl LatencyLog {
             p90: at(0.9),
             p99: at(0.99),
             p999: at(0.999),
+            p9999: (self.histogram.len() >= P9999_COUNT_MIN).then(|| at(0.9999)),
             max: us(self.histogram.max()),
         }
     }
@@ -193,6 +215,24 @@ mod tests {
         let curve = log.percentile_curve();
         assert_eq!((curve.len(), curve[20]), (31, [99.0, summary.p99]));
         assert!(LatencyLog::new().percentile_curve().is_empty());
+    }
+
+    #[test]
+    fn a_percentile_needs_enough_values() {
+        let mut log = LatencyLog::new();
+        for (added, shortage) in [(99, "p99"), (1, "p99.9"), (9899, "p99.99")] {
+            log.record_many(Duration::from_micros(1), added);
+            let expected = Some(format!("too few for {shortage}"));
+            assert_eq!(
+                (log.summary().p9999, log.summary().shortage()),
+                (None, expected)
+            );
+        }
+        log.record_many(Duration::from_micros(2), 2);
+        assert_eq!(
+            (log.summary().p9999, log.summary().shortage()),
+            (Some(2.0), None)
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! What the threads of a load share with the main thread, which watches them.
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use ringlog::io::Reactor;
 use ringlog::types::Monotonic;
 
-use crate::host::{CpuMeter, CpuTimes, StealClock};
+use crate::host::{CpuMeter, CpuTimes, StealClock, thread_name};
 use crate::interrupt::Interrupt;
 use crate::profiler::Profiler;
 use crate::progress::LoadBar;
@@ -129,6 +130,8 @@ pub(crate) struct Watched {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) cpu: CpuTimes,
+    /// The name and the CPU seconds of each thread of this process.
+    pub(crate) threads: Vec<(String, f64)>,
     pub(crate) steal_percent: f64,
     /// MB/s of each whole second.
     pub(crate) windows: Vec<f64>,
@@ -141,6 +144,7 @@ struct Mark {
     records: u64,
     bytes: u64,
     cpu: CpuTimes,
+    threads: BTreeMap<i32, f64>,
     steal: StealClock,
 }
 
@@ -148,11 +152,20 @@ impl Mark {
     fn now(state: &LoadState, meter: &mut CpuMeter) -> Mark {
         Mark {
             cpu: meter.sample(),
+            threads: meter.thread_times(),
             records: state.records(),
             bytes: state.bytes(),
             at: Instant::now(),
             steal: StealClock::now(),
         }
+    }
+
+    fn threads_since(&self, earlier: &Mark) -> Vec<(String, f64)> {
+        let before = |id| earlier.threads.get(id).unwrap_or(&0.0);
+        let threads = self.threads.iter();
+        threads
+            .map(|(id, seconds)| (thread_name(*id), seconds - before(id)))
+            .collect()
     }
 }
 
@@ -212,15 +225,16 @@ pub(crate) fn watch(
         }
     }
     let last = Mark::now(state, meter);
-    state.is_released.store(true, Ordering::Release);
     watched.timeline = sampler.points();
     if let Some(warm) = warm {
         watched.elapsed = last.at - warm.at;
         watched.records = last.records - warm.records;
         watched.bytes = last.bytes - warm.bytes;
         watched.cpu = last.cpu.since(warm.cpu);
+        watched.threads = last.threads_since(&warm);
         watched.steal_percent = last.steal.percent_since(warm.steal);
     }
+    state.is_released.store(true, Ordering::Release);
     watched
 }
 

@@ -3,12 +3,15 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `options` | the command line |
+//! | `options`, `quantity`, `input_file` | the command line, its numbers and the files it names |
+//! | `workload` | OpenMessaging Benchmark workload files |
+//! | `machine`, `sizing` | the cores, and the load that is derived from them |
 //! | `produce`, `producer`, `load` | writing: the run, one client thread, what they share |
 //! | `end_to_end` | the consumers of `e2e` |
 //! | `sweep` | the search for the highest rate under a latency bound |
 //! | `transactions` | the commits of a transactional producer |
 //! | `consume`, `checker`, `payload` | reading back, and checking every record |
+//! | `payload_pool` | values from a file, or of a chosen compressibility |
 //! | `group_consume`, `queue_consume` | reading in a consumer group, and in a share group |
 //! | `fetch_paths` | which paths of the embedded broker served a read |
 //! | `latency` | one record at a time |
@@ -21,19 +24,22 @@
 //! | `latency_log`, `latencies` | histograms; their curves and the HdrHistogram log |
 //! | `stages`, `profiler`, `explanation` | the broker's time, and what it says about p99.9 |
 //! | `report`, `html` | the reports as text, JSON and HTML; the blocks of a page |
-//! | `outputs`, `output_file` | where the reports go |
+//! | `bottleneck`, `tuning` | the side that limits a run; the findings of `tune check` |
+//! | `baseline` | the comparison with saved runs |
+//! | `outputs`, `output_file`, `console` | where the reports go |
 
 #![allow(
     clippy::disallowed_methods,
-    clippy::print_stdout,
-    clippy::print_stderr,
     reason = "a program of its own, outside the determinism fence"
 )]
 
 mod appends;
+mod baseline;
+mod bottleneck;
 mod checker;
 mod clients;
 mod compare;
+mod console;
 mod consume;
 mod disk_baselines;
 mod disk_bytes;
@@ -44,28 +50,35 @@ mod group_consume;
 mod groups;
 mod host;
 mod html;
+mod input_file;
 mod interrupt;
 mod latencies;
 mod latency;
 mod latency_log;
 mod load;
 mod local_cluster;
+mod machine;
 mod options;
 mod output_file;
 mod outputs;
 mod payload;
+mod payload_pool;
 mod produce;
 mod producer;
 mod profiler;
 mod progress;
+mod quantity;
 mod queue_consume;
 mod raw;
 mod report;
+mod sizing;
 mod stages;
 mod sweep;
 mod target;
 mod timeline;
 mod transactions;
+mod tuning;
+mod workload;
 mod workspace;
 
 use std::io::IsTerminal;
@@ -73,8 +86,8 @@ use std::process::ExitCode;
 
 use ringlog::cli::{LocalCluster, escape_control, parse_arguments};
 
+use baseline::Regression;
 use options::{Cli, Command};
-use produce::ReadBack;
 
 /// The allocator of the `ringlog` program, so that the embedded broker behaves like it.
 #[global_allocator]
@@ -96,7 +109,7 @@ fn main() -> ExitCode {
         .init();
     let outcome = match parse_arguments::<Cli>().command {
         Command::Produce(args) => produce::run(&args.run, args.verify.into()),
-        Command::E2e(args) => produce::run(&args.run, ReadBack::Concurrently(args.consumers)),
+        Command::E2e(args) => produce::run_end_to_end(*args),
         Command::Sweep(args) => sweep::run(&args),
         Command::Consume(args) => consume::run(&args),
         Command::Latency(args) => latency::run(&args),
@@ -108,7 +121,10 @@ fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("bench: {}", escape_control(&format!("{error:#}")));
+            console::note(escape_control(&format!("bench: {error:#}")));
+            if error.is::<Regression>() {
+                return ExitCode::from(Regression::EXIT_STATUS);
+            }
             ExitCode::FAILURE
         }
     }

@@ -10,16 +10,21 @@ use ringlog::batch::Codec;
 use ringlog::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_seconds};
 use ringlog::client::ClientProperties;
 
+use crate::baseline::BaselineArgs;
 use crate::disk_bytes::DiskArgs;
 use crate::groups::GroupsArgs;
 use crate::payload::PAYLOAD_SIZE_MIN;
+use crate::payload_pool::PayloadArgs;
+use crate::quantity;
 use crate::sweep::SweepArgs;
 use crate::transactions::TransactionSize;
+use crate::workload::WorkloadFile;
 
 /// Benchmark an embedded Ringlog broker or any Kafka cluster, and compare the result with the
 /// limits of this machine
 #[derive(Parser, Debug)]
 #[command(name = "bench", version, max_term_width = 100)]
+#[command(after_help = "Rates, sizes and record counts take suffixes: 10k, 1.5M, 64Ki, 2GiB.")]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -48,6 +53,9 @@ pub(crate) enum Command {
     Man(ringlog::cli::ManArgs),
 }
 
+/// The most producers of a run, and the most consumers.
+pub(crate) const THREAD_COUNT_MAX: usize = 256;
+
 /// The options that can name an external cluster.
 const EXTERNAL: [&str; 3] = ["bootstrap_server", "command_config", "command_property"];
 
@@ -68,7 +76,8 @@ pub(crate) struct BrokerArgs {
     /// its slowest requests
     #[arg(long, value_name = "URL", value_delimiter = ',', requires = "external")]
     pub(crate) metrics_url: Vec<String>,
-    /// Number of shards (threads) of the embedded broker [default: one per core]
+    /// Number of shards (threads) of the embedded broker [default: one per core that the clients
+    /// do not have to themselves]
     #[arg(long, value_name = "N", conflicts_with = "bootstrap_server")]
     pub(crate) shards: Option<usize>,
     /// Configuration override for the embedded broker (repeatable)
@@ -169,10 +178,26 @@ pub(crate) struct EndToEndCommand {
     #[command(flatten)]
     pub(crate) run: ProduceArgs,
     /// Number of members of the consumer group, each with its own thread. Set group.protocol and
-    /// other consumer properties with -X
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = thread_count())]
-    pub(crate) consumers: usize,
+    /// other consumer properties with -X [default: derived like --producers]
+    #[arg(long, value_name = "N", value_parser = thread_count())]
+    pub(crate) consumers: Option<usize>,
+    /// Run a workload file of the OpenMessaging Benchmark. --rate, --seconds and --warmup-seconds
+    /// override it
+    #[arg(long, value_name = "FILE", conflicts_with_all = WORKLOAD_CONFLICTS)]
+    pub(crate) workload: Option<PathBuf>,
 }
+
+const WORKLOAD_CONFLICTS: [&str; 9] = [
+    "partitions",
+    "record_size",
+    "producers",
+    "consumers",
+    "keys",
+    "spread",
+    "payload_file",
+    "compressibility",
+    "keep",
+];
 
 /// The options that `produce`, `e2e` and `sweep` share.
 #[derive(Args, Clone, Debug)]
@@ -196,15 +221,18 @@ pub(crate) struct LoadArgs {
     pub(crate) class: Option<AckClass>,
     /// The producers' batch.size [default: 131072]
     #[arg(long, value_name = "BYTES")]
+    #[arg(value_parser = quantity::parse::<usize>)]
     batch_size: Option<usize>,
     /// The producers' linger.ms: milliseconds, or a duration such as 1s [default: 5]
     #[arg(long, value_name = "TIME", value_parser = parse_milliseconds)]
     linger_ms: Option<u64>,
     /// The producers' max.request.size [default: 1048576]
     #[arg(long, value_name = "BYTES")]
+    #[arg(value_parser = quantity::parse::<usize>)]
     request_size: Option<usize>,
     /// Each producer's buffer.memory [default: 33554432]
     #[arg(long, value_name = "BYTES")]
+    #[arg(value_parser = quantity::parse::<usize>)]
     buffer_memory: Option<usize>,
     /// Compression codec: none, gzip, snappy, lz4 or zstd [default: none]
     #[arg(long, value_name = "CODEC", value_parser = codec)]
@@ -217,20 +245,29 @@ pub(crate) struct LoadArgs {
     idempotent: Option<bool>,
     /// Give each record one of N keys, and partition by key
     #[arg(long, value_name = "N", conflicts_with = "spread")]
+    #[arg(value_parser = quantity::parse::<u32>)]
     pub(crate) keys: Option<u32>,
     /// Switch partitions after every record instead of after every batch
     #[arg(long)]
     pub(crate) spread: bool,
-    /// Length of the warm-up, which is not measured: seconds, or a duration such as 5m
-    #[arg(long, value_name = "TIME", default_value_t = 1.0, value_parser = seconds)]
-    pub(crate) warmup_seconds: f64,
-    /// Stop after this many bytes [default: 8 GiB, or half of the free space if that is less,
-    /// divided by the replication factor]
+    /// Length of the warm-up, which is not measured: seconds, or a duration such as 5m [default:
+    /// 1]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    pub(crate) warmup_seconds: Option<f64>,
+    #[command(flatten)]
+    pub(crate) payload: PayloadArgs,
+    /// Stop after this many bytes [default: 4 GiB per core and at least 8 GiB, or half of the free
+    /// space if that is less, divided by the replication factor; 8 GiB on an external broker]
     #[arg(long, value_name = "BYTES")]
+    #[arg(value_parser = quantity::parse::<u64>)]
     pub(crate) max_bytes: Option<u64>,
 }
 
 impl LoadArgs {
+    pub(crate) fn warmup_seconds(&self) -> f64 {
+        self.warmup_seconds.unwrap_or(1.0)
+    }
+
     /// Loads the client properties, overridden by the options that stand for one.
     pub(crate) fn properties(&self) -> Result<ClientProperties> {
         let codec = self.compression.map(Codec::name);
@@ -254,32 +291,34 @@ pub(crate) struct ProduceArgs {
     #[command(flatten)]
     pub(crate) load: LoadArgs,
     /// Number of partitions [default: 8 per core]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", value_parser = quantity::positive::<u32>)]
     pub(crate) partitions: Option<u32>,
     /// Size of each record's value
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = record_size)]
     pub(crate) record_size: usize,
-    /// Number of producers, each with its own thread and connections
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = thread_count())]
-    pub(crate) producers: usize,
+    /// Number of producers, each with its own thread and connections [default: one per four cores,
+    /// or fewer if --rate, --shards or --partitions needs fewer; 1 on an external broker]
+    #[arg(long, value_name = "N", value_parser = thread_count())]
+    pub(crate) producers: Option<usize>,
     /// Total records per second, on a fixed schedule; latency is then measured from each record's
     /// scheduled time [default: full speed]
-    #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "RECORDS", value_parser = quantity::positive::<u64>)]
     pub(crate) rate: Option<u64>,
     /// Produce in transactions, and commit each this long after its first record: milliseconds, or
     /// a duration such as 1s
     #[arg(long, value_name = "TIME", value_parser = parse_milliseconds)]
     pub(crate) transaction_ms: Option<u64>,
     /// Produce in back-to-back transactions of this many records
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = quantity::positive::<u64>)]
     #[arg(conflicts_with = "transaction_ms")]
     pub(crate) transaction_records: Option<u64>,
 
-    /// Length of the measurement: seconds, or a duration such as 5m
-    #[arg(long, value_name = "TIME", default_value_t = 10.0, value_parser = seconds)]
-    pub(crate) seconds: f64,
+    /// Length of the measurement: seconds, or a duration such as 5m [default: 10]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    pub(crate) seconds: Option<f64>,
     /// Stop after this many records
     #[arg(long, value_name = "N")]
+    #[arg(value_parser = quantity::parse::<u64>)]
     pub(crate) records: Option<u64>,
     /// Keep the data, or the topic on an external cluster, for `bench consume`
     #[arg(long, conflicts_with = "brokers")]
@@ -291,9 +330,34 @@ pub(crate) struct ProduceArgs {
     /// Also write the latencies as an HdrHistogram interval log
     #[arg(long, value_name = "FILE")]
     pub(crate) hdr_log: Option<PathBuf>,
+    /// Also sample the brokers' CPU time and write a flame graph as SVG. An external Ringlog needs
+    /// --metrics-url
+    #[arg(long, value_name = "FILE")]
+    pub(crate) flame: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) baseline: BaselineArgs,
+    #[arg(skip)]
+    pub(crate) workload: Option<WorkloadFile>,
 }
 
 impl ProduceArgs {
+    pub(crate) fn seconds(&self) -> f64 {
+        self.seconds.unwrap_or(10.0)
+    }
+
+    pub(crate) fn topic_count(&self) -> usize {
+        self.workload.as_ref().map_or(1, |it| it.topic_count)
+    }
+
+    /// Returns the number of consumer groups on each topic, if the run has consumers.
+    pub(crate) fn group_count(&self) -> usize {
+        self.workload.as_ref().map_or(1, |it| it.group_count)
+    }
+
+    pub(crate) fn has_random_keys(&self) -> bool {
+        self.workload.as_ref().is_some_and(|it| it.has_random_keys)
+    }
+
     /// Returns `None` for a run without transactions.
     pub(crate) fn transaction_size(&self) -> Option<TransactionSize> {
         let time = self.transaction_ms.map(Duration::from_millis);
@@ -327,6 +391,7 @@ pub(crate) struct ConsumeArgs {
     pub(crate) topic: Option<String>,
     /// Fail unless the topic has exactly this many records
     #[arg(long, value_name = "N")]
+    #[arg(value_parser = quantity::parse::<u64>)]
     pub(crate) records: Option<u64>,
     #[command(flatten)]
     pub(crate) reading: ReadingArgs,
@@ -340,9 +405,11 @@ pub(crate) struct ConsumeArgs {
     pub(crate) queue: Option<Option<String>>,
     /// The consumers' fetch.max.bytes [default: 52428800]
     #[arg(long, value_name = "BYTES")]
+    #[arg(value_parser = quantity::parse::<i32>)]
     fetch_max_bytes: Option<i32>,
     /// The consumers' max.partition.fetch.bytes [default: 1048576]
     #[arg(long, value_name = "BYTES")]
+    #[arg(value_parser = quantity::parse::<i32>)]
     partition_fetch_bytes: Option<i32>,
 }
 
@@ -414,13 +481,17 @@ pub(crate) struct LatencyArgs {
     pub(crate) record_size: usize,
     /// Number of records to measure
     #[arg(long, value_name = "N", default_value_t = 10_000)]
+    #[arg(value_parser = quantity::parse::<u64>)]
     pub(crate) records: u64,
     /// Number of warm-up records, which are not measured
     #[arg(long, value_name = "N", default_value_t = 2_000)]
+    #[arg(value_parser = quantity::parse::<u64>)]
     pub(crate) warmup_records: u64,
     /// Also write the latencies as an HdrHistogram interval log
     #[arg(long, value_name = "FILE")]
     pub(crate) hdr_log: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) baseline: BaselineArgs,
 }
 
 impl LatencyArgs {
@@ -436,11 +507,11 @@ fn codec(name: &str) -> Result<Codec, String> {
 }
 
 pub(crate) fn thread_count() -> RangedU64ValueParser<usize> {
-    RangedU64ValueParser::new().range(1..=256)
+    RangedU64ValueParser::new().range(1..=THREAD_COUNT_MAX as u64)
 }
 
 pub(crate) fn record_size(text: &str) -> Result<usize, String> {
-    let size: usize = text.parse().map_err(|_| "expected a number of bytes")?;
+    let size: usize = quantity::parse(text)?;
     match size >= PAYLOAD_SIZE_MIN {
         true => Ok(size),
         false => Err(format!(
@@ -484,6 +555,9 @@ mod tests {
             "bench e2e --consumers 2 --rate 10 --brokers 3 --html a --hdr-log b",
             "bench e2e -b h:1 --metrics-url http://h:2,http://h:3",
             "bench sweep --p99-ms 0.5 --partitions 1,8 --record-size 100,1000 --connections 1,2",
+            "bench produce --rate 10k --records 1M --max-bytes 2GiB --record-size 1Ki --keys 1k",
+            "bench e2e --workload w --rate 1k --baseline a --baseline b --tolerance 5% --flame f",
+            "bench sweep --min-rate 1k --max-rate 1.5M --compressibility 0.5",
             "bench latency --class K -o a=b -o c=d",
         ] {
             parse(good).unwrap_or_else(|error| panic!("{good}: {error}"));
@@ -499,6 +573,11 @@ mod tests {
             "bench produce --brokers 3 --keep",
             "bench produce --metrics-url http://h:2",
             "bench e2e --consumers 0",
+            "bench e2e --workload w --record-size 100",
+            "bench produce --rate 0k",
+            "bench produce --compressibility 50",
+            "bench produce --compressibility 0 --payload-file f",
+            "bench produce --tolerance 5",
             "bench sweep --p99-ms 0",
             "bench sweep --record-size 100,5",
             "bench sweep --rate 10",

@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 pub(crate) struct OutputFile {
     file: File,
     path: PathBuf,
-    option: &'static str,
+    pub(crate) option: &'static str,
     is_placeholder: bool,
 }
 

@@ -3,7 +3,8 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use ringlog::cli::draw_flame_graph;
 
 use crate::html::Page;
 use crate::latencies::Latencies;
@@ -19,6 +20,11 @@ pub(crate) trait Report: Display + serde::Serialize {
     fn latencies(&self) -> Option<&Latencies> {
         None
     }
+
+    /// Returns the folded stacks for `--flame`, if the command has that option.
+    fn stacks(&self) -> &str {
+        ""
+    }
 }
 
 /// The destinations of a report. Open them before the run.
@@ -26,6 +32,7 @@ pub(crate) struct Outputs {
     as_json: bool,
     html: Option<OutputFile>,
     hdr_log: Option<OutputFile>,
+    flame: Option<OutputFile>,
 }
 
 impl Outputs {
@@ -34,13 +41,17 @@ impl Outputs {
             as_json: format.json,
             html: OutputFile::open("--html", format.html.as_deref())?,
             hdr_log: OutputFile::open("--hdr-log", hdr_log)?,
+            flame: None,
         };
-        let files = outputs.html.as_ref().zip(outputs.hdr_log.as_ref());
-        ensure!(
-            !files.is_some_and(|(html, hdr_log)| html.is_same_file(hdr_log)),
-            "--html and --hdr-log name the same file; specify two files"
-        );
+        ensure_distinct(&outputs.html, &outputs.hdr_log)?;
         Ok(outputs)
+    }
+
+    pub(crate) fn with_flame(mut self, path: Option<&Path>) -> Result<Outputs> {
+        self.flame = OutputFile::open("--flame", path)?;
+        ensure_distinct(&self.html, &self.flame)?;
+        ensure_distinct(&self.hdr_log, &self.flame)?;
+        Ok(self)
     }
 
     /// Tries every destination, and returns the first error.
@@ -48,7 +59,32 @@ impl Outputs {
         let html = self.html.map(|file| file.write(report.page()?.to_html()?));
         let hdr_log = self.hdr_log.zip(report.latencies());
         let hdr_log = hdr_log.map(|(file, latencies)| file.write(latencies.hdr_log()?));
+        let flame = self
+            .flame
+            .map(|file| file.write(flame_graph(report.stacks())?));
         report::print(report, self.as_json)?;
-        html.into_iter().chain(hdr_log).collect()
+        html.into_iter().chain(hdr_log).chain(flame).collect()
     }
+}
+
+fn ensure_distinct(a: &Option<OutputFile>, b: &Option<OutputFile>) -> Result<()> {
+    if let Some((a, b)) = a.as_ref().zip(b.as_ref())
+        && a.is_same_file(b)
+    {
+        bail!(
+            "{} and {} name the same file; specify two files",
+            a.option,
+            b.option
+        );
+    }
+    Ok(())
+}
+
+fn flame_graph(stacks: &str) -> Result<Vec<u8>> {
+    ensure!(
+        !stacks.is_empty(),
+        "--flame: no broker returned stacks; see the report's warnings, or run for longer"
+    );
+    let title = "CPU time of the brokers after the warm-up".to_owned();
+    draw_flame_graph(title, stacks).context("--flame: cannot draw the stacks")
 }

@@ -10,6 +10,11 @@
 //!
 //! A value of `bench e2e` has another magic, and a u64 stamp at byte 28: the time at which the
 //! record was due. Its letters start at byte 36, and its CRC covers the stamp last.
+//! With a [`PayloadPool`], its bytes take the place of the letters.
+
+use std::sync::Arc;
+
+use crate::payload_pool::PayloadPool;
 
 /// `RLB1`
 const MAGIC: u32 = 0x524c_4231;
@@ -77,6 +82,15 @@ fn crc(letters: u32, head: &[u8]) -> u32 {
     }
 }
 
+/// Returns the number of bytes before the letters.
+pub(crate) fn head_size(is_stamped: bool) -> usize {
+    if is_stamped {
+        STAMPED_SIZE_MIN
+    } else {
+        PAYLOAD_SIZE_MIN
+    }
+}
+
 /// Returns the stamp of a value, if it has one. Does not check the CRC.
 pub(crate) fn stamp(value: &[u8]) -> Option<u64> {
     let bytes = value
@@ -96,6 +110,8 @@ pub(crate) struct PayloadWriter {
     letters: Vec<u32>,
     next_slot: usize,
     stamp: Option<u64>,
+    /// If set, `next_slot` is an index into it, and each value is copied to the first slot.
+    pool: Option<Arc<PayloadPool>>,
 }
 
 impl PayloadWriter {
@@ -111,7 +127,7 @@ impl PayloadWriter {
         value_size: usize,
         stamp: Option<u64>,
     ) -> PayloadWriter {
-        let start = stamp.map_or(PAYLOAD_SIZE_MIN, |_| STAMPED_SIZE_MIN);
+        let start = head_size(stamp.is_some());
         assert!(value_size >= start, "no room for the header");
         let slot_count = (BLOCK_SIZE / value_size).clamp(1, SLOT_COUNT_MAX);
         let mut random = u64::from(run) << 32 | u64::from(producer) | 1;
@@ -130,7 +146,14 @@ impl PayloadWriter {
             letters,
             next_slot: 0,
             stamp,
+            pool: None,
         }
+    }
+
+    /// Takes the values from `pool`, which was made for this size and kind of value.
+    pub(crate) fn with_pool(mut self, pool: Option<Arc<PayloadPool>>) -> PayloadWriter {
+        self.pool = pool;
+        self
     }
 
     /// Sets the stamp of the following values, if this writer writes stamps.
@@ -140,8 +163,14 @@ impl PayloadWriter {
 
     /// The value of the record with this sequence; good until the next call.
     pub(crate) fn value(&mut self, partition: u32, sequence: u64) -> &[u8] {
-        let slot = self.next_slot;
-        self.next_slot = (slot + 1) % self.letters.len();
+        let mut slot = self.next_slot;
+        if let Some(pool) = &self.pool {
+            self.next_slot = (slot + 1) % pool.value_count();
+            self.letters[0] = pool.copy(slot, &mut self.block[..self.value_size]);
+            slot = 0;
+        } else {
+            self.next_slot = (slot + 1) % self.letters.len();
+        }
         let header = PayloadHeader {
             run: self.run,
             producer: self.producer,
@@ -164,12 +193,17 @@ impl PayloadWriter {
     }
 }
 
-/// A capital letter, as Kafka's own load generator writes them (xorshift64).
+/// A capital letter, as Kafka's own load generator writes them.
 fn letter(random: &mut u64) -> u8 {
-    *random ^= *random << 13;
-    *random ^= *random >> 7;
-    *random ^= *random << 17;
-    b'A' + (*random >> 32) as u8 % 26
+    b'A' + (next_random(random) >> 32) as u8 % 26
+}
+
+/// Advances a xorshift64 generator, whose state must not be 0.
+pub(crate) fn next_random(state: &mut u64) -> u64 {
+    *state ^= *state << 13;
+    *state ^= *state >> 7;
+    *state ^= *state << 17;
+    *state
 }
 
 #[cfg(test)]

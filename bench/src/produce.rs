@@ -1,5 +1,6 @@
 //! `bench produce` and `bench e2e`: from the arguments to the report.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -9,8 +10,11 @@ use ringlog::io::Reactor;
 use ringlog::protocol::ApiKey;
 
 use crate::appends::AppendPlan;
+use crate::baseline::{self, Baseline};
+use crate::bottleneck::{Bottleneck, Busiest};
 use crate::checker::Written;
 use crate::clients;
+use crate::console;
 use crate::consume::{self, Reading};
 use crate::disk_baselines::DiskBaselines;
 use crate::disk_bytes::DiskReport;
@@ -18,38 +22,38 @@ use crate::end_to_end::{self, Consumed, Group};
 use crate::explanation::{ClientTail, Explanation};
 use crate::group_consume;
 use crate::host::{self, CpuMeter};
+use crate::html::units::binary_size;
 use crate::interrupt::Interrupt;
 use crate::latencies::Latencies;
 use crate::latency_log::LatencyLog;
 use crate::load::{LoadPlan, LoadState, Watched, watch};
 use crate::local_cluster::{self, Cluster};
-use crate::options::{AckClass, ProduceArgs, ReadingArgs, Verify};
+use crate::machine::{Machine, on_cpus};
+use crate::options::{AckClass, EndToEndCommand, LoadArgs, ProduceArgs, ReadingArgs, Verify};
 use crate::outputs::Outputs;
 use crate::payload::STAMPED_SIZE_MIN;
+use crate::payload_pool::PayloadPool;
 use crate::producer::{self, ProducePlan, Produced};
 use crate::profiler::{Profiled, Profiler};
 use crate::progress::Phase;
 use crate::raw;
 use crate::report::{self, CpuReport, ProduceReport, ProduceSettings, RateReport};
+use crate::sizing::{LocalBroker, Request, Sizing};
 use crate::stages::{self, StageReport};
-use crate::target::Target;
+use crate::target::{Target, inspect_host};
 use crate::timeline;
 use crate::transactions::Commits;
+use crate::workload;
 use crate::workspace::{Base, Manifest, Workspace};
-
-/// Most that a run writes unless it is told otherwise.
-const MAX_BYTES: u64 = 8 << 30;
-/// Share of the free space that a run may fill.
-const FREE_SHARE: u64 = 2;
-const PARTITIONS_PER_CORE: usize = 8;
 
 /// When the records of a run are read and verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadBack {
     Never,
     Afterwards(Verify),
-    /// By a consumer group of this many members, while they are produced.
-    Concurrently(usize),
+    /// By consumer groups of this many members, while they are produced. `None` derives the
+    /// number from the machine.
+    Concurrently(Option<usize>),
 }
 
 impl From<Option<Verify>> for ReadBack {
@@ -59,17 +63,14 @@ impl From<Option<Verify>> for ReadBack {
 }
 
 impl ReadBack {
-    fn consumer_count(self) -> usize {
-        match self {
-            ReadBack::Concurrently(count) => count,
-            ReadBack::Never | ReadBack::Afterwards(_) => 0,
-        }
+    fn is_concurrent(self) -> bool {
+        matches!(self, ReadBack::Concurrently(_))
     }
 
     /// Fails if a value of `record_size` bytes has no room for what the readers need.
     pub(crate) fn check_record_size(self, record_size: usize) -> Result<()> {
         ensure!(
-            self.consumer_count() == 0 || record_size >= STAMPED_SIZE_MIN,
+            !self.is_concurrent() || record_size >= STAMPED_SIZE_MIN,
             "--record-size must be at least {STAMPED_SIZE_MIN} to measure end-to-end latency, \
              because each value carries the time at which it was due"
         );
@@ -77,13 +78,25 @@ impl ReadBack {
     }
 }
 
+pub(crate) fn run_end_to_end(mut command: EndToEndCommand) -> Result<()> {
+    let read_back = match &command.workload {
+        Some(path) => workload::apply(path, &mut command.run)?,
+        None => ReadBack::Concurrently(command.consumers),
+    };
+    run(&command.run, read_back)
+}
+
 pub(crate) fn run(args: &ProduceArgs, read_back: ReadBack) -> Result<()> {
     read_back.check_record_size(args.record_size)?;
     let properties = args.properties()?;
+    let saved = Baseline::load(&args.baseline)?;
     let outputs = Outputs::open(&args.report.format, args.hdr_log.as_deref())?;
-    let report = measure(args, read_back, &properties, &Interrupt::install()?)?;
+    let outputs = outputs.with_flame(args.flame.as_deref())?;
+    let mut report = measure(args, read_back, &properties, &Interrupt::install()?)?;
+    let compared = saved.compare(&report).map(|it| report.baseline = it);
     outputs.write(&report)?;
-    report.verified.as_ref().map_or(Ok(()), consume::verdict)
+    report.verified.as_ref().map_or(Ok(()), consume::verdict)?;
+    compared.and(baseline::verdict(&report.baseline))
 }
 
 /// Runs the load once, on a new topic.
@@ -94,52 +107,74 @@ pub(crate) fn measure(
     interrupt: &Interrupt,
 ) -> Result<ProduceReport> {
     let external = Target::external(&args.load.broker, args.load.dir.as_deref(), properties)?;
-    match external.filter(|_| args.load.brokers.is_none()) {
-        Some(target) => run_external(args, read_back, target, interrupt),
-        None => run_embedded(args, read_back, properties, interrupt),
-    }
+    let machine = Machine::detect();
+    let mut report = match external.filter(|_| args.load.brokers.is_none()) {
+        Some(target) => {
+            let run = Run::new(args, read_back, target.properties(), &machine, None)?;
+            run_external(&run, &target, interrupt)?
+        }
+        None => run_embedded(args, read_back, properties, &machine, interrupt)?,
+    };
+    report.limited_by = Bottleneck::of(&report);
+    Ok(report)
 }
 
-fn run_external(
-    args: &ProduceArgs,
-    read_back: ReadBack,
-    target: Target,
-    interrupt: &Interrupt,
-) -> Result<ProduceReport> {
-    let properties = target.properties();
-    let run = Run::new(
-        args,
-        read_back,
-        properties,
-        args.load.max_bytes.unwrap_or(MAX_BYTES),
-    )?;
-    run.create_topic(&target)?;
-    let outcome = run.load(&target, interrupt).and_then(|loaded| {
-        let verified = run.verify(&target, &loaded, false, interrupt)?;
+fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result<ProduceReport> {
+    let (args, topic) = (run.args, &run.topics[0]);
+    ensure!(
+        args.flame.is_none() || !target.metrics_urls().is_empty(),
+        "--flame needs the metrics listeners of an external Ringlog; specify --metrics-url"
+    );
+    run.create_topics(target)?;
+    let outcome = run.load(target, interrupt).and_then(|loaded| {
+        let verified = run.verify(target, &loaded, false, interrupt)?;
         Ok((loaded, verified))
     });
     let (loaded, verified) = match args.keep {
-        true => {
-            outcome.with_context(|| format!("the run failed; topic `{}` is kept", run.topic))?
-        }
-        false => clients::delete_topic_after(outcome, properties, &run.topic)?,
+        true => outcome.with_context(|| format!("the run failed; topic `{topic}` is kept"))?,
+        false => delete_topics_after(outcome, target, &run.topics)?,
     };
-    let mut report = run.report(&target, loaded);
+    let mut report = run.report(target, loaded);
     report.verified = report.verified.or(verified);
     report.raw.loopback_mb_per_s = run.loopback_rate()?;
     report.host = host::facts(None);
-    report.kept = args.keep.then(|| format!("topic {}", run.topic));
-    if read_back == ReadBack::Afterwards(Verify::Cold) {
+    report.kept = args.keep.then(|| format!("topic {topic}"));
+    if run.read_back == ReadBack::Afterwards(Verify::Cold) {
         let warning = "--verify cold cannot restart an external broker, so the read was hot";
         report.warnings.push(warning.to_owned());
     }
     Ok(report)
 }
 
+fn delete_topics_after<T>(outcome: Result<T>, target: &Target, topics: &[String]) -> Result<T> {
+    let delete =
+        |outcome, topic: &String| clients::delete_topic_after(outcome, target.properties(), topic);
+    topics.iter().fold(outcome, delete)
+}
+
+fn local_broker(args: &LoadArgs, free_size: u64, copies: u64) -> LocalBroker {
+    let node_count = args.brokers.map_or(1, usize::from);
+    let mut keys = args
+        .broker
+        .overrides
+        .iter()
+        .filter_map(|it| it.split_once('='));
+    LocalBroker {
+        shard_count: args
+            .broker
+            .shards
+            .map(|count| count.saturating_mul(node_count)),
+        is_placed: keys.any(|(key, _)| matches!(key.trim(), "shards" | "shard.cpus")),
+        free_size,
+        copies,
+    }
+}
+
 fn run_embedded(
     args: &ProduceArgs,
     read_back: ReadBack,
     properties: &ClientProperties,
+    machine: &Machine,
     interrupt: &Interrupt,
 ) -> Result<ProduceReport> {
     let base = Base::create(args.load.dir.as_deref())?;
@@ -148,33 +183,34 @@ fn run_embedded(
         .map(|count| local_cluster::replication_factor(count, &args.load.broker));
     let factor = factor.transpose()?;
     let copies = factor.map_or(1, u64::from);
-    let bytes_max = args
-        .load
-        .max_bytes
-        .unwrap_or(MAX_BYTES.min(free_size / FREE_SHARE) / copies);
-    let run = Run::new(args, read_back, properties, bytes_max)?;
+    let local = local_broker(&args.load, free_size, copies);
+    let run = Run::new(args, read_back, properties, machine, Some(local))?;
     let probe_duration = args
         .report
         .baseline_duration()
         .filter(|_| !base.is_in_memory());
     let probe_size = probe_duration.map_or(0, |_| raw::FILE_SIZE);
-    let needed = bytes_max.saturating_mul(copies).saturating_add(probe_size);
+    let needed = run
+        .bytes_max()
+        .saturating_mul(copies)
+        .saturating_add(probe_size);
     let mut workspace = Workspace::create(base.path(), needed)?;
     let data = workspace.data();
-    let start = || match args.load.brokers {
-        Some(count) => Cluster::start(count, &args.load.broker, properties, &data, interrupt)
-            .map(|cluster| Target::Cluster(Box::new(cluster))),
-        None => Target::embedded(&args.load.broker, properties, &data, run.thread_count()),
-    };
+    let start = || run.start_brokers(properties, &data, interrupt);
 
     let mut target = start()?;
     let mut baselines = None;
     if let Some((duration, class)) = probe_duration.zip(target.class(args.load.class)) {
         let spare_size = free_size.saturating_sub(needed);
-        let plan = AppendPlan::new(class, run.settings.partitions, duration, spare_size);
+        let plan = AppendPlan::new(
+            class,
+            run.settings.partitions * run.topics.len(),
+            duration,
+            spare_size,
+        );
         baselines = Some(DiskBaselines::start(workspace.path(), duration, plan)?);
     }
-    run.create_topic(&target)?;
+    run.create_topics(&target)?;
     let loaded = run.load(&target, interrupt)?;
     let is_cold = read_back == ReadBack::Afterwards(Verify::Cold);
     if is_cold {
@@ -187,20 +223,14 @@ fn run_embedded(
     report.replication_factor = factor;
     target.stop()?;
 
-    if let Some(baselines) = baselines {
-        report.raw = baselines.finish()?;
-        if report.raw.append_mb_per_s.is_empty() {
-            let warning = "too little free space to measure the disk limit; lower --max-bytes";
-            report.warnings.push(warning.to_owned());
-        }
-    }
-    report.raw.loopback_mb_per_s = run.loopback_rate()?;
-    report.compare_with_baselines();
+    run.add_baselines(&mut report, baselines)?;
     report.warnings.extend(workspace.durability_warning());
-    report.host = host::facts(Some(workspace.path()));
+    let (host, warnings) = inspect_host(&args.load.broker, workspace.path(), report.mode);
+    report.host = host;
+    report.warnings.extend(warnings);
     report.verified = report.verified.or(verified);
     if args.keep {
-        let topic = run.topic.clone();
+        let topic = run.topics[0].clone();
         workspace.keep(&Manifest { topic, written })?;
         report.kept = Some(workspace.path().display().to_string());
     }
@@ -213,8 +243,10 @@ struct Run<'a> {
     read_back: ReadBack,
     settings: ProduceSettings,
     number: u32,
-    topic: String,
-    bytes_max: u64,
+    /// Only a workload file makes several, and it excludes `--keep` and `--verify`.
+    topics: Vec<String>,
+    sizing: Sizing,
+    pool: Option<Arc<PayloadPool>>,
 }
 
 /// What a load has come to.
@@ -224,6 +256,7 @@ struct Loaded {
     batches: u64,
     records: u64,
     bytes: u64,
+    batch_bytes: u64,
     elapsed: Duration,
     batch: LatencyLog,
     record: LatencyLog,
@@ -237,23 +270,23 @@ struct Loaded {
     disk: Option<DiskReport>,
 }
 
-/// Runs a producer or, on the threads after the producers', a member of `group`. All threads are
-/// started together, so that they have one clock.
+/// Runs a producer or, on the threads after the producers', a member of one of `groups`. All
+/// threads are started together, so that they have one clock.
 async fn run_client(
     reactor: Reactor,
     plan: ProducePlan,
-    group: Option<Arc<Group>>,
+    groups: Arc<[Group]>,
 ) -> Result<Option<Produced>> {
-    if let Some(group) = &group
-        && reactor.shard().index() >= plan.args.producers
-    {
+    let index = reactor.shard().index();
+    if let Some(member) = index.checked_sub(plan.producer_count) {
+        let group = &groups[member % groups.len()];
         return end_to_end::run_member(&reactor, &plan, group)
             .await
             .map(|()| None);
     }
     let produced = producer::produce(&reactor, &plan).await;
-    if let Some(group) = &group {
-        group.end_producer(reactor.shard().index(), produced.as_ref().ok());
+    for group in groups.iter() {
+        group.end_producer(&plan, index, produced.as_ref().ok());
     }
     plan.state.finish(&reactor, produced.is_err()).await;
     produced.map(Some)
@@ -264,29 +297,124 @@ impl<'a> Run<'a> {
         args: &'a ProduceArgs,
         read_back: ReadBack,
         properties: &ClientProperties,
-        bytes_max: u64,
+        machine: &Machine,
+        local: Option<LocalBroker>,
     ) -> Result<Self> {
+        let request = Request {
+            producers: args.producers,
+            consumers: match read_back {
+                ReadBack::Concurrently(count) => count,
+                ReadBack::Never | ReadBack::Afterwards(_) => Some(0),
+            },
+            partitions: args.partitions.map(|count| count as usize),
+            max_bytes: args.load.max_bytes,
+            rate: args.rate,
+            record_size: args.record_size,
+            is_workload: args.workload.is_some(),
+            local,
+        };
+        let sizing = Sizing::derive(machine, &request);
+        let content = args.workload.as_ref().map(|it| it.content.clone());
+        let content = content.or(args.load.payload.content());
+        let pool =
+            content.map(|it| PayloadPool::new(&it, args.record_size, read_back.is_concurrent()));
+        let pool = pool.transpose()?.map(Arc::new);
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         // Enough to tell runs apart that write to one topic.
         let number = now.as_millis() as u32 ^ std::process::id();
-        Ok(Run {
+        let topic = |index| match args.topic_count() {
+            1 => format!("ringlog-bench-{number:08x}"),
+            _ => format!("ringlog-bench-{number:08x}-{index}"),
+        };
+        let run = Run {
             args,
             read_back,
-            settings: settings(args, properties)?,
+            settings: settings(args, properties, &sizing, pool.as_deref())?,
             number,
-            topic: format!("ringlog-bench-{number:08x}"),
-            bytes_max,
-        })
+            topics: (0..args.topic_count()).map(topic).collect(),
+            sizing,
+            pool,
+        };
+        run.note_early_end();
+        Ok(run)
+    }
+
+    fn bytes_max(&self) -> u64 {
+        self.sizing.max_bytes.unwrap_or(u64::MAX)
+    }
+
+    /// Warns before a workload, which can take an hour, that it will not fit.
+    fn note_early_end(&self) {
+        let args = self.args;
+        let records = args.rate.unwrap_or(0) as f64 * (args.seconds() + args.load.warmup_seconds());
+        let size = (records * args.record_size as f64) as u64;
+        if args.workload.is_some() && args.records.is_none() && size > self.bytes_max() {
+            let [size, limit] = [size, self.bytes_max()].map(binary_size);
+            console::note(format!(
+                "the workload offers {size}, but the run ends after {limit} (--max-bytes)"
+            ));
+        }
+    }
+
+    /// Returns the number of consumer groups on all topics.
+    fn group_count(&self) -> usize {
+        usize::from(self.read_back.is_concurrent()) * self.topics.len() * self.args.group_count()
     }
 
     fn thread_count(&self) -> usize {
-        self.args.producers + self.read_back.consumer_count()
+        self.sizing.producers + self.group_count() * self.sizing.consumers
     }
 
-    fn create_topic(&self, target: &Target) -> Result<()> {
+    /// Starts the embedded broker or the local cluster, which size themselves by their CPUs.
+    fn start_brokers(
+        &self,
+        properties: &ClientProperties,
+        data: &Path,
+        interrupt: &Interrupt,
+    ) -> Result<Target> {
+        let (load, cpus) = (&self.args.load, &self.sizing.broker_cpus);
+        on_cpus(cpus, || {
+            if let Some(count) = load.brokers {
+                let cluster = Cluster::start(count, &load.broker, properties, data, interrupt)?;
+                return Ok(Target::Cluster(Box::new(cluster)));
+            }
+            let mut broker = load.broker.clone();
+            if self.args.flame.is_some() {
+                (broker.overrides).insert(0, "metrics.listener=127.0.0.1:0".to_owned());
+            }
+            let sharing_count = if cpus.is_empty() {
+                self.thread_count()
+            } else {
+                0
+            };
+            Target::embedded(&broker, properties, data, sharing_count)
+        })
+    }
+
+    /// Creates all topics, or none.
+    fn create_topics(&self, target: &Target) -> Result<()> {
         let _phase = Phase::start("creating the topic");
-        let (name, class) = (&self.topic, self.args.load.class);
-        clients::create_topic(target.properties(), name, self.settings.partitions, class)
+        let (partitions, class) = (self.settings.partitions, self.args.load.class);
+        for (index, name) in self.topics.iter().enumerate() {
+            let created = clients::create_topic(target.properties(), name, partitions, class);
+            if created.is_err() {
+                return delete_topics_after(created, target, &self.topics[..index]);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_baselines(&self, report: &mut ProduceReport, disk: Option<DiskBaselines>) -> Result<()> {
+        if let Some(disk) = disk {
+            report.raw = disk.finish()?;
+            if report.raw.append_mb_per_s.is_empty() {
+                let warning = "too little free space to measure the disk limit; lower --max-bytes";
+                report.warnings.push(warning.to_owned());
+            }
+        }
+        report.raw.loopback_mb_per_s = self.loopback_rate()?;
+        report.compare_with_baselines();
+        Ok(())
     }
 
     fn loopback_rate(&self) -> Result<Option<f64>> {
@@ -300,19 +428,17 @@ impl<'a> Run<'a> {
 
     fn plan(&self, target: &Target) -> ProducePlan {
         let args = self.args;
-        let producers = args.producers as u64;
         ProducePlan {
             args: Arc::new(args.clone()),
             properties: target.properties().clone(),
             batch_size: self.settings.batch_size,
-            topic: self.topic.clone(),
+            topics: self.topics.clone(),
+            producer_count: self.sizing.producers,
+            pool: self.pool.clone(),
             run: self.number,
-            warmup: Duration::from_secs_f64(args.load.warmup_seconds),
-            records_max: args
-                .records
-                .map_or(u64::MAX, |count| count.div_ceil(producers)),
-            bytes_max: self.bytes_max / producers,
-            is_stamped: self.read_back.consumer_count() > 0,
+            warmup: Duration::from_secs_f64(args.load.warmup_seconds()),
+            bytes_max: self.bytes_max() / self.sizing.producers as u64,
+            is_stamped: self.read_back.is_concurrent(),
             state: Arc::new(LoadState::default()),
         }
     }
@@ -323,38 +449,41 @@ impl<'a> Run<'a> {
         let mut meter = CpuMeter::new(target.cpu());
         let plan = self.plan(target);
         let state = Arc::clone(&plan.state);
-        let (partitions, members) = (self.settings.partitions, self.read_back.consumer_count());
-        let group = (members > 0).then(|| Arc::new(Group::new(&plan, partitions, members)));
+        let (partitions, members) = (self.settings.partitions, self.sizing.consumers);
+        let group = |index| Group::new(&plan, index, partitions, members);
+        let groups: Arc<[Group]> = (0..self.group_count()).map(group).collect();
         let load = LoadPlan {
             what: "producing",
             thread_count: self.thread_count(),
             warmup: plan.warmup,
-            duration: Some(Duration::from_secs_f64(args.seconds)),
-            bytes_expected: args.records.map(|count| count * args.record_size as u64),
+            duration: Some(Duration::from_secs_f64(args.seconds())),
+            bytes_expected: args
+                .records
+                .map(|count| count.saturating_mul(args.record_size as u64)),
         };
-        let shared = group.clone();
-        let shards = clients::start(self.thread_count(), move |reactor| {
-            run_client(reactor, plan.clone(), shared.clone())
-        })?;
+        let shared = Arc::clone(&groups);
+        let client = move |reactor| run_client(reactor, plan.clone(), Arc::clone(&shared));
+        let start = || clients::start(self.thread_count(), client);
+        let shards = on_cpus(&self.sizing.client_cpus, start)?;
         let before = target.snapshot();
-        let mut profiler = Profiler::new(target);
+        let mut profiler = Profiler::new(target).sampling(args.flame.is_some());
         let watched = watch(&state, load, &mut meter, &mut profiler, interrupt);
         let profiled = profiler.finish(&[ApiKey::Produce, ApiKey::Fetch][..1 + members.min(1)]);
-        let mut all = Vec::with_capacity(args.producers);
+        let mut all = Vec::with_capacity(self.sizing.producers);
         for result in shards.join() {
             all.extend(result??);
         }
         let mut loaded = Loaded {
             measured_from: state.started_unix() + load.warmup,
             profiled,
-            consumed: group.map(|group| group.finish()),
+            consumed: groups.iter().map(Group::finish).reduce(Consumed::merge),
             ..self.sum(watched, all)
         };
         if loaded.records == 0 && loaded.is_full {
             bail!(
                 "nothing was measured, because all records were written during the {} s warm-up; \
                  increase --records or --max-bytes, or use --warmup-seconds 0",
-                args.load.warmup_seconds
+                args.load.warmup_seconds()
             );
         }
         if let (Some(before), Some(after)) = (before, target.snapshot()) {
@@ -376,6 +505,7 @@ impl<'a> Run<'a> {
             batches: 0,
             records: 0,
             bytes: 0,
+            batch_bytes: 0,
             elapsed: Duration::ZERO,
             batch: LatencyLog::new(),
             record: LatencyLog::new(),
@@ -392,6 +522,7 @@ impl<'a> Run<'a> {
             loaded.batches += produced.batches;
             loaded.records += produced.records;
             loaded.bytes += produced.bytes;
+            loaded.batch_bytes += produced.batch_bytes;
             loaded.elapsed = loaded.elapsed.max(produced.elapsed);
             loaded.batch.merge(&produced.acknowledgement);
             loaded.record.merge(&produced.record);
@@ -413,7 +544,7 @@ impl<'a> Run<'a> {
         }
         let reading = Reading {
             args: ReadingArgs::default(),
-            topic: self.topic.clone(),
+            topic: self.topics[0].clone(),
             is_cold,
             is_transactional: self.args.transaction_size().is_some(),
             group_id: None,
@@ -432,7 +563,7 @@ impl<'a> Run<'a> {
         let ended_by = if watched.is_interrupted {
             Some("Ctrl-C".to_owned())
         } else if loaded.is_full && self.args.records.is_none() {
-            Some(format!("--max-bytes {}", self.bytes_max))
+            Some(format!("--max-bytes {}", self.bytes_max()))
         } else {
             None
         };
@@ -450,6 +581,12 @@ impl<'a> Run<'a> {
             class: class_text(self.args.load.class, target),
             mode: target.class(self.args.load.class).map(AckClass::name),
             settings: self.settings.clone(),
+            sizing: self.sizing.clone(),
+            workload: self.args.workload.clone(),
+            stacks: loaded.profiled.stacks,
+            busiest_threads: Busiest::of(watched, self.sizing.producers),
+            compression_ratio: (self.settings.compression != "none" && loaded.batch_bytes > 0)
+                .then(|| bytes as f64 / loaded.batch_bytes as f64),
             rate: RateReport::new(records, bytes, elapsed_s, windows),
             batch_us: loaded.batch.summary(),
             record_us: loaded.record.summary(),
@@ -463,7 +600,7 @@ impl<'a> Run<'a> {
             ..ProduceReport::default()
         };
         if let Some(consumed) = loaded.consumed {
-            consumed.add_to(&mut report, &self.topic);
+            consumed.add_to(&mut report, &self.topics[0]);
         }
         report.warnings.extend(report.shortfall_warning());
         report.explanation = Explanation::new(ClientTail::of(&report), &report.broker_profiles);
@@ -471,20 +608,23 @@ impl<'a> Run<'a> {
     }
 }
 
-pub(crate) fn default_partition_count() -> u32 {
-    (PARTITIONS_PER_CORE * ringlog::io::available_cpus().len()) as u32
-}
-
-fn settings(args: &ProduceArgs, properties: &ClientProperties) -> Result<ProduceSettings> {
+fn settings(
+    args: &ProduceArgs,
+    properties: &ClientProperties,
+    sizing: &Sizing,
+    pool: Option<&PayloadPool>,
+) -> Result<ProduceSettings> {
     let producer = producer::options(properties)?;
     Ok(ProduceSettings {
         acks: acks_text(producer.acks).to_owned(),
-        partitions: args.partitions.unwrap_or_else(default_partition_count) as usize,
+        topics: Some(args.topic_count()).filter(|count| *count > 1),
+        partitions: sizing.partitions,
+        payload: pool.map(|it| it.description.clone()),
         record_size: args.record_size,
         batch_size: producer.batch_size,
         linger_ms: producer.linger.as_millis() as u64,
         compression: producer.compression.codec.name(),
-        producers: args.producers,
+        producers: sizing.producers,
         in_flight: clients::options(properties, ClientRole::Producer)?
             .0
             .in_flight_max,
@@ -494,7 +634,7 @@ fn settings(args: &ProduceArgs, properties: &ClientProperties) -> Result<Produce
         spread: args.load.spread,
         transaction_ms: args.transaction_ms,
         transaction_records: args.transaction_records,
-        warmup_s: args.load.warmup_seconds,
+        warmup_s: args.load.warmup_seconds(),
     })
 }
 
@@ -512,5 +652,39 @@ pub(crate) fn acks_text(acks: Acks) -> &'static str {
         Acks::None => "0",
         Acks::Leader => "1",
         Acks::All => "all",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::options::{Cli, Command};
+
+    #[test]
+    fn a_large_machine_gives_the_broker_and_the_clients_their_own_cpus() {
+        // Eight cores, of which the broker's six are all the same real CPU.
+        let cpus = ringlog::io::available_cpus();
+        let (first, last) = (cpus[0], cpus[cpus.len() - 1]);
+        let machine = Machine {
+            cores: [vec![vec![first]; 6], vec![vec![last]; 2]].concat(),
+            has_quota: false,
+        };
+        let directory = tempfile::tempdir().unwrap();
+        let line = "bench produce --records 101 --partitions 2 --warmup-seconds 0 --raw-seconds 0 \
+                    --max-bytes 1M";
+        let Command::Produce(mut command) = Cli::parse_from(line.split(' ')).command else {
+            panic!("not produce");
+        };
+        command.run.load.dir = Some(directory.path().to_owned());
+        let (args, read_back) = (&command.run, ReadBack::Afterwards(Verify::Hot));
+        let (properties, interrupt) = (args.properties().unwrap(), Interrupt::install().unwrap());
+        let report = run_embedded(args, read_back, &properties, &machine, &interrupt).unwrap();
+        assert_eq!(report.broker, "embedded, 1 shards");
+        assert_eq!(report.settings.producers, 2);
+        let verified = report.verified.unwrap();
+        assert_eq!((verified.rate.records, verified.faults.count()), (101, 0));
+        assert_eq!(ringlog::io::available_cpus(), cpus);
     }
 }

@@ -19,7 +19,8 @@ use crate::clients::{self, failed};
 use crate::latency_log::LatencyLog;
 use crate::load::LoadState;
 use crate::options::ProduceArgs;
-use crate::payload::PayloadWriter;
+use crate::payload::{PayloadWriter, next_random};
+use crate::payload_pool::PayloadPool;
 use crate::transactions::{Commits, Committer};
 
 const DEFAULT_BATCH_SIZE: usize = 128 << 10;
@@ -38,16 +39,40 @@ pub(crate) struct ProducePlan {
     pub(crate) properties: ClientProperties,
     /// The producers' `batch.size`.
     pub(crate) batch_size: usize,
-    pub(crate) topic: String,
+    /// Producer `i` writes to topic `i` modulo their number.
+    pub(crate) topics: Vec<String>,
+    /// Of all topics together.
+    pub(crate) producer_count: usize,
+    pub(crate) pool: Option<Arc<PayloadPool>>,
     pub(crate) run: u32,
     pub(crate) warmup: Duration,
-    /// Of this thread; `u64::MAX`: no bound.
-    pub(crate) records_max: u64,
     /// Of this thread.
     pub(crate) bytes_max: u64,
     /// Whether each value carries the time at which it was due.
     pub(crate) is_stamped: bool,
     pub(crate) state: Arc<LoadState>,
+}
+
+impl ProducePlan {
+    pub(crate) fn topic_of(&self, producer: usize) -> &str {
+        &self.topics[producer % self.topics.len()]
+    }
+
+    /// Returns a producer's number among those of its topic, which its values carry.
+    pub(crate) fn number_in_topic(&self, producer: usize) -> usize {
+        producer / self.topics.len()
+    }
+
+    pub(crate) fn producers_per_topic(&self) -> usize {
+        self.producer_count / self.topics.len()
+    }
+
+    /// Returns a producer's share of `--records`. The shares add up exactly.
+    fn records_max(&self, producer: usize) -> u64 {
+        let count = self.producer_count as u64;
+        let share = |total: u64| total / count + u64::from((producer as u64) < total % count);
+        self.args.records.map_or(u64::MAX, share)
+    }
 }
 
 /// What a thread has done.
@@ -58,6 +83,8 @@ pub(crate) struct Produced {
     pub(crate) batches: u64,
     pub(crate) records: u64,
     pub(crate) bytes: u64,
+    /// Of the batches as sent, after compression.
+    pub(crate) batch_bytes: u64,
     /// From sending a batch to its acknowledgement.
     pub(crate) acknowledgement: LatencyLog,
     /// From when a record was due (with a fixed rate), or when the first record of its batch was
@@ -101,6 +128,7 @@ impl Tally {
             self.produced.batches += 1;
             self.produced.records += count;
             self.produced.bytes += count * self.value_size;
+            self.produced.batch_bytes += report.size as u64;
             let sent = report.sent.unwrap_or(report.created);
             self.produced
                 .acknowledgement
@@ -158,7 +186,8 @@ pub(crate) fn options(properties: &ClientProperties) -> Result<ProducerOptions> 
 /// Runs one producer until the load is over and all its records are acknowledged.
 pub(crate) async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Produced> {
     let client = clients::connect(reactor, &plan.properties, ClientRole::Producer).await?;
-    let partition_count = client.created_topic(&plan.topic).await?.partitions.len();
+    let name = plan.topic_of(reactor.shard().index());
+    let partition_count = client.created_topic(name).await?.partitions.len();
     let tally = Rc::new(RefCell::new(new_tally(plan, partition_count)));
     let noting = Rc::clone(&tally);
     let options = ProducerOptions {
@@ -168,7 +197,7 @@ pub(crate) async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Pro
     let mut builder = plan.properties.producer_builder(options)?;
     let transaction_size = plan.args.transaction_size();
     if transaction_size.is_some() {
-        let prefix = plan.properties.transactional_id().unwrap_or(&plan.topic);
+        let prefix = plan.properties.transactional_id().unwrap_or(name);
         builder = builder.transactional_id(format!("{prefix}-{}", reactor.shard().index()));
     }
     let producer = builder.build(&client).map_err(failed)?;
@@ -176,7 +205,7 @@ pub(crate) async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Pro
         let initialized = producer.init_transactions().await;
         initialized.context("cannot initialize transactions")?;
     }
-    let topic = producer.topic(&plan.topic).await.map_err(failed)?;
+    let topic = producer.topic(name).await.map_err(failed)?;
     plan.state.wait_for_start(reactor).await;
     let started = plan.state.started(reactor);
     tally.borrow_mut().measured_from = started + plan.warmup;
@@ -212,6 +241,7 @@ fn empty(partition_count: usize) -> Produced {
         batches: 0,
         records: 0,
         bytes: 0,
+        batch_bytes: 0,
         acknowledgement: LatencyLog::new(),
         record: LatencyLog::new(),
         elapsed: Duration::ZERO,
@@ -255,13 +285,14 @@ impl Generator<'_> {
         topic: TopicProducer,
         partition_count: usize,
     ) -> Generator<'a> {
-        let producer = u32::from(reactor.shard().0);
+        let producer = plan.number_in_topic(reactor.shard().index()) as u32;
         let stamp = plan.is_stamped.then_some(0);
         Generator {
             reactor,
             plan,
             topic,
-            payload: PayloadWriter::with_stamp(plan.run, producer, plan.args.record_size, stamp),
+            payload: PayloadWriter::with_stamp(plan.run, producer, plan.args.record_size, stamp)
+                .with_pool(plan.pool.clone()),
             partitions: Partitions::new(plan, partition_count, producer),
             sequences: vec![0; partition_count],
             timestamp: reactor.wall_clock(),
@@ -273,11 +304,12 @@ impl Generator<'_> {
     async fn generate(&mut self, tally: &RefCell<Tally>, started: Monotonic) -> Result<bool> {
         let plan = self.plan;
         let record_size = (plan.args.record_size + RECORD_OVERHEAD) as u64;
-        let count_max = plan.records_max.min(plan.bytes_max / record_size);
+        let records_max = plan.records_max(self.reactor.shard().index());
+        let count_max = records_max.min(plan.bytes_max / record_size);
         let share = plan
             .args
             .rate
-            .map(|rate| rate as f64 / plan.args.producers as f64);
+            .map(|rate| rate as f64 / plan.producer_count as f64);
         let mut count = 0;
         while count < count_max {
             // A thread that is first scheduled after the end of a short run still sends records.
@@ -360,6 +392,8 @@ struct Partitions {
     left_of_turn: u64,
     keys: Option<u32>,
     next_key: u32,
+    /// The generator's state, if keys are drawn at random.
+    random: Option<u64>,
     burst: u64,
 }
 
@@ -376,11 +410,14 @@ impl Partitions {
         Partitions {
             count,
             // Not all producers begin with the same one.
-            current: (producer as usize * count / args.producers.max(1)) % count,
+            current: (producer as usize * count / plan.producers_per_topic()) % count,
             records_per_turn,
             left_of_turn: records_per_turn,
             keys: args.load.keys.filter(|&keys| keys > 0),
             next_key: 0,
+            random: args
+                .has_random_keys()
+                .then_some(u64::from(producer) << 32 | 1),
             burst: 0,
         }
     }
@@ -388,7 +425,11 @@ impl Partitions {
     fn next(&mut self) -> (usize, Option<[u8; KEY_SIZE]>) {
         if let Some(keys) = self.keys {
             let key = format!("{:08x}", self.next_key);
-            self.next_key = (self.next_key + 1) % keys;
+            let random = self
+                .random
+                .as_mut()
+                .map(|it| (next_random(it) >> 32) as u32);
+            self.next_key = random.unwrap_or(self.next_key + 1) % keys;
             let key: [u8; KEY_SIZE] = key.as_bytes().try_into().expect("eight digits");
             return (partition_for_key(&key, self.count) as usize, Some(key));
         }

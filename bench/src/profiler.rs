@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ringlog::cli::wait_for_stacks;
 use ringlog::profile::{
     ApiProfile, Profile, ProfileClient, ProfileError, SlowRequest, StageTime, Tail,
     WINDOW_TIME_MAX, WindowId,
@@ -17,6 +18,10 @@ use crate::target::Target;
 const SLOWEST_COUNT_MAX: usize = 10;
 /// Time for the last acknowledgements and for consumers to catch up.
 const WINDOW_MARGIN: Duration = Duration::from_secs(300);
+/// A shorter margin, because the broker divides its limit of samples by the window's length.
+const SAMPLING_MARGIN: Duration = Duration::from_secs(60);
+/// Samples per second of a shard's CPU time, as in `ringlog profile`.
+const SAMPLING_FREQUENCY: u64 = 199;
 
 /// One broker's requests of one API in the measured interval.
 #[derive(Clone, Debug, PartialEq, serde::Serialize)]
@@ -98,6 +103,8 @@ pub(crate) struct Profiled {
     pub(crate) profiles: Vec<BrokerProfile>,
     /// Warnings for the report.
     pub(crate) failures: Vec<String>,
+    /// Folded stacks, each starting with its node.
+    pub(crate) stacks: String,
 }
 
 enum Source<'a> {
@@ -119,6 +126,18 @@ impl Window<'_> {
             Source::Remote(client) => client.end(self.id),
         }
     }
+
+    /// Returns the stacks of an ended window that sampled them.
+    fn stacks(&self, node_id: i32) -> Result<String> {
+        let Source::Remote(client) = &self.source else {
+            return Ok(String::new());
+        };
+        let stacks = wait_for_stacks(client, self.id)?;
+        let lines = stacks
+            .lines()
+            .map(|line| format!("node {node_id};{line}\n"));
+        Ok(lines.collect())
+    }
 }
 
 /// Fails unless `url` is a Ringlog metrics listener that profiles requests for this host.
@@ -130,11 +149,21 @@ pub(crate) fn check_url(url: &str) -> Result<()> {
     check().with_context(|| format!("--metrics-url {url}"))
 }
 
+/// Takes an empty profile. A broker's first one builds the unwinder, which can take seconds, and
+/// has no samples until then.
+fn prepare_sampling(url: &str) -> Result<()> {
+    let client = ProfileClient::new(url)?;
+    let window = client.begin_sampling(Duration::from_secs(1), Some(SAMPLING_FREQUENCY))?;
+    client.end(window)?;
+    wait_for_stacks(&client, window).map(drop)
+}
+
 /// Profiles all brokers of a target that allow it. A failure costs the explanation, not the run.
 pub(crate) struct Profiler<'a> {
     target: &'a Target,
     windows: Vec<Window<'a>>,
     failures: Vec<String>,
+    is_sampling: bool,
 }
 
 impl<'a> Profiler<'a> {
@@ -143,21 +172,36 @@ impl<'a> Profiler<'a> {
             target,
             windows: Vec::new(),
             failures: Vec::new(),
+            is_sampling: false,
         }
+    }
+
+    /// Also samples stacks, which only a metrics listener offers.
+    pub(crate) fn sampling(mut self, is_sampling: bool) -> Profiler<'a> {
+        self.is_sampling = is_sampling;
+        if is_sampling {
+            for url in self.target.metrics_urls() {
+                // The real window reports a failure.
+                let _ = prepare_sampling(&url);
+            }
+        }
+        self
     }
 
     /// Starts the measured interval, which lasts about `expected` if that is known.
     pub(crate) fn begin(&mut self, expected: Option<Duration>) {
-        let max = expected.map_or(WINDOW_TIME_MAX, |it| it + WINDOW_MARGIN);
+        let frequency = self.is_sampling.then_some(SAMPLING_FREQUENCY);
+        let margin = frequency.map_or(WINDOW_MARGIN, |_| SAMPLING_MARGIN);
+        let max = expected.map_or(WINDOW_TIME_MAX, |it| it + margin);
         let max = max.min(WINDOW_TIME_MAX);
-        if let Some(broker) = self.target.embedded_broker() {
+        if let Some(broker) = self.target.embedded_broker().filter(|_| !self.is_sampling) {
             let begun = broker.begin_profile(max);
             let begun = begun.map(|id| (Source::Embedded(broker), id));
-            self.add("the embedded broker".to_owned(), begun);
+            return self.add("the embedded broker".to_owned(), begun);
         }
         for url in self.target.metrics_urls() {
             let begun = ProfileClient::new(&url).and_then(|client| {
-                let id = client.begin(max)?;
+                let id = client.begin_sampling(max, frequency)?;
                 Ok((Source::Remote(client), id))
             });
             self.add(url, begun);
@@ -167,28 +211,40 @@ impl<'a> Profiler<'a> {
     fn add(&mut self, name: String, begun: Result<(Source<'a>, WindowId), ProfileError>) {
         match begun {
             Ok((source, id)) => self.windows.push(Window { name, source, id }),
-            Err(error) => self.failures.push(failure(&name, &error)),
+            Err(error) => self.failures.push(failure("profile", &name, &error)),
         }
     }
 
     /// Ends the interval and returns the profiles of `apis`.
     pub(crate) fn finish(self, apis: &[ApiKey]) -> Profiled {
         let (mut profiles, mut failures) = (Vec::new(), self.failures);
-        for window in self.windows {
-            match window.end() {
+        // All windows end before any broker is asked for its stacks, which takes seconds.
+        let ended: Vec<_> = self.windows.iter().map(Window::end).collect();
+        let mut stacks = String::new();
+        for (window, ended) in self.windows.iter().zip(ended) {
+            match ended {
                 Ok(profile) => {
+                    match self.is_sampling.then(|| window.stacks(profile.node_id)) {
+                        Some(Ok(folded)) => stacks += &folded,
+                        Some(Err(error)) => failures.push(failure("stacks", &window.name, &error)),
+                        None => {}
+                    }
                     let found = apis.iter().filter_map(|api| profile.api(api.name()));
                     let found = found.filter(|api| api.count > 0);
                     profiles.extend(found.map(|api| BrokerProfile::new(profile.node_id, api)));
                 }
-                Err(error) => failures.push(failure(&window.name, &error)),
+                Err(error) => failures.push(failure("profile", &window.name, &error)),
             }
         }
-        Profiled { profiles, failures }
+        Profiled {
+            profiles,
+            failures,
+            stacks,
+        }
     }
 }
 
-fn failure(name: &str, error: &ProfileError) -> String {
+fn failure(what: &str, name: &str, error: &impl ToString) -> String {
     let error = ringlog::cli::escape_control(&error.to_string());
-    format!("cannot get the slowest requests of {name}: {error}")
+    format!("cannot get the {what} of {name}: {error}")
 }

@@ -9,7 +9,10 @@ use anyhow::Result;
 use ringlog::cli::escape_control;
 
 use crate::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
+use crate::baseline::Change;
+use crate::bottleneck::{Bottleneck, Busiest};
 use crate::checker::Faults;
+use crate::console;
 use crate::disk_bytes::DiskReport;
 use crate::end_to_end::EndToEndReport;
 use crate::explanation::Explanation;
@@ -21,9 +24,11 @@ use crate::latency_log::LatencySummary;
 use crate::options::AckClass;
 use crate::profiler::BrokerProfile;
 use crate::raw::RawReport;
+use crate::sizing::Sizing;
 use crate::stages::{self, StageReport};
 use crate::timeline::TimelinePoint;
 use crate::transactions::TransactionReport;
+use crate::workload::WorkloadFile;
 
 /// A fixed rate counts as achieved from this share of it.
 pub(crate) const ACHIEVED_SHARE_MIN: f64 = 0.98;
@@ -93,6 +98,9 @@ pub(crate) struct ProduceReport {
     /// `power-safe` or `kill-safe`; `None` for an external broker's default.
     pub(crate) mode: Option<&'static str>,
     pub(crate) settings: ProduceSettings,
+    pub(crate) sizing: Sizing,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) workload: Option<WorkloadFile>,
     /// Set with `--brokers`. The shares of the disk and of loopback count every copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replication_factor: Option<u16>,
@@ -103,11 +111,20 @@ pub(crate) struct ProduceReport {
     /// when its batch was opened in the client.
     pub(crate) record_us: LatencySummary,
     pub(crate) records_per_batch: f64,
+    /// The bytes of the values divided by those of the batches as sent. `None` without a codec.
+    pub(crate) compression_ratio: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) transactions: Option<TransactionReport>,
     /// Where the embedded broker's time for Produce requests went, warm-up included.
     pub(crate) broker_stages: Vec<StageReport>,
     pub(crate) cpu: CpuReport,
+    pub(crate) busiest_threads: Busiest,
+    pub(crate) limited_by: Bottleneck,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) baseline: Vec<Change>,
+    /// Folded, for `--flame`.
+    #[serde(skip)]
+    pub(crate) stacks: String,
     /// Set with `--disk-bytes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<DiskReport>,
@@ -138,7 +155,13 @@ pub(crate) struct ProduceReport {
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct ProduceSettings {
     pub(crate) acks: String,
+    /// Set if there are several. `partitions` then counts those of each.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) topics: Option<usize>,
     pub(crate) partitions: usize,
+    /// The contents of the values, unless they are the default letters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) payload: Option<String>,
     pub(crate) record_size: usize,
     pub(crate) batch_size: usize,
     pub(crate) linger_ms: u64,
@@ -204,6 +227,8 @@ pub(crate) struct LatencyReport {
     pub(crate) write_us: Option<LatencySummary>,
     pub(crate) write_flush_us: Option<LatencySummary>,
     pub(crate) steal_percent: f64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) baseline: Vec<Change>,
     pub(crate) host: HostFacts,
     pub(crate) warnings: Vec<String>,
     pub(crate) explanation: Explanation,
@@ -215,11 +240,12 @@ pub(crate) struct LatencyReport {
 
 /// Prints a report.
 pub(crate) fn print<R: Display + serde::Serialize>(report: &R, as_json: bool) -> Result<()> {
-    match as_json {
-        true => println!("{}", serde_json::to_string_pretty(report)?),
-        false => println!("{report}"),
-    }
-    Ok(())
+    let text = if as_json {
+        serde_json::to_string_pretty(report)?
+    } else {
+        report.to_string()
+    };
+    console::print(&(text + "\n"))
 }
 
 /// One line: a name and what is said of it.
@@ -276,27 +302,8 @@ pub(crate) fn warning_lines(f: &mut Formatter<'_>, warnings: &[String]) -> fmt::
 
 impl Display for ProduceReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let settings = &self.settings;
         warning_lines(f, &self.warnings)?;
-        line(f, "broker", &self.broker)?;
-        let (count, size, mode) = (
-            settings.partitions,
-            settings.record_size,
-            mode_text(self.mode),
-        );
-        line(
-            f,
-            "topic",
-            format_args!("{count} partitions, {mode}, {size}-byte records"),
-        )?;
-        line(f, "producers", settings)?;
-        if let Some(read) = &self.end_to_end {
-            line(
-                f,
-                "consumers",
-                format_args!("{} in one group", read.consumers),
-            )?;
-        }
+        self.load_lines(f)?;
         writeln!(f)?;
         self.rate_lines(f)?;
         latency_head(f)?;
@@ -315,12 +322,16 @@ impl Display for ProduceReport {
             "batches",
             format_args!("{count}, with {average:.1} records on average"),
         )?;
+        if let Some(text) = self.compression_text() {
+            line(f, "compression", text)?;
+        }
         line(f, "CPU", self.cpu)?;
         writeln!(f)?;
         stages::lines(f, &self.broker_stages)?;
         explanation_lines(f, &self.explanation, &self.broker_profiles)?;
         self.baseline_lines(f)?;
         host_lines(f, &self.host)?;
+        change_lines(f, &self.baseline)?;
         match &self.verified {
             Some(verified) if self.end_to_end.is_some() => verified.verdict_line(f)?,
             Some(verified) => write!(f, "\nverification\n{verified}")?,
@@ -334,6 +345,37 @@ impl Display for ProduceReport {
 }
 
 impl ProduceReport {
+    fn load_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let settings = &self.settings;
+        if let Some(workload) = &self.workload {
+            wrapped_lines(f, "workload", &workload.to_string())?;
+        }
+        line(f, "broker", &self.broker)?;
+        let (partitions, size) = (settings.partitions_text(), settings.record_size);
+        let mode = mode_text(self.mode);
+        line(
+            f,
+            "topic",
+            format_args!("{partitions}, {mode}, {size}-byte records"),
+        )?;
+        if let Some(payload) = &settings.payload {
+            wrapped_lines(f, "values", payload)?;
+        }
+        line(f, "producers", settings)?;
+        if let Some(read) = &self.end_to_end {
+            line(f, "consumers", read.consumers_text())?;
+        }
+        line(f, "limits", &self.sizing)
+    }
+
+    fn compression_text(&self) -> Option<String> {
+        let (ratio, codec) = (self.compression_ratio?, self.settings.compression);
+        let sent = self.rate.mb_per_s / ratio;
+        Some(format!(
+            "{ratio:.2} to 1 with {codec}; {sent:.1} MB/s of batches"
+        ))
+    }
+
     /// Returns how often each record crosses loopback and is written to the disk.
     fn copies(&self) -> f64 {
         self.replication_factor.map_or(1.0, f64::from)
@@ -379,6 +421,7 @@ impl ProduceReport {
             );
             line(f, "disk limit", text)?;
         }
+        line(f, "limited by", &self.limited_by.text)?;
         if let Some(disk) = self.disk {
             line(f, "disk bytes", disk)?;
         }
@@ -432,6 +475,17 @@ fn loopback_line(f: &mut Formatter<'_>, limit: Option<f64>, mb_per_s: f64) -> fm
         "loopback",
         format_args!("{limit:.0} MB/s over TCP; this run reached {percent:.0} %"),
     )
+}
+
+impl ProduceSettings {
+    fn partitions_text(&self) -> String {
+        let topics = self.topics.map(|count| format!("{count} topics of "));
+        format!(
+            "{}{} partitions",
+            topics.unwrap_or_default(),
+            self.partitions
+        )
+    }
 }
 
 impl Display for ProduceSettings {
@@ -613,31 +667,32 @@ impl Display for LatencyReport {
         writeln!(f)?;
         explanation_lines(f, &self.explanation, &self.broker_profiles)?;
         line(f, "steal time", format_args!("{:.1} %", self.steal_percent))?;
-        host_lines(f, &self.host)
+        host_lines(f, &self.host)?;
+        change_lines(f, &self.baseline)
     }
 }
 
 fn latency_head(f: &mut Formatter<'_>) -> fmt::Result {
-    writeln!(
-        f,
-        "\n{:<14}{:>10}{:>10}{:>10}{:>10}{:>10}",
-        "latency (us)", "p50", "p90", "p99", "p99.9", "max"
-    )
+    write!(f, "\n{:<14}", "latency (us)")?;
+    for name in ["p50", "p90", "p99", "p99.9", "p99.99", "max"] {
+        write!(f, "{name:>10}")?;
+    }
+    writeln!(f)
 }
 
 fn latency_line(f: &mut Formatter<'_>, name: &str, of: &LatencySummary) -> fmt::Result {
-    let LatencySummary {
-        p50,
-        p90,
-        p99,
-        p999,
-        max,
-        ..
-    } = of;
-    writeln!(
-        f,
-        "{name:<14}{p50:>10.0}{p90:>10.0}{p99:>10.0}{p999:>10.0}{max:>10.0}"
-    )
+    write!(f, "{name:<14}")?;
+    for us in of.columns() {
+        write!(
+            f,
+            "{:>10}",
+            us.map_or("-".to_owned(), |us| format!("{us:.0}"))
+        )?;
+    }
+    if let Some(shortage) = of.shortage() {
+        write!(f, "  {} samples: {shortage}", thousands(of.count))?;
+    }
+    writeln!(f)
 }
 
 pub(crate) fn host_lines(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result {
@@ -648,10 +703,30 @@ pub(crate) fn host_lines(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result
         "host",
         format_args!("{cores} cores, {model}, {memory:.0} GiB, Linux {kernel}"),
     )?;
-    match &host.file_system {
-        Some(file_system) => line(f, "", file_system),
-        None => Ok(()),
+    host.file_system
+        .iter()
+        .try_for_each(|text| line(f, "", text))?;
+    let mut name = "tune check";
+    for finding in &host.tune_findings {
+        wrapped_lines(
+            f,
+            std::mem::take(&mut name),
+            &format!("{}: {finding}", finding.name()),
+        )?;
     }
+    Ok(())
+}
+
+fn change_lines(f: &mut Formatter<'_>, changes: &[Change]) -> fmt::Result {
+    let mut name = "baseline";
+    for change in changes {
+        line(
+            f,
+            std::mem::take(&mut name),
+            format_args!("{}: {change}", change.figure),
+        )?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,16 +3,17 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use ringlog::cli::escape_control;
 use ringlog::client::ClientProperties;
 use ringlog::config::{self, BrokerConfig};
 use ringlog::io::{StopSignal, available_cpus};
 use ringlog::metrics::Snapshot;
 use ringlog::server::Broker;
 
-use crate::host::BrokerCpu;
+use crate::host::{self, BrokerCpu, HostFacts};
 use crate::local_cluster::Cluster;
 use crate::options::{AckClass, BrokerArgs};
-use crate::profiler;
+use crate::{profiler, tuning};
 
 /// A broker that can be connected to.
 pub(crate) enum Target {
@@ -135,10 +136,13 @@ impl Target {
         self.embedded_broker()?.snapshot()
     }
 
-    /// Returns the known metrics listeners of brokers in other processes.
+    /// Returns the known metrics listeners.
     pub(crate) fn metrics_urls(&self) -> Vec<String> {
         match self {
-            Target::Embedded(_) => Vec::new(),
+            Target::Embedded(embedded) => {
+                let address = embedded.broker.info().metrics_address;
+                Vec::from_iter(address.map(|it| format!("http://{it}")))
+            }
             Target::Cluster(cluster) => cluster.nodes.metrics_urls(),
             Target::External { metrics_urls, .. } => metrics_urls.clone(),
         }
@@ -200,6 +204,33 @@ impl Embedded {
             class,
         })
     }
+}
+
+/// Returns the facts of the host on which a broker stored its data in `directory`, and the
+/// warnings that they call for in a run of that `mode`.
+pub(crate) fn inspect_host(
+    args: &BrokerArgs,
+    directory: &Path,
+    mode: Option<&str>,
+) -> (HostFacts, Vec<String>) {
+    let mut host = host::facts(Some(directory));
+    let own = [
+        "listeners=PLAINTEXT://127.0.0.1:0".to_owned(),
+        format!(
+            "log.dirs={}",
+            directory.parent().unwrap_or(directory).display()
+        ),
+    ];
+    match tuning::check(&[&own[..], &args.overrides].concat()) {
+        Ok(findings) => host.tune_findings = findings,
+        Err(error) => {
+            let warning = escape_control(&format!("cannot run `tune check`: {error:#}"));
+            return (host, vec![warning]);
+        }
+    }
+    let warnings = host.tune_findings.iter().filter_map(|it| it.warning(mode));
+    let warnings = warnings.collect();
+    (host, warnings)
 }
 
 pub(crate) fn load_config(overrides: &[String]) -> Result<BrokerConfig> {

@@ -2,6 +2,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "it runs the binary")]
 
+#[path = "embedded/options.rs"]
+mod options;
 #[path = "embedded/reports.rs"]
 mod reports;
 
@@ -118,6 +120,14 @@ fn a_run_on_tmpfs_warns_that_nothing_is_durable() {
     let warning = report["warnings"][0].as_str().unwrap();
     assert!(warning.contains("nothing is durable"), "{warning}");
     assert_eq!(report["share_of_appends"], Value::Null);
+    let findings = report["host"]["tune_findings"].as_array().unwrap();
+    assert!(
+        findings
+            .iter()
+            .any(|it| it["check"] == "fs.type" && it["current"] == "tmpfs")
+    );
+    let warning = report["warnings"][1].as_str().unwrap();
+    assert!(warning.contains("may not be power-safe"), "{warning}");
 }
 
 #[test]

@@ -13,6 +13,7 @@ use super::options::{CompareArgs, Named, RinglogOption};
 use super::process::{cpu_time, find_program, wait_for};
 use super::results::{BrokerFacts, check_names};
 use super::setup::{Setup, create_acls};
+use crate::console::note;
 use crate::interrupt::Interrupt;
 
 /// How the names of the runs' topics begin.
@@ -201,11 +202,14 @@ impl Candidate {
         match program {
             Program::Ringlog(path) => {
                 let path = escape_control(&path.display().to_string());
-                eprintln!("starting {name} from {path}");
+                note(format!("starting {name} from {path}"));
             }
             Program::Kafka(kafka) => {
                 facts.description = kafka.describe(directory, interrupt)?;
-                eprintln!("starting {name}: {}", escape_control(&facts.description));
+                note(format!(
+                    "starting {name}: {}",
+                    escape_control(&facts.description)
+                ));
             }
         }
         let is_kafka = matches!(program, Program::Kafka(_));

@@ -1,7 +1,7 @@
 //! `bench compare`: from the arguments to the outputs.
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Read, Write};
+use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -14,6 +14,8 @@ use super::results::{Comparison, check_names};
 use super::validity::RUN_SECONDS_MIN;
 use super::workloads::{Load, Workload};
 use super::{brokers, markdown, page, rounds, tables, workloads};
+use crate::console::print;
+use crate::input_file;
 use crate::interrupt::Interrupt;
 use crate::output_file::OutputFile;
 
@@ -95,21 +97,8 @@ fn load(path: &Path, baseline: Option<&str>) -> Result<Comparison> {
     Ok(comparison)
 }
 
-fn print(text: &str) -> Result<()> {
-    match std::io::stdout().write_all(text.as_bytes()) {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        written => written.context("cannot print the result"),
-    }
-}
-
 fn read(path: &Path) -> Result<String> {
-    let mut text = String::new();
-    let read =
-        File::open(path).and_then(|it| it.take(INPUT_SIZE_MAX + 1).read_to_string(&mut text));
-    let size = read.with_context(|| format!("cannot read {} as UTF-8 text", path.display()))?;
-    let (path, limit) = (path.display(), INPUT_SIZE_MAX >> 20);
-    ensure!(size as u64 <= INPUT_SIZE_MAX, "{path} exceeds {limit} MiB");
-    Ok(text)
+    input_file::read_text(path, INPUT_SIZE_MAX)
 }
 
 /// The files that the options name. They are opened and checked before the measurement.

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::nodes::START_TIME_MAX;
 use super::process::{Process, find_program};
+use crate::console::note;
 use crate::interrupt::Interrupt;
 use crate::workspace::cache_directory;
 
@@ -180,7 +181,7 @@ fn download(pom: &str, cache: &Path, jars: &Path, interrupt: &Interrupt) -> Resu
         "there is no `mvn` on PATH; install Maven, for example with `apt install maven`, or use \
          --kafka-jars with a Kafka installation",
     )?;
-    eprintln!("downloading Kafka's jars to {}", jars.display());
+    note(format!("downloading Kafka's jars to {}", jars.display()));
     let staging = fs::create_dir_all(cache).and_then(|()| tempfile::tempdir_in(cache));
     let staging = staging.with_context(|| format!("cannot write to {}", cache.display()))?;
     fs::write(staging.path().join("pom.xml"), pom)?;

@@ -39,3 +39,4 @@ mod workloads;
 pub(crate) use client::{ClientArgs, run as run_client};
 pub(crate) use command::run;
 pub(crate) use options::CompareArgs;
+pub(crate) use statistics::Spread;

@@ -7,6 +7,7 @@ use clap::{ArgGroup, Args};
 
 use crate::disk_bytes::DRAIN_SECONDS;
 use crate::options::seconds;
+use crate::quantity;
 
 const BROKERS: &str = "Brokers";
 const LOAD: &str = "Load";
@@ -127,6 +128,7 @@ pub(crate) struct CompareArgs {
     pub(super) dir: Option<PathBuf>,
     /// End a run after this many bytes [default: 8 GiB, or half of the free space if that is less]
     #[arg(long, value_name = "BYTES", help_heading = LOAD)]
+    #[arg(value_parser = quantity::parse::<u64>)]
     pub(super) max_bytes: Option<u64>,
 
     /// The broker that the ratios divide by [default: Kafka, else the first --broker, else the

@@ -17,6 +17,7 @@ use super::statistics::rounded;
 use super::validity::{self, IS_EXCLUDED};
 use super::workloads::{self, Workload};
 use crate::appends::{AppendPlan, Appends};
+use crate::console::note;
 use crate::disk_bytes;
 use crate::host;
 use crate::interrupt::Interrupt;
@@ -241,7 +242,7 @@ impl<'a> Session<'a> {
             let own = workloads.iter().filter(|it| it.setup == *setup);
             let steps = workloads::warm_up(&Vec::from_iter(own.copied()), facts.warmup_s);
             if !steps.is_empty() {
-                eprintln!("warming up {name}");
+                note(format!("warming up {name}"));
             }
             for (workload, seconds) in steps {
                 let ran = self.run(index, &workload, seconds);
@@ -300,7 +301,7 @@ impl<'a> Session<'a> {
                 figures.extend(value.map(|value| format!("; {label} {}", rounded(value, value))));
             }
             let (number, count) = (round + 1, self.args.rounds);
-            eprintln!("round {number}/{count}: {run}{}", figures.concat());
+            note(format!("round {number}/{count}: {run}{}", figures.concat()));
             for doubt in doubts(&report) {
                 self.warn(format!("{run}: {doubt}"));
             }
@@ -338,7 +339,7 @@ impl<'a> Session<'a> {
                 return Ok(report);
             }
             let flaws = validity::flaws(&report).join(", and ");
-            eprintln!("repeating {}: {flaws}", workload.name);
+            note(format!("repeating {}: {flaws}", workload.name));
         }
     }
 

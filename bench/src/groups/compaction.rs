@@ -21,6 +21,7 @@ use super::requests::Cluster;
 use crate::latency_log::{LatencyLog, LatencySummary};
 use crate::options::seconds;
 use crate::payload::PayloadWriter;
+use crate::quantity;
 
 /// Of the topic whose latency is measured.
 pub(super) const PARTITION_COUNT: u16 = 16;
@@ -41,7 +42,7 @@ pub(super) struct CompactionArgs {
     megabytes: u64,
     /// Records per second of the measured producer, 1 KiB each, with acks=all
     #[arg(long, value_name = "RECORDS", default_value_t = 20_000)]
-    #[arg(value_parser = value_parser!(u64).range(1..=1_000_000))]
+    #[arg(value_parser = |text: &str| quantity::within::<u64>(text, 1..=1_000_000))]
     rate: u64,
     /// Length of the measurement without compaction: seconds, or a duration such as 5m
     #[arg(long, value_name = "TIME", default_value_t = 5.0, value_parser = seconds)]

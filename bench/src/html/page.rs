@@ -147,6 +147,11 @@ impl Page {
         facts.extend(host.file_system.clone().map(|text| ("File system", text)));
         self.heading("Host");
         self.facts(facts);
+        if !host.tune_findings.is_empty() {
+            self.subheading("Findings of ringlog tune check");
+            let findings = host.tune_findings.iter();
+            self.facts(findings.map(|it| (it.name(), it.to_string())));
+        }
     }
 
     pub(crate) fn to_html(&self) -> Result<String> {

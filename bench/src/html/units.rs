@@ -32,6 +32,16 @@ pub(crate) fn compact(value: f64) -> String {
     }
 }
 
+/// Formats bytes in powers of 1024: `64 KiB`, `1.5 GiB`.
+pub(crate) fn binary_size(bytes: u64) -> String {
+    let power = (bytes.max(1).ilog2() / 10).min(4);
+    let unit = ["bytes", "KiB", "MiB", "GiB", "TiB"][power as usize];
+    format!(
+        "{} {unit}",
+        number(bytes as f64 / (1_u64 << (10 * power)) as f64)
+    )
+}
+
 /// Formats microseconds in the unit that suits them: `850 us`, `12.3 ms`, `1.5 s`.
 pub(crate) fn duration(us: f64) -> String {
     match us {

@@ -57,7 +57,7 @@ impl Report for ProduceReport {
             None => "Produce benchmark",
         };
         let facts = [
-            format!("{} partitions", settings.partitions),
+            settings.partitions_text(),
             format!("{}-byte records", settings.record_size),
             format!("acks={}", settings.acks),
             mode_text(self.mode).to_owned(),
@@ -66,6 +66,7 @@ impl Report for ProduceReport {
         let mut page = sections::new_page(title, &facts);
         page.warnings(&warnings(self.verified.as_ref(), &self.warnings));
         page.figures(self.figures());
+        sections::baseline(&mut page, &self.baseline);
         self.throughput_section(&mut page)?;
         sections::latency(&mut page, &self.latency_rows(), &self.latencies)?;
         page.heading("Explanation of p99.9");
@@ -78,6 +79,10 @@ impl Report for ProduceReport {
 
     fn latencies(&self) -> Option<&Latencies> {
         Some(&self.latencies)
+    }
+
+    fn stacks(&self) -> &str {
+        &self.stacks
     }
 }
 
@@ -131,6 +136,8 @@ impl ProduceReport {
                 format!("{:.1} records on average", self.records_per_batch),
             ),
         ];
+        facts.push(("Limited by", self.limited_by.text.clone()));
+        facts.extend(self.compression_text().map(|it| ("Compression", it)));
         facts.extend(self.ended_by.clone().map(|reason| ("Stopped by", reason)));
         facts.extend(
             self.transactions
@@ -180,16 +187,22 @@ impl ProduceReport {
 
     fn settings_facts(&self) -> Facts {
         let settings = &self.settings;
-        let mut facts = vec![
+        let mut facts = Vec::from_iter(
+            self.workload
+                .as_ref()
+                .map(|it| ("Workload", it.to_string())),
+        );
+        facts.extend([
             ("Broker", self.broker.clone()),
             ("Durability", mode_text(self.mode).to_owned()),
-            ("Partitions", settings.partitions.to_string()),
+            ("Limits", self.sizing.to_string()),
+            ("Partitions", settings.partitions_text()),
             ("Record size", format!("{} bytes", settings.record_size)),
             ("Rate", self.offered_text()),
             ("Producers", settings.producers.to_string()),
-        ];
+        ]);
         let read = self.end_to_end.as_ref();
-        facts.extend(read.map(|it| ("Consumers", format!("{} in one group", it.consumers))));
+        facts.extend(read.map(|it| ("Consumers", it.consumers_text())));
         facts.extend(sections::producer_facts(settings));
         facts
     }
@@ -257,6 +270,7 @@ impl Report for LatencyReport {
             latency_figure("Consumed", &self.consumed_us),
             Figure::new("Records", thousands(self.acknowledged_us.count), ""),
         ]);
+        sections::baseline(&mut page, &self.baseline);
         let (acknowledged, consumed) = (Some(&self.acknowledged_us), Some(&self.consumed_us));
         let rows = [
             (

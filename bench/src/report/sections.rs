@@ -7,6 +7,7 @@ use ringlog::metrics::{ExtraStage, Stage};
 use ringlog::profile::StageTime;
 
 use super::{CpuReport, ProduceSettings};
+use crate::baseline::Change;
 use crate::html::units::{duration, number, thousands};
 use crate::html::{self, LineChart, Page, Scale, Series, StackedBar, Table};
 use crate::latencies::{Latencies, LatencyPoint};
@@ -102,20 +103,27 @@ pub(super) fn latency(page: &mut Page, rows: &[LatencyRow<'_>], all: &Latencies)
     };
     let curves: Vec<Series> = rows.iter().filter_map(curve).collect();
     page.chart(html::percentile_curve("Latency by percentile", &curves)?);
-    let mut table = Table::new(["Latency", "p50", "p90", "p99", "p99.9", "max", "Count"]);
+    let mut table = Table::new([
+        "Latency", "p50", "p90", "p99", "p99.9", "p99.99", "max", "Count",
+    ]);
     for LatencyRow { name, summary, .. } in rows {
-        let times = [
-            summary.p50,
-            summary.p90,
-            summary.p99,
-            summary.p999,
-            summary.max,
-        ];
-        let cells = [name.to_string()].into_iter().chain(times.map(duration));
+        let times = summary
+            .columns()
+            .map(|us| us.map_or("-".to_owned(), duration));
+        let cells = [name.to_string()].into_iter().chain(times);
         table.row(cells.chain([thousands(summary.count)]));
     }
     page.table(table);
-    page.facts(rows.iter().map(|row| (row.name, row.meaning.to_owned())));
+    page.facts(rows.iter().map(|row| {
+        let shortage = row
+            .summary
+            .shortage()
+            .map(|it| format!(" The samples are {it}."));
+        (
+            row.name,
+            row.meaning.to_owned() + &shortage.unwrap_or_default(),
+        )
+    }));
     let Some(row) = rows.first() else {
         return Ok(());
     };
@@ -232,6 +240,14 @@ fn slowest_requests(page: &mut Page, profile: &BrokerProfile) -> Result<()> {
     Ok(())
 }
 
+/// Adds the comparison with `--baseline`, if there is one.
+pub(super) fn baseline(page: &mut Page, changes: &[Change]) {
+    if !changes.is_empty() {
+        page.heading("Comparison with the baseline");
+        page.facts(changes.iter().map(|it| (it.figure.clone(), it.to_string())));
+    }
+}
+
 pub(super) fn cpu_facts(cpu: &CpuReport) -> Facts {
     let text = |(cost, cores)| format!("{} ms/MB, {cores:.2} cores", number(cost));
     let broker = cpu.broker_ms_per_mb.zip(cpu.broker_cores);
@@ -256,6 +272,14 @@ pub(crate) fn producer_facts(settings: &ProduceSettings) -> Facts {
         ("batch.size", settings.batch_size.to_string()),
         ("linger.ms", settings.linger_ms.to_string()),
         ("Compression", settings.compression.to_owned()),
+        (
+            "Values",
+            settings
+                .payload
+                .as_deref()
+                .unwrap_or("random letters")
+                .to_owned(),
+        ),
         (
             "In flight",
             format!("{} requests per connection", settings.in_flight),

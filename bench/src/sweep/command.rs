@@ -7,6 +7,8 @@ use ringlog::client::{Acks, ClientProperties};
 
 use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult};
 use super::search::{End, Limits, Search};
+use crate::baseline::BaselineArgs;
+use crate::console::note;
 use crate::disk_bytes::DiskArgs;
 use crate::interrupt::Interrupt;
 use crate::options::{
@@ -14,7 +16,9 @@ use crate::options::{
 };
 use crate::outputs::Outputs;
 use crate::produce::{self, ReadBack};
+use crate::quantity;
 use crate::report::ProduceReport;
+use crate::sizing::PARTITIONS_PER_CPU;
 use crate::{consume, producer};
 
 const WORKLOAD_COUNT_MAX: usize = 64;
@@ -26,7 +30,7 @@ pub(crate) struct SweepArgs {
     p99_ms: f64,
     /// Numbers of partitions, separated by commas [default: 8 per core]
     #[arg(long, value_name = "N", value_delimiter = ',')]
-    #[arg(value_parser = value_parser!(u32).range(1..))]
+    #[arg(value_parser = quantity::positive::<u32>)]
     partitions: Vec<u32>,
     /// Sizes of each record's value, separated by commas
     #[arg(
@@ -51,11 +55,11 @@ pub(crate) struct SweepArgs {
     consumers: Option<usize>,
     /// The lowest rate to try, in records per second
     #[arg(long, value_name = "RECORDS", default_value_t = 100)]
-    #[arg(value_parser = value_parser!(u64).range(1..))]
+    #[arg(value_parser = quantity::positive::<u64>)]
     min_rate: u64,
     /// The highest rate to try, and the first one [default: start at the rate of a run at full
     /// speed]
-    #[arg(long, value_name = "RECORDS")]
+    #[arg(long, value_name = "RECORDS", value_parser = quantity::parse::<u64>)]
     max_rate: Option<u64>,
     /// The most rates to try for each workload
     #[arg(long, value_name = "N", default_value_t = 10)]
@@ -81,7 +85,7 @@ fn bound_ms(text: &str) -> Result<f64, String> {
 impl SweepArgs {
     fn read_back(&self) -> ReadBack {
         self.consumers
-            .map_or(ReadBack::Never, ReadBack::Concurrently)
+            .map_or(ReadBack::Never, |count| ReadBack::Concurrently(Some(count)))
     }
 
     /// Returns every combination of the lists, after checking the options against each other.
@@ -92,7 +96,7 @@ impl SweepArgs {
             "--max-rate is below --min-rate {min_rate}"
         );
         ensure!(self.seconds > 0.0, "--seconds must be above 0");
-        let default = [produce::default_partition_count()];
+        let default = [(PARTITIONS_PER_CPU * ringlog::io::available_cpus().len()) as u32];
         let partitions = match self.partitions.is_empty() {
             true => &default[..],
             false => &self.partitions,
@@ -166,12 +170,12 @@ impl Sweep<'_> {
     /// Searches for the highest rate of one workload, and adds each step to `result`.
     fn search(&mut self, result: &mut WorkloadResult) -> Result<End> {
         let (args, workload) = (self.args, result.workload);
-        eprintln!("{workload}");
+        note(workload);
         let first_rate = match args.max_rate {
             Some(rate) => rate,
             None => {
                 let rate = self.measure(workload, None)?.rate;
-                eprintln!("  full speed: {rate}");
+                note(format!("  full speed: {rate}"));
                 result.full_speed.insert(rate).records_per_s as u64
             }
         };
@@ -188,7 +192,7 @@ impl Sweep<'_> {
             };
             let run = self.measure(workload, Some(rate))?;
             let step = Step::new(rate, &run, self.report.p99_bound_us);
-            eprintln!("  {step}");
+            note(format!("  {step}"));
             search.record(rate, step.verdict == Verdict::Passed);
             result.add(step, run);
         }
@@ -200,16 +204,19 @@ impl Sweep<'_> {
             load: self.args.load.clone(),
             partitions: Some(workload.partitions),
             record_size: workload.record_size,
-            producers: workload.producers,
+            producers: Some(workload.producers),
             rate,
             transaction_ms: None,
             transaction_records: None,
-            seconds: self.args.seconds,
+            seconds: Some(self.args.seconds),
             records: None,
             keep: false,
             disk: DiskArgs::default(),
             report: ReportArgs::default(),
             hdr_log: None,
+            flame: None,
+            baseline: BaselineArgs::default(),
+            workload: None,
         };
         let read_back = self.args.read_back();
         let mut run = produce::measure(&args, read_back, &self.properties, &self.interrupt)?;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use clap::{Args, ValueEnum, value_parser};
+use clap::{Args, ValueEnum};
 use ringlog::client::ClientProperties;
 use serde_json::{Value, json};
 
@@ -13,10 +13,12 @@ use super::{java, librdkafka};
 use crate::clients;
 use crate::compare::brokers::TOPIC_PREFIX;
 use crate::compare::options::setting;
+use crate::console;
 use crate::disk_bytes::DiskArgs;
 use crate::host::BrokerCpu;
 use crate::interrupt::Interrupt;
 use crate::options::{AckClass, seconds};
+use crate::quantity;
 use crate::report::ACHIEVED_SHARE_MIN;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -47,17 +49,17 @@ pub(crate) struct ClientArgs {
     class: Option<AckClass>,
     /// Number of partitions
     #[arg(long, value_name = "N", default_value_t = 16)]
-    #[arg(value_parser = value_parser!(u16).range(1..))]
+    #[arg(value_parser = quantity::positive::<u16>)]
     pub(super) partitions: u16,
     /// Size of each record's value
     #[arg(long, value_name = "BYTES", default_value_t = 1024)]
-    #[arg(value_parser = value_parser!(u64).range(1..=1 << 20))]
+    #[arg(value_parser = |text: &str| quantity::within::<u64>(text, 1..=1 << 20))]
     pub(super) record_size: u64,
     /// Switch partitions after every record
     #[arg(long)]
     pub(super) spread: bool,
     /// Records per second; required for java [default: full speed]
-    #[arg(long, value_name = "RECORDS", value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "RECORDS", value_parser = quantity::positive::<u64>)]
     pub(super) rate: Option<u64>,
     /// Length of the measurement: seconds, or a duration such as 5m
     #[arg(long, value_name = "TIME", default_value_t = 10.0, value_parser = seconds)]
@@ -66,10 +68,11 @@ pub(crate) struct ClientArgs {
     #[arg(long, value_name = "TIME", default_value_t = 1.0, value_parser = seconds)]
     pub(super) warmup_seconds: f64,
     /// Stop after this many records
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = quantity::parse::<u64>)]
     records: Option<u64>,
     /// Stop after this many bytes
     #[arg(long, value_name = "BYTES", default_value_t = 8 << 30)]
+    #[arg(value_parser = quantity::parse::<u64>)]
     max_bytes: u64,
     /// Afterwards, read all records twice with kcat
     #[arg(long)]
@@ -107,8 +110,7 @@ pub(crate) fn run(args: &ClientArgs) -> Result<()> {
     clients::create_topic(&admin, &topic, args.partitions.into(), args.class)?;
     let report = measure(args, &topic, &interrupt);
     let report = clients::delete_topic_after(report, &admin, &topic)?;
-    println!("{report:#}");
-    Ok(())
+    console::print(&format!("{report:#}\n"))
 }
 
 fn measure(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Value> {

@@ -1,0 +1,106 @@
+//! Closed pipes, payloads, flame graphs, workload files and saved baselines.
+
+use std::fs;
+
+use super::*;
+
+const WORKLOAD: &str = "\
+name: two topics
+topics: 2
+partitionsPerTopic: 2
+keyDistributor: RANDOM_NANO
+messageSize: 100
+useRandomizedPayloads: true
+randomBytesRatio: 0.5
+randomizedPayloadPoolSize: 10
+subscriptionsPerTopic: 2
+consumerPerSubscription: 1
+producersPerTopic: 2
+producerRate: 10000
+testDurationMinutes: 1
+warmupDurationMinutes: 0
+";
+
+#[test]
+fn a_closed_pipe_changes_neither_the_files_nor_the_exit_status() {
+    let directory = directory();
+    let with_page = format!("{SHORT_RUN} --html page.html");
+    for (arguments, code) in [(&*with_page, 0), ("e2e --record-size 35", 1)] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = bench(directory.path(), arguments);
+        command.stdout(writer.try_clone().unwrap()).stderr(writer);
+        assert_eq!(command.status().unwrap().code(), Some(code), "{arguments}");
+    }
+    assert!(
+        fs::metadata(directory.path().join("page.html"))
+            .unwrap()
+            .len()
+            > 0
+    );
+}
+
+#[test]
+fn the_compression_ratio_follows_the_payload() {
+    let directory = directory();
+    fs::write(directory.path().join("values"), "ab".repeat(1024)).unwrap();
+    // One record in each batch keeps the ratio independent of timing.
+    let run = format!("{SHORT_RUN} --verify --batch-size 1 --compression lz4")
+        .replace("records 1000", "records 50");
+    for (options, expected) in [
+        ("--compressibility 0.5", 1.5..2.0),
+        ("--payload-file values", 5.0..20.0),
+    ] {
+        let report = report(&mut bench(directory.path(), &format!("{run} {options}")));
+        let ratio = report["compression_ratio"].as_f64().unwrap();
+        assert!(expected.contains(&ratio), "{options}: {ratio}");
+        assert_eq!(report["verified"]["rate"]["records"], 50);
+    }
+}
+
+#[test]
+fn a_flame_graph_has_the_stacks_of_the_broker() {
+    let directory = directory();
+    report(&mut bench(
+        directory.path(),
+        &format!("{SHORT_RUN} --rate 2k --flame f.svg"),
+    ));
+    let svg = fs::read_to_string(directory.path().join("f.svg")).unwrap();
+    assert!(
+        svg.contains("<title>node ") && svg.contains("<title>shard-0"),
+        "{svg}"
+    );
+}
+
+#[test]
+fn every_subscription_of_a_workload_reads_its_whole_topic() {
+    let directory = directory();
+    fs::write(directory.path().join("w.yaml"), WORKLOAD).unwrap();
+    let arguments = "e2e --workload w.yaml --records 1001 --shards 1 --raw-seconds 0 \
+                     --max-bytes 10M -o group.initial.rebalance.delay.ms=0 \
+                     -o offsets.topic.num.partitions=1";
+    let report = report(&mut bench(directory.path(), arguments));
+    let settings = ["topics", "partitions", "producers", "rate", "keys"];
+    let settings = settings.map(|name| &report["settings"][name]);
+    assert_eq!(json!(settings), json!([2, 2, 4, 10_000, 10_000]));
+    assert_eq!(report["workload"]["name"], "two topics");
+    assert_eq!(report["groups"], 4);
+    assert_eq!(report["rate"]["records"], 1001);
+    assert_eq!(report["verified"]["rate"]["records"], 2002);
+}
+
+#[test]
+fn a_regression_has_its_own_exit_status() {
+    let directory = directory();
+    let mut saved = report(&mut bench(directory.path(), SHORT_RUN));
+    saved["timeline"] = json!([]);
+    for (mb_per_s, code) in [(1e-9, 0), (1e9, 3)] {
+        saved["rate"]["mb_per_s"] = json!(mb_per_s);
+        fs::write(directory.path().join("old.json"), saved.to_string()).unwrap();
+        let arguments = format!("{SHORT_RUN} --baseline old.json");
+        let output = bench(directory.path(), &arguments).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{text}");
+        assert_eq!(text.contains("REGRESSION"), code == 3, "{text}");
+    }
+}
