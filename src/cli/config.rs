@@ -270,5 +270,6 @@ fn edit_json((name, edit): &(String, ConfigEdit)) -> Value {
         ConfigEdit::Append(value) => ("append", Some(value)),
         ConfigEdit::Subtract(value) => ("subtract", Some(value)),
     };
-    json!({ "name": name, "operation": operation, "value": value })
+    let is_secret = crate::config::StoreKey::parse(name).is_some_and(|it| it.key.is_sensitive());
+    json!({ "name": name, "operation": operation, "value": value.filter(|_| !is_secret) })
 }

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use super::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
 use super::key::{Key, Kind, Scope, Synonym};
+use super::listener_stores::{STORE_KEYS, StoreKey};
 use super::settings::{Setting, Settings, Source, default_of};
 use super::topic::TopicSettings;
 use super::value::Value;
@@ -96,7 +97,7 @@ impl Key {
 
     /// Whether it cannot be changed while the broker runs.
     pub fn is_read_only(&self) -> bool {
-        !self.dynamic
+        !self.dynamic && !STORE_KEYS.contains(&self.name)
     }
 }
 
@@ -190,7 +191,24 @@ impl DynamicBrokerConfig {
             }
             (name, one)
         });
-        all.collect()
+        let mut all: BTreeMap<_, _> = all.collect();
+        for (name, text) in self.node.iter() {
+            let Some(StoreKey { key, .. }) = StoreKey::parse(name) else {
+                continue;
+            };
+            let value = shown(key, Value::parse(key, text).ok().as_ref());
+            let source = ConfigSource::DynamicBroker;
+            let mut synonyms = vec![synonym(key, value.clone(), source)];
+            synonyms.extend(all.remove(name).map(|it| synonym(key, it.value, it.source)));
+            let one = Described {
+                key,
+                value,
+                source,
+                synonyms,
+            };
+            all.insert(name.clone(), one);
+        }
+        all
     }
 
     /// Describes the settings that have no row of their own in the table, as seen at `level`: the

@@ -35,9 +35,10 @@ default, except for `log.dirs`.
 removed and the rest is lowercased. `_` becomes `.`, `__` becomes `_`, and `___` becomes `-`.
 `KAFKA_CFG_` wins if both forms are set. `CLUSTER_ID` and `KAFKA_KRAFT_CLUSTER_ID` set `cluster.id`.
 
-Variables of Kafka's scripts (such as `KAFKA_HEAP_OPTS` and `KAFKA_HOME`) and Kubernetes service
-links (such as `KAFKA_PORT=tcp://...` and `KAFKA_SERVICE_HOST`) are skipped. Without `--env`, the
-broker logs a warning that lists the settings it found in the environment and did not apply.
+Values have the escapes of a properties file, so write a backslash as `\\`. The broker also derives
+[what the images' scripts derive](containers.md#variables-of-kafkas-images), and names each variable
+that has no effect, except Kubernetes service links. Without `--env`, it warns about the settings in
+the environment, and reads only the [JAAS file](sasl.md#jaas-files) in `KAFKA_OPTS`.
 
 ### Config providers
 
@@ -57,11 +58,18 @@ log.dirs=${file:/etc/kafka/host.properties:data}
 
 The class may be omitted for providers named `env`, `file`, `dir` or `directory`. References are
 resolved once, at startup, and only in keys that Ringlog implements. A reference that cannot be
-resolved is an error, whereas Kafka keeps it as literal text. Dynamic settings cannot contain
+resolved is an error, whereas Kafka keeps it as literal text. A password keeps `${a:b}`, with a
+warning, if `a` is neither listed nor one of those names. Dynamic settings cannot contain
 references.
 
 Configuration errors and DescribeConfigs show the reference instead of the resolved text.
 DescribeConfigs does show resolved numbers, booleans and enumerated values.
+
+### Regular expressions
+
+Mapping rules and allowlists have Java's syntax. These constructs are rejected by name: lookaround,
+backreferences, atomic groups, possessive quantifiers, Unicode classes and flags (`\p{L}`, `(?u)`),
+`[:alpha:]` (write `\p{Alpha}`), and a repeated group that can match nothing, such as `(.*)+`.
 
 ### Keys that Ringlog does not use
 
@@ -75,7 +83,8 @@ The protected keys are the retention, cleanup, flush, replication and log direct
 tables below, `delete.topic.enable`, `listeners`, `listener.security.protocol.map`,
 `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and `authorizer.class.name`.
 For example, `log.rentention.hours` and the topic key `retention.ms` both
-prevent startup. The values of unused keys are never logged.
+prevent startup. Bitnami's `logs.dir` is a warning if a log directory is set. The values of unused
+keys are never logged.
 
 An invalid value of a [cluster key](#cluster) is an error on a cluster node and a warning on a
 single node. A file with `zookeeper.connect` starts a single node and logs the lines that form a
@@ -99,8 +108,8 @@ On other nodes they are warnings, except for an invalid `authorizer.class.name`.
 needs an entry in `listener.security.protocol.map`. Only a node without any secured listener may
 omit the controller listener, which then uses PLAINTEXT.
 
-Security keys are read at startup, so AlterConfigs rejects them with INVALID_REQUEST. Key store and
-trust store files are [reloaded](tls.md#reloading-certificates) when they change. Values of type
+Security keys are read at startup, so AlterConfigs rejects them with INVALID_REQUEST. Only a
+listener's key store and trust store [can change](tls.md#reloading-certificates). Values of type
 PASSWORD never appear in logs, errors or DescribeConfigs.
 
 ## Changing settings at run time

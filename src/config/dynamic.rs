@@ -9,15 +9,17 @@ use std::sync::Arc;
 use super::broker::BrokerConfig;
 use super::error::{InvalidBrokerConfig, InvalidTopicConfig};
 use super::key::{Key, Support};
+use super::listener_stores::StoreKey;
 use super::per_listener::ListenerKey;
 use super::settings::{Setting, Settings, Source, default_of};
 use super::topic_config::TopicConfig;
 use super::value::Value;
 use super::{ineffective, kafka_names, table, together, unknown};
 
-/// Why TLS and SASL keys, which are dynamic in Kafka, cannot be changed here.
-const READ_AT_STARTUP: &str = "TLS and SASL settings are read at startup; to rotate a certificate, \
-                               replace the key store file, which the broker reloads by itself";
+/// Why a TLS or SASL key is rejected. The broker's own store keys are validated elsewhere.
+const READ_AT_STARTUP: &str = "TLS and SASL settings are read at startup, except for a listener's \
+    key store and trust store; send a key such as `listener.name.<lowercase name>.\
+    ssl.keystore.location` to the one broker that it is for";
 
 /// Finds the row of a broker key, including Kafka's dynamic keys that have no effect.
 pub(crate) fn alterable_broker_key(name: &str) -> Option<&'static Key> {
@@ -98,6 +100,9 @@ impl DynamicBrokerConfig {
             (Source::DynamicBroker, node),
         ] {
             for (name, text) in overrides {
+                if source == Source::DynamicBroker && StoreKey::parse(name).is_some() {
+                    continue;
+                }
                 match dynamic_setting(name, text, &source) {
                     Ok(Some(setting)) => settings.put(setting),
                     Ok(None) => {}
@@ -257,7 +262,7 @@ fn why_ineffective(name: &str, text: &str) -> Option<&'static str> {
 fn unknown(name: &str) -> InvalidBrokerConfig {
     let advice = match kafka_names::group_of(name) {
         Some(group) => format!("it cannot be set because {}", group.reason),
-        None => unknown::classify(name, "")
+        None => unknown::classify(name, "", false)
             .advice
             .unwrap_or_else(|| "it is not a broker key in Ringlog or Kafka".to_owned()),
     };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::cluster::{CONTROLLER_NAMES, OwnListeners};
 use super::settings::{Setting, Settings};
 use super::value::Value;
 use super::{BrokerConfig, listener, table};
@@ -10,6 +11,7 @@ use super::{BrokerConfig, listener, table};
 pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
+pub(super) const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
 /// The only key for which an empty value differs from no value.
 const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
@@ -84,6 +86,12 @@ impl SecurityProperties {
         name.to_owned()
     }
 
+    /// Sets `key`, which the user has written as `full_name`.
+    pub(crate) fn replace(&mut self, key: &str, full_name: &str, text: &str) {
+        self.values.insert(key.to_owned(), text.to_owned());
+        self.full_names.insert(key.to_owned(), full_name.to_owned());
+    }
+
     fn set(&mut self, key: &str, setting: &Setting) {
         let text = match &setting.value {
             Some(Value::Password(secret)) => secret.expose().to_owned(),
@@ -143,6 +151,25 @@ pub(super) fn super_users(settings: &Settings) -> impl Iterator<Item = &str> {
     text.split(';').map(str::trim).filter(|it| !it.is_empty())
 }
 
+/// Returns the names of the client listeners and of the controller's.
+pub(super) fn used_listeners(settings: &Settings) -> Vec<String> {
+    let clients = OwnListeners::read(settings).for_clients.into_iter();
+    let mut names: Vec<String> = clients.map(|listener| listener.name).collect();
+    match settings.list(CONTROLLER_NAMES) {
+        // A broker connects to the controllers under this name if it is given no other.
+        [] => names.push("CONTROLLER".to_owned()),
+        controllers => names.extend_from_slice(controllers),
+    }
+    names
+}
+
+/// Returns the SASL mechanisms of a listener, as written.
+pub(super) fn enabled_mechanisms(settings: &Settings, listener: &str) -> Vec<String> {
+    let properties = properties_of(settings, listener);
+    let names = properties.get(MECHANISMS).unwrap_or_default().split(',');
+    names.map(str::to_owned).collect()
+}
+
 /// Returns `None` if the protocol map is invalid or lacks the listener.
 pub(super) fn protocol_of(settings: &Settings, listener: &str) -> Option<SecurityProtocol> {
     let protocols = listener::parse_protocols(settings.list(PROTOCOL_MAP)).ok()?;
@@ -172,6 +199,13 @@ pub(super) fn properties_of(settings: &Settings, listener: &str) -> SecurityProp
         for key in unprefixed.into_iter().chain([name.short_name()]) {
             properties.set(&key, setting);
             properties.full_names.insert(key, name.full_name());
+        }
+    }
+    for login in settings.file_logins() {
+        if login.listener.eq_ignore_ascii_case(listener) && properties.get(&login.key).is_none() {
+            let entry = login.entry.expose().to_owned();
+            properties.values.insert(login.key.clone(), entry);
+            (properties.full_names).insert(login.key.clone(), login.section.clone());
         }
     }
     properties

@@ -17,13 +17,13 @@ use super::request::{
     Decision,
 };
 use crate::config::{
-    BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, alterable_broker_key, table,
+    BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, StoreKey, alterable_broker_key, table,
 };
 use crate::metadata::{
     AnyRecord, ConfigRecord, ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE,
     MetadataRecord, validate_topic_name,
 };
-use crate::types::ErrorCode;
+use crate::types::{ErrorCode, NodeId};
 
 /// Why one resource is not changed.
 pub(super) struct Refusal(pub(super) ErrorCode, pub(super) String);
@@ -32,8 +32,14 @@ pub(super) struct Refusal(pub(super) ErrorCode, pub(super) String);
 type Change = (String, Option<String>);
 
 impl Controller {
-    /// Without `with_groups`, a group is an unknown resource type.
-    pub(super) fn alter_configs(&self, request: AlterConfigs, with_groups: bool) -> Decision {
+    /// Without `with_groups`, a group is an unknown resource type. Only the broker `validated` may
+    /// get new values for the store keys of its listeners.
+    pub(super) fn alter_configs(
+        &self,
+        request: AlterConfigs,
+        with_groups: bool,
+        validated: Option<NodeId>,
+    ) -> Decision {
         let mut room = CONFIGURED_GROUPS_MAX.saturating_sub(self.image.configured_groups().len());
         let repeated = repeated_resources(&request.resources);
         let mut records = Vec::new();
@@ -48,7 +54,9 @@ impl Controller {
                     check_names(&resource.change)
                         .and_then(|()| self.alter_group(&resource, &mut room))
                 }
-                false => self.alter_resource(&resource).map(AnyRecord::from_base),
+                false => self
+                    .alter_resource(&resource, validated)
+                    .map(AnyRecord::from_base),
             };
             let refused = altered.map(|altered| records.extend(altered)).err();
             let (error, message) = match refused {
@@ -79,7 +87,11 @@ impl Controller {
         }
     }
 
-    fn alter_resource(&self, resource: &AlterResource) -> Result<Vec<MetadataRecord>, Refusal> {
+    fn alter_resource(
+        &self,
+        resource: &AlterResource,
+        validated: Option<NodeId>,
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
         check_names(&resource.change)?;
         let (resource, current, wanted) = match self.resource_of(resource)? {
             Target::Topic(target) => {
@@ -91,7 +103,11 @@ impl Controller {
             Target::Broker(target, level) => {
                 let current = self.overrides(&target);
                 let wanted = wanted(&resource.change, &current, alterable_broker_key)?;
-                self.check_broker(level, &current, &wanted)?;
+                let mut checked = wanted.clone();
+                if validated.is_some_and(|id| target == ConfigResource::broker(id)) {
+                    checked.retain(|name, _| StoreKey::parse(name).is_none());
+                }
+                self.check_broker(level, &current, &checked)?;
                 (target, current, wanted)
             }
         };

@@ -91,7 +91,7 @@ impl Controller {
                 self.create_partitions(request, placer())
             }
             ControllerRequest::AlterConfigs(request) => {
-                let Decision { records, reply } = self.alter_configs(request, false);
+                let Decision { records, reply } = self.alter_configs(request, false, None);
                 let records = records.iter().filter_map(AnyRecord::as_base);
                 let records = records.cloned().collect();
                 Outcome { records, reply }
@@ -111,7 +111,11 @@ impl Controller {
         request: ControllerRequest,
     ) -> Decision {
         match request {
-            ControllerRequest::AlterConfigs(request) => self.alter_configs(request, true),
+            ControllerRequest::AlterConfigs(request) => {
+                // The handler of a single node has validated its store keys.
+                let validated = self.cluster.is_none().then_some(self.config.node_id);
+                self.alter_configs(request, true, validated)
+            }
             request => {
                 let Outcome { records, reply } = self.handle(now, directories, request);
                 let records = AnyRecord::from_base(records);

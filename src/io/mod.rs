@@ -51,6 +51,7 @@ pub use sync::{
 };
 pub use task::Task;
 pub(crate) use thread_clock::{ThreadClock, ThreadTimes};
+pub(crate) use tls::{TlsRole, explain_tls_error};
 pub(crate) use uring::CpuProfile;
 pub(crate) use uring::memory_limit;
 pub use uring::{Shards, StartError, available_cpus, preflight, preflight_threads, start};

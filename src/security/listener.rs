@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::SecurityError;
 use super::sasl::{SaslClient, SaslServer};
+use super::stores::ListenerStores;
 use super::tls::{ClientTls, ServerTls};
 use crate::config::{BrokerConfig, SecurityProperties};
 
@@ -30,10 +31,15 @@ pub(crate) struct ListenerSecurity {
 
 impl ListenerSecurity {
     /// Loads the listener's key stores and token keys. It blocks unless the listener is PLAINTEXT.
-    pub(crate) fn load(config: &BrokerConfig, name: &str) -> Result<Self, SecurityError> {
+    /// `stores` is set if the listener uses TLS.
+    pub(crate) fn load(
+        config: &BrokerConfig,
+        name: &str,
+        stores: Option<&ListenerStores>,
+    ) -> Result<Self, SecurityError> {
         let protocol = config.security_protocol(name);
         let properties = config.listener_properties(name);
-        let tls = protocol.has_tls().then(|| ServerTls::load(&properties));
+        let tls = protocol.has_tls().then(|| required(stores).server(name));
         let sasl = protocol.has_sasl().then(|| SaslServer::load(&properties));
         let sasl = sasl.transpose()?;
         let mut session_times = BTreeMap::new();
@@ -62,6 +68,10 @@ impl ListenerSecurity {
     }
 }
 
+fn required(stores: Option<&ListenerStores>) -> &ListenerStores {
+    stores.expect("a node with a TLS listener has opened its stores")
+}
+
 /// Returns a numeric setting; a negative value counts as 0.
 fn number(properties: &SecurityProperties, key: &str) -> Result<u64, SecurityError> {
     let value = properties.get(key).unwrap_or("0").trim().parse::<i64>();
@@ -88,10 +98,13 @@ impl PeerCredentials {
         config: &BrokerConfig,
         listener: &str,
         mechanism_key: &str,
+        stores: Option<&ListenerStores>,
     ) -> Result<Self, SecurityError> {
         let protocol = config.security_protocol(listener);
         let properties = config.listener_properties(listener);
-        let tls = protocol.has_tls().then(|| ClientTls::load(&properties));
+        let tls = protocol
+            .has_tls()
+            .then(|| required(stores).client(listener));
         let sasl = protocol.has_sasl().then(|| {
             let mechanism = config.settings.text(mechanism_key);
             SaslClient::load(&properties, mechanism).map_err(|error| {

@@ -10,8 +10,10 @@ pub(crate) mod files;
 #[doc(hidden)]
 pub mod fuzzing;
 pub(crate) mod listener;
+pub(crate) mod machine;
 pub(crate) mod sasl;
 pub(crate) mod scram;
+pub(crate) mod stores;
 pub mod tls;
 
 pub use error::SecurityError;

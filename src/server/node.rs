@@ -14,6 +14,7 @@ use crate::config::BrokerConfig;
 use crate::io::{Reactor, Semaphore};
 use crate::metrics::Counter;
 use crate::security::acl::StandardAuthorizer;
+use crate::security::stores::ListenerStores;
 use crate::shard::Shard;
 
 /// One shard's part of the broker, as its connections and handlers see it.
@@ -35,6 +36,8 @@ pub(super) struct Node {
     pub(super) zero_copy: ZeroCopy,
     pub(super) connections: Connections,
     pub(super) gate: Gate,
+    /// Set if a listener uses TLS.
+    pub(super) stores: Option<Arc<ListenerStores>>,
     /// Set if `authorizer.class.name` is.
     pub(super) acl_authorizer: Option<Arc<StandardAuthorizer>>,
     /// Set by tests only.

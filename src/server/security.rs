@@ -9,12 +9,14 @@ use super::quotas::QuotaBuckets;
 use crate::client::ClientSecurity;
 use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::io::Reactor;
-use crate::metrics::{ExtraCounter, ShardMetrics};
+use crate::metrics::ExtraCounter;
 use crate::quorum::{QuorumSecurity, Refusal};
 use crate::security::SecurityError;
 use crate::security::acl::StandardAuthorizer;
 use crate::security::listener::{ListenerSecurity, PeerCredentials};
-use crate::shard::ShardError;
+use crate::security::sasl::SaslServer;
+use crate::security::stores::ListenerStores;
+use crate::shard::{Shard, ShardError};
 
 const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
@@ -26,6 +28,8 @@ const TOKEN_KEYS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct BrokerSecurity {
     /// In the order of `listeners`.
     pub(super) listeners: Vec<Arc<ListenerSecurity>>,
+    /// Set if a listener uses TLS.
+    pub(super) stores: Option<Arc<ListenerStores>>,
     pub(super) authorizer: Option<Arc<StandardAuthorizer>>,
     pub(super) audit: Audit,
     pub(super) quotas: Arc<QuotaBuckets>,
@@ -33,12 +37,64 @@ pub(super) struct BrokerSecurity {
 
 /// Loads settings on shard 0, and starts the tasks that refresh them.
 pub(super) struct SecurityLoader<'a> {
-    pub(super) reactor: &'a Reactor,
-    pub(super) config: &'a Arc<BrokerConfig>,
-    pub(super) metrics: &'a ShardMetrics,
+    reactor: &'a Reactor,
+    config: &'a Arc<BrokerConfig>,
+    shard: &'a Shard,
+    stores: Option<Arc<ListenerStores>>,
 }
 
-impl SecurityLoader<'_> {
+impl<'a> SecurityLoader<'a> {
+    pub(super) async fn open(
+        reactor: &'a Reactor,
+        config: &'a Arc<BrokerConfig>,
+        shard: &'a Shard,
+    ) -> SecurityLoader<'a> {
+        let cluster = config.cluster();
+        let names = config.listeners.iter().map(|it| &it.name);
+        let mut names = names.chain([
+            &cluster.inter_broker_listener,
+            &cluster.controller_listener_name,
+        ]);
+        let mut loader = SecurityLoader {
+            reactor,
+            config,
+            shard,
+            stores: None,
+        };
+        if names.any(|name| config.security_protocol(name).has_tls()) {
+            let config = Arc::clone(config);
+            let stores = Arc::new(reactor.beside(move || ListenerStores::open(config)).await);
+            loader.stores = Some(Arc::clone(&stores));
+            let (reactor, shard, interval) = (reactor.clone(), shard.clone(), loader.interval());
+            let reloading = async move {
+                loop {
+                    reactor.sleep(interval).await;
+                    refresh(&reactor, &shard, &stores).await;
+                }
+            };
+            loader.reactor.spawn(reloading).detach();
+        }
+        loader
+    }
+
+    /// Applies the dynamic store settings, now that the metadata is known. From then on it looks
+    /// for changes that no request to this broker has applied, such as one that timed out.
+    pub(super) async fn follow_metadata(&self) {
+        let Some(stores) = self.stores.clone() else {
+            return;
+        };
+        follow_store_settings(self.reactor, self.shard, &stores).await;
+        let (reactor, shard, interval) =
+            (self.reactor.clone(), self.shard.clone(), self.interval());
+        let following = async move {
+            loop {
+                reactor.sleep(interval).await;
+                stores.want(|| shard.broker_settings().store_overrides());
+            }
+        };
+        self.reactor.spawn(following).detach();
+    }
+
     pub(super) async fn broker(&self) -> Result<BrokerSecurity, ShardError> {
         let mut listeners = Vec::new();
         for listener in &self.config.listeners {
@@ -47,6 +103,7 @@ impl SecurityLoader<'_> {
         let authorizer = self.config.authorizer().map(StandardAuthorizer::new);
         Ok(BrokerSecurity {
             listeners,
+            stores: self.stores.clone(),
             authorizer: authorizer.map(Arc::new),
             audit: Audit::open(self.config).map_err(ShardError::Directory)?,
             quotas: Arc::new(QuotaBuckets::new(self.config)),
@@ -100,14 +157,10 @@ impl SecurityLoader<'_> {
 
     async fn listener(&self, name: &str) -> Result<ListenerSecurity, ShardError> {
         let listener = self.load(name, ListenerSecurity::load).await?;
-        if let Some(tls) = listener.tls.clone() {
-            self.repeat(name, self.reload_interval(), move |_| tls.reload());
-        }
         if let Some(sasl) = listener.sasl.clone()
             && sasl.mechanisms().contains(&"OAUTHBEARER")
         {
-            let refresh = move |now_ms| sasl.maintain(now_ms).map(|()| false);
-            self.repeat(name, TOKEN_KEYS_INTERVAL, refresh);
+            self.maintain_token_keys(name, sasl);
         }
         Ok(listener)
     }
@@ -117,23 +170,22 @@ impl SecurityLoader<'_> {
         name: &str,
         mechanism_key: &'static str,
     ) -> Result<PeerCredentials, ShardError> {
-        let load = move |config: &BrokerConfig, name: &str| {
-            PeerCredentials::load(config, name, mechanism_key)
+        let load = move |config: &BrokerConfig, name: &str, stores: Option<&ListenerStores>| {
+            PeerCredentials::load(config, name, mechanism_key, stores)
         };
-        let credentials = self.load(name, load).await?;
-        if let Some(tls) = credentials.tls.clone() {
-            self.repeat(name, self.reload_interval(), move |_| tls.reload());
-        }
-        Ok(credentials)
+        self.load(name, load).await
     }
 
     async fn load<T: Send + 'static>(
         &self,
         name: &str,
-        load: impl FnOnce(&BrokerConfig, &str) -> Result<T, SecurityError> + Send + 'static,
+        load: impl FnOnce(&BrokerConfig, &str, Option<&ListenerStores>) -> Result<T, SecurityError>
+        + Send
+        + 'static,
     ) -> Result<T, ShardError> {
         let (config, own_name) = (Arc::clone(self.config), name.to_owned());
-        let work = move || load(&config, &own_name);
+        let stores = self.stores.clone();
+        let work = move || load(&config, &own_name, stores.as_deref());
         let loaded = match self.config.security_protocol(name) {
             SecurityProtocol::Plaintext => work(),
             _ => self.reactor.beside(work).await,
@@ -144,44 +196,43 @@ impl SecurityLoader<'_> {
         })
     }
 
-    fn reload_interval(&self) -> Duration {
+    fn interval(&self) -> Duration {
         let interval_ms = self.config.settings.number("ssl.reload.interval.ms");
-        Duration::from_millis(u64::try_from(interval_ms).unwrap_or(0))
+        Duration::from_millis(interval_ms.unsigned_abs())
     }
 
-    /// Calls `refresh` with the time, beside the reactor, until the shard ends. It returns whether
-    /// it has loaded changed certificates. An error is logged once until it changes.
-    fn repeat(
-        &self,
-        name: &str,
-        interval: Duration,
-        refresh: impl Fn(i64) -> Result<bool, SecurityError> + Clone + Send + 'static,
-    ) {
-        if interval.is_zero() {
-            return;
-        }
-        let (reactor, metrics) = (self.reactor.clone(), self.metrics.clone());
-        let listener = name.to_owned();
+    /// Refreshes the token keys until the shard ends. An error is logged once until it changes.
+    fn maintain_token_keys(&self, name: &str, sasl: Arc<SaslServer>) {
+        let (reactor, listener) = (self.reactor.clone(), name.to_owned());
         let refreshing = async move {
             let mut last_error = None;
             loop {
-                reactor.sleep(interval).await;
-                let (refresh, now_ms) = (refresh.clone(), reactor.wall_clock());
-                match reactor.beside(move || refresh(now_ms)).await {
-                    Ok(false) => {}
-                    Ok(true) => {
-                        last_error = None;
-                        metrics.add_extra(ExtraCounter::CertificateReloads, 1);
-                        tracing::info!(%listener, "loaded changed certificates");
-                    }
-                    Err(error) if last_error.as_ref() == Some(&error) => {}
-                    Err(error) => {
-                        tracing::warn!(%listener, "keeping the previous keys: {error}");
-                        last_error = Some(error);
-                    }
+                reactor.sleep(TOKEN_KEYS_INTERVAL).await;
+                let (sasl, now_ms) = (Arc::clone(&sasl), reactor.wall_clock());
+                if let Err(error) = reactor.beside(move || sasl.maintain(now_ms)).await
+                    && last_error.as_ref() != Some(&error)
+                {
+                    tracing::warn!(%listener, "keeping the previous keys: {error}");
+                    last_error = Some(error);
                 }
             }
         };
         self.reactor.spawn(refreshing).detach();
     }
+}
+
+/// Applies the store settings of the published metadata, and reads the files again.
+pub(super) async fn follow_store_settings(
+    reactor: &Reactor,
+    shard: &Shard,
+    stores: &Arc<ListenerStores>,
+) {
+    stores.want(|| shard.broker_settings().store_overrides());
+    refresh(reactor, shard, stores).await;
+}
+
+async fn refresh(reactor: &Reactor, shard: &Shard, stores: &Arc<ListenerStores>) {
+    let stores = Arc::clone(stores);
+    let count = reactor.beside(move || stores.refresh()).await;
+    (shard.metrics()).add_extra(ExtraCounter::CertificateReloads, count);
 }

@@ -221,11 +221,7 @@ async fn open(
     shard: &Shard,
     endpoints: Vec<Endpoint>,
 ) -> Result<(Opened, Option<SocketAddr>), ShardError> {
-    let loader = SecurityLoader {
-        reactor,
-        config: &plan.config,
-        metrics: shard.metrics(),
-    };
+    let loader = SecurityLoader::open(reactor, &plan.config, shard).await;
     let loaded = loader.broker().await?;
     let security = plan.security.get_or_init(|| loaded);
     let claimed = shard.claim(&plan.shards).await?;
@@ -254,7 +250,9 @@ async fn open(
         quorum,
         stop: plan.stop.clone(),
     };
-    Ok((shard.open(claimed, sockets).await?, address))
+    let opened = shard.open(claimed, sockets).await?;
+    loader.follow_metadata().await;
+    Ok((opened, address))
 }
 
 /// Everything up to the moment when clients can be served.
@@ -348,6 +346,7 @@ fn serve_connections(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard, start:
         ),
         connections: Connections::new(),
         gate: Gate::new(&plan.config, &security.listeners),
+        stores: security.stores.clone(),
         acl_authorizer: security.authorizer.clone(),
         authorizer: plan.authorizer.clone(),
         audit: security.audit.clone(),

@@ -133,6 +133,7 @@ mod startup;
 mod stop;
 mod stored_batches;
 mod tls;
+mod tls_rotation;
 mod top;
 mod topic_commands;
 mod transaction_commands;

@@ -5,6 +5,7 @@ use std::fs;
 use ringlog::security::tls::generate::{Authority, Subject, Validity};
 
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
+use crate::configs::{BROKER, SET, alter};
 use crate::records::batch;
 use crate::topics::values;
 
@@ -101,6 +102,44 @@ fn nodes_with_certificates_replicate_and_fail_over_and_others_stay_out() {
     cluster.produce(&topic, 0, &batch(&["after"]));
     let read = values(&mut cluster.leader(&topic, 0), &topic, 0);
     assert_eq!(read, ["before", "after"]);
+}
+
+#[test]
+fn a_node_restarts_with_the_key_stores_that_alter_configs_has_set() {
+    let authority = Authority::new("cluster").unwrap();
+    let mutual = "listener.name.controller.ssl.client.auth=required";
+    let mut cluster = cluster("SSL", &authority, &[mutual]);
+    cluster.start_nodes(&[1, 2, 3]);
+    let old = cluster.data(3).with_extension("pem");
+    let new = old.with_file_name("rotated.pem");
+    let rotate = |cluster: &TestCluster, through: i32, listener: &str| {
+        let key = format!("listener.name.{listener}.ssl.keystore.location");
+        alter(
+            &mut cluster.connect(through),
+            (BROKER, "3"),
+            (&key, SET, new.to_str()),
+        )
+    };
+
+    certify(&cluster, 3, &Authority::new("foreign").unwrap(), "node");
+    fs::copy(&old, &new).unwrap();
+    certify(&cluster, 3, &authority, "node");
+    let message = rotate(&cluster, 3, "controller").1.unwrap();
+    assert!(
+        message.contains("could not connect to each other"),
+        "{message}"
+    );
+
+    fs::rename(&old, &new).unwrap();
+    let message = rotate(&cluster, 1, "controller").1.unwrap();
+    assert!(message.contains("to the one broker"), "{message}");
+    for listener in ["controller", "brokers"] {
+        assert_eq!(rotate(&cluster, 3, listener), (0, None));
+    }
+    cluster.kill(3);
+    cluster.start_nodes(&[3]);
+    let topic = cluster.create_topic("t", &[&[3, 1, 2]], &[("min.insync.replicas", "3")]);
+    cluster.produce(&topic, 0, &batch(&["replicated"]));
 }
 
 #[test]

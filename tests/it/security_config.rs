@@ -17,7 +17,7 @@ fn an_incomplete_configuration_stops_startup() {
     let [pem, pkcs12, jks, missing] = [
         "bag-attributes.pem",
         "openssl.p12",
-        "keytool-trust.jks",
+        "java/trust.jceks",
         "missing.pem",
     ]
     .map(store);

@@ -26,23 +26,23 @@ const fn class(name: &'static str, built_in: &'static [&'static str]) -> Key {
 
 pub(in crate::config) const TLS_KEYS: &[Key] = &[
     text("ssl.keystore.location")
-        .doc("The PEM or PKCS#12 file that holds the private key and its certificate chain."),
+        .doc("The JKS, PKCS#12 or PEM file that holds the private key and its certificate chain."),
     text("ssl.keystore.type")
         .default("JKS")
         .doc("`PEM`, `PKCS12` or `JKS`. Ringlog detects the format from the file's content."),
-    password("ssl.keystore.password").doc("The password of a PKCS#12 key store."),
-    password("ssl.key.password").doc("The password of an encrypted PEM private key."),
+    password("ssl.keystore.password").doc("The password of the key store."),
+    password("ssl.key.password").doc("The private key's password, if it has its own."),
     password("ssl.keystore.key").doc("The private key as PEM text, instead of a key store file."),
     password("ssl.keystore.certificate.chain")
         .doc("The certificate chain of `ssl.keystore.key` as PEM text."),
     text("ssl.truststore.location").doc(
-        "The PEM or PKCS#12 file that holds the trusted certificates. Without a trust store, \
+        "The JKS, PKCS#12 or PEM file that holds the trusted certificates. Without a trust store, \
          other nodes are verified against the system's CA certificates.",
     ),
     text("ssl.truststore.type")
         .default("JKS")
         .doc("`PEM`, `PKCS12` or `JKS`. Ringlog detects the format from the file's content."),
-    password("ssl.truststore.password").doc("The password of a PKCS#12 trust store."),
+    password("ssl.truststore.password").doc("The password of the trust store; optional for JKS."),
     password("ssl.truststore.certificates")
         .doc("The trusted certificates as PEM text, instead of a trust store file."),
     text("ssl.client.auth")

@@ -4,7 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{
-    ControllerReply, ControllerRequest, DirectorySpace, SecurityRequest, SecurityResult,
+    AlterConfigs, ControllerReply, ControllerRequest, DirectorySpace, SecurityRequest,
+    SecurityResult,
 };
 use crate::metadata::{AnyRecord, RegisterBroker};
 use crate::types::{
@@ -67,6 +68,12 @@ pub(crate) enum ClusterRequest {
         node_id: NodeId,
     },
     Security(SecurityRequest),
+    /// Like `Base`, but it may set the store keys of the broker that sends it and has validated
+    /// them. An older broker would ignore such keys, and write their passwords to its audit log.
+    AlterListenerStores {
+        node_id: NodeId,
+        request: AlterConfigs,
+    },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

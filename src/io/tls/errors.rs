@@ -4,7 +4,7 @@ use rustls::{AlertDescription, CertificateError, Error};
 
 /// The own role in a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Client,
     Server,
 }
@@ -24,6 +24,8 @@ pub(super) const TOO_LARGE: &str =
 const COMPARE_SETTINGS: &str = "compare `ssl.enabled.protocols` and `ssl.cipher.suites` on both \
                                 sides";
 
+const MALFORMED: &str = "or one of its CAs is malformed; reissue it with OpenSSL or keytool";
+
 /// The maximum number of characters of a library message, which may quote the peer's certificate.
 const DETAIL_SIZE_MAX: usize = 400;
 
@@ -40,7 +42,8 @@ pub(super) fn not_tls(role: Role) -> &'static str {
     }
 }
 
-pub(super) fn explain(error: &Error, role: Role) -> String {
+/// Returns the cause of a failed handshake or session, and its remedy.
+pub(crate) fn explain(error: &Error, role: Role) -> String {
     let peer = role.peer();
     match error {
         Error::InvalidCertificate(error) => {
@@ -85,35 +88,76 @@ fn certificate(error: &CertificateError, role: Role) -> String {
         }
         E::Expired | E::ExpiredContext { .. } => "has expired; renew it",
         E::NotValidYet | E::NotValidYetContext { .. } => "is not valid yet; check the clocks",
-        E::NotValidForName | E::NotValidForNameContext { .. } => {
-            return format!(
-                "does not match the host name ({}); connect by a name in the certificate, or \
-                 reissue it with this subject alternative name",
-                detail(error)
-            );
-        }
+        E::NotValidForNameContext {
+            expected,
+            presented,
+        } => return wrong_host(&expected.to_str(), presented),
         E::InvalidPurpose | E::InvalidPurposeContext { .. } => match role {
             Role::Server => "lacks the extended key usage clientAuth; reissue it with that usage",
             Role::Client => "lacks the extended key usage serverAuth; reissue it with that usage",
         },
         E::UnsupportedSignatureAlgorithmContext { .. }
         | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "uses an unsupported algorithm; reissue it with SHA-256 and an RSA, P-256 or P-384 key"
+            "or one of its CAs uses a weak or unsupported algorithm, such as SHA-1, DSA or RSA \
+             below 2048 bits; reissue it with SHA-256 and an RSA, P-256, P-384 or P-521 key"
         }
-        // rustls exposes these causes only as text.
-        other => match format!("{other:?}") {
-            name if name.contains("UnsupportedCertVersion") => {
-                "is not X.509 version 3; reissue it with an extension, such as a subject \
-                 alternative name"
-            }
-            name if name.contains("CaUsedAsEndEntity") => {
-                "is a CA certificate that is not in the trust store; add it there, or use a \
-                 certificate that the CA has issued"
-            }
-            _ => return format!("is invalid ({}); reissue it", detail(other)),
-        },
+        E::Other(other) => other.0.downcast_ref().map_or(MALFORMED, chain_problem),
+        _ => MALFORMED,
     };
     text.to_owned()
+}
+
+/// Explains the causes for which rustls has no error of its own.
+fn chain_problem(error: &webpki::Error) -> &'static str {
+    use webpki::Error as E;
+    match error {
+        E::UnsupportedCertVersion => {
+            "is not X.509 version 3; reissue it with an extension, such as a subject alternative \
+             name"
+        }
+        E::CaUsedAsEndEntity => {
+            "belongs to a CA and is not meant for TLS; use a certificate that the CA has issued"
+        }
+        E::EndEntityUsedAsCa => {
+            "is signed by a certificate that is not a CA; reissue that one with \
+             basicConstraints=CA:TRUE"
+        }
+        E::UnsupportedCriticalExtension => {
+            "or one of its CAs has an unsupported critical extension; reissue it without marking \
+             that extension critical"
+        }
+        E::NameConstraintViolation | E::UnsupportedNameType => {
+            "does not satisfy the name constraints of its CA; reissue it with permitted subject \
+             alternative names"
+        }
+        E::PathLenConstraintViolated => {
+            "has more intermediate CAs than one of them allows; have a higher CA issue it"
+        }
+        E::MaximumPathDepthExceeded
+        | E::MaximumPathBuildCallsExceeded
+        | E::MaximumSignatureChecksExceeded
+        | E::MaximumNameConstraintComparisonsExceeded => {
+            "has a chain that is too long to verify; send at most six intermediate CAs"
+        }
+        E::CertDistrusted => "is issued by a publicly distrusted CA; have another CA issue it",
+        _ => MALFORMED,
+    }
+}
+
+/// `presented` has entries such as `DnsName("a")` and `IpAddress(10.0.0.1)`.
+fn wrong_host(host: &str, presented: &[String]) -> String {
+    let names = presented.iter().filter_map(|entry| {
+        let name = entry.split_once('(')?.1.strip_suffix(')')?;
+        Some(name.trim_matches('"'))
+    });
+    let names = match names.collect::<Vec<_>>().join(", ") {
+        names if names.is_empty() => "it has no subject alternative name".to_owned(),
+        names => format!("it is valid for {}", detail(&names)),
+    };
+    format!(
+        "does not match the host name {host} ({names}); connect by a name in the certificate, or \
+         reissue it with this subject alternative name"
+    )
 }
 
 /// Returns the cause and the remedy of an alert from the peer.

@@ -16,5 +16,6 @@ mod session;
 mod tests;
 mod transfer;
 
+pub(crate) use errors::{Role as TlsRole, explain as explain_tls_error};
 pub(super) use handshake::Established;
 pub(super) use transfer::{TlsCloser, TlsReader, TlsWriter};

@@ -16,7 +16,7 @@ use super::verify::{ServerVerifier, Trust};
 use crate::config::SecurityProperties;
 use crate::security::{SecurityError, files};
 
-const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
+pub(super) const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 
 /// The trust store, the optional certificate and the options of a client. Clones share reloads.
 #[derive(Clone)]
@@ -33,6 +33,11 @@ impl ClientTls {
     /// Returns the configuration for a new connection.
     pub(crate) fn config(&self) -> Arc<ClientConfig> {
         self.0.current()
+    }
+
+    /// Replaces the store settings, like [`ServerTls::set_stores`](super::ServerTls::set_stores).
+    pub(crate) fn set_stores(&self, properties: SecurityProperties) {
+        self.0.set_properties(properties);
     }
 
     /// Reads the files again, like [`ServerTls::reload`](super::ServerTls::reload).

@@ -10,7 +10,7 @@ use x509_parser::certificate::X509Certificate;
 use super::der::{self, BIT_STRING, EXPLICIT_1, SEQUENCE};
 use super::sources::{Source, Sources};
 use super::store::{self, Store};
-use super::subject;
+use super::{ecdsa, subject};
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 
@@ -85,7 +85,7 @@ fn pairs_of(
     key: &PrivateKeyDer<'_>,
     certificates: &[X509Certificate<'_>],
 ) -> Vec<(Arc<dyn SigningKey>, usize)> {
-    let loaded = any_supported_type(key).ok();
+    let loaded = signing_key(key);
     let pairs = certificates.iter().enumerate().filter_map(|(index, it)| {
         let public = it.public_key();
         let completed = || {
@@ -97,6 +97,12 @@ fn pairs_of(
         is_pair.then_some((key, index))
     });
     pairs.collect()
+}
+
+/// Loads a key that needs nothing from its certificate.
+fn signing_key(key: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
+    let p521 = || ecdsa::p521_key(der::first(ec_parts(key)?.1)?.content);
+    any_supported_type(key).ok().or_else(p521)
 }
 
 /// Returns the version and the private scalar of an EC key, both encoded.
@@ -126,8 +132,7 @@ fn with_public_key(key: &PrivateKeyDer<'_>, public: &[u8]) -> Option<PrivateKeyD
 fn mismatch(store: &Store, first: &X509Certificate<'_>) -> String {
     let is_supported = |key: &PrivateKeyDer<'_>| {
         let scalar = ec_parts(key).and_then(|(_, scalar)| der::first(scalar));
-        any_supported_type(key).is_ok()
-            || scalar.is_some_and(|it| [32, 48].contains(&it.content.len()))
+        signing_key(key).is_some() || scalar.is_some_and(|it| [32, 48].contains(&it.content.len()))
     };
     match store.keys.iter().any(is_supported) {
         true => format!(
@@ -136,7 +141,7 @@ fn mismatch(store: &Store, first: &X509Certificate<'_>) -> String {
             describe(first)
         ),
         false => "the private key is corrupt or of an unsupported type; use RSA with 2048 to 4096 \
-                  bits, ECDSA with P-256 or P-384, or Ed25519"
+                  bits, ECDSA with P-256, P-384 or P-521, or Ed25519"
             .to_owned(),
     }
 }

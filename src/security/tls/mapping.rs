@@ -2,6 +2,8 @@
 
 use regex_lite::{Captures, Regex};
 
+use crate::config::regex::{Dialect, Pattern};
+
 /// The rules in order. The first that matches a subject applies.
 pub(super) struct Rules(Vec<Rule>);
 
@@ -90,17 +92,11 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 
 impl Replace {
     fn new(pattern: &str, replacement: &str) -> Result<Replace, String> {
-        let compile = |pattern: &str| {
-            Regex::new(pattern).map_err(|error| {
-                format!(
-                    "has an invalid pattern ({error}); write it without look-around, \
-                     backreferences and Unicode classes"
-                )
-            })
-        };
-        let compiled = compile(pattern)?;
+        let unusable = |error| format!("has a pattern that cannot be used: {error}");
+        let pattern = Pattern::parse(pattern, Dialect::Java).map_err(unusable)?;
+        let compiled = pattern.anywhere().map_err(unusable)?;
         Ok(Replace {
-            whole: compile(&format!(r"\A(?:{pattern})\z"))?,
+            whole: pattern.whole().map_err(unusable)?,
             replacement: parts(replacement, &compiled).ok_or(
                 "has an invalid replacement; write `$1` or `${name}` for a group of the pattern, \
                  and `\\$` for a dollar sign",

@@ -5,18 +5,25 @@
 //!   Java also reads PKCS#12, so the type in existing files is unreliable.
 //! - Sessions are never resumed. Kafka connections are long-lived, and a resumed session would skip
 //!   the check of a certificate that has since expired or lost its trust.
-//! - The verifiers accept three things that Java accepts and webpki does not: a peer certificate
-//!   that is itself in the trust store, a version 1 certificate, and a host name in the common name
-//!   of a certificate without DNS names. The system's CAs get none of these exceptions.
+//! - The verifiers accept what Java accepts and webpki does not: a peer certificate that is itself
+//!   in the trust store, a host name in the common name of a certificate without DNS names, and the
+//!   certificates that `normalize` lists. The system's CAs get none of these exceptions.
 
+mod chain;
 mod client;
 mod der;
+mod ecdsa;
 mod fuzzing;
 pub mod generate;
 mod identity;
+mod jks;
 mod mapping;
+mod normalize;
+mod password;
 mod pem;
+mod pkcs12;
 mod protocols;
+mod rehearsal;
 mod reload;
 mod server;
 mod sources;
@@ -25,8 +32,8 @@ mod subject;
 #[cfg(test)]
 mod tests;
 mod verify;
-mod version_1;
 
 pub(crate) use client::{ClientTls, trusted_certificates};
 pub(crate) use fuzzing::fuzz;
+pub(crate) use rehearsal::{Explain, why_not_self_compatible};
 pub use server::ServerTls;

@@ -7,6 +7,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
+use super::ecdsa;
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 
@@ -44,6 +45,8 @@ impl Protocols {
             reason = "rustls deprecates `ring` for its lack of post-quantum algorithms"
         )]
         let mut provider = ring::default_provider();
+        provider.signature_verification_algorithms =
+            ecdsa::added_to(provider.signature_verification_algorithms);
         let mut supported = provider.cipher_suites.clone();
         supported.retain(|suite| versions.contains(&suite.version()));
         provider.cipher_suites = match list(SUITES) {

@@ -1,4 +1,4 @@
-//! A rustls configuration that is rebuilt when its files change.
+//! A rustls configuration that is rebuilt when its files or settings change.
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -14,7 +14,6 @@ pub(super) type Build<C> =
     fn(&SecurityProperties, Option<CertifiedKey>, Option<&Source>) -> Result<C, SecurityError>;
 
 pub(super) struct Reloadable<C> {
-    properties: SecurityProperties,
     needs_trust: bool,
     build: Build<C>,
     /// Shards lock it only to clone the pointer. Reloading never holds it during I/O.
@@ -24,6 +23,8 @@ pub(super) struct Reloadable<C> {
 
 /// What the current configuration was built from.
 struct Loaded {
+    /// Newer than the configuration while `fingerprint` is empty.
+    properties: SecurityProperties,
     fingerprint: Vec<u8>,
     /// The end of the own certificate's validity, in seconds since the Unix epoch.
     valid_until: i64,
@@ -40,7 +41,6 @@ impl<C> Reloadable<C> {
         let sources = Sources::read(properties, needs_trust)?;
         let (config, loaded) = assemble(properties, &sources, build, files::now_seconds())?;
         Ok(Reloadable {
-            properties: properties.clone(),
             needs_trust,
             build,
             current: RwLock::new(Arc::new(config)),
@@ -50,6 +50,14 @@ impl<C> Reloadable<C> {
 
     pub(super) fn current(&self) -> Arc<C> {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Makes the next reload build the configuration from `properties`.
+    pub(super) fn set_properties(&self, properties: SecurityProperties) {
+        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        loaded.properties = properties;
+        loaded.fingerprint.clear();
+        loaded.reported = None;
     }
 
     /// Returns whether the configuration was replaced. An error is not repeated while it persists.
@@ -64,11 +72,11 @@ impl<C> Reloadable<C> {
     }
 
     fn replace_if_changed(&self, loaded: &mut Loaded, now: i64) -> Result<bool, SecurityError> {
-        let sources = Sources::read(&self.properties, self.needs_trust)?;
+        let sources = Sources::read(&loaded.properties, self.needs_trust)?;
         if sources.fingerprint() == loaded.fingerprint && now <= loaded.valid_until {
             return Ok(false);
         }
-        let (config, new) = assemble(&self.properties, &sources, self.build, now)?;
+        let (config, new) = assemble(&loaded.properties, &sources, self.build, now)?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
         *loaded = new;
         Ok(true)
@@ -83,6 +91,7 @@ fn assemble<C>(
 ) -> Result<(C, Loaded), SecurityError> {
     let identity = identity::load(sources, properties, now)?;
     let loaded = Loaded {
+        properties: properties.clone(),
         fingerprint: sources.fingerprint(),
         valid_until: identity.as_ref().map_or(i64::MAX, |it| it.valid_until),
         reported: None,

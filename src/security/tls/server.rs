@@ -63,6 +63,11 @@ impl ServerTls {
         self.config.current()
     }
 
+    /// Makes the next reload use `properties`, which differ only in their store keys.
+    pub(crate) fn set_stores(&self, properties: SecurityProperties) {
+        self.config.set_properties(properties);
+    }
+
     /// Reads the files again, blocking, and returns whether new content is now in use. After an
     /// error the previous configuration stays in use, and the same error is not returned twice in
     /// a row. A certificate that has expired meanwhile is such an error.
@@ -115,8 +120,8 @@ fn build(
 ) -> Result<ServerConfig, SecurityError> {
     let key = key.ok_or_else(|| {
         SecurityError::new(
-            "TLS needs a certificate and its private key; set `ssl.keystore.location` to a PEM or \
-             PKCS#12 file",
+            "TLS needs a certificate and its private key; set `ssl.keystore.location` to a JKS, \
+             PKCS#12 or PEM file",
         )
     })?;
     let protocols = Protocols::read(properties)?;
@@ -135,7 +140,7 @@ fn build(
         }
         (auth, Some(source)) => {
             let trust = Trust::of_store(source, properties, &protocols.provider)?;
-            let verifier = ClientVerifier::new(trust, auth == ClientAuth::Required)?;
+            let verifier = ClientVerifier::new(trust, auth == ClientAuth::Required);
             builder.with_client_cert_verifier(Arc::new(verifier))
         }
     };

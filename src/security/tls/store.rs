@@ -1,16 +1,15 @@
-//! Parses key stores and trust stores: PEM, PKCS#12 or one DER certificate.
+//! Parses key stores and trust stores: JKS, PKCS#12, PEM or one DER certificate.
 
-use p12_keystore::Pkcs12Archive;
-use p12_keystore::error::Error as Pkcs12Error;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::der::{self, EXPLICIT_0, INTEGER, OCTET_STRING, OID, SEQUENCE};
-use super::pem;
+use super::der::{self, EXPLICIT_0, SEQUENCE};
+use super::normalize::{ANY_USAGE, CLIENT_AUTH, SERVER_AUTH};
+use super::password::Password;
 use super::sources::Source;
+use super::{jks, pem, pkcs12};
 use crate::config::{SecurityProperties, decode_properties};
 use crate::security::SecurityError;
 
-const JKS_MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 
 const KEY_PASSWORD: &str = "ssl.key.password";
@@ -27,33 +26,9 @@ pub(super) struct Store {
 
 enum Format {
     Pem(String),
+    Jks,
     Pkcs12,
     Certificate,
-}
-
-/// A password and the key that sets it.
-struct Password<'a> {
-    key: String,
-    text: Option<&'a str>,
-}
-
-impl<'a> Password<'a> {
-    /// Returns the first of `keys` that is set, or else the first one.
-    fn of(properties: &'a SecurityProperties, keys: &[&str]) -> Password<'a> {
-        let set = keys.iter().find(|key| properties.get(key).is_some());
-        let key = set.unwrap_or(&keys[0]);
-        Password {
-            key: properties.full_name(key),
-            text: properties.get(key),
-        }
-    }
-
-    fn rejected(&self) -> String {
-        match self.text {
-            Some(_) => format!("the password is wrong; correct `{}`", self.key),
-            None => format!("a password is required; set `{}`", self.key),
-        }
-    }
 }
 
 /// Parses a key store, a private key or a certificate chain.
@@ -61,14 +36,16 @@ pub(super) fn key_store(
     source: &Source,
     properties: &SecurityProperties,
 ) -> Result<Store, SecurityError> {
+    let password = Password::of(properties, &[KEY_STORE_PASSWORD, KEY_PASSWORD]);
+    let key_password = Password::of(properties, &[KEY_PASSWORD, KEY_STORE_PASSWORD]);
     let parsed = format_of(source).and_then(|format| match format {
-        Format::Pem(text) => {
-            let password = Password::of(properties, &[KEY_PASSWORD, KEY_STORE_PASSWORD]);
-            from_pem(&text, Some(&password))
+        Format::Pem(text) => from_pem(&text, Some(&key_password)),
+        Format::Jks => {
+            let password = Password::of(properties, &[KEY_STORE_PASSWORD]);
+            from_jks(&source.bytes, &password, &key_password)
         }
         Format::Pkcs12 => {
-            let password = Password::of(properties, &[KEY_STORE_PASSWORD, KEY_PASSWORD]);
-            let archive = open_pkcs12(&source.bytes, &password)?;
+            let archive = pkcs12::open(&source.bytes, &password, Some(&key_password))?;
             let (keys, certificates) = (archive.keys.iter(), archive.certs.iter());
             Ok(Store {
                 keys: keys.map(|bag| pkcs8(bag.key.as_der().to_vec())).collect(),
@@ -89,13 +66,18 @@ pub(super) fn trust_store(
     source: &Source,
     properties: &SecurityProperties,
 ) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
+    let password = Password::of(properties, &["ssl.truststore.password"]);
+    // As in Java, the issuers in the chain of a private key are not trusted.
     let parsed = format_of(source).and_then(|format| match format {
         Format::Pem(text) => Ok(from_pem(&text, None)?.certificates),
+        Format::Jks => {
+            let entries = jks::entries(&source.bytes, &password)?;
+            let trusted = entries.iter().filter_map(|it| it.certificates.first());
+            Ok(trusted.map(|it| it.to_vec().into()).collect())
+        }
         Format::Pkcs12 => {
-            let password = Password::of(properties, &["ssl.truststore.password"]);
-            let archive = open_pkcs12(&source.bytes, &password)?;
-            // As in Java, the issuers in the chain of a private key are not trusted. OpenSSL does
-            // not mark certificates as trusted, so in a store without keys all of them count.
+            let archive = pkcs12::open(&source.bytes, &password, None)?;
+            // OpenSSL does not mark certificates as trusted, so in a store without keys all count.
             let trusted = (archive.certs.iter())
                 .filter(|bag| bag.trusted || bag.local_key_id.is_some() || archive.keys.is_empty());
             Ok(trusted.map(|it| it.cert.as_der().to_vec().into()).collect())
@@ -112,14 +94,15 @@ pub(super) fn trust_store(
 
 fn format_of(source: &Source) -> Result<Format, String> {
     let bytes = &source.bytes;
-    for (magic, name) in [(JKS_MAGIC, "JKS"), (JCEKS_MAGIC, "JCEKS")] {
-        if bytes.starts_with(&magic) {
-            return Err(conversion(source, name));
-        }
+    if bytes.starts_with(&jks::MAGIC) {
+        return Ok(Format::Jks);
+    }
+    if bytes.starts_with(&JCEKS_MAGIC) {
+        return Err(jceks_conversion(source));
     }
     let outer = der::first(bytes).filter(|outer| outer.tag == SEQUENCE);
     match outer.and_then(|outer| der::first(outer.content)) {
-        Some(version) if version.encoded == [INTEGER, 1, 3] => return Ok(Format::Pkcs12),
+        Some(version) if version.encoded == pkcs12::VERSION => return Ok(Format::Pkcs12),
         Some(_) if x509_parser::parse_x509_certificate(bytes).is_ok() => {
             return Ok(Format::Certificate);
         }
@@ -131,24 +114,21 @@ fn format_of(source: &Source) -> Result<Format, String> {
         None => Err("the value is not PEM text; it must contain a -----BEGIN line".to_owned()),
         Some(_) if bytes.is_empty() => Err("the file is empty; write the store to it".to_owned()),
         Some(_) => Err(
-            "the file is neither PEM nor complete DER-encoded PKCS#12; export it again in one of \
-             these formats"
+            "the file is neither PEM nor JKS nor complete DER-encoded PKCS#12; export it again in \
+             one of these formats"
                 .to_owned(),
         ),
     }
 }
 
-/// Returns the command that converts a Java store.
-fn conversion(source: &Source, format: &str) -> String {
+/// Returns the command that converts a JCEKS store.
+fn jceks_conversion(source: &Source) -> String {
     let from = source.path.as_deref().unwrap_or("STORE");
-    let mut stems = [".jks", ".jceks"]
-        .iter()
-        .filter_map(|it| from.strip_suffix(it));
-    let to = format!("{}.p12", stems.next().unwrap_or(from));
+    let to = format!("{}.p12", from.strip_suffix(".jceks").unwrap_or(from));
     format!(
-        "{format} stores are not supported; convert it with `keytool -importkeystore -srckeystore \
-         {} -srcstoretype {format} -destkeystore {} -deststoretype PKCS12`, and set the key to the \
-         new file",
+        "JCEKS stores are not supported; convert it with `keytool -importkeystore -srckeystore {} \
+         -srcstoretype JCEKS -destkeystore {} -deststoretype PKCS12`, and set the key to the new \
+         file",
         shell_word(from),
         shell_word(&to)
     )
@@ -166,6 +146,24 @@ fn pkcs8(bytes: Vec<u8>) -> PrivateKeyDer<'static> {
     PrivateKeyDer::Pkcs8(bytes.into())
 }
 
+/// Returns the keys and their chains. As in Java, trusted certificates are not part of a chain.
+fn from_jks(
+    bytes: &[u8],
+    password: &Password<'_>,
+    key_password: &Password<'_>,
+) -> Result<Store, String> {
+    let mut store = Store::default();
+    for entry in jks::entries(bytes, password)? {
+        if let Some(key) = entry.private_key(key_password)? {
+            store.keys.push(pkcs8(key));
+            let chain = entry.certificates.iter().map(|it| it.to_vec().into());
+            store.certificates.extend(chain);
+        }
+    }
+    store.is_ordered = store.keys.len() == 1;
+    Ok(store)
+}
+
 /// Parses PEM text. Without `password`, private keys are skipped.
 fn from_pem(text: &str, password: Option<&Password<'_>>) -> Result<Store, String> {
     let mut store = Store {
@@ -173,8 +171,10 @@ fn from_pem(text: &str, password: Option<&Password<'_>>) -> Result<Store, String
         ..Store::default()
     };
     for block in pem::blocks(text)? {
-        if block.label == "CERTIFICATE" {
-            store.certificates.push(block.decode()?.into());
+        match block.label {
+            "CERTIFICATE" | "X509 CERTIFICATE" => store.certificates.push(block.decode()?.into()),
+            "TRUSTED CERTIFICATE" => store.certificates.extend(if_for_tls(&block.decode()?)),
+            _ => {}
         }
         let Some(password) = password.filter(|_| block.label.ends_with("PRIVATE KEY")) else {
             continue;
@@ -184,11 +184,35 @@ fn from_pem(text: &str, password: Option<&Password<'_>>) -> Result<Store, String
             "PRIVATE KEY" => pkcs8(block.decode()?),
             "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(block.decode()?.into()),
             "EC PRIVATE KEY" => PrivateKeyDer::Sec1(block.decode()?.into()),
-            "ENCRYPTED PRIVATE KEY" => decrypt_key(&block.decode()?, password)?,
+            "ENCRYPTED PRIVATE KEY" => {
+                let key = pkcs12::decrypt_key(&block.decode()?, password)?;
+                pkcs8(key.ok_or_else(|| unsupported_key("encryption"))?)
+            }
             _ => return Err(unsupported_key("format")),
         });
     }
     Ok(store)
+}
+
+/// Returns the certificate of an OpenSSL `TRUSTED CERTIFICATE` block, unless the lists of trusted
+/// and rejected uses that follow it exclude TLS.
+fn if_for_tls(block: &[u8]) -> Option<CertificateDer<'static>> {
+    let certificate = der::first(block)?.encoded;
+    let lists = match &block[certificate.len()..] {
+        [] => Vec::new(),
+        rest => der::first(rest)?.children()?,
+    };
+    for (tag, must_list_tls) in [(SEQUENCE, true), (EXPLICIT_0, false)] {
+        if let Some(list) = lists.iter().find(|list| list.tag == tag) {
+            let mut uses = list.children()?.into_iter();
+            let lists_tls =
+                uses.any(|it| [SERVER_AUTH, CLIENT_AUTH, ANY_USAGE].contains(&it.content));
+            if lists_tls != must_list_tls {
+                return None;
+            }
+        }
+    }
+    Some(certificate.to_vec().into())
 }
 
 fn unsupported_key(aspect: &str) -> String {
@@ -196,53 +220,4 @@ fn unsupported_key(aspect: &str) -> String {
         "the private key's {aspect} is not supported; convert the key with `openssl pkcs8 -topk8 \
          -v2 aes-256-cbc -in OLD.pem -out NEW.pem`"
     )
-}
-
-/// Decrypts a PKCS#8 key by wrapping it in a PKCS#12 archive. The PKCS#12 reader limits the key
-/// derivation's cost, and it also knows PBE-SHA1-3DES, which Kafka users choose for older Java.
-fn decrypt_key(key: &[u8], password: &Password<'_>) -> Result<PrivateKeyDer<'static>, String> {
-    const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
-    const SHROUDED_KEY_BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1, 2];
-    let typed = |oid: &[u8], value: &[u8]| {
-        let (oid, value) = (der::encode(OID, &[oid]), der::encode(EXPLICIT_0, &[value]));
-        der::encode(SEQUENCE, &[&oid, &value])
-    };
-    let data_with = |item: &[u8]| {
-        let list = der::encode(SEQUENCE, &[item]);
-        typed(DATA, &der::encode(OCTET_STRING, &[&list]))
-    };
-    let safes = data_with(&data_with(&typed(SHROUDED_KEY_BAG, key)));
-    let archive = der::encode(SEQUENCE, &[&[INTEGER, 1, 3], &safes]);
-    match Pkcs12Archive::from_pkcs12(&archive, password.text.unwrap_or_default()) {
-        Ok(archive) => (archive.keys.first())
-            .map(|bag| pkcs8(bag.key.as_der().to_vec()))
-            .ok_or_else(|| unsupported_key("format")),
-        Err(
-            Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError | Pkcs12Error::InvalidPrivateKey,
-        ) => Err(format!(
-            "cannot decrypt the private key: {}",
-            password.rejected()
-        )),
-        Err(_) => Err(unsupported_key("encryption")),
-    }
-}
-
-fn open_pkcs12(bytes: &[u8], password: &Password<'_>) -> Result<Pkcs12Archive, String> {
-    let opened = Pkcs12Archive::from_pkcs12(bytes, password.text.unwrap_or_default());
-    opened.map_err(|error| match error {
-        Pkcs12Error::MacError(_) => {
-            format!("cannot open the PKCS#12 store: {}", password.rejected())
-        }
-        Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError | Pkcs12Error::InvalidPrivateKey => {
-            format!(
-                "cannot decrypt an entry of the PKCS#12 store with `{}`; use the same password for \
-                 the store and its key",
-                password.key
-            )
-        }
-        other => format!(
-            "cannot read the PKCS#12 store ({other}); export it again with the default options of \
-             keytool or OpenSSL"
-        ),
-    })
 }

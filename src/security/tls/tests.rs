@@ -2,6 +2,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "the tests write key stores")]
 
+mod java;
+
 use std::io::Write;
 use std::path::Path;
 
@@ -202,7 +204,7 @@ fn unusable_settings_name_the_cause_and_no_secret() {
         (&[(KEY_STORE, "README.md")], "neither PEM nor"),
         (&[(KEY_STORE, "root.pem")], "no private key"),
         (&[(KEY_STORE, "rsa-pkcs1.pem")], "no certificate"),
-        (&[(KEY_STORE, "p521.pem")], "unsupported type"),
+        (&[(KEY_STORE, "ed448.pem")], "unsupported type"),
         (&[(KEY_STORE, "openssl.p12")], "set `ssl.keystore.password`"),
         (&[(KEY_STORE, "openssl.p12"), wrong], "password is wrong"),
         (&[(KEY, "rsa-aes.pem"), chain], "set `ssl.key.password`"),
@@ -247,20 +249,6 @@ fn unusable_settings_name_the_cause_and_no_secret() {
 }
 
 #[test]
-fn a_jks_store_is_answered_with_its_conversion() {
-    let error = ClientTls::load(&properties(&[(TRUST_STORE, "keytool-trust.jks")]));
-    let error = error.unwrap_err().to_string();
-    let parts = [
-        "`keytool -importkeystore -srckeystore ",
-        "keytool-trust.jks",
-        " -srcstoretype JKS -destkeystore ",
-        "keytool-trust.p12",
-        " -deststoretype PKCS12`",
-    ];
-    assert!(parts.iter().all(|part| error.contains(part)), "{error}");
-}
-
-#[test]
 fn client_authentication_has_three_modes() {
     let foreign = client(&[ROOT, EC_KEY, (CHAIN, "ec-self-signed.pem")]);
     let (known, anonymous) = (client(&[ROOT, RSA]), client(&[ROOT]));
@@ -300,8 +288,9 @@ fn version_1_certificates_need_the_signature_of_a_trusted_ca() {
         let (good, bad) = (with("ec-version-1.pem"), with("ec-version-1-foreign.pem"));
         let connected = principal(&server(&good), &client(&good));
         assert_eq!(connected.as_deref(), Ok("User:CN=localhost"));
-        assert_eq!(principal(&server(&good), &client(&bad)), untrusted());
-        assert_eq!(principal(&server(&bad), &client(&good)), untrusted());
+        let forged = Err(CertificateError::BadSignature.into());
+        assert_eq!(principal(&server(&good), &client(&bad)), forged);
+        assert_eq!(principal(&server(&bad), &client(&good)), forged);
         assert!(handshake(&server(&good), &client(&good), "other").is_err());
     }
 }
@@ -463,6 +452,7 @@ fn mutated_inputs_cause_no_panic() {
         (rules, 1000),
         (sample("root.der"), 300),
         (sample("openssl.p12"), 10),
+        (sample("java/key.jks"), 100),
     ];
     for (seed, rounds) in seeds {
         for _ in 0..rounds {

@@ -4,25 +4,24 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{
-    CryptoProvider, verify_tls12_signature, verify_tls13_signature,
-    verify_tls13_signature_with_raw_key,
-};
+use rustls::client::verify_server_name;
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
 };
+use webpki::KeyUsage;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::x509::X509Version;
 
-use super::protocols::rejected;
+use super::chain::{self, Chain, parse};
+use super::normalize::{self, Position};
 use super::sources::Source;
-use super::{der, identity, store, version_1};
+use super::{identity, store};
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 
@@ -33,7 +32,7 @@ const ISSUERS_SIZE_MAX: usize = 30_000;
 /// The certificates that peers are verified against.
 #[derive(Debug)]
 pub(super) struct Trust {
-    roots: Arc<RootCertStore>,
+    roots: RootCertStore,
     /// The content of the trust store. Empty for the system's CAs, which get no exceptions.
     configured: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
@@ -56,7 +55,7 @@ impl Trust {
             }
         }
         Ok(Trust {
-            roots: Arc::new(roots),
+            roots,
             configured,
             provider: Arc::clone(provider),
         })
@@ -72,71 +71,42 @@ impl Trust {
             ));
         }
         Ok(Trust {
-            roots: Arc::new(roots),
+            roots,
             configured: Vec::new(),
             provider: Arc::clone(provider),
         })
     }
 
-    /// Verifies a certificate that is in the trust store itself or has version 1. Returns `false`
-    /// for any other, which webpki must verify.
-    fn accepts_directly(&self, peer: &CertificateDer<'_>, now: UnixTime) -> Result<bool, Error> {
-        if !self.configured.iter().any(|it| it[..] == peer[..]) {
-            if self.configured.is_empty() || version_1::parse(peer).is_none() {
-                return Ok(false);
-            }
-            let algorithms = self.provider.signature_verification_algorithms.all;
-            version_1::verify_issuer(peer, &self.roots.roots, algorithms)?;
-        }
-        let (from, until) = identity::validity(&parse(peer)?);
-        match now.as_secs() as i64 {
-            now if now < from => Err(CertificateError::NotValidYet.into()),
-            now if now > until => Err(CertificateError::Expired.into()),
-            _ => Ok(true),
-        }
-    }
-
-    fn verify_tls12(
+    /// Verifies that `peer` is in the trust store, or chains to a CA in it.
+    fn verify(
         &self,
-        message: &[u8],
         peer: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        let Some(parsed) = version_1::parse(peer) else {
-            return verify_tls12_signature(message, peer, signed, algorithms);
+        intermediates: &[CertificateDer<'_>],
+        usage: KeyUsage,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        if self.configured.iter().any(|it| it[..] == peer[..]) {
+            let (from, until) = identity::validity(&parse(peer)?);
+            return match now.as_secs() as i64 {
+                now if now < from => Err(CertificateError::NotValidYet.into()),
+                now if now > until => Err(CertificateError::Expired.into()),
+                _ => Ok(()),
+            };
+        }
+        let chain = Chain {
+            peer,
+            intermediates,
+            normalizes: !self.configured.is_empty(),
         };
-        let key_info = der::first(parsed.public_key().raw).ok_or(CertificateError::BadEncoding)?;
-        let is_signed = algorithms.mapping.iter().any(|(scheme, algorithms)| {
-            *scheme == signed.scheme
-                && version_1::is_signed(key_info.content, algorithms, message, signed.signature())
-        });
-        match is_signed {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
-        }
-    }
-
-    fn verify_tls13(
-        &self,
-        message: &[u8],
-        peer: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        match version_1::parse(peer) {
-            Some(parsed) => {
-                let key = parsed.public_key().raw.into();
-                verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
-            }
-            None => verify_tls13_signature(message, peer, signed, algorithms),
-        }
+        let algorithms = self.provider.signature_verification_algorithms.all;
+        let verified = chain.verify(&self.roots.roots, algorithms, usage, now);
+        verified.map_err(|error| chain.blame_short_issuer(error, &self.configured))
     }
 }
 
-fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, Error> {
-    let parsed = x509_parser::parse_x509_certificate(certificate);
-    Ok(parsed.map_err(|_| CertificateError::BadEncoding)?.1)
+/// Returns `peer` in a form from which webpki can read the key and the names.
+fn readable<'a>(peer: &CertificateDer<'a>) -> CertificateDer<'a> {
+    normalize::copy(peer, Position::Leaf).map_or_else(|| peer.clone(), |copy| copy.certificate)
 }
 
 /// Returns whether a trusted certificate is a CA. Version 1 cannot say so, except by being a root.
@@ -154,7 +124,9 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            self.trust.verify_tls12(message, certificate, signature)
+            let algorithms = &self.trust.provider.signature_verification_algorithms;
+            verify_tls12_signature(message, &readable(certificate), signature, algorithms)
+                .map_err(|error| chain::blame_short_key(error, certificate))
         }
 
         fn verify_tls13_signature(
@@ -163,7 +135,9 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            self.trust.verify_tls13(message, certificate, signature)
+            let algorithms = &self.trust.provider.signature_verification_algorithms;
+            verify_tls13_signature(message, &readable(certificate), signature, algorithms)
+                .map_err(|error| chain::blame_short_key(error, certificate))
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -190,21 +164,10 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let trust = &self.trust;
-        if !trust.accepts_directly(peer, now)? {
-            verify_server_cert_signed_by_trust_anchor(
-                &ParsedCertificate::try_from(peer)?,
-                &trust.roots,
-                intermediates,
-                now,
-                trust.provider.signature_verification_algorithms.all,
-            )?;
-        }
+        trust.verify(peer, intermediates, KeyUsage::server_auth(), now)?;
         let is_named = || !trust.configured.is_empty() && has_common_name(peer, host) == Some(true);
         if self.verifies_host && !is_named() {
-            if version_1::parse(peer).is_some() {
-                return Err(CertificateError::NotValidForName.into());
-            }
-            verify_server_name(&ParsedCertificate::try_from(peer)?, host)?;
+            verify_server_name(&ParsedCertificate::try_from(&readable(peer))?, host)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -237,18 +200,13 @@ fn has_common_name(certificate: &[u8], host: &ServerName<'_>) -> Option<bool> {
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     trust: Trust,
-    /// `None` if the trust store holds no CA.
-    chains: Option<Arc<dyn ClientCertVerifier>>,
     /// The issuers by which a client chooses its certificate. If empty, it may send any.
     issuers: Vec<DistinguishedName>,
     is_required: bool,
 }
 
 impl ClientVerifier {
-    pub(super) fn new(trust: Trust, is_required: bool) -> Result<ClientVerifier, SecurityError> {
-        let (roots, provider) = (Arc::clone(&trust.roots), Arc::clone(&trust.provider));
-        let chains = (!roots.is_empty())
-            .then(|| WebPkiClientVerifier::builder_with_provider(roots, provider).build());
+    pub(super) fn new(trust: Trust, is_required: bool) -> ClientVerifier {
         let configured = trust.configured.iter().filter_map(|it| parse(it).ok());
         let mut issuers: BTreeSet<Vec<u8>> = configured
             .map(|certificate| match may_sign(&certificate) {
@@ -259,12 +217,11 @@ impl ClientVerifier {
         if issuers.iter().map(|name| name.len() + 2).sum::<usize>() > ISSUERS_SIZE_MAX {
             issuers.clear();
         }
-        Ok(ClientVerifier {
+        ClientVerifier {
             trust,
-            chains: chains.transpose().map_err(rejected)?,
             issuers: issuers.into_iter().map(DistinguishedName::from).collect(),
             is_required,
-        })
+        }
     }
 }
 
@@ -283,14 +240,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.trust.accepts_directly(peer, now)? {
-            return Ok(ClientCertVerified::assertion());
-        }
-        let chains = self
-            .chains
-            .as_ref()
-            .ok_or(CertificateError::UnknownIssuer)?;
-        chains.verify_client_cert(peer, intermediates, now)
+        (self.trust).verify(peer, intermediates, KeyUsage::client_auth(), now)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     handshake_signatures!();

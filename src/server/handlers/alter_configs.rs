@@ -11,6 +11,7 @@
 use serde_json::{Value, json};
 
 use super::config_access::{self, audited_setting, resource_of};
+use super::store_changes::StoreChange;
 use crate::controller::{AlterConfigs, AlterResource, ConfigChange};
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
@@ -18,6 +19,8 @@ use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::security::follow_store_settings;
+use crate::types::ErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterConfigsRequest = call.decode(body)?;
@@ -66,23 +69,34 @@ impl Call {
         mut asked: AlterConfigs,
     ) -> Result<Vec<Altered>, CloseReason> {
         let audited = (!asked.validate_only).then(|| asked.resources.clone());
-        let mut results = Vec::new();
-        asked.resources.retain(|resource| {
+        let (mut results, mut change) = (Vec::new(), StoreChange::None);
+        for resource in std::mem::take(&mut asked.resources) {
             let (resource_type, name) = (resource.resource_type, resource.name.clone());
-            let operation = Operation::AlterConfigs;
-            let denial = config_access::authorize(self, operation, resource_type, &name).err();
+            let (error_code, message) = match self.check_alteration(&resource).await {
+                Ok(own) => {
+                    change = change.max(own);
+                    asked.resources.push(resource);
+                    (0, None)
+                }
+                Err((code, message)) => (code, Some(message)),
+            };
             results.push(Altered {
                 resource_type,
                 name,
-                error_code: denial.map_or(0, |(error, _)| error.code()),
-                message: denial.map(|(_, message)| message.to_owned()),
+                error_code,
+                message,
             });
-            denial.is_none()
-        });
+        }
         let altered = match asked.resources.is_empty() {
             true => Some(Ok(Vec::new())),
-            false => self.node.shard.alter_configs(asked).await,
+            false => self.store_configs(asked, change).await,
         };
+        if let Some(stores) = &self.node.stores
+            && change != StoreChange::None
+            && audited.is_some()
+        {
+            follow_store_settings(&self.node.reactor, &self.node.shard, stores).await;
+        }
         let allowed = results.iter_mut().filter(|result| result.error_code == 0);
         match altered.ok_or(CloseReason::Stopping)? {
             Ok(altered) => allowed.zip(altered).for_each(|(result, altered)| {
@@ -107,6 +121,18 @@ impl Call {
             });
         }
         Ok(results)
+    }
+
+    /// Checks what the controller cannot. The error is a code and a message.
+    async fn check_alteration(
+        &self,
+        resource: &AlterResource,
+    ) -> Result<StoreChange, (i16, String)> {
+        let (resource_type, name) = (resource.resource_type, &resource.name);
+        config_access::authorize(self, Operation::AlterConfigs, resource_type, name)
+            .map_err(|(error, message)| (error.code(), message.to_owned()))?;
+        let validated = self.validate_stores(resource).await;
+        validated.map_err(|message| (ErrorCode::InvalidRequest.code(), message))
     }
 }
 

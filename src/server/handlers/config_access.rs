@@ -3,6 +3,7 @@
 use kafka_protocol::ResponseError;
 use serde_json::{Value, json};
 
+use crate::config::StoreKey;
 use crate::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::Call;
@@ -21,10 +22,12 @@ pub(super) fn resource_of(resource_type: i8, name: &str) -> Resource<'_> {
     }
 }
 
-/// Describes a setting for the audit log. No secret key can be changed at run time, so hiding the
-/// values of every failed change hides all secrets, also those under a misspelled key.
+/// Describes a setting for the audit log. Only store keys can be secret and change at run time.
+/// Hiding the values of every failed change also hides secrets under a misspelled key.
 pub(super) fn audited_setting(key: &str, value: Option<&str>, error_code: i16) -> Value {
-    let value = value.map(|value| if error_code == 0 { value } else { "[hidden]" });
+    let is_secret = StoreKey::parse(key).is_some_and(|it| it.key.is_sensitive());
+    let is_shown = error_code == 0 && !is_secret;
+    let value = value.map(|value| if is_shown { value } else { "[hidden]" });
     json!({ "key": key, "value": value })
 }
 

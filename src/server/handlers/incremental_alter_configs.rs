@@ -4,8 +4,9 @@
 //! The operations are set, delete, append and subtract. The controller validates them and returns
 //! Kafka's error codes and messages. The response is sent once the change is durable and every
 //! shard has applied it. Kafka's dynamic broker keys that have no effect in Ringlog are stored.
-//! TLS and SASL keys get INVALID_REQUEST. Unknown broker keys get INVALID_CONFIG, although Kafka
-//! stores them for its plugins.
+//! The key store and trust store of a listener can be changed through its own broker; other TLS and
+//! SASL keys get INVALID_REQUEST. Unknown broker keys get INVALID_CONFIG, although Kafka stores
+//! them for its plugins.
 //!
 //! A group has Kafka's `consumer.*` and `share.*` keys, within the broker's bounds. Its settings
 //! exist independently of the group, and at most 10,000 groups can have any; more get

@@ -76,6 +76,7 @@ mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
 mod share_requests;
+mod store_changes;
 mod sync_group;
 mod topology;
 mod transaction_access;
