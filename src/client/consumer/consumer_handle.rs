@@ -17,6 +17,7 @@ use super::{membership, positions};
 use crate::batch::Decompressor;
 use crate::client::fetcher::{FetchOptions, Fetcher, OffsetReset, StartOffset};
 use crate::client::routing::Client;
+use crate::config::regex::{Dialect, Pattern};
 use crate::types::{Monotonic, Offset, TOPIC_NAME_SIZE_MAX, TopicId, TopicPartition};
 
 /// Reads records from the partitions that a group or the application assigns, and commits offsets.
@@ -102,10 +103,12 @@ impl Consumer {
     }
 
     /// Subscribes to the topics whose whole name matches `regex`. The consumer looks for new topics
-    /// every `metadata.max.age.ms`.
+    /// every `metadata.max.age.ms`. The syntax is that of `regex_lite`. A pattern that it rejects
+    /// is read in Java's syntax, such as `\Q...\E` and `\p{Alpha}`.
     pub fn subscribe_regex(&self, regex: &str) -> Result<(), ConsumerError> {
         // The first compilation rejects unbalanced parentheses that the anchors' group would match.
         let anchored = Regex::new(regex).and_then(|_| Regex::new(&format!("^(?:{regex})$")));
+        let anchored = anchored.or_else(|_| Pattern::parse(regex, Dialect::Java)?.whole());
         let anchored = anchored.map_err(|error| {
             ConsumerError::invalid(format!("invalid regular expression {regex:?}: {error}"))
         })?;
