@@ -1,6 +1,6 @@
 //! `ringlog start`: the broker.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,16 +11,14 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
 use super::signals::FirstSignal;
 use super::{start_directories, start_security};
-use crate::config::{BrokerConfig, Host, Inputs, Variables, decode_properties};
+use crate::config::{BrokerConfig, Inputs, decode_properties};
 use crate::io::StopSignal;
+use crate::security::machine;
 use crate::server::{Broker, BrokerInfo, StartError};
 
 /// Printed when a second signal interrupts the shutdown. No acknowledged record is lost.
 const FAREWELL: &str = "ringlog: a second signal has ended the broker immediately; the logs will \
                         be recovered at the next startup\n";
-
-/// The maximum size of a properties file or a config provider's file, in bytes.
-const FILE_SIZE_MAX: u64 = 16 << 20;
 
 /// The sources of the configuration, shared by `start` and `format`.
 #[derive(Args, Clone, Debug)]
@@ -47,17 +45,12 @@ impl ConfigArgs {
 
     /// Loads the configuration with this name and text in place of the file, without logging.
     pub(super) fn load_with(&self, file: Option<(String, String)>) -> Result<BrokerConfig> {
-        let variables: Variables = std::env::vars_os()
-            .map(|(name, value)| (name.to_string_lossy().into_owned(), value))
-            .collect();
-        Ok(BrokerConfig::from_inputs(Inputs {
-            file: file.as_ref().map(|(name, text)| (&**name, &**text)),
-            host: Some(Host {
-                variables: &variables,
-                variables_are_settings: self.env,
-                read_file: &read_file,
-            }),
-            overrides: &self.overrides,
+        Ok(machine::with_host(self.env, |host| {
+            BrokerConfig::from_inputs(Inputs {
+                file: file.as_ref().map(|(name, text)| (&**name, &**text)),
+                host: Some(host),
+                overrides: &self.overrides,
+            })
         })?)
     }
 
@@ -92,15 +85,7 @@ fn read_properties(path: &Path) -> Result<(String, String)> {
 }
 
 pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_SIZE_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| error.to_string())?;
-    if bytes.len() as u64 > FILE_SIZE_MAX {
-        let limit = FILE_SIZE_MAX >> 20;
-        return Err(format!("the file is larger than {limit} MiB"));
-    }
-    Ok(bytes)
+    machine::read_file(path).map_err(|error| error.to_string())
 }
 
 /// Runs the broker until SIGTERM, SIGINT or SIGHUP, or until it fails.

@@ -13,7 +13,7 @@ use super::inputs::Inputs;
 use super::listener::{self, HostPort, Listener};
 use super::settings::{Settings, Source};
 use super::topic_config::TopicConfig;
-use super::{assignors, cluster_check, loader, security_check, together};
+use super::{ScramUser, assignors, cluster_check, loader, security_check, together};
 
 /// `metrics.listener`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -174,6 +174,16 @@ impl BrokerConfig {
             topic_defaults: topic_defaults(&settings)?,
             settings,
         })
+    }
+
+    /// Returns `KAFKA_INITIAL_CONTROLLERS`, if the environment was read.
+    pub(crate) fn initial_controllers(&self) -> Option<&str> {
+        (self.settings.first_metadata().initial_controllers).as_deref()
+    }
+
+    /// Returns the users in Bitnami's variables that get SCRAM credentials in the first metadata.
+    pub(crate) fn first_scram_users(&self) -> &[ScramUser] {
+        &self.settings.first_metadata().scram_users
     }
 }
 

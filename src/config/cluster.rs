@@ -41,7 +41,7 @@ pub(crate) struct ClusterConfig {
     /// The address to bind. `None` on a broker-only node.
     pub(crate) controller_listener: Option<Listener>,
     /// The address at which other nodes reach the controller listener. An empty host stands for
-    /// the host name.
+    /// the host name, until [`ClusterConfig::with_host_name`].
     pub(crate) controller_address: Option<(String, u16)>,
     pub(crate) controller_listener_name: String,
     pub(crate) inter_broker_listener: String,
@@ -94,6 +94,22 @@ impl BrokerConfig {
 }
 
 impl ClusterConfig {
+    pub(super) fn of(settings: &Settings) -> ClusterConfig {
+        let node_id = NodeId::try_from(settings.number("node.id")).expect("the key is an int");
+        ClusterConfig::read(settings, node_id)
+    }
+
+    /// Puts the machine's name in place of an empty host in the controller's address, because other
+    /// nodes and clients connect to the address that this node announces.
+    pub(crate) fn with_host_name(mut self, host_name: &str) -> ClusterConfig {
+        if let Some((host, _)) = &mut self.controller_address
+            && host.is_empty()
+        {
+            host_name.clone_into(host);
+        }
+        self
+    }
+
     pub(super) fn read(settings: &Settings, node_id: NodeId) -> ClusterConfig {
         let voters = settings.list(VOTERS).iter().filter_map(|it| voter(it));
         let voters: Vec<_> = voters.collect();

@@ -35,6 +35,12 @@ pub fn decode_properties(bytes: &[u8]) -> Result<String, String> {
         .collect())
 }
 
+/// Returns what Java reads in a UTF-8 properties file that holds `text`, if that differs. Java
+/// takes each byte for one character.
+pub(crate) fn as_java_reads(text: &str) -> Option<String> {
+    (!text.is_ascii()).then(|| text.bytes().map(char::from).collect())
+}
+
 const REMEDY: &str = "save it as UTF-8 text";
 const BYTE_ORDER_MARK: char = '\u{feff}';
 const DOS_END_OF_FILE: char = '\u{1a}';

@@ -7,8 +7,8 @@ use std::path::Path;
 /// Environment variables by name.
 pub(crate) type Variables = BTreeMap<String, OsString>;
 
-/// Reads a whole file. The error is the cause, without the path.
-pub(crate) type ReadFile<'a> = &'a dyn Fn(&Path) -> Result<Vec<u8>, String>;
+/// Reads a whole file. The error does not name the path.
+pub(crate) type ReadFile<'a> = &'a dyn Fn(&Path) -> std::io::Result<Vec<u8>>;
 
 /// The sources of settings, in increasing order of precedence: file, environment, overrides.
 #[derive(Clone, Copy, Default)]
@@ -25,7 +25,8 @@ pub(crate) struct Inputs<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Host<'a> {
     pub(crate) variables: &'a Variables,
-    /// Whether `KAFKA_*` variables are settings (`--env`). Config providers read variables anyway.
+    /// Whether `KAFKA_*` variables are settings (`--env`). Config providers and the name of the
+    /// JAAS file read variables anyway.
     pub(crate) variables_are_settings: bool,
     pub(crate) read_file: ReadFile<'a>,
 }

@@ -12,11 +12,11 @@ use super::inputs::{Host, Inputs};
 use super::kafka_names::{self, Group, Rest};
 use super::key::{Key, Kind, Support};
 use super::per_listener::{self, ListenerKey};
-use super::providers::{self, Providers, Unresolved};
-use super::security::AUTHORIZER;
+use super::providers::{self, Providers, Unlisted, Unresolved};
+use super::security::{AUTHORIZER, PROTOCOL_MAP};
 use super::settings::{Setting, Settings, Source, default_of};
 use super::value::Value;
-use super::{environment, properties, table, unknown, zookeeper};
+use super::{environment, images, logins, properties, table, unknown, zookeeper};
 
 /// Shown in place of a value that may be a secret.
 const HIDDEN: &str = "[hidden]";
@@ -30,26 +30,23 @@ pub(super) fn load(inputs: Inputs<'_>) -> Result<Settings, ConfigErrors> {
         settings: Settings::defaults(),
         errors: Vec::new(),
         written_as: BTreeMap::new(),
+        has_log_dirs: false,
     };
-    let mut entries = Vec::new();
-    if let Some((name, text)) = inputs.file {
-        let found = loader.file(name, text);
-        entries.extend(loader.without_duplicates(found));
-    }
-    if let Some(host) = inputs.host {
-        entries.extend(loader.environment(host));
-    }
-    for text in inputs.overrides {
-        entries.extend(loader.command_line(text));
-    }
-    let entries = last_of_each(entries);
+    let with_env = inputs.host.filter(|host| host.variables_are_settings);
+    let variables = with_env.map(|host| images::with_file_variables(host, &mut loader.errors));
+    let host = inputs.host.map(|host| Host {
+        variables: variables.as_ref().unwrap_or(host.variables),
+        ..host
+    });
+    let entries = loader.entries(inputs, host);
+    loader.has_log_dirs = (entries.iter()).any(|it| ["log.dir", "log.dirs"].contains(&&*it.name));
     let (of_providers, others): (Vec<&Entry>, Vec<&Entry>) = entries
         .iter()
         .partition(|entry| providers::is_provider_key(&entry.name));
     let of_providers = of_providers.into_iter();
     let providers = Providers {
         settings: of_providers.map(|e| (&*e.name, &*e.text)).collect(),
-        host: inputs.host,
+        host,
     };
     let (of_zookeeper, others): (Vec<&Entry>, Vec<&Entry>) = others
         .into_iter()
@@ -66,6 +63,10 @@ pub(super) fn load(inputs: Inputs<'_>) -> Result<Settings, ConfigErrors> {
             Err(error) => loader.errors.push(*error),
         }
     }
+    if let Some(host) = host.filter(|_| loader.errors.is_empty()) {
+        let added = add_from_host(&mut loader.settings, host);
+        loader.errors.extend(added.err().map(|error| *error));
+    }
     for entry in of_zookeeper {
         let text = zookeeper::warning(&entry.place, &loader.settings);
         loader.settings.warn(text);
@@ -74,6 +75,18 @@ pub(super) fn load(inputs: Inputs<'_>) -> Result<Settings, ConfigErrors> {
         true => Ok(loader.settings),
         false => Err(ConfigErrors(loader.errors)),
     }
+}
+
+/// Adds what the images' scripts would derive, and the entries of a JAAS file.
+fn add_from_host(settings: &mut Settings, host: Host<'_>) -> Applied {
+    let mut bitnami_file = None;
+    if host.variables_are_settings {
+        bitnami_file = images::derive(settings, host)?;
+    }
+    logins::add_from_file(settings, host, bitnami_file).map_err(|reason| {
+        let place = Place::Whole;
+        Box::new(ConfigError::Syntax { place, reason })
+    })
 }
 
 /// One key and its value, as written.
@@ -95,16 +108,6 @@ impl Entry {
             advice,
         })
     }
-
-    /// Resolves the config provider references in the value, if it has any.
-    fn resolved(
-        &self,
-        shown: &str,
-        providers: &Providers<'_>,
-    ) -> Result<Option<String>, Box<ConfigError>> {
-        let resolved = providers.resolve(&self.text);
-        resolved.map_err(|Unresolved { reason, advice }| self.invalid(shown, reason, advice))
-    }
 }
 
 /// Returns whether a node without security may ignore an error in `entry`.
@@ -113,6 +116,15 @@ fn matters_only_with_security(entry: &Entry) -> bool {
     (table::is_security_key(name) && name != AUTHORIZER)
         || ListenerKey::parse(name).is_some()
         || kafka_names::group_of(name).is_some_and(|group| group.rest == Rest::Refused)
+}
+
+/// Returns the lowercase names in the protocol map that takes effect.
+fn listener_names(entries: &[Entry]) -> Vec<String> {
+    let written = entries.iter().rfind(|entry| entry.name == PROTOCOL_MAP);
+    let default = table::broker_key(PROTOCOL_MAP).and_then(|key| key.default);
+    let map = written.map(|it| &*it.text).or(default).unwrap_or_default();
+    let names = map.split(',').filter_map(|entry| entry.split_once(':'));
+    (names.map(|(name, _)| name.trim().to_ascii_lowercase())).collect()
 }
 
 fn last_of_each(mut entries: Vec<Entry>) -> Vec<Entry> {
@@ -128,9 +140,32 @@ struct Loader {
     errors: Vec<ConfigError>,
     /// The name and place with which each key was set. Keys may have aliases.
     written_as: BTreeMap<&'static str, (String, Place)>,
+    has_log_dirs: bool,
 }
 
 impl Loader {
+    /// Returns the entry of each key that takes effect.
+    fn entries(&mut self, inputs: Inputs<'_>, host: Option<Host<'_>>) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        if let Some((name, text)) = inputs.file {
+            let found = self.file(name, text);
+            entries.extend(self.without_duplicates(found));
+        }
+        if let Some(host) = host {
+            entries.extend(self.environment(host));
+        }
+        for text in inputs.overrides {
+            entries.extend(self.command_line(text));
+        }
+        let listeners = listener_names(&entries);
+        for entry in entries.iter_mut().filter(|it| it.place.is_variable()) {
+            if let Some(name) = environment::with_listener_name(&entry.name, &listeners) {
+                entry.name = name;
+            }
+        }
+        last_of_each(entries)
+    }
+
     fn file(&mut self, name: &str, text: &str) -> Vec<Entry> {
         let place = |line| Place::File {
             name: name.to_owned(),
@@ -173,18 +208,31 @@ impl Loader {
             }
             return entries;
         }
+        if let Some(text) = environment::jvm_warning(host.variables) {
+            self.settings.warn(text);
+        }
         for variable in environment::settings(host.variables) {
-            let place = Place::variable(variable.name);
-            if variable.value.to_str().is_none() && table::broker_key(&variable.key).is_some() {
-                let reason = "the value is not valid UTF-8; correct it".to_owned();
-                self.errors.push(ConfigError::Syntax { place, reason });
-                continue;
-            }
-            entries.push(Entry {
-                place,
-                name: variable.key,
-                text: variable.value.to_string_lossy().into_owned(),
-            });
+            let (place, name) = (Place::variable(variable.name), variable.key);
+            let unescaped = variable.value.to_str().ok_or(environment::NOT_UTF8);
+            let is_used = table::broker_key(&name).is_some() || ListenerKey::parse(&name).is_some();
+            let text = match unescaped.and_then(properties::unescape) {
+                Ok(unescaped) => {
+                    if unescaped.has_lost_backslash && is_used {
+                        self.settings.warn(format!(
+                            "{place}: a single backslash is dropped, as in a properties file; \
+                             write `\\\\` to keep it"
+                        ));
+                    }
+                    unescaped.value
+                }
+                Err(reason) if is_used || providers::is_provider_key(&name) => {
+                    let reason = reason.to_owned();
+                    self.errors.push(ConfigError::Syntax { place, reason });
+                    continue;
+                }
+                Err(_) => variable.value.to_string_lossy().into_owned(),
+            };
+            entries.push(Entry { place, name, text });
         }
         self.without_duplicates(entries)
     }
@@ -217,13 +265,34 @@ impl Loader {
         }
     }
 
+    /// Resolves the config provider references in the value, if it has any.
+    fn resolved(
+        &mut self,
+        entry: &Entry,
+        shown: &str,
+        providers: &Providers<'_>,
+    ) -> Result<Option<String>, Box<ConfigError>> {
+        // A password may contain any text.
+        let unlisted = match shown {
+            HIDDEN => Unlisted::Keep,
+            _ => Unlisted::Reject,
+        };
+        let resolution = (providers.resolve(&entry.text, unlisted))
+            .map_err(|Unresolved { reason, advice }| entry.invalid(shown, reason, advice))?;
+        if resolution.has_kept {
+            let (place, name) = (&entry.place, printable(&entry.name));
+            (self.settings).warn(format!("{place}: `{name}` {}", providers::KEPT));
+        }
+        Ok(resolution.text)
+    }
+
     fn set(&mut self, key: &'static Key, entry: &Entry, providers: &Providers<'_>) -> Applied {
         let Entry { place, name, .. } = entry;
         let shown = match key.is_sensitive() {
             true => HIDDEN,
             false => &entry.text,
         };
-        let resolved = entry.resolved(shown, providers)?;
+        let resolved = self.resolved(entry, shown, providers)?;
         let text = resolved.as_deref().unwrap_or(&entry.text).trim();
         if means_unset(key, text) {
             return Ok(());
@@ -274,7 +343,7 @@ impl Loader {
             true => HIDDEN,
             false => &entry.text,
         };
-        let resolved = entry.resolved(shown, providers)?;
+        let resolved = self.resolved(entry, shown, providers)?;
         let text = resolved.as_deref().unwrap_or(&entry.text).trim();
         let value = (!means_unset(key, text)).then(|| Value::parse(key, text));
         let value = value.transpose().map_err(|reason| {
@@ -300,7 +369,7 @@ impl Loader {
             }
             return Ok(());
         }
-        let resolved = entry.resolved(HIDDEN, providers)?;
+        let resolved = self.resolved(entry, HIDDEN, providers)?;
         if resolved.as_deref().unwrap_or(&entry.text).trim().is_empty() {
             return Ok(());
         }
@@ -310,7 +379,8 @@ impl Loader {
 
     fn unknown(&mut self, entry: &Entry) -> Applied {
         let (place, name) = (&entry.place, printable(&entry.name));
-        let unknown::Unknown { advice, risk } = unknown::classify(&entry.name, &entry.text);
+        let unknown::Unknown { advice, risk } =
+            unknown::classify(&entry.name, &entry.text, self.has_log_dirs);
         // Release 0.1.0 accepted any key with a listener prefix, also in `-o`.
         let is_strict = *place == Place::Override && !name.starts_with(per_listener::PREFIX);
         if !is_strict && let Some(intended) = unknown::intended_protection(&entry.name) {

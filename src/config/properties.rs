@@ -51,6 +51,39 @@ pub fn parse(text: &str) -> Result<Vec<Property>, SyntaxError> {
     Ok(properties)
 }
 
+/// The value of an environment variable, as Kafka's images read it from the file that they write.
+pub(super) struct Unescaped {
+    pub(super) value: String,
+    /// Whether a backslash was dropped that was probably meant literally, as in `\w`.
+    pub(super) has_lost_backslash: bool,
+}
+
+/// Applies the escapes and continuations of a value. Unlike in a file, a line break without a
+/// backslash is part of the value.
+pub(super) fn unescape(text: &str) -> Result<Unescaped, &'static str> {
+    let (mut value, mut has_lost_backslash) = (String::new(), false);
+    let mut chars = text.chars().peekable();
+    while let Some(c) = chars.next() {
+        match (c, chars.peek()) {
+            ('\\', None) => return Err("the value ends with a backslash; write it as `\\\\`"),
+            ('\\', Some('\r' | '\n')) => {
+                chars.next_if_eq(&'\r');
+                chars.next_if_eq(&'\n');
+                skip_blank(&mut chars);
+            }
+            ('\\', Some(next)) => {
+                has_lost_backslash |= !"\\tnrfu:=#!\" ".contains(*next);
+                value.push(escape(&mut chars)?);
+            }
+            _ => value.push(c),
+        }
+    }
+    Ok(Unescaped {
+        value,
+        has_lost_backslash,
+    })
+}
+
 /// Splits `text` into lines without their terminators and leading white space.
 fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.split('\n')

@@ -1,7 +1,8 @@
 //! Config providers (KIP-297, KIP-421): `${provider:path:key}` and `${provider:key}` in values.
 //!
 //! Kafka leaves a reference that it cannot resolve in the value. Here that is an error, because a
-//! literal `${env:DATA}` in `log.dirs` would put records in the wrong directory.
+//! literal `${env:DATA}` in `log.dirs` would put records in the wrong directory. Only text
+//! that may be a password is kept if it names no provider.
 //!
 //! **Invariant:** no error contains a resolved value or any content of a provider's file.
 
@@ -11,12 +12,13 @@ use std::path::{Component, Path, PathBuf};
 use super::encoding::decode_properties;
 use super::inputs::Host;
 use super::properties;
+use super::regex::{Dialect, Pattern};
 
 /// The key that lists the providers, and the prefix of their own keys.
-const PROVIDERS_KEY: &str = "config.providers";
+pub(crate) const PROVIDERS_KEY: &str = "config.providers";
 
 /// Returns whether `name` configures the providers themselves.
-pub(super) fn is_provider_key(name: &str) -> bool {
+pub(crate) fn is_provider_key(name: &str) -> bool {
     let rest = name.strip_prefix(PROVIDERS_KEY);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
@@ -28,6 +30,36 @@ enum Class {
     File,
     Directory,
 }
+
+impl Class {
+    fn of_conventional_name(provider: &str) -> Option<Class> {
+        match provider {
+            "env" => Some(Class::Environment),
+            "file" => Some(Class::File),
+            "dir" | "directory" => Some(Class::Directory),
+            _ => None,
+        }
+    }
+}
+
+/// What to do with `${a:b}` if no provider is named `a`. With a conventional name such as `env`, it
+/// is always an error.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unlisted {
+    Reject,
+    Keep,
+}
+
+pub(crate) struct Resolution {
+    /// The value, if a reference in it was replaced.
+    pub(crate) text: Option<String>,
+    /// Whether text in the form of a reference was kept.
+    pub(crate) has_kept: bool,
+}
+
+/// The warning for [`Resolution::has_kept`], after the key.
+pub(crate) const KEPT: &str =
+    "contains `${...:...}` literally, because `config.providers` lists no provider of that name";
 
 /// The parts of `${provider:path:key}`. The path is empty in `${provider:key}`.
 #[derive(Clone, Copy)]
@@ -51,23 +83,29 @@ impl Reference<'_> {
 }
 
 /// The providers of one configuration.
-pub(super) struct Providers<'a> {
+pub(crate) struct Providers<'a> {
     /// The settings for which [`is_provider_key`] holds.
-    pub(super) settings: BTreeMap<&'a str, &'a str>,
-    pub(super) host: Option<Host<'a>>,
+    pub(crate) settings: BTreeMap<&'a str, &'a str>,
+    pub(crate) host: Option<Host<'a>>,
 }
 
 impl Providers<'_> {
-    /// Replaces every reference in `text`, and returns `None` if there is none. Resolved values are
-    /// not searched for further references. An error gives the cause and the remedy.
-    pub(super) fn resolve(&self, text: &str) -> Result<Option<String>, Unresolved> {
+    /// Replaces every reference in `text`. Resolved values are not searched for further references.
+    /// An error gives the cause and the remedy.
+    pub(crate) fn resolve(&self, text: &str, unlisted: Unlisted) -> Result<Resolution, Unresolved> {
         let mut resolved = String::new();
-        let mut has_reference = false;
+        let (mut has_reference, mut has_kept) = (false, false);
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("${")
             && let Some((inside, after)) = after.split_once('}')
         {
-            match Reference::parse(inside) {
+            let reference = Reference::parse(inside);
+            let is_kept = reference.is_some_and(|Reference { provider, .. }| {
+                unlisted == Unlisted::Keep
+                    && !self.is_listed(provider)
+                    && Class::of_conventional_name(provider).is_none()
+            });
+            match reference.filter(|_| !is_kept) {
                 Some(reference) => {
                     resolved.push_str(before);
                     resolved.push_str(&self.look_up(reference)?);
@@ -75,9 +113,18 @@ impl Providers<'_> {
                 }
                 None => resolved.push_str(&rest[..rest.len() - after.len()]),
             }
+            has_kept |= is_kept;
             rest = after;
         }
-        Ok(has_reference.then(|| resolved + rest))
+        Ok(Resolution {
+            text: has_reference.then(|| resolved + rest),
+            has_kept,
+        })
+    }
+
+    fn is_listed(&self, provider: &str) -> bool {
+        let listed = self.settings.get(PROVIDERS_KEY).copied().unwrap_or("");
+        !provider.is_empty() && listed.split(',').any(|name| name.trim() == provider)
     }
 
     fn look_up(&self, reference: Reference<'_>) -> Result<String, Unresolved> {
@@ -97,28 +144,29 @@ impl Providers<'_> {
 
     /// Finds a provider's class. Without a `class` setting, its conventional name decides.
     fn class(&self, provider: &str) -> Result<Class, Unresolved> {
-        let listed = self.settings.get(PROVIDERS_KEY).copied().unwrap_or("");
-        if !listed.split(',').any(|name| name.trim() == provider) {
+        if !self.is_listed(provider) {
             return Err(unresolved(
                 format!("there is no config provider named `{provider}`"),
                 format!("add it to `{PROVIDERS_KEY}`, or replace the reference with its value"),
             ));
         }
         let class = self.setting(provider, "class");
-        match (class.and_then(|class| class.rsplit('.').next()), provider) {
-            (Some("EnvVarConfigProvider"), _) | (None, "env") => Ok(Class::Environment),
-            (Some("FileConfigProvider"), _) | (None, "file") => Ok(Class::File),
-            (Some("DirectoryConfigProvider"), _) | (None, "dir" | "directory") => {
-                Ok(Class::Directory)
-            }
-            _ => Err(unresolved(
+        let class = match class.and_then(|class| class.rsplit('.').next()) {
+            Some("EnvVarConfigProvider") => Some(Class::Environment),
+            Some("FileConfigProvider") => Some(Class::File),
+            Some("DirectoryConfigProvider") => Some(Class::Directory),
+            Some(_) => None,
+            None => Class::of_conventional_name(provider),
+        };
+        class.ok_or_else(|| {
+            unresolved(
                 format!("config provider `{provider}` is not one of Kafka's built-in providers"),
                 format!(
                     "set `{PROVIDERS_KEY}.{provider}.class` to EnvVarConfigProvider, \
                      FileConfigProvider or DirectoryConfigProvider"
                 ),
-            )),
-        }
+            )
+        })
     }
 
     fn setting(&self, provider: &str, name: &str) -> Option<&str> {
@@ -137,7 +185,8 @@ impl Providers<'_> {
         }
         if let Some(pattern) = self.setting(provider, "param.allowlist.pattern") {
             let setting = format!("`{PROVIDERS_KEY}.{provider}.param.allowlist.pattern`");
-            let allowed = regex_lite::Regex::new(&format!("^(?:{pattern})$")).map_err(|error| {
+            let allowed = Pattern::parse(pattern, Dialect::Java).and_then(|it| it.whole());
+            let allowed = allowed.map_err(|error| {
                 let reason = format!("{setting} is not a supported regular expression ({error})");
                 unresolved(reason, "correct the pattern")
             })?;
@@ -148,7 +197,7 @@ impl Providers<'_> {
         }
         let Some(value) = host.variables.get(key) else {
             let reason = format!("environment variable {key} is not set");
-            return Err(unresolved(reason, "set it before starting the broker"));
+            return Err(unresolved(reason, "set it, or correct the reference"));
         };
         value.to_str().map(str::to_owned).ok_or_else(|| {
             let reason = format!("environment variable {key} is not valid UTF-8");
@@ -211,9 +260,9 @@ impl Providers<'_> {
 }
 
 /// Why a reference cannot be resolved.
-pub(super) struct Unresolved {
-    pub(super) reason: String,
-    pub(super) advice: String,
+pub(crate) struct Unresolved {
+    pub(crate) reason: String,
+    pub(crate) advice: String,
 }
 
 fn unresolved(reason: impl Into<String>, advice: impl Into<String>) -> Unresolved {

@@ -3,12 +3,13 @@
 //! Release 0.1.0 ignored these keys, and its files must still start. An invalid security key is
 //! therefore an error only if a listener uses TLS or SASL, or if the authorizer is enabled.
 
-use super::cluster::{CONTROLLER_NAMES, ClusterConfig, INTER_BROKER_NAME, OwnListeners};
+use super::cluster::{ClusterConfig, INTER_BROKER_NAME, OwnListeners};
 use super::error::{ConfigError, ConfigErrors, printable};
+use super::logins::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM};
 use super::per_listener::PREFIX;
 use super::security::{
     AUTHORIZER, CLIENT_AUTH, PROTOCOL_MAP, SecurityProtocol, properties_of, protocol_of,
-    super_users,
+    super_users, used_listeners,
 };
 use super::settings::{Settings, Source};
 use super::{listener, table};
@@ -78,13 +79,7 @@ struct Used {
 
 impl Used {
     fn read(settings: &Settings) -> Used {
-        let clients = OwnListeners::read(settings).for_clients.into_iter();
-        let mut names: Vec<String> = clients.map(|listener| listener.name).collect();
-        match settings.list(CONTROLLER_NAMES) {
-            // A broker connects to the controllers under this name if it is given no other.
-            [] => names.push("CONTROLLER".to_owned()),
-            controllers => names.extend_from_slice(controllers),
-        }
+        let names = used_listeners(settings);
         let protocols = names.iter().filter_map(|name| protocol_of(settings, name));
         Used {
             protocols: protocols.collect(),
@@ -118,8 +113,8 @@ fn check_listener(settings: &Settings, name: &str) -> Checked {
     }
     let reason = format!("listener {name} uses TLS but has no key store");
     let advice = format!(
-        "set `ssl.keystore.location` or `{PREFIX}{}.ssl.keystore.location` to a PEM or PKCS#12 \
-         file",
+        "set `ssl.keystore.location` or `{PREFIX}{}.ssl.keystore.location` to a PEM, PKCS#12 \
+         or JKS file",
         name.to_ascii_lowercase()
     );
     Err(settings.mistake("listeners", reason, &advice))
@@ -251,13 +246,17 @@ pub(super) fn check_cluster(settings: &Settings, cluster: &ClusterConfig) -> Che
         if cluster.is_controller {
             check_listener(settings, controller)?;
         }
-        let key = "sasl.mechanism.controller.protocol";
-        check_mechanism(settings, key, controller, cluster.is_controller)?;
+        check_mechanism(
+            settings,
+            CONTROLLER_MECHANISM,
+            controller,
+            cluster.is_controller,
+        )?;
     }
     if cluster.is_broker {
         let name = &cluster.inter_broker_listener;
         check_inter_broker_protocol(settings, name)?;
-        check_mechanism(settings, "sasl.mechanism.inter.broker.protocol", name, true)?;
+        check_mechanism(settings, INTER_BROKER_MECHANISM, name, true)?;
     }
     Ok(())
 }

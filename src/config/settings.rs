@@ -6,9 +6,10 @@ use std::sync::Arc;
 use super::error::{ConfigError, ConfigErrors, Place, printable};
 use super::inputs::Inputs;
 use super::key::{Key, Scope};
+use super::logins::FileLogin;
 use super::per_listener::ListenerKey;
 use super::value::Value;
-use super::{loader, table};
+use super::{ScramUser, loader, table};
 
 /// Where a value came from; DescribeConfigs shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,6 +48,17 @@ pub struct Settings {
     invalid_security_values: Vec<ConfigError>,
     /// The keys with a listener prefix, by full name. An empty value is `None`.
     per_listener: Arc<BTreeMap<String, (ListenerKey, Setting)>>,
+    /// The entries from a JAAS file, for mechanisms that have no `sasl.jaas.config` of their own.
+    file_logins: Arc<Vec<FileLogin>>,
+    first_metadata: Arc<FirstMetadata>,
+}
+
+/// What the variables of Bitnami's image add to a new single node or cluster.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FirstMetadata {
+    /// The value of `KAFKA_INITIAL_CONTROLLERS`.
+    pub(super) initial_controllers: Option<String>,
+    pub(super) scram_users: Vec<ScramUser>,
 }
 
 impl Settings {
@@ -69,6 +81,8 @@ impl Settings {
             invalid_cluster_values: Vec::new(),
             invalid_security_values: Vec::new(),
             per_listener: Arc::default(),
+            file_logins: Arc::default(),
+            first_metadata: Arc::default(),
         }
     }
 
@@ -178,6 +192,32 @@ impl Settings {
     /// Returns the settings that have a listener prefix.
     pub(super) fn per_listener(&self) -> impl Iterator<Item = &(ListenerKey, Setting)> {
         self.per_listener.values()
+    }
+
+    /// Returns the setting of a key with or without a listener prefix.
+    pub(super) fn get_any(&self, name: &str) -> Option<&Setting> {
+        let prefixed = self.per_listener.get(name).map(|(_, setting)| setting);
+        prefixed.or_else(|| self.get(name))
+    }
+
+    pub(super) fn file_logins(&self) -> &[FileLogin] {
+        &self.file_logins
+    }
+
+    pub(super) fn set_file_logins(&mut self, logins: Vec<FileLogin>) {
+        self.file_logins = Arc::new(logins);
+    }
+
+    pub(super) fn first_metadata(&self) -> &FirstMetadata {
+        &self.first_metadata
+    }
+
+    pub(super) fn first_metadata_mut(&mut self) -> &mut FirstMetadata {
+        Arc::make_mut(&mut self.first_metadata)
+    }
+
+    pub(super) fn unmark_provided(&mut self, name: &str) {
+        self.provided.remove(name);
     }
 
     /// Records that `name` was written as `text`, which contains a config provider reference.

@@ -1,6 +1,7 @@
 mod cluster;
 mod dynamic;
 mod groups;
+mod images;
 mod kafka_files;
 mod security;
 mod share;

@@ -70,8 +70,12 @@ const VENDOR_PREFIXES: &[&str] = &[
     "zookeeper.",
 ];
 
-/// Classifies the unknown key `name`. The result contains no part of `value`.
-pub(super) fn classify(name: &str, value: &str) -> Unknown {
+/// The keys with which Bitnami's chart and other distributions name the directory of log4j's files.
+const LOG4J_DIRECTORY_KEYS: &[&str] = &["logs.dir", "kafka.logs.dir", "kafka.log4j.dir"];
+
+/// Classifies the unknown key `name`. The result contains no part of `value`. `has_log_dirs` says
+/// whether `log.dir` or `log.dirs` is set.
+pub(super) fn classify(name: &str, value: &str, has_log_dirs: bool) -> Unknown {
     let harmless = |advice: &str| Unknown {
         advice: Some(advice.to_owned()),
         risk: None,
@@ -79,6 +83,10 @@ pub(super) fn classify(name: &str, value: &str) -> Unknown {
     // Comments in the style of other formats, which are meant to be ignored.
     if name.starts_with(';') || name.starts_with("//") {
         return Unknown::default();
+    }
+    // On its own, `logs.dir` is more probably a misspelling.
+    if has_log_dirs && LOG4J_DIRECTORY_KEYS.contains(&name) {
+        return harmless("it names the directory of log4j's files, and records go to `log.dirs`");
     }
     if client_names::is_listed(name) {
         return harmless("it is a client setting, so set it in the client");

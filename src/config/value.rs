@@ -10,8 +10,8 @@ use super::key::{Key, Kind, Support, Valid};
 /// so that every client can be told.
 pub const VALUE_SIZE_MAX: usize = i16::MAX as usize;
 
-/// The only key whose words Kafka compares without regard to case.
-const CASE_INSENSITIVE_KEY: &str = "group.consumer.migration.policy";
+/// The keys whose words Kafka compares without regard to case.
+const CASE_INSENSITIVE_KEYS: [&str; 2] = ["group.consumer.migration.policy", "ssl.client.auth"];
 
 /// A checked value. Numbers of all widths are `Number`; their range is that of the key's type.
 #[derive(Clone, PartialEq, Debug)]
@@ -29,6 +29,10 @@ pub enum Value {
 pub struct Secret(String);
 
 impl Secret {
+    pub(super) fn new(text: String) -> Secret {
+        Secret(text)
+    }
+
     /// The text itself, for the one place that needs it.
     pub fn expose(&self) -> &str {
         &self.0
@@ -73,11 +77,15 @@ impl Value {
             Kind::Short => number(text, i64::from(i16::MIN), i64::from(i16::MAX), key.kind)?,
             Kind::Int => number(text, i64::from(i32::MIN), i64::from(i32::MAX), key.kind)?,
             Kind::Long => number(text, i64::MIN, i64::MAX, key.kind)?,
-            Kind::Double => match text.parse::<f64>() {
-                Ok(value) if value.is_finite() => Value::Double(value),
+            // Java takes the type suffix of a literal, as in `0.5d`.
+            Kind::Double => match (text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text)).parse()
+            {
+                Ok(value) if f64::is_finite(value) => Value::Double(value),
                 _ => return Err(not_a_number(key.kind)),
             },
-            Kind::String if key.name == CASE_INSENSITIVE_KEY => Value::Text(text.to_lowercase()),
+            Kind::String if CASE_INSENSITIVE_KEYS.contains(&key.name) => {
+                Value::Text(text.to_lowercase())
+            }
             Kind::String => Value::Text(text.to_owned()),
             Kind::List => Value::List(list(text)),
             Kind::StringList => {

@@ -263,7 +263,8 @@ impl Node {
             MessageType::MsgTimeoutNow if !may_campaign => return,
             _ => {}
         }
-        if let Some(address) = &peer.address {
+        // Release 0.2.0 announces an empty host for a listener on all interfaces.
+        if let Some(address) = peer.address.as_ref().filter(|(host, _)| !host.is_empty()) {
             self.links.borrow_mut().announce(peer.node_id, address);
         }
         if !self.screen(&mut message) {

@@ -89,7 +89,6 @@ impl fmt::Debug for ScramCredential {
 
 impl ScramCredential {
     /// Derives a credential from a password and a new random salt.
-    #[cfg(test)]
     pub(crate) fn from_password(
         mechanism: ScramMechanism,
         password: &str,

@@ -151,3 +151,60 @@ fn dynamic_settings_without_effect_are_stored_with_a_warning() {
         assert_eq!(deleted, (0, None));
     }
 }
+
+/// Starts a broker whose first listener uses SASL.
+fn start_with_sasl(installation: &Installation, variables: &[(&str, &str)]) -> BrokerProcess {
+    let mut command = installation.command("start");
+    command.args(["--env", "-o", "listeners=SASL_PLAINTEXT://127.0.0.1:0"]);
+    command.envs(variables.iter().copied());
+    installation.spawn(command)
+}
+
+/// Returns whether `ringlog topic list` can log in.
+fn logs_in(broker: &BrokerProcess, properties: &[&str], variables: &[(&str, &str)]) -> bool {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args(["topic", "list", "-b", &broker.address().to_string()]);
+    command.args(["-X", "security.protocol=SASL_PLAINTEXT"]);
+    command.args(properties.iter().flat_map(|it| ["-X", it]));
+    let output = command.envs(variables.iter().copied()).output().unwrap();
+    output.status.success()
+}
+
+#[test]
+fn a_jaas_file_serves_the_broker_and_the_client() {
+    let installation = Installation::new(b"sasl.enabled.mechanisms=PLAIN");
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let text = format!(
+        "KafkaServer {{ {module} user_a=\"b\"; }};\n\
+         KafkaClient {{ {module} username=\"a\" password=\"b\"; }};"
+    );
+    let path = installation.0.path().join("jaas.conf");
+    std::fs::write(&path, text).unwrap();
+    let option = format!("-Djava.security.auth.login.config={}", path.display());
+    let variables = [("KAFKA_OPTS", option.as_str())];
+    let broker = start_with_sasl(&installation, &variables);
+    let plain = "sasl.mechanism=PLAIN";
+    assert!(logs_in(&broker, &[plain], &variables));
+    assert!(!logs_in(&broker, &[plain, "sasl.password=c"], &variables));
+}
+
+#[test]
+fn bitnamis_scram_users_are_created_only_with_the_first_metadata() {
+    let installation = Installation::new(b"");
+    for password in ["first", "second"] {
+        let variables = [
+            ("KAFKA_CLIENT_USERS", "a"),
+            ("KAFKA_CLIENT_PASSWORDS", password),
+        ];
+        let mut broker = start_with_sasl(&installation, &variables);
+        let logs_in = |mechanism: &str, password| {
+            let mechanism = format!("sasl.mechanism={mechanism}");
+            let reference = ["config.providers=env", "sasl.password=${env:SECRET}"];
+            let properties = [&mechanism, "sasl.username=a", reference[0], reference[1]];
+            logs_in(&broker, &properties, &[("SECRET", password)])
+        };
+        assert!(logs_in("PLAIN", password) && logs_in("SCRAM-SHA-512", "first"));
+        assert!(!logs_in("SCRAM-SHA-512", "second"));
+        broker.kill();
+    }
+}

@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 
 use super::local_files::{PRIVATE, PUBLIC, escaped, replace};
 use crate::cli::format::random_cluster_id;
+use crate::config::jaas::LoginModule;
 use crate::security::tls::generate::{Authority, Subject, Validity};
 use crate::types::NodeId;
 
@@ -20,7 +21,7 @@ pub(super) const ADMIN: &str = "admin";
 const AUTHORITY_FILE: &str = "ca.pem";
 const KEYSTORE_FILE: &str = "keystore.pem";
 const VALIDITY: Validity = Validity::Days(3650);
-const LOGIN_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+const LOGIN_MODULE: &str = LoginModule::Scram.class();
 
 /// Creates the files of a new cluster.
 pub(super) struct Security {

@@ -92,6 +92,16 @@ fn near_misses_that_could_lose_data_are_errors() {
 }
 
 #[test]
+fn a_log4j_directory_is_only_a_warning_beside_the_log_directory() {
+    for text in ["log.dir=/data\nlogs.dir=/l", "logs.dir=/l\nlog.dirs=/data"] {
+        assert!(warning(text).contains("log4j"), "{text}");
+        assert_eq!(load(text).unwrap().log_dirs, [PathBuf::from("/data")]);
+    }
+    let error = load("log.dirs=/tmp/kafka-logs\nlog.dris=/data").unwrap_err();
+    assert!(error.contains("could lose data"), "{error}");
+}
+
+#[test]
 fn every_single_typo_in_a_key_that_protects_data_is_an_error() {
     for key in [
         "log.retention.hours",

@@ -10,11 +10,11 @@ const PROVIDERS: &str = "config.providers=env, secrets,dir,vault\n\
     config.providers.secrets.class=org.apache.kafka.common.config.provider.FileConfigProvider\n\
     config.providers.vault.class=com.example.VaultProvider\n";
 
-fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     match path.to_str() {
         Some("/etc/host.properties") => Ok(b"data=/old\rdata=/mnt/a\npassword=hunter2".to_vec()),
         Some("/run/pod/partitions") => Ok(b"12\n".to_vec()),
-        _ => Err("no such file".to_owned()),
+        _ => Err(std::io::ErrorKind::NotFound.into()),
     }
 }
 
@@ -96,10 +96,12 @@ fn script_variables_and_service_links_are_not_settings() {
         ("KAFKA_UI_PORT", "tcp://10.0.0.2:80"),
         ("PATH", "/bin"),
     ];
-    for variables_are_settings in [true, false] {
-        let config = load_with("", &variables, variables_are_settings, &[]).unwrap();
-        assert_eq!(config.settings.warnings(), [""; 0]);
-    }
+    let config = load_with("", &variables, false, &[]).unwrap();
+    assert_eq!(config.settings.warnings(), [""; 0]);
+    let config = load_with("", &variables, true, &[]).unwrap();
+    let warning = "these environment variables configure Kafka's JVM and have no effect: \
+                   KAFKA_HEAP_OPTS, KAFKA_JMX_PORT, KAFKA_LOG4J_ROOT_LOGLEVEL, KAFKA_OPTS";
+    assert_eq!(config.settings.warnings(), [warning]);
 }
 
 #[test]
@@ -156,6 +158,22 @@ fn unresolved_references_are_errors() {
     }
     let error = load("config.providers=env\nlog.dirs=${env:HOME}").unwrap_err();
     assert!(error.contains("only in `ringlog start`"), "{error}");
+}
+
+#[test]
+fn a_password_may_look_like_a_reference_to_an_unlisted_provider() {
+    let password = |text: &str| {
+        let config = provided(&format!("ssl.key.password={text}"))?;
+        let properties = config.listener_properties("PLAINTEXT");
+        let value = properties.get("ssl.key.password").map(str::to_owned);
+        Ok::<_, String>((value, config.settings.warnings().join("\n")))
+    };
+    let (value, warnings) = password("x${hunter2:b}${env:HOST}").unwrap();
+    assert_eq!(value.as_deref(), Some("x${hunter2:b}pod-0"));
+    assert!(warnings.contains("literally") && !warnings.contains("hunter2"));
+    // `file` is not listed, but nobody chooses this as a password.
+    let (value, warnings) = password("${file:/a:b}").unwrap();
+    assert!(value.is_none() && warnings.contains("no config provider named `file`"));
 }
 
 #[test]

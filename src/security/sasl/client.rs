@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use super::jaas::{self, LoginModule};
 use super::mechanism::{Mechanism, Settings};
 use super::outcome::{LoginError, excerpt};
 use super::scram_exchange::{ScramLogin, random_nonce, verify_broker};
 use super::token_source::TokenSource;
-use super::{jaas, oauth, plain};
+use super::{oauth, plain};
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 
@@ -38,11 +39,11 @@ impl SaslClient {
         };
         let login = match mechanism {
             Mechanism::Plain => {
-                let (user, password) = user_and_password(&settings, jaas::PLAIN_MODULE)?;
+                let (user, password) = user_and_password(&settings, LoginModule::Plain)?;
                 Login::Plain(plain::client_message(&user, &password).into())
             }
             Mechanism::Scram(mechanism) => {
-                let (user, password) = user_and_password(&settings, jaas::SCRAM_MODULE)?;
+                let (user, password) = user_and_password(&settings, LoginModule::Scram)?;
                 Login::Scram(Arc::new(ScramLogin::new(mechanism, &user, &password)))
             }
             Mechanism::OAuthBearer => Login::OAuthBearer(Arc::new(TokenSource::load(&settings)?)),
@@ -84,9 +85,9 @@ impl SaslClient {
 
 fn user_and_password(
     settings: &Settings<'_>,
-    module: &str,
+    module: LoginModule,
 ) -> Result<(String, String), SecurityError> {
-    let options = jaas::options(settings)?;
+    let (options, module) = (jaas::options(settings)?, module.class());
     let get = |option: &str| {
         let value = settings.get(&format!("sasl.{option}"));
         let value = value.or(options.get(option).map(String::as_str));

@@ -10,6 +10,7 @@ use ureq::{Agent, Body};
 
 use super::jaas;
 use super::mechanism::Settings;
+use crate::config::jaas::file_url_path;
 use crate::config::{SecurityProperties, decode_properties};
 use crate::security::{SecurityError, files, tls};
 
@@ -37,8 +38,11 @@ impl Location {
         meaning: &str,
     ) -> Result<Location, SecurityError> {
         let url = settings.required(key, meaning)?;
-        if let Some(path) = url.strip_prefix("file:") {
-            let path = file_path(path).map_err(|reason| settings.error(key, reason))?;
+        if let Some((scheme, path)) = url.split_once(':')
+            && scheme.eq_ignore_ascii_case("file")
+        {
+            let expected = "expected a file URL such as file:///etc/ringlog/jwks.json";
+            let path = file_url_path(path).ok_or_else(|| settings.error(key, expected))?;
             return Ok(Location::File(path));
         }
         let invalid = || settings.error(key, "expected a file:, http: or https: URL");
@@ -151,25 +155,4 @@ fn trusted_roots(settings: &Settings<'_>) -> Result<Vec<Certificate<'static>>, S
         .iter()
         .map(|der| Certificate::from_der(der).to_owned());
     Ok(roots.collect())
-}
-
-/// Returns the path in the part of a URL after `file:`.
-fn file_path(rest: &str) -> Result<PathBuf, &'static str> {
-    const EXPECTED: &str = "expected a file URL such as file:///etc/ringlog/jwks.json";
-    let path = match rest.strip_prefix("//") {
-        Some(rest) => {
-            let path = rest.strip_prefix("localhost").unwrap_or(rest);
-            path.starts_with('/').then_some(path).ok_or(EXPECTED)?
-        }
-        None => rest,
-    };
-    let mut parts = path.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2).ok_or(EXPECTED)?;
-        bytes.push(u8::from_str_radix(digits, 16).map_err(|_| EXPECTED)?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    let path = String::from_utf8(bytes).ok().filter(|it| !it.is_empty());
-    path.map(PathBuf::from).ok_or(EXPECTED)
 }

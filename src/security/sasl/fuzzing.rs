@@ -7,6 +7,8 @@ use super::oauth::InitialResponse;
 use super::plain::PlainUsers;
 use super::scram_exchange::{Challenged, verify_broker};
 use super::scram_messages::ServerFirst;
+use crate::config::jaas::{JaasFile, JavaOptions, LoginModule};
+use crate::config::{BrokerConfig, Host, Inputs, Variables};
 use crate::security::scram::{ITERATIONS_MIN, ScramCredential, ScramMechanism};
 
 /// The Ed25519 public key of RFC 8037, appendix A.2.
@@ -21,10 +23,47 @@ pub(crate) fn fuzz(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let options = jaas::parse(&text).unwrap_or_default();
     drop(PlainUsers::from_options(&options).authenticate(data));
+    fuzz_jaas_file(data, &text);
+    fuzz_variables(&text);
     fuzz_scram(data);
     drop(KeySet::parse(data));
     fuzz_token(InitialResponse::parse(data).map_or(&text, |response| response.token));
     fuzz_claims(&serde_json::from_slice(data).unwrap_or_default());
+}
+
+/// The text is also the value of `KAFKA_OPTS`. Every section must convert without loss.
+fn fuzz_jaas_file(data: &[u8], text: &str) {
+    let variables = Variables::from([(crate::config::jaas::VARIABLE.to_owned(), text.into())]);
+    let java_options = JavaOptions::of(&variables);
+    drop(java_options.jaas_path());
+    let Ok(file) = JaasFile::parse(String::new(), data, java_options) else {
+        return;
+    };
+    let sections = [file.server_section("a"), file.client_section()];
+    for section in sections.into_iter().flatten().flatten() {
+        for module in [LoginModule::Plain, LoginModule::OAuthBearer] {
+            let converted = jaas::parse(&section.entry(module));
+            assert_eq!(converted, Ok(section.options(module)));
+        }
+    }
+}
+
+/// Loads a broker's configuration from variables, which NUL characters separate.
+fn fuzz_variables(text: &str) {
+    if !text.starts_with("KAFKA_") {
+        return;
+    }
+    let pairs = text.split('\0').filter_map(|it| it.split_once('='));
+    let variables: Variables = pairs.map(|(k, v)| (k.into(), v.into())).collect();
+    let host = Host {
+        variables: &variables,
+        variables_are_settings: true,
+        read_file: &|_| Err(std::io::ErrorKind::NotFound.into()),
+    };
+    drop(BrokerConfig::from_inputs(Inputs {
+        host: Some(host),
+        ..Inputs::default()
+    }));
 }
 
 fn fuzz_scram(data: &[u8]) {

@@ -4,14 +4,24 @@ use std::collections::BTreeMap;
 
 use ring::digest::{Digest, SHA256, SHA256_OUTPUT_LEN, digest};
 
-use super::jaas;
+use super::jaas::{self, LoginModule};
 use super::mechanism::Settings;
 use super::outcome::{Rejection, Step, secrets_match};
+use crate::config::as_java_reads;
 use crate::security::SecurityError;
 
-/// The users of a listener. Passwords are hashed so that comparing them does not reveal their
-/// lengths.
-pub(super) struct PlainUsers(BTreeMap<String, Digest>);
+/// The users of a listener, by the name that a client sends.
+///
+/// Java reads a UTF-8 properties file as ISO 8859-1, so a Java client sends a name or password with
+/// non-ASCII text in another spelling than other clients. Both are accepted.
+pub(super) struct PlainUsers(BTreeMap<String, User>);
+
+#[derive(Clone)]
+struct User {
+    name: String,
+    /// Both spellings. They are hashed so that comparing them does not reveal their lengths.
+    passwords: [Digest; 2],
+}
 
 impl PlainUsers {
     pub(super) fn load(settings: &Settings<'_>) -> Result<PlainUsers, SecurityError> {
@@ -19,20 +29,34 @@ impl PlainUsers {
         if users.0.is_empty() {
             return Err(SecurityError::new(format!(
                 "PLAIN is enabled but has no users; set listener.name.<listener>.plain.{}={} \
-                 required user_NAME=\"PASSWORD\";",
+                 required user_NAME=\"PASSWORD\"; or put that entry in the KafkaServer section of \
+                 a JAAS file",
                 jaas::KEY,
-                jaas::PLAIN_MODULE
+                LoginModule::Plain.class()
             )));
         }
         Ok(users)
     }
 
     pub(super) fn from_options(options: &jaas::Options) -> PlainUsers {
-        let users = options.iter().filter_map(|(option, password)| {
-            let name = option.strip_prefix("user_")?;
-            Some((name.to_owned(), digest(&SHA256, password.as_bytes())))
-        });
-        PlainUsers(users.collect())
+        let mut users = BTreeMap::new();
+        for (option, password) in options {
+            let Some(name) = option.strip_prefix("user_") else {
+                continue;
+            };
+            let of_java = as_java_reads(password);
+            let spellings = [password, of_java.as_ref().unwrap_or(password)];
+            let user = User {
+                name: name.to_owned(),
+                passwords: spellings.map(|it| digest(&SHA256, it.as_bytes())),
+            };
+            // A configured name always wins over another user's second spelling.
+            if let Some(of_java) = as_java_reads(name) {
+                users.entry(of_java).or_insert_with(|| user.clone());
+            }
+            users.insert(name.to_owned(), user);
+        }
+        PlainUsers(users)
     }
 
     pub(super) fn authenticate(&self, message: &[u8]) -> Result<Step, Rejection> {
@@ -53,18 +77,22 @@ impl PlainUsers {
         }
         // An unknown user costs the same work as a wrong password.
         let known = self.0.get(&*user);
-        let expected = known.map_or(&[0; SHA256_OUTPUT_LEN][..], Digest::as_ref);
-        if !secrets_match(digest(&SHA256, password).as_ref(), expected) || known.is_none() {
+        let sent = digest(&SHA256, password);
+        let [is_first, is_second] = [0, 1].map(|index| {
+            let expected = known.map(|it| it.passwords[index].as_ref());
+            secrets_match(sent.as_ref(), expected.unwrap_or(&[0; SHA256_OUTPUT_LEN]))
+        });
+        let Some(known) = known.filter(|_| is_first | is_second) else {
             let message = "Authentication failed: Invalid username or password";
             let reason = known.map_or("unknown user", |_| "wrong password");
             return Err(Rejection::new(message, reason).of(&user));
-        }
+        };
         if !authorization_id.is_empty() && authorization_id != name {
             return Err(Rejection::other_authorization_id(&user));
         }
         Ok(Step::Done {
             response: Vec::new(),
-            user: user.into_owned(),
+            user: known.name.clone(),
             expires_at_ms: None,
         })
     }

@@ -10,6 +10,8 @@ use super::*;
 use crate::config::SecurityProperties;
 use crate::security::scram::{ScramCredential, ScramMechanism};
 
+const PLAIN_MODULE: &str = jaas::LoginModule::Plain.class();
+
 fn properties(pairs: &[(&str, &str)]) -> SecurityProperties {
     let pairs = pairs.iter();
     SecurityProperties::from_pairs(pairs.map(|(key, value)| (key.to_string(), value.to_string())))

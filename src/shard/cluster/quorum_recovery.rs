@@ -48,7 +48,7 @@ impl QuorumRecovery {
         }
         let locks = DirectoryLocks::default();
         let prepared = prepare::claim(reactor, &config, Purpose::Start, &locks).await?;
-        let options = quorum_options(&config, &prepared, QuorumSecurity::default());
+        let options = quorum_options(reactor, &config, &prepared, QuorumSecurity::default());
         let stored = salvage(&disk, &options)
             .await
             .map_err(ShardError::cluster)?;

@@ -1,5 +1,5 @@
 //! `ringlog-bootstrap`: the credentials of `ringlog format --add-scram`, which become part of the
-//! first metadata of a single node or a cluster.
+//! first metadata of a single node or a cluster. So do the users in Bitnami's variables.
 //!
 //! The file is a CRC32C and the records, encoded as an entry of the metadata quorum.
 
@@ -8,6 +8,8 @@ use std::path::Path;
 
 use crate::io::Disk;
 use crate::metadata::{AnyRecord, SecurityRecord, encode_entry, split_entry};
+use crate::security::scram::{ITERATIONS_MIN, ScramCredential, ScramMechanism};
+use crate::shard::core::Core;
 use crate::shard::error::ShardError;
 
 const FILE: &str = "ringlog-bootstrap";
@@ -42,6 +44,24 @@ pub(in crate::shard) async fn read(
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(fail(format!("cannot read {FILE}: {error}"))),
     }
+}
+
+/// Derives the credentials of the users in Bitnami's variables. Each takes milliseconds, so call it
+/// only for the first metadata.
+pub(in crate::shard) async fn from_variables(core: &Core) -> Vec<SecurityRecord> {
+    let mut records = Vec::new();
+    for user in core.config.first_scram_users() {
+        let mechanism = ScramMechanism::from_name(&user.mechanism).expect("a SCRAM mechanism");
+        let password = user.password.expose();
+        let credential = ScramCredential::from_password(mechanism, password, ITERATIONS_MIN);
+        records.push(SecurityRecord::Credential {
+            user: user.name.clone(),
+            mechanism,
+            credential: Some(credential),
+        });
+        core.reactor.yield_now().await;
+    }
+    records
 }
 
 fn decode(bytes: &[u8]) -> Option<Vec<SecurityRecord>> {

@@ -5,10 +5,10 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::{Config, RngSeed};
 
-use crate::security::sasl::fuzz;
-use crate::security::sasl::jaas::{self, PLAIN_MODULE};
+use super::PLAIN_MODULE;
 use crate::security::sasl::oauth::{InitialResponse, client_message};
 use crate::security::sasl::scram_messages::{ClientFirst, escape_name};
+use crate::security::sasl::{fuzz, jaas};
 
 /// Valid inputs, which the property test then corrupts.
 const SAMPLES: &[&str] = &[

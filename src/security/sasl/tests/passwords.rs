@@ -3,8 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{authenticate, no_credentials, properties};
-use crate::security::sasl::jaas::PLAIN_MODULE;
+use super::{PLAIN_MODULE, authenticate, no_credentials, properties};
 use crate::security::sasl::scram_exchange::{Challenged, ScramLogin, verify_broker};
 use crate::security::sasl::{Rejection, SaslClient, SaslServer, Step};
 use crate::security::scram::ScramMechanism::{self, Sha256};
@@ -255,5 +254,26 @@ fn the_client_bounds_the_iterations_and_checks_the_nonce() {
         let challenge = format!("r={nonce},s={SALT},i={iterations}");
         let error = login.prove("abc", challenge.as_bytes()).unwrap_err();
         assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn plain_accepts_non_ascii_text_as_java_reads_it_from_a_properties_file() {
+    let jaas = format!("{PLAIN_MODULE} required user_jörg=\"päss\";");
+    let settings = [
+        ("sasl.enabled.mechanisms", "PLAIN"),
+        ("sasl.jaas.config", &jaas),
+    ];
+    let server = SaslServer::load(&properties(&settings)).unwrap();
+    for (name, password, expected) in [
+        ("jörg", "päss", Some("jörg")),
+        ("jÃ¶rg", "pÃ¤ss", Some("jörg")),
+        ("jörg", "pass", None),
+        ("jörg", "p\u{fffd}ss", None),
+    ] {
+        let login = properties(&[("sasl.username", name), ("sasl.password", password)]);
+        let client = SaslClient::load(&login, "PLAIN").unwrap();
+        let user = authenticate(&server, &client, 0, &no_credentials).ok();
+        assert_eq!(user.as_deref(), expected, "{password}");
     }
 }
