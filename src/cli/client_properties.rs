@@ -52,6 +52,7 @@ impl PropertyArgs {
                 properties.set(option.flag, option.key, value);
             }
         }
+        properties.add_jaas_login()?;
         for warning in properties.check()? {
             tracing::warn!("{}", escape_control(&warning));
         }

@@ -1,12 +1,14 @@
 //! Client options from Kafka's client properties, as in `kafka-topics.sh --command-config`.
 
 mod consumer;
+mod external;
 mod producer;
-mod values;
+pub(super) mod values;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use self::external::Reference;
 use self::values::Options;
 use super::consumer::{AcknowledgementMode, ConsumerOptions, ShareConsumerOptions};
 use super::error::ClientError;
@@ -16,6 +18,7 @@ use super::producer::{Acks, ProducerOptions};
 use super::security::{self, ClientSecurity, PROTOCOL_KEY};
 use crate::config::{
     SecurityProtocol, client_names as names, decode_properties, looks_like_a_key, properties,
+    providers,
 };
 use crate::types::Timestamp;
 
@@ -32,6 +35,10 @@ pub enum ClientRole {
 /// Kafka client properties from files and command-line options. The last value of a key wins.
 ///
 /// Call [`ClientProperties::check`] after adding all of them.
+///
+/// If the properties list Kafka's config providers in `config.providers`, references such as
+/// `${file:PATH:KEY}` and `${env:NAME}` are resolved. Adding properties then reads those files and
+/// variables, so add only text from a source that may read them.
 ///
 /// ```
 /// use ringlog::client::{ClientProperties, ProducerOptions};
@@ -58,6 +65,27 @@ struct Entry {
     origin: String,
     /// Files are shared with other clients, so an unknown key in a file is only a warning.
     is_from_file: bool,
+    reference: Option<Reference>,
+}
+
+impl Entry {
+    /// Builds the error for an invalid value.
+    fn reject(&self, key: &str, reason: &str) -> ClientError {
+        let shown = self
+            .reference
+            .as_ref()
+            .map_or(&self.value, |it| &it.written);
+        invalid(format!("{}: {key}={shown}: {reason}", self.origin))
+    }
+}
+
+/// How a property was given.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    File,
+    Assignment,
+    /// The value is never searched for references.
+    Literal,
 }
 
 /// Shows only the keys, because values can be passwords.
@@ -76,8 +104,9 @@ impl ClientProperties {
         let parsed = parsed.map_err(|error| invalid(format!("{name}:{}: {error}", error.line)))?;
         for property in parsed {
             let origin = format!("{name}:{}", property.line);
-            self.insert(origin, &property.key, &property.value, true);
+            self.insert(origin, &property.key, &property.value, Form::File);
         }
+        self.resolve_references();
         Ok(())
     }
 
@@ -88,22 +117,27 @@ impl ClientProperties {
                 "{origin} `{assignment}`: expected KEY=VALUE, such as linger.ms=20"
             )));
         };
-        self.set(origin, key, value);
+        self.insert(origin.to_owned(), key, value, Form::Assignment);
+        self.resolve_references();
         Ok(())
     }
 
-    /// Sets one property. `origin` names the command-line option in messages.
+    /// Sets one property to a literal value. `origin` names the command-line option in messages.
     pub fn set(&mut self, origin: &str, key: &str, value: impl ToString) {
-        self.insert(origin.to_owned(), key, &value.to_string(), false);
+        self.insert(origin.to_owned(), key, &value.to_string(), Form::Literal);
+        if providers::is_provider_key(key.trim()) {
+            self.resolve_references();
+        }
     }
 
-    fn insert(&mut self, origin: String, key: &str, value: &str, is_from_file: bool) {
+    fn insert(&mut self, origin: String, key: &str, value: &str, form: Form) {
+        let key = names::canonical(key.trim());
         let entry = Entry {
             value: value.trim().to_owned(),
             origin,
-            is_from_file,
+            is_from_file: form == Form::File,
+            reference: Reference::of(key, value).filter(|_| form != Form::Literal),
         };
-        let key = names::canonical(key.trim());
         if ClientSecurity::is_property(key) {
             self.security = Arc::default();
         }
@@ -129,7 +163,8 @@ impl ClientProperties {
             let secures = (protocol.has_tls() && names::is_tls(key))
                 || (protocol.has_sasl() && names::is_sasl(key))
                 || (protocol.has_sasl() && names::selects_built_in_sasl(key, &entry.value));
-            if names::is_supported(key) || is_built_in_class || secures {
+            let is_supported = names::is_supported(key) || providers::is_provider_key(key);
+            if is_supported || is_built_in_class || secures {
                 continue;
             }
             if names::has_no_effect(key) {
@@ -162,6 +197,7 @@ impl ClientProperties {
             ));
         }
         warnings.extend(self.secure_prefix_warning());
+        warnings.extend(self.reference_warnings());
         Ok(warnings)
     }
 
@@ -206,6 +242,15 @@ impl ClientProperties {
     pub fn security(&self) -> Result<ClientSecurity, ClientError> {
         if let Some(loaded) = self.security.get() {
             return Ok(loaded.clone());
+        }
+        let protocol = self.protocol();
+        for (key, entry) in &self.entries {
+            if key == PROTOCOL_KEY
+                || (protocol.has_tls() && names::is_tls(key))
+                || (protocol.has_sasl() && names::is_sasl(key))
+            {
+                entry.check_resolved(key)?;
+            }
         }
         let pairs = self.entries.iter().map(|(key, entry)| (key, &entry.value));
         let loaded = ClientSecurity::from_pairs(pairs)?;
@@ -295,9 +340,9 @@ impl ClientProperties {
         mut defaults: ConsumerOptions,
     ) -> Result<ConsumerOptions, ClientError> {
         defaults.fetch = self.fetch_options(defaults.fetch)?;
-        for (key, Entry { value, origin, .. }) in &self.entries {
-            let applied = consumer::apply(&mut defaults, key, value);
-            applied.map_err(|reason| invalid(format!("{origin}: {key}={value}: {reason}")))?;
+        for (key, entry) in &self.entries {
+            let applied = consumer::apply(&mut defaults, key, &entry.value);
+            applied.map_err(|reason| entry.reject(key, &reason))?;
         }
         Ok(defaults)
     }
@@ -310,8 +355,8 @@ impl ClientProperties {
         mut defaults: ShareConsumerOptions,
     ) -> Result<ShareConsumerOptions, ClientError> {
         let parsed = self.consumer_options(ConsumerOptions::default())?;
-        for (key, Entry { value, origin, .. }) in &self.entries {
-            let reject = |reason: &str| invalid(format!("{origin}: {key}={value}: {reason}"));
+        for (key, entry) in &self.entries {
+            let (value, reject) = (&entry.value, |reason: &str| entry.reject(key, reason));
             match key.as_str() {
                 "group.id" if !value.is_empty() => value.clone_into(&mut defaults.group_id),
                 "max.poll.records" => defaults.max_poll_records = parsed.max_poll_records,
@@ -342,9 +387,12 @@ impl ClientProperties {
     }
 
     fn resolve(&self, role: ClientRole, mut options: Options) -> Result<Options, ClientError> {
-        for (key, Entry { value, origin, .. }) in &self.entries {
-            let applied = options.apply(role, key, value);
-            applied.map_err(|reason| invalid(format!("{origin}: {key}={value}: {reason}")))?;
+        for (key, entry) in &self.entries {
+            if names::is_supported(key) {
+                entry.check_resolved(key)?;
+            }
+            let applied = options.apply(role, key, &entry.value);
+            applied.map_err(|reason| entry.reject(key, &reason))?;
         }
         Ok(options)
     }

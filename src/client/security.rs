@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
 
 use super::error::ClientError;
+use super::properties::values::boolean;
 use crate::config::{SecurityProperties, SecurityProtocol, client_names};
+use crate::security::files;
 use crate::security::sasl::SaslClient;
 use crate::security::tls::ClientTls;
 
@@ -95,6 +98,9 @@ impl ClientSecurity {
         }
         let name = values.get(PROTOCOL_KEY).map_or("", String::as_str);
         let protocol = protocol(name).map_err(|it| format!("{PROTOCOL_KEY}={name}: {it}"))?;
+        if protocol.has_tls() {
+            read_authority_directory(&mut values)?;
+        }
         let notes = translate_librdkafka(&mut values);
         let properties = SecurityProperties::from_pairs(values);
         let tls = protocol.has_tls().then(|| load_tls(&properties, &notes));
@@ -137,6 +143,21 @@ pub(super) fn protocol(value: &str) -> Result<SecurityProtocol, &'static str> {
     }
 }
 
+/// Replaces a directory in librdkafka's `ssl.ca.location` with its certificates.
+fn read_authority_directory(values: &mut BTreeMap<String, String>) -> Result<(), String> {
+    const KEY: &str = "ssl.ca.location";
+    let Some(path) = values.get(KEY).filter(|it| *it != "probe") else {
+        return Ok(());
+    };
+    let read = files::read_authorities(Path::new(path));
+    if let Some(text) = read.map_err(|error| format!("`{KEY}`: {error}"))? {
+        values.remove(KEY);
+        let certificates = values.entry("ssl.ca.pem".to_owned()).or_default();
+        certificates.extend(["\n", &text]);
+    }
+    Ok(())
+}
+
 /// Replaces librdkafka's TLS settings with Kafka's. Returns the pairs of keys that it translated.
 fn translate_librdkafka(
     values: &mut BTreeMap<String, String>,
@@ -167,7 +188,7 @@ fn load_tls(
 ) -> Result<ClientTls, String> {
     const VERIFICATION: &str = "enable.ssl.certificate.verification";
     let verification = properties.get(VERIFICATION);
-    if verification.is_some_and(|value| !value.eq_ignore_ascii_case("true")) {
+    if verification.is_some_and(|value| boolean(value) != Ok(true)) {
         return Err(format!(
             "{VERIFICATION}: certificates are always verified; remove this property and set \
              ssl.ca.location to the certificate of the broker's authority"

@@ -139,18 +139,21 @@ const TYPO_DISTANCE_MAX: usize = 2;
 /// Translates librdkafka's name of a property, which kcat users pass to `-X`, to Kafka's.
 pub(crate) fn canonical(key: &str) -> &str {
     match key {
-        "compression.codec" => "compression.type",
+        "auto.commit.enable" => "enable.auto.commit",
+        "compression.codec" | "topic.compression.codec" => "compression.type",
         "fetch.message.max.bytes" => "max.partition.fetch.bytes",
         "fetch.wait.max.ms" => "fetch.max.wait.ms",
         "max.in.flight" => "max.in.flight.requests.per.connection",
         "message.max.bytes" => "max.request.size",
-        "message.timeout.ms" => "delivery.timeout.ms",
+        "message.send.max.retries" => "retries",
+        "message.timeout.ms" | "topic.message.timeout.ms" => "delivery.timeout.ms",
         "metadata.broker.list" => "bootstrap.servers",
         "queue.buffering.max.ms" => "linger.ms",
-        "request.required.acks" => "acks",
+        "request.required.acks" | "topic.acks" | "topic.request.required.acks" => "acks",
         "sasl.mechanisms" => "sasl.mechanism",
         "sasl.oauthbearer.client.id" => "sasl.oauthbearer.client.credentials.client.id",
         "sasl.oauthbearer.client.secret" => "sasl.oauthbearer.client.credentials.client.secret",
+        "topic.auto.offset.reset" => "auto.offset.reset",
         other => other,
     }
 }

@@ -1,6 +1,6 @@
 //! Parses the properties that only a [`Consumer`](crate::client::Consumer) reads.
 
-use super::values::{boolean, number, time};
+use super::values::{boolean, number, reset_policy, time};
 use crate::client::consumer::{Assignor, AutoOffsetReset, ConsumerOptions, GroupProtocol};
 use crate::types::parse_duration;
 
@@ -10,7 +10,7 @@ pub(super) fn apply(options: &mut ConsumerOptions, key: &str, value: &str) -> Re
     match key {
         "auto.commit.interval.ms" => options.auto_commit_interval = time(value)?,
         "auto.offset.reset" => {
-            let policy = auto_offset_reset(&value.to_ascii_lowercase());
+            let policy = auto_offset_reset(&reset_policy(value));
             options.auto_offset_reset =
                 policy.ok_or("expected earliest, latest, none or by_duration:PT1H")?;
         }

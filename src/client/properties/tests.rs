@@ -296,3 +296,82 @@ fn a_secure_looking_address_prefix_is_reported() {
             .is_empty()
     );
 }
+
+#[test]
+fn librdkafkas_values_apply() {
+    let options =
+        producer("enable.idempotence=0\nqueue.buffering.max.ms=0.5\nmessage.timeout.ms=0");
+    assert!(!options.is_idempotent);
+    assert_eq!(options.linger, Duration::from_micros(500));
+    assert!(options.delivery_timeout > Duration::from_secs(365 * 86_400));
+    for (word, expected) in [
+        ("smallest", OffsetReset::Earliest),
+        ("END", OffsetReset::Latest),
+        ("error", OffsetReset::Error),
+    ] {
+        let properties = from_file(&format!("topic.auto.offset.reset={word}"));
+        let options = properties.consumer_options(ConsumerOptions::default());
+        assert_eq!(options.unwrap().fetch.reset, expected);
+    }
+}
+
+#[test]
+fn references_resolve_whenever_their_provider_is_listed() {
+    let mut secrets = tempfile::NamedTempFile::new().unwrap();
+    std::io::Write::write_all(&mut secrets, b"password=hunter2\n").unwrap();
+    let reference = format!("${{file:{}:password}}", secrets.path().display());
+    let mut properties = from_file(&format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=x${{a:b}}\n\
+         sasl.password={reference}\nssl.key.password=${{env:RINGLOG_TEST_UNSET}}"
+    ));
+    let message = properties.security().unwrap_err().to_string();
+    assert!(
+        message.contains("add it to `config.providers`"),
+        "{message}"
+    );
+    (properties.add_assignment("-X", "config.providers=env,file")).unwrap();
+    assert!(properties.security().is_ok());
+    assert_eq!(properties.get("sasl.password"), Some("hunter2"));
+    assert_eq!(properties.get("sasl.username"), Some("x${a:b}"));
+    assert!(properties.check().unwrap()[1].contains("literally"));
+    properties.set("--client-id", "client.id", &reference);
+    assert_eq!(properties.get("client.id"), Some(&*reference));
+    for (value, expected) in [
+        (&*reference, &*reference),
+        ("${env:RINGLOG_TEST_UNSET}", "is not set"),
+    ] {
+        (properties.add_assignment("-X", &format!("acks={value}"))).unwrap();
+        let message = error(&properties);
+        assert!(message.contains(expected) && !message.contains("hunter2"));
+    }
+}
+
+#[test]
+fn the_jaas_file_supplies_only_a_missing_login() {
+    let login = |text: &str, file: &str| {
+        let option = "-Djava.security.auth.login.config=/jaas.conf";
+        let mut properties = from_file(&format!("sasl.mechanism=PLAIN\n{text}"));
+        let added = properties.add_jaas_login_from(crate::config::Host {
+            variables: &[("KAFKA_OPTS".to_owned(), option.into())].into(),
+            variables_are_settings: false,
+            read_file: &|_| Ok(file.into()),
+        });
+        let entry = properties.get("sasl.jaas.config").map(str::to_owned);
+        added.map(|()| entry).map_err(|error| error.to_string())
+    };
+    let module = crate::config::jaas::LoginModule::Plain.class();
+    let file = format!("KafkaClient {{ {module} required username=a password=b; }};");
+    let sasl = "security.protocol=SASL_SSL";
+    assert!(
+        login(sasl, &file)
+            .unwrap()
+            .unwrap()
+            .contains(r#""password"="b""#)
+    );
+    assert!(login(sasl, "").unwrap_err().contains("no KafkaClient"));
+    assert_eq!(login("", "invalid"), Ok(None));
+    let own = format!("{sasl}\nsasl.jaas.config=own");
+    assert_eq!(login(&own, "invalid"), Ok(Some("own".to_owned())));
+    let own = format!("{sasl}\nsasl.username=c\nsasl.password=d");
+    assert_eq!(login(&own, "invalid"), Ok(None));
+}

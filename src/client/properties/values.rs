@@ -113,6 +113,8 @@ fn apply_to_producer(options: &mut Options, key: &str, value: &str) -> Parsed<()
         "compression.gzip.level" => _ = number::<i32>(value, -1..=9)?,
         "compression.lz4.level" => _ = number::<i32>(value, 1..=17)?,
         "compression.zstd.level" => _ = number::<i32>(value, -131_072..=22)?,
+        // In librdkafka, 0 means no limit. Java's producer rejects it.
+        "delivery.timeout.ms" if value == "0" => producer.delivery_timeout = TIME_MAX,
         "delivery.timeout.ms" => producer.delivery_timeout = time(value)?,
         "enable.idempotence" => producer.is_idempotent = boolean(value)?,
         "linger.ms" => producer.linger = time(value)?,
@@ -134,7 +136,7 @@ fn apply_to_fetcher(fetch: &mut FetchOptions, key: &str, value: &str) -> Parsed<
                 Some(StartOffset::Earliest) => OffsetReset::Earliest,
                 Some(StartOffset::Latest) => OffsetReset::Latest,
                 Some(_) => OffsetReset::Nearest,
-                None if value.eq_ignore_ascii_case("none") => OffsetReset::Error,
+                None if reset_policy(value) == "none" => OffsetReset::Error,
                 None => return Err("expected earliest, latest, none or by_duration:PT1H".into()),
             };
         }
@@ -155,9 +157,20 @@ fn apply_to_fetcher(fetch: &mut FetchOptions, key: &str, value: &str) -> Parsed<
     Ok(())
 }
 
+/// Returns a value of `auto.offset.reset` in lowercase, with Java's word for one of librdkafka's.
+pub(super) fn reset_policy(value: &str) -> String {
+    let value = value.to_ascii_lowercase();
+    match value.as_str() {
+        "smallest" | "beginning" => "earliest".to_owned(),
+        "largest" | "end" => "latest".to_owned(),
+        "error" => "none".to_owned(),
+        _ => value,
+    }
+}
+
 /// Returns the position that a value of `auto.offset.reset` selects.
 pub(super) fn start_offset(value: &str, now: Timestamp) -> Option<StartOffset> {
-    match value.to_ascii_lowercase().as_str() {
+    match reset_policy(value).as_str() {
         "earliest" => Some(StartOffset::Earliest),
         "latest" => Some(StartOffset::Latest),
         other => {
@@ -208,12 +221,18 @@ pub(super) fn number<T: TryFrom<i64>>(value: &str, range: RangeInclusive<i64>) -
 
 pub(super) fn time(value: &str) -> Parsed<Duration> {
     let time = value.parse().ok().map(Duration::from_millis);
-    let time = time.or_else(|| parse_duration(value));
+    // librdkafka's `linger.ms` takes a fraction.
+    let fraction = || Duration::try_from_secs_f64(value.parse::<f64>().ok()? / 1000.0).ok();
+    let time = time.or_else(|| parse_duration(value)).or_else(fraction);
     let time = time.ok_or("expected milliseconds, or a duration such as 30s")?;
     Ok(time.min(TIME_MAX))
 }
 
-pub(super) fn boolean(value: &str) -> Parsed<bool> {
-    let parsed = value.to_ascii_lowercase().parse();
-    parsed.map_err(|_| "expected true or false".to_owned())
+/// Parses Java's words and librdkafka's.
+pub(in crate::client) fn boolean(value: &str) -> Parsed<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "t" | "1" => Ok(true),
+        "false" | "f" | "0" => Ok(false),
+        _ => Err("expected true or false".to_owned()),
+    }
 }

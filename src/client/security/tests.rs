@@ -77,3 +77,19 @@ fn incomplete_settings_name_the_remedy() {
         assert!(message.contains(expected), "{message}");
     }
 }
+
+#[test]
+fn a_directory_of_authorities_supplies_only_its_hashed_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let authority = crate::security::tls::generate::Authority::new("Test CA").unwrap();
+    let pairs = [
+        ("security.protocol", "SSL"),
+        ("enable.ssl.certificate.verification", "1"),
+        ("ssl.ca.location", directory.path().to_str().unwrap()),
+    ];
+    let mut file = tempfile::NamedTempFile::new_in(&directory).unwrap();
+    std::io::Write::write_all(&mut file, authority.certificate_pem().as_bytes()).unwrap();
+    assert!(error(&pairs).contains("openssl rehash"));
+    file.persist(directory.path().join("5ad8a5d6.0")).unwrap();
+    assert_eq!(ClientSecurity::from_pairs(pairs).unwrap().protocol(), "SSL");
+}
