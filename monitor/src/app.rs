@@ -14,7 +14,7 @@ use crate::auth::{self, Auth};
 use crate::cluster::{ClientSettings, Cluster};
 use crate::config::{ClusterConfig, Config};
 use crate::history::{self, History};
-use crate::store::{Store, StoreError};
+use crate::store::{Location, Store, StoreError};
 use crate::web;
 
 const DATABASE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,6 +59,7 @@ impl Monitor {
     /// connecting to anything.
     pub fn check(config: &Config) -> Result<()> {
         config.check()?;
+        Location::load(&config.database)?;
         web::tls::load(config)?;
         let mut clusters = config.clusters.iter();
         clusters.try_for_each(|cluster| ClientSettings::load(cluster).map(drop))

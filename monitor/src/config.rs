@@ -7,8 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use ringlog::cli::escape_control;
+use ringlog::client::{BrokerAddress, ClientOptions};
 use serde::{Deserialize, Deserializer};
 use url::Url;
+
+use crate::eagle::EagleFile;
 
 const FILE_SIZE_MAX: u64 = 1 << 20;
 const CLUSTER_COUNT_MAX: usize = 64;
@@ -27,7 +31,7 @@ pub struct Config {
     /// The password of an encrypted key or a PKCS#12 file.
     #[serde(deserialize_with = "password")]
     pub tls_password: Option<String>,
-    /// An `sqlite:`, `mysql://` or `postgres://` URL.
+    /// An `sqlite:`, `mysql://`, `mariadb://` or `postgres://` URL, optionally after `jdbc:`.
     pub database: String,
     /// The address at which users reach the monitor, if a proxy is in front of it.
     pub public_url: Option<String>,
@@ -65,6 +69,9 @@ pub struct ClusterConfig {
     /// Kafka client properties, which override those of the file.
     #[serde(default, deserialize_with = "properties")]
     pub properties: BTreeMap<String, String>,
+    /// Whether Kafka-Eagle's file describes the cluster. Such a file often names no brokers.
+    #[serde(skip)]
+    pub is_from_eagle: bool,
 }
 
 impl Default for Config {
@@ -88,10 +95,26 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Reads a configuration file. [`Monitor::start`](crate::Monitor::start) checks the values.
+    /// Reads a TOML file, or Kafka-Eagle's `system-config.properties`.
+    /// [`Monitor::start`](crate::Monitor::start) checks the values.
     pub fn load(path: &Path) -> Result<Config> {
-        let config = decode(read_file(path)?).and_then(|text| Config::parse(&text));
-        config.with_context(|| format!("cannot read {}", path.display()))
+        let (bytes, name) = (read_file(path)?, path.display());
+        let context = || format!("cannot read {name}");
+        let Some(file) = EagleFile::recognize(&bytes) else {
+            let config = decode(bytes).and_then(|text| Config::parse(&text));
+            return config.with_context(|| match path.extension() {
+                Some(extension) if extension == "properties" => format!(
+                    "{name} is neither TOML nor Kafka-Eagle's configuration; pass client \
+                     properties with --command-config"
+                ),
+                _ => context(),
+            });
+        };
+        let (config, warnings) = file.into_config().with_context(context)?;
+        for warning in warnings {
+            tracing::warn!("{name}: {}", escape_control(&warning));
+        }
+        Ok(config)
     }
 
     /// Parses the text of a configuration file.
@@ -172,11 +195,11 @@ impl Config {
 }
 
 impl ClusterConfig {
-    /// Takes the bootstrap servers as `host:port` pairs separated by commas.
+    /// Takes the bootstrap servers as `host:port` pairs separated by commas or white space.
     pub fn new(name: &str, bootstrap_servers: &str) -> ClusterConfig {
         ClusterConfig {
             name: name.to_owned(),
-            bootstrap_servers: split(bootstrap_servers).collect(),
+            bootstrap_servers: ClientOptions::new(bootstrap_servers).bootstrap_servers,
             ..ClusterConfig::default()
         }
     }
@@ -189,15 +212,17 @@ impl ClusterConfig {
             "a name has 1 to 64 letters, digits, '.', '_' or '-', and starts with a letter or digit"
         );
         ensure!(
+            !(self.is_from_eagle && self.bootstrap_servers.is_empty()),
+            "the monitor does not read brokers from ZooKeeper; add \
+             {}.efak.bootstrap.servers=HOST:PORT to Kafka-Eagle's file",
+            self.name
+        );
+        ensure!(
             !self.bootstrap_servers.is_empty(),
             "bootstrap_servers is empty"
         );
         for server in &self.bootstrap_servers {
-            let is_valid = server.rsplit_once(':').is_some_and(|(host, port)| {
-                let is_host = |c: char| c.is_ascii_alphanumeric() || "._-:[]%".contains(c);
-                !host.is_empty() && host.chars().all(is_host) && port.parse::<u16>().is_ok()
-            });
-            ensure!(is_valid, "bootstrap server {server:?} must be HOST:PORT");
+            BrokerAddress::parse(server)?;
         }
         match self.metrics_urls.iter().find(|url| http_url(url).is_none()) {
             Some(url) => bail!("metrics URL {url:?} must be like http://HOST:9640"),
@@ -236,11 +261,11 @@ fn decode(bytes: Vec<u8>) -> Result<String> {
 }
 
 fn split(text: &str) -> impl Iterator<Item = String> {
-    let items = text.split(',').map(str::trim);
+    let items = text.split(|c: char| c == ',' || c.is_whitespace());
     items.filter(|item| !item.is_empty()).map(str::to_owned)
 }
 
-/// Accepts an array, or one string with commas as in Kafka's properties.
+/// Accepts an array, or one string with commas or white space as in Kafka's properties.
 fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "expected a string or an array of strings")]
@@ -316,7 +341,7 @@ mod tests {
             ("\nlisen = 'x'".to_owned(), "line 2: unknown field `lisen`"),
             ("database = mysql://u:secret@h".to_owned(), "line 1"),
             (cluster.repeat(2), "two clusters are named"),
-            (cluster.replace("h:1", "h"), "must be HOST:PORT"),
+            (cluster.replace("h:1", "h:x"), "invalid broker address"),
             (cluster.replace("'a'", "'a/b'"), "a name has 1 to 64"),
             (format!("interval_seconds = nan\n{cluster}"), "between 0.1"),
             (format!("{cluster}metrics_urls = 'h:9640'"), "metrics URL"),

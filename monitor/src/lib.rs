@@ -22,6 +22,7 @@ mod clock;
 pub mod cluster;
 mod config;
 mod demo;
+mod eagle;
 mod history;
 mod outbound;
 mod pages;

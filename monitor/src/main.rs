@@ -31,7 +31,8 @@ const TLS_PASSWORD_VARIABLE: &str = "RINGLOG_MONITOR_TLS_PASSWORD";
 #[derive(Parser)]
 #[command(name = "ringlog-monitor", version, max_term_width = 100)]
 struct Arguments {
-    /// TOML file with settings and any number of clusters
+    /// TOML file with settings and any number of clusters, or Kafka-Eagle's
+    /// system-config.properties
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Brokers of the cluster, separated by commas [default: 127.0.0.1:9092]
@@ -54,7 +55,7 @@ struct Arguments {
     /// PEM key of the certificate, if it has a file of its own
     #[arg(long, value_name = "FILE")]
     tls_key: Option<PathBuf>,
-    /// sqlite:FILE, or a mysql:// or postgres:// URL [default: sqlite:ringlog-monitor.db]
+    /// sqlite:FILE, or a mysql://, postgres:// or jdbc: URL [default: sqlite:ringlog-monitor.db]
     #[arg(long, value_name = "URL")]
     #[arg(env = "RINGLOG_MONITOR_DATABASE", hide_env_values = true)]
     database: Option<String>,
@@ -73,6 +74,13 @@ struct Arguments {
 }
 
 impl Arguments {
+    fn servers(&self) -> Result<Option<String>> {
+        match (&self.bootstrap_server, &self.command_config) {
+            (None, Some(path)) => bootstrap_servers_in(path),
+            (servers, _) => Ok(servers.clone()),
+        }
+    }
+
     fn config(&self) -> Result<Config> {
         let file = self.config.as_deref().map(Config::load).transpose()?;
         let mut config = file.unwrap_or_default();
@@ -84,20 +92,27 @@ impl Arguments {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         config.tls_password = variable(TLS_PASSWORD_VARIABLE).or(config.tls_password);
         config.admin_password = variable(PASSWORD_VARIABLE);
+        if let [cluster] = &mut config.clusters[..]
+            && cluster.is_from_eagle
+        {
+            if let Some(servers) = self.servers()? {
+                cluster.bootstrap_servers = ClusterConfig::new("", &servers).bootstrap_servers;
+            }
+            cluster.properties_file.clone_from(&self.command_config);
+            cluster.metrics_urls.clone_from(&self.metrics_url);
+            return Ok(config);
+        }
         if !config.clusters.is_empty() {
             ensure!(
                 self.bootstrap_server.is_none()
                     && self.command_config.is_none()
                     && self.metrics_url.is_empty(),
                 "--bootstrap-server, --command-config and --metrics-url cannot be combined with \
-                 [[clusters]] in the configuration file"
+                 [[clusters]] in the configuration file, or with several clusters of Kafka-Eagle"
             );
             return Ok(config);
         }
-        let servers = match (&self.bootstrap_server, &self.command_config) {
-            (None, Some(path)) => bootstrap_servers_in(path)?,
-            (servers, _) => servers.clone(),
-        };
+        let servers = self.servers()?;
         let servers = servers.as_deref();
         if let Some(path) = self.config.as_ref().filter(|_| servers.is_none()) {
             let path = path.display();

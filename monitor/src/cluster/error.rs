@@ -1,7 +1,7 @@
 //! The error of a call to a cluster.
 
 use ringlog::client::{ClientError, GroupError};
-use ringlog::types::ErrorCode;
+use ringlog::types::{ErrorCode, KafkaErrorCode};
 
 /// Why a call to a cluster failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,13 +17,11 @@ pub enum KafkaError {
 impl KafkaError {
     /// Converts an error code in a response about `subject`.
     pub fn check(code: i16, subject: impl FnOnce() -> String) -> Result<(), KafkaError> {
-        let Some(error) = kafka_protocol::ResponseError::try_from_code(code) else {
+        if code == 0 {
             return Ok(());
-        };
-        let message = match ErrorCode::from_code(code) {
-            known if known.code() == code => format!("{}: {known}", subject()),
-            _ => format!("{}: {error} ({code})", subject()),
-        };
+        }
+        let error = KafkaErrorCode::from_code(code);
+        let message = format!("{}: {error}", subject());
         Err(match error.is_retriable() {
             true => KafkaError::Unavailable(message),
             false => KafkaError::Rejected(message),

@@ -32,8 +32,10 @@ fn load(config: &ClusterConfig) -> Result<ClientSettings> {
     let (origin, servers) = ("the monitor's configuration", &config.bootstrap_servers);
     properties.set(origin, "bootstrap.servers", servers.join(","));
     for (key, value) in &config.properties {
-        properties.set(origin, key, value);
+        // Unlike `set`, this resolves provider references.
+        properties.add_assignment(origin, &format!("{key}={value}"))?;
     }
+    properties.add_jaas_login()?;
     for warning in properties.check()? {
         tracing::warn!("cluster `{}`: {warning}", config.name);
     }

@@ -6,13 +6,13 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::Context;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use sqlx::any::{AnyArguments, AnyPoolOptions};
 use sqlx::query::Query;
 use sqlx::{Any, AnyPool, AssertSqlSafe};
-use url::Url;
 
+use super::location::{Location, explain_tls_failure};
 use super::row::{Row, Statement, Value, sql};
 use crate::clock::now_ms;
 
@@ -64,20 +64,15 @@ impl Store {
     /// Checks the URL and creates a missing SQLite file, but does not connect.
     pub(crate) fn open(url: &str) -> anyhow::Result<Store> {
         sqlx::any::install_default_drivers();
-        let (dialect, url, description) = match url.split_once(':') {
-            Some(("sqlite", path)) => {
-                let path = path.strip_prefix("//").unwrap_or(path);
-                (
-                    Dialect::Sqlite,
-                    create_file(path)?,
-                    format!("database {path}"),
-                )
-            }
-            Some(("mysql", _)) => (Dialect::MySql, url.to_owned(), describe(url)?),
-            Some(("postgres" | "postgresql", _)) => {
-                (Dialect::Postgres, url.to_owned(), describe(url)?)
-            }
-            _ => bail!("the database URL must start with sqlite:, mysql:// or postgres://"),
+        let Location {
+            dialect,
+            target,
+            description,
+            ..
+        } = Location::load(url)?;
+        let url = match dialect {
+            Dialect::Sqlite => create_file(&target)?,
+            Dialect::MySql | Dialect::Postgres => target,
         };
         let pool = AnyPoolOptions::new()
             .max_connections(CONNECTION_COUNT_MAX)
@@ -139,14 +134,16 @@ impl Store {
     /// Returns the number of rows that the statement matched.
     pub(super) async fn execute(&self, statement: Statement) -> Result<u64, StoreError> {
         self.check_available()?;
-        let result = limited(self.bind(statement).execute(&self.pool)).await?;
+        let result = self
+            .limited(self.bind(statement).execute(&self.pool))
+            .await?;
         Ok(result.rows_affected())
     }
 
     /// Runs the statements in one transaction.
     pub(super) async fn execute_all(&self, statements: Vec<Statement>) -> Result<(), StoreError> {
         self.check_available()?;
-        limited(async {
+        self.limited(async {
             let mut transaction = self.pool.begin().await?;
             for statement in statements {
                 self.bind(statement).execute(&mut *transaction).await?;
@@ -158,8 +155,26 @@ impl Store {
 
     /// Runs a statement even during an outage.
     pub(super) async fn query_unchecked(&self, it: Statement) -> Result<Vec<Row>, StoreError> {
-        let rows = limited(self.bind(it).fetch_all(&self.pool)).await?;
+        let rows = self.limited(self.bind(it).fetch_all(&self.pool)).await?;
         Ok(rows.into_iter().map(Row).collect())
+    }
+
+    async fn limited<T>(
+        &self,
+        work: impl Future<Output = sqlx::Result<T>>,
+    ) -> Result<T, StoreError> {
+        let result = tokio::time::timeout(STATEMENT_TIMEOUT, work).await;
+        let result = result.map_err(|_| StoreError::Unavailable("no response".to_owned()))?;
+        result.map_err(|error| {
+            match (
+                explain_tls_failure(&error, self.dialect),
+                StoreError::from(error),
+            ) {
+                (None, error) => error,
+                (Some(message), StoreError::Unavailable(_)) => StoreError::Unavailable(message),
+                (Some(message), _) => StoreError::Failed(message),
+            }
+        })
     }
 
     fn check_available(&self) -> Result<(), StoreError> {
@@ -198,19 +213,8 @@ pub(crate) fn new_id() -> i64 {
     LAST.fetch_add(1, Ordering::Relaxed)
 }
 
-async fn limited<T>(work: impl Future<Output = sqlx::Result<T>>) -> Result<T, StoreError> {
-    match tokio::time::timeout(STATEMENT_TIMEOUT, work).await {
-        Ok(result) => Ok(result?),
-        Err(_) => Err(StoreError::Unavailable("no response".to_owned())),
-    }
-}
-
 /// Creates an SQLite file that only its owner can read, and returns its URL for sqlx.
 fn create_file(path: &str) -> anyhow::Result<String> {
-    ensure!(
-        !path.is_empty() && path != ":memory:",
-        "an SQLite URL must name a file, as in sqlite:ringlog-monitor.db"
-    );
     let mut options = std::fs::OpenOptions::new();
     // Closing a descriptor of an open database would release this process's locks on it.
     match options.write(true).create_new(true).mode(0o600).open(path) {
@@ -225,22 +229,6 @@ fn create_file(path: &str) -> anyhow::Result<String> {
             ))
         }
     }
-}
-
-fn describe(url: &str) -> anyhow::Result<String> {
-    let url = Url::parse(url).context(
-        "the database URL is invalid; percent-encode special characters in the password",
-    )?;
-    let (scheme, host) = (url.scheme(), url.host_str().unwrap_or_default());
-    let port = url
-        .port()
-        .map(|port| format!(":{port}"))
-        .unwrap_or_default();
-    ensure!(
-        url.path().len() > 1,
-        "the database URL must name a database, as in {scheme}://USER:PASSWORD@HOST/DATABASE"
-    );
-    Ok(format!("database {scheme}://{host}{port}{}", url.path()))
 }
 
 /// Replaces each `?` by PostgreSQL's `$1`, `$2` and so on.

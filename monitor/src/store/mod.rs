@@ -3,6 +3,7 @@
 mod alerts;
 mod audit;
 mod connection;
+mod location;
 mod migrations;
 mod queries;
 mod row;
@@ -13,6 +14,7 @@ mod users;
 
 pub(crate) use audit::{AuditEntry, Outcome};
 pub(crate) use connection::{Store, StoreError, new_id};
+pub(crate) use location::Location;
 pub(crate) use queries::SavedQuery;
 pub(crate) use samples::{Summary, TIERS};
 pub(crate) use users::{Role, User};

@@ -126,7 +126,8 @@ mod tests {
                 let is_file = [".html", ".js", ".css"]
                     .iter()
                     .any(|it| found[1].ends_with(it));
-                if !is_file && !TEXTS.contains_key(&found[1]) {
+                let is_kafka_property = &found[1] == "security.protocol";
+                if !is_file && !is_kafka_property && !TEXTS.contains_key(&found[1]) {
                     missing.push(found[1].to_owned());
                 }
             }

@@ -56,7 +56,11 @@ fn bad_settings_end_with_one_message() {
         ("--check --tls-certificate text", "`tls_certificate`"),
         ("--check -c empty.toml", "empty.toml has no [[clusters]]"),
         ("--check -c missing.toml", "cannot read missing.toml"),
-        ("--check -b host", "must be HOST:PORT"),
+        ("--check -b host:x", "invalid broker address"),
+        (
+            "--check --database mysql://u:secret@h/d?sslMod=x",
+            "unknown parameter `sslMod`",
+        ),
         ("--check --interval 0", "between 0.1 and 300"),
         ("--reset-password a", "has no user \"a\""),
         (
@@ -102,4 +106,60 @@ fn a_properties_file_names_the_brokers_unless_an_option_does() {
         let output = command.args(options).output().unwrap();
         assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
     }
+}
+
+/// Runs `--check`, and returns its output, or its last error line.
+fn check(
+    directory: &Path,
+    arguments: &[&str],
+    variables: &[(&str, &str)],
+) -> Result<String, String> {
+    let mut command = monitor(directory, &["--check"]);
+    let output = command
+        .args(arguments)
+        .envs(variables.to_vec())
+        .output()
+        .unwrap();
+    if output.status.success() {
+        return Ok(String::from_utf8(output.stdout).unwrap());
+    }
+    let text = String::from_utf8(output.stderr).unwrap();
+    Err(text.lines().last().unwrap().to_owned())
+}
+
+#[test]
+fn bootstrap_lists_have_the_forms_of_the_command_line() {
+    let directory = tempfile::tempdir().unwrap();
+    let output = check(directory.path(), &["-b", "PLAINTEXT://a:1 [::1]:2,b"], &[]);
+    assert_eq!(output.unwrap(), "default: PLAINTEXT://a:1,[::1]:2,b\n");
+}
+
+#[test]
+fn a_kafka_eagle_file_needs_only_the_brokers() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = "efak.zk.cluster.alias=one\none.zk.list=zk:2181\nefak.url=jdbc:sqlite:ke.db";
+    std::fs::write(directory.path().join("eagle"), file).unwrap();
+    let error = check(directory.path(), &["-c", "eagle"], &[]).unwrap_err();
+    assert!(error.contains("add one.efak.bootstrap.servers="), "{error}");
+    let output = check(directory.path(), &["-c", "eagle", "-b", "a:1"], &[]);
+    assert_eq!(output.unwrap(), "one: a:1\n");
+}
+
+#[test]
+fn provider_references_and_the_jaas_file_are_resolved() {
+    let directory = tempfile::tempdir().unwrap();
+    let properties = "config.providers=env\n\
+        config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+        bootstrap.servers=${env:BROKERS}\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN";
+    let jaas = "KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required \
+                username=\"a\" password=\"b\"; };";
+    std::fs::write(directory.path().join("client"), properties).unwrap();
+    std::fs::write(directory.path().join("jaas"), jaas).unwrap();
+    let variables = [
+        ("BROKERS", "a:1"),
+        ("KAFKA_OPTS", "-Djava.security.auth.login.config=jaas"),
+    ];
+    let run = |variables| check(directory.path(), &["--command-config", "client"], variables);
+    assert_eq!(run(&variables).unwrap(), "default: a:1\n");
+    assert!(run(&variables[..1]).unwrap_err().contains("sasl."));
 }
