@@ -4,15 +4,15 @@ use std::fmt::Write;
 
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use lettre::Message;
 use lettre::message::{Mailboxes, header};
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 use ring::hmac;
 use ringlog::cli::escape_control;
 use serde_json::{Value, json};
 use url::Url;
 
-use super::{Alert, Channel, ChannelKind, Event, Security};
+use super::mail::send_mail;
+use super::{Alert, Channel, ChannelKind, Event};
 use crate::clock::now_ms;
 use crate::outbound;
 use crate::store::new_id;
@@ -22,6 +22,17 @@ use crate::web::{Language, format};
 const CHAT_TEXT_SIZE_MAX: usize = 2048;
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 const ERROR_LENGTH_MAX: usize = 200;
+
+/// An attempt that did not reach every recipient.
+#[derive(Default)]
+pub(crate) struct Failure {
+    /// A short text without the channel's URL.
+    pub(crate) cause: String,
+    /// The mail recipients that have the message.
+    pub(crate) reached: Vec<String>,
+    /// Whether the server has rejected the other recipients permanently.
+    pub(crate) is_final: bool,
+}
 
 pub(crate) struct Notification<'a> {
     /// `None` for a test, which has no alerts.
@@ -95,6 +106,9 @@ impl Notification<'_> {
             ChannelKind::DingTalk | ChannelKind::WeCom => {
                 json!({ "msgtype": "text", "text": { "content": text(replace_brackets) } })
             }
+            ChannelKind::Feishu => {
+                json!({ "msg_type": "text", "content": { "text": text(replace_brackets) } })
+            }
             ChannelKind::Webhook | ChannelKind::Mail => self.webhook_body(channel.language),
         }
     }
@@ -117,7 +131,7 @@ fn escape_slack(text: &str) -> String {
     (text.replace('&', "&amp;").replace('<', "&lt;")).replace('>', "&gt;")
 }
 
-/// WeCom reads `<@user>` in plain text as a mention, and has no escape for it.
+/// WeCom reads `<@user>` in plain text as a mention, and Feishu `<at>`. Neither has an escape.
 fn replace_brackets(text: &str) -> String {
     text.replace('<', "‹").replace('>', "›")
 }
@@ -134,24 +148,47 @@ pub(super) fn sign_dingtalk_url(url: &mut Url, secret: &str, now_ms: i64) {
     query.append_pair("sign", &signature);
 }
 
-/// Makes one attempt. The error is a short text without the channel's URL.
-pub(crate) async fn send(channel: &Channel, notification: &Notification<'_>) -> Result<(), String> {
+/// Feishu signs an empty text, with the time and the secret as the key.
+pub(super) fn sign_feishu_body(body: &mut Value, secret: &str, now_ms: i64) {
+    let timestamp = (now_ms / 1000).to_string();
+    body["sign"] = BASE64_STANDARD
+        .encode(sign(&format!("{timestamp}\n{secret}"), ""))
+        .into();
+    body["timestamp"] = timestamp.into();
+}
+
+/// Makes one attempt. It skips the mail recipients that earlier attempts have `reached`.
+pub(crate) async fn send(
+    channel: &Channel,
+    notification: &Notification<'_>,
+    reached: &[String],
+) -> Result<(), Failure> {
     let result = match channel.kind {
-        ChannelKind::Mail => send_mail(channel, notification).await,
-        _ => post(channel, notification).await,
+        ChannelKind::Mail => send_mail(channel, notification, reached).await,
+        _ => post(channel, notification).await.map(|()| None),
     };
-    result.map_err(|error| {
-        let text = escape_control(&error.to_string());
-        text.chars().take(ERROR_LENGTH_MAX).collect()
+    let failure = result.unwrap_or_else(|error| {
+        Some(Failure {
+            cause: error.to_string(),
+            ..Failure::default()
+        })
+    });
+    failure.map_or(Ok(()), |failure| {
+        let cause = escape_control(&failure.cause)
+            .chars()
+            .take(ERROR_LENGTH_MAX)
+            .collect();
+        Err(Failure { cause, ..failure })
     })
 }
 
 async fn post(channel: &Channel, notification: &Notification<'_>) -> Result<()> {
-    let (mut url, body) = (
-        Url::parse(&channel.url)?,
-        notification.body(channel).to_string(),
-    );
+    let (mut url, mut body) = (Url::parse(&channel.url)?, notification.body(channel));
     let is_signed = !channel.secret.is_empty();
+    if is_signed && channel.kind == ChannelKind::Feishu {
+        sign_feishu_body(&mut body, &channel.secret, now_ms());
+    }
+    let body = body.to_string();
     if is_signed && channel.kind == ChannelKind::DingTalk {
         sign_dingtalk_url(&mut url, &channel.secret, now_ms());
     }
@@ -171,32 +208,23 @@ async fn post(channel: &Channel, notification: &Notification<'_>) -> Result<()> 
         "{}",
         format!("HTTP {status} {cause}").trim_end()
     );
-    if matches!(channel.kind, ChannelKind::DingTalk | ChannelKind::WeCom) {
-        // These two report errors with status 200.
-        let response: Value = serde_json::from_str(&text).context("the response is not JSON")?;
-        let (code, message) = (&response["errcode"], &response["errmsg"]);
-        ensure!(*code == 0 || *code == "0", "error {code}: {message}");
-    }
-    Ok(())
+    check_response(channel.kind, &text)
 }
 
-async fn send_mail(channel: &Channel, notification: &Notification<'_>) -> Result<()> {
-    type Transport = AsyncSmtpTransport<Tokio1Executor>;
-    let mut builder = match channel.security {
-        Security::StartTls => Transport::starttls_relay(&channel.host)?,
-        Security::Tls => Transport::relay(&channel.host)?,
-        Security::None => Transport::builder_dangerous(&channel.host),
+/// DingTalk, WeCom and Feishu report errors with status 200.
+fn check_response(kind: ChannelKind, text: &str) -> Result<()> {
+    let (code, message) = match kind {
+        ChannelKind::DingTalk | ChannelKind::WeCom => ("errcode", "errmsg"),
+        ChannelKind::Feishu => ("code", "msg"),
+        ChannelKind::Webhook | ChannelKind::Mail | ChannelKind::Slack => return Ok(()),
     };
-    if let Some(port) = channel.port {
-        builder = builder.port(port);
-    }
-    if !channel.username.is_empty() {
-        let credentials = Credentials::new(channel.username.clone(), channel.secret.clone());
-        builder = builder.credentials(credentials);
-    }
-    let transport: Transport = builder.timeout(Some(outbound::TIMEOUT)).build();
-    let session = transport.send(notification.mail(channel)?);
-    let result = tokio::time::timeout(outbound::TIMEOUT * 3, session).await;
-    result.context("the mail server did not respond")??;
+    let response: Value = serde_json::from_str(text).context("the response is not JSON")?;
+    // Older Feishu servers have only `StatusCode`.
+    let code = response.get(code).unwrap_or(&response["StatusCode"]);
+    ensure!(
+        *code == 0 || *code == "0",
+        "error {code}: {}",
+        response[message]
+    );
     Ok(())
 }

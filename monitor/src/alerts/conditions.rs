@@ -1,16 +1,30 @@
 //! What each kind of rule finds in a snapshot.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ringlog::types::NodeId;
 
 use super::pattern::Pattern;
 use super::{Rule, RuleKind};
-use crate::cluster::Snapshot;
+use crate::cluster::{Snapshot, Topic};
 
 /// The subject of a `BrokerDown` alert when no broker has ever responded.
 pub(super) const ALL_BROKERS: &str = "all";
 
+/// What rules see of one cluster.
+#[derive(Default)]
+pub(super) struct Observation {
+    pub(super) cluster: String,
+    pub(super) snapshot: Arc<Snapshot>,
+    /// The 99th percentile of Produce requests over the last minute, of the brokers whose metrics
+    /// can be read. It is zero without requests.
+    pub(super) latency_ms: BTreeMap<NodeId, f64>,
+}
+
 /// Returns the subjects whose values exceed the rule's threshold.
-pub(super) fn violations(rule: &Rule, snapshot: &Snapshot) -> BTreeMap<String, f64> {
+pub(super) fn violations(rule: &Rule, observation: &Observation) -> BTreeMap<String, f64> {
+    let snapshot = &observation.snapshot;
     let (pattern, mut found) = (Pattern::new(&rule.pattern), BTreeMap::new());
     let mut check = |subject: &str, value: f64| {
         if value > rule.threshold && pattern.matches(subject) {
@@ -49,18 +63,43 @@ pub(super) fn violations(rule: &Rule, snapshot: &Snapshot) -> BTreeMap<String, f
                 }
             }
         }
+        RuleKind::Latency => {
+            for (id, latency_ms) in &observation.latency_ms {
+                check(&id.to_string(), *latency_ms);
+            }
+        }
+        RuleKind::Silent => {
+            for topic in snapshot.topics.values().filter(|it| !it.is_internal) {
+                check(&topic.name, silent_seconds(topic, snapshot).unwrap_or(0.0));
+            }
+        }
     }
     found
+}
+
+/// Returns for how long no end offset has grown, unless a leader does not respond to the monitor.
+fn silent_seconds(topic: &Topic, snapshot: &Snapshot) -> Option<f64> {
+    let is_up = |id| snapshot.brokers.get(&id).is_some_and(|broker| broker.is_up);
+    let is_measured = topic
+        .partitions
+        .iter()
+        .all(|it| it.leader.is_none_or(is_up));
+    let idle = topic
+        .partitions
+        .iter()
+        .map(|it| it.records_per_second.idle_seconds());
+    idle.reduce(f64::min).filter(|_| is_measured)
 }
 
 /// Returns whether the snapshot says nothing about a subject, so that its alert must not resolve.
 /// `observed_seconds` is the time since the monitor's first snapshot of the cluster.
 pub(super) fn is_unknown(
     rule: &Rule,
-    snapshot: &Snapshot,
+    observation: &Observation,
     subject: &str,
     observed_seconds: f64,
 ) -> bool {
+    let snapshot = &observation.snapshot;
     if snapshot.error.is_some() || snapshot.taken_at == 0 {
         return true;
     }
@@ -71,6 +110,16 @@ pub(super) fn is_unknown(
             let broker = id.and_then(|id| snapshot.brokers.get(&id));
             broker.is_some_and(|broker| !broker.is_up || broker.disks.is_empty())
         }
+        (RuleKind::Latency, _) => subject.parse().is_ok_and(|id: NodeId| {
+            snapshot.brokers.contains_key(&id) && !observation.latency_ms.contains_key(&id)
+        }),
+        // The silent time starts from zero after a restart of the monitor, and in a new partition.
+        (RuleKind::Silent, _) => snapshot.topics.get(subject).is_some_and(|topic| {
+            let mut rates = topic.partitions.iter().map(|it| it.records_per_second);
+            let has_records =
+                rates.any(|it| it.has_increased() && it.idle_seconds() <= rule.threshold);
+            !has_records && Pattern::new(&rule.pattern).matches(subject)
+        }),
         // Its coordinator may not have responded.
         (_, None) => !snapshot.warnings.is_empty(),
         (_, Some(group)) if group.partitions.iter().any(|it| it.end_offset.is_none()) => true,

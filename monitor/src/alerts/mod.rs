@@ -5,6 +5,7 @@
 
 mod channels;
 mod conditions;
+mod mail;
 mod pattern;
 mod service;
 mod settings;
@@ -12,7 +13,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use channels::{Notification, send};
+pub(crate) use channels::{Failure, Notification, send};
 pub(crate) use pattern::escape_pattern;
 pub(crate) use service::{Alerts, spawn_tasks};
 pub(crate) use settings::{

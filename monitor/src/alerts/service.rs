@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use super::conditions::Observation;
 use super::state::{Batch, State};
-use super::{Alert, Notification, Setting, Settings, send};
+use super::{Alert, Failure, Notification, Setting, Settings, send};
 use crate::app::App;
 use crate::clock::now_ms;
+use crate::cluster::Cluster;
+use crate::history::{Family, Node};
 use crate::store::{Store, StoreError};
 
 const TICK_MAX: Duration = Duration::from_secs(1);
@@ -145,12 +148,34 @@ async fn evaluate(app: Arc<App>, tick: Duration) {
     loop {
         tokio::time::sleep(tick).await;
         while sending.try_join_next().is_some() {}
-        let clusters = app.clusters.iter().map(|it| (it.name(), it.snapshot()));
+        let clusters: Vec<_> = app.clusters.iter().map(|it| observe(&app, it)).collect();
         let (mut state, now) = (app.alerts.state(), now_ms());
-        state.evaluate(&clusters.collect::<Vec<_>>(), now);
+        state.evaluate(&clusters, now);
         for batch in state.take_batches(now) {
             sending.spawn(deliver(app.clone(), batch));
         }
+    }
+}
+
+fn observe(app: &App, cluster: &Cluster) -> Observation {
+    let latency_ms = |node: &Node| {
+        // There is no rate until two scrapes in a row have succeeded.
+        node.recent.rate(Family::Requests, "Produce")?;
+        let seconds = node.recent.quantile(Family::RequestTime, "Produce", 0.99);
+        Some((
+            node.status.as_ref()?.node_id,
+            seconds.unwrap_or(0.0) * 1000.0,
+        ))
+    };
+    Observation {
+        cluster: cluster.name().to_owned(),
+        snapshot: cluster.snapshot(),
+        latency_ms: app
+            .history(cluster)
+            .nodes()
+            .iter()
+            .filter_map(latency_ms)
+            .collect(),
     }
 }
 
@@ -160,9 +185,11 @@ async fn deliver(app: Arc<App>, batch: Batch) {
         alerts: &batch.alerts,
         link: app.alerts.link(),
     };
-    let error = send(&batch.channel, &notification).await.err();
-    if let Some(error) = &error {
-        tracing::warn!("cannot notify channel {:?}: {error}", batch.channel.name);
+    let failure = send(&batch.channel, &notification, &batch.reached())
+        .await
+        .err();
+    if let Some(Failure { cause, .. }) = &failure {
+        tracing::warn!("cannot notify channel {:?}: {cause}", batch.channel.name);
     }
-    app.alerts.state().finish(&batch, error, now_ms());
+    app.alerts.state().finish(&batch, failure, now_ms());
 }

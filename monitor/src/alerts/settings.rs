@@ -18,16 +18,20 @@ pub(crate) enum RuleKind {
     BrokerDown,
     UnderReplicated,
     Disk,
+    Latency,
+    Silent,
 }
 
 impl RuleKind {
-    pub(crate) const ALL: [RuleKind; 6] = [
+    pub(crate) const ALL: [RuleKind; 8] = [
         RuleKind::Lag,
         RuleKind::LagSeconds,
         RuleKind::Stalled,
         RuleKind::BrokerDown,
         RuleKind::UnderReplicated,
         RuleKind::Disk,
+        RuleKind::Latency,
+        RuleKind::Silent,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -38,6 +42,8 @@ impl RuleKind {
             RuleKind::BrokerDown => "broker_down",
             RuleKind::UnderReplicated => "under_replicated",
             RuleKind::Disk => "disk",
+            RuleKind::Latency => "latency",
+            RuleKind::Silent => "silent",
         }
     }
 
@@ -48,7 +54,8 @@ impl RuleKind {
     /// Formats a value or a threshold.
     pub(crate) fn show(self, value: f64) -> String {
         match self {
-            RuleKind::LagSeconds | RuleKind::Stalled => format::duration(value),
+            RuleKind::LagSeconds | RuleKind::Stalled | RuleKind::Silent => format::duration(value),
+            RuleKind::Latency => format::duration(value / 1000.0),
             RuleKind::Disk => format::percent(value / 100.0),
             _ => format::count(value),
         }
@@ -88,15 +95,17 @@ pub(crate) enum ChannelKind {
     Slack,
     DingTalk,
     WeCom,
+    Feishu,
 }
 
 impl ChannelKind {
-    pub(crate) const ALL: [ChannelKind; 5] = [
+    pub(crate) const ALL: [ChannelKind; 6] = [
         ChannelKind::Webhook,
         ChannelKind::Mail,
         ChannelKind::Slack,
         ChannelKind::DingTalk,
         ChannelKind::WeCom,
+        ChannelKind::Feishu,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -106,14 +115,16 @@ impl ChannelKind {
             ChannelKind::Slack => "slack",
             ChannelKind::DingTalk => "dingtalk",
             ChannelKind::WeCom => "wecom",
+            ChannelKind::Feishu => "feishu",
         }
     }
 
-    /// The time between two messages. Slack allows one a second, DingTalk and WeCom 20 a minute.
+    /// The time between two messages. Slack allows one a second, Feishu 100 a minute, and DingTalk
+    /// and WeCom 20 a minute.
     pub(super) fn pause_ms(self) -> i64 {
         match self {
             ChannelKind::Webhook => 0,
-            ChannelKind::Mail | ChannelKind::Slack => 1000,
+            ChannelKind::Mail | ChannelKind::Slack | ChannelKind::Feishu => 1000,
             ChannelKind::DingTalk | ChannelKind::WeCom => 3200,
         }
     }
@@ -137,7 +148,7 @@ pub(crate) struct Channel {
     pub(crate) kind: ChannelKind,
     pub(crate) language: Language,
     pub(crate) url: String,
-    /// The signing key of a webhook or a DingTalk robot, or the SMTP password.
+    /// The signing key of a webhook or a DingTalk or Feishu robot, or the SMTP password.
     pub(crate) secret: String,
     pub(crate) host: String,
     /// `None` for the usual port of `security`.

@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::conditions::{ALL_BROKERS, is_unknown, violations};
-use super::{Channel, Rule, RuleKind, Settings};
-use crate::cluster::Snapshot;
+use super::conditions::{ALL_BROKERS, Observation, is_unknown, violations};
+use super::{Channel, Failure, Rule, RuleKind, Settings};
 use crate::store::new_id;
 use crate::web::Language;
 
@@ -48,6 +47,9 @@ pub(crate) struct Delivery {
     pub(crate) attempts: u32,
     /// Of the latest attempt.
     pub(crate) error: Option<String>,
+    /// The mail recipients that a retry skips.
+    #[serde(skip)]
+    reached: Vec<String>,
 }
 
 /// Its JSON form is part of the database format.
@@ -114,6 +116,7 @@ impl Alert {
             progress: Progress::Pending,
             attempts: 0,
             error: None,
+            reached: Vec::new(),
         });
     }
 }
@@ -123,6 +126,20 @@ pub(super) struct Batch {
     pub(super) channel: Channel,
     pub(super) event: Event,
     pub(super) alerts: Vec<Alert>,
+}
+
+impl Batch {
+    /// Returns the mail recipients that have been notified of all the alerts.
+    pub(super) fn reached(&self) -> Vec<String> {
+        let deliveries =
+            (self.alerts.iter()).filter_map(|it| it.delivery(self.channel.id, self.event));
+        let lists = deliveries.map(|delivery| delivery.reached.clone());
+        let common = lists.reduce(|mut common, list| {
+            common.retain(|address| list.contains(address));
+            common
+        });
+        common.unwrap_or_default()
+    }
 }
 
 #[derive(Default)]
@@ -140,10 +157,10 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn evaluate(&mut self, clusters: &[(&str, Arc<Snapshot>)], now_ms: i64) {
+    pub(super) fn evaluate(&mut self, clusters: &[Observation], now_ms: i64) {
         let settings = self.settings.clone();
         let is_watched = |rule: &Rule, name: &str| {
-            rule.watches(name) && clusters.iter().any(|cluster| cluster.0 == name)
+            rule.watches(name) && clusters.iter().any(|it| it.cluster == name)
         };
         self.violating.retain(|(id, cluster), _| {
             (settings.rules.get(id)).is_some_and(|rule| is_watched(rule, cluster))
@@ -157,14 +174,15 @@ impl State {
                 self.unsaved.insert(alert.id);
             }
         }
-        for (name, snapshot) in clusters {
+        for observation in clusters {
+            let (name, snapshot) = (&observation.cluster, &observation.snapshot);
             if snapshot.taken_at > 0 {
-                let first = self.first_seen_ms.entry((*name).to_owned());
+                let first = self.first_seen_ms.entry(name.clone());
                 first.or_insert(snapshot.taken_at);
             }
             for rule in settings.rules.values().filter(|rule| rule.watches(name)) {
-                let mut found = violations(rule, snapshot);
-                self.update_alerts(rule, name, snapshot, &mut found, now_ms);
+                let mut found = violations(rule, observation);
+                self.update_alerts(rule, observation, &mut found, now_ms);
                 self.open_alerts(rule, name, found, now_ms);
             }
         }
@@ -175,11 +193,11 @@ impl State {
     fn update_alerts(
         &mut self,
         rule: &Rule,
-        cluster: &str,
-        snapshot: &Snapshot,
+        observation: &Observation,
         found: &mut BTreeMap<String, f64>,
         now_ms: i64,
     ) {
+        let (cluster, snapshot) = (observation.cluster.as_str(), &observation.snapshot);
         let first_ms = self.first_seen_ms.get(cluster).copied();
         let observed = first_ms.map_or(0.0, |first| (snapshot.taken_at - first) as f64 / 1000.0);
         let own = (self.open.values_mut()).filter(|it| it.rule_id == rule.id);
@@ -191,7 +209,7 @@ impl State {
             if let Some(value) = found.remove(&alert.subject) {
                 (alert.value, alert.threshold) = (value, rule.threshold);
                 alert.rule.clone_from(&rule.name);
-            } else if !is_unknown(rule, snapshot, &alert.subject, observed) {
+            } else if !is_unknown(rule, observation, &alert.subject, observed) {
                 alert.resolved_ms = Some(now_ms);
                 self.unsaved.insert(alert.id);
                 for channel in self.settings.channels.values() {
@@ -284,7 +302,7 @@ impl State {
         })
     }
 
-    pub(super) fn finish(&mut self, batch: &Batch, error: Option<String>, now_ms: i64) {
+    pub(super) fn finish(&mut self, batch: &Batch, failure: Option<Failure>, now_ms: i64) {
         let mut pause_ms = batch.channel.kind.pause_ms();
         for id in batch.alerts.iter().map(|alert| alert.id) {
             let alert = self.open.get_mut(&id).into_iter();
@@ -292,11 +310,19 @@ impl State {
             for it in own.filter(|it| it.channel_id == batch.channel.id && it.event == batch.event)
             {
                 it.attempts += 1;
-                it.error.clone_from(&error);
-                match &error {
-                    None => it.progress = Progress::Sent,
+                it.error = failure.as_ref().map(|failure| failure.cause.clone());
+                let earlier = std::mem::take(&mut it.reached);
+                match &failure {
+                    None | Some(Failure { is_final: true, .. }) => it.progress = Progress::Sent,
                     Some(_) if it.attempts >= ATTEMPTS_MAX => it.progress = Progress::Failed,
-                    Some(_) => pause_ms = pause_ms.max(BACKOFF_MAX_MS.min(500 << it.attempts)),
+                    Some(Failure { reached, .. }) => {
+                        it.reached = if reached.is_empty() {
+                            earlier
+                        } else {
+                            reached.clone()
+                        };
+                        pause_ms = pause_ms.max(BACKOFF_MAX_MS.min(500 << it.attempts));
+                    }
                 }
                 self.unsaved.insert(id);
             }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use super::channels::sign_dingtalk_url;
-use super::conditions::violations;
+use super::channels::{sign_dingtalk_url, sign_feishu_body};
+use super::conditions::{Observation, violations};
+use super::mail::client_name;
 use super::state::{ATTEMPTS_MAX, Batch, State};
 use super::*;
-use crate::cluster::{Broker, Disk, Group, Partition, Snapshot, Topic};
+use crate::cluster::{Broker, Disk, Group, Partition, Rate, Snapshot, Topic};
 use crate::web::Language;
 
 /// Returns a state with one rule for values above 10, which notifies one webhook.
@@ -46,14 +47,26 @@ fn lagging(lags: &[(&str, i64)]) -> Snapshot {
     }
 }
 
-/// Evaluates the snapshot and sends what is due. Returns the event and the subjects of a message.
+fn observe(snapshot: &Snapshot) -> Observation {
+    Observation {
+        cluster: "c".to_owned(),
+        snapshot: Arc::new(snapshot.clone()),
+        ..Observation::default()
+    }
+}
+
 fn step(state: &mut State, snapshot: &Snapshot, second: i64, succeeds: bool) -> String {
-    state.evaluate(&[("c", Arc::new(snapshot.clone()))], second * 1000);
+    step_with(state, observe(snapshot), second, succeeds)
+}
+
+/// Evaluates the rules and sends what is due. Returns the event and the subjects of a message.
+fn step_with(state: &mut State, observation: Observation, second: i64, succeeds: bool) -> String {
+    state.evaluate(&[observation], second * 1000);
     let Some(batch) = state.take_batches(second * 1000).pop() else {
         return String::new();
     };
     assert!(state.take_batches(i64::MAX - 1).is_empty());
-    state.finish(&batch, (!succeeds).then(String::new), second * 1000);
+    state.finish(&batch, (!succeeds).then(Failure::default), second * 1000);
     let Batch { event, alerts, .. } = batch;
     let subjects: Vec<String> = alerts.into_iter().map(|alert| alert.subject).collect();
     format!("{event:?} {}", subjects.join(" "))
@@ -231,7 +244,7 @@ fn each_kind_of_rule_finds_its_subjects() {
                     threshold,
                     ..Rule::default()
                 },
-                snapshot
+                &observe(snapshot)
             )
         )
     };
@@ -311,4 +324,78 @@ fn dingtalk_urls_are_signed() {
     let signature = "n31EFkeVASf6duQZFjI9B9OAxOUf2Ax4dEvysv6uETc%3D";
     let expected = format!("access_token=t&timestamp=1700000000000&sign={signature}");
     assert_eq!(url.query(), Some(expected.as_str()));
+}
+
+/// The expected value comes from Python's `hmac` and `base64`.
+#[test]
+fn feishu_bodies_are_signed() {
+    let mut body = serde_json::json!({});
+    sign_feishu_body(&mut body, "key", 1_700_000_000_999);
+    assert_eq!(body["timestamp"], "1700000000");
+    assert_eq!(body["sign"], "q6Oev4Wrs23QSZVkmQVsgFJ6N6asqz82R5NA5r3kxD0=");
+}
+
+#[test]
+fn the_greeting_has_the_first_fully_qualified_name() {
+    for (link, host_name, expected) in [
+        (
+            "https://m.example.com/alerts",
+            "h.example.com",
+            "m.example.com",
+        ),
+        (
+            "http://127.0.0.1:8048/alerts",
+            "h.example.com",
+            "h.example.com",
+        ),
+        ("http://localhost/alerts", "3f2a9c", "xn--bcher-kva.example"),
+        ("", "localhost.localdomain", "xn--bcher-kva.example"),
+    ] {
+        assert_eq!(client_name(link, host_name, "bücher.example"), expected);
+    }
+}
+
+#[test]
+fn a_latency_alert_waits_for_metrics_to_resolve() {
+    let mut state = state(RuleKind::Latency, 0);
+    for (second, latency_ms, expected) in [
+        (0, Some(10.0), ""),
+        (1, Some(11.0), "Firing 1"),
+        (2, None, ""),
+        (3, Some(0.0), "Resolved 1"),
+    ] {
+        let mut observation = observe(&unhealthy_cluster());
+        observation.latency_ms.extend(latency_ms.map(|it| (1, it)));
+        assert_eq!(step_with(&mut state, observation, second, true), expected);
+    }
+}
+
+#[test]
+fn only_a_new_record_resolves_a_silent_topic() {
+    let mut state = state(RuleKind::Silent, 0);
+    let (new, active) = (Rate::default(), Rate::default().updated(1.0, 1.0));
+    let idle = active.updated(0.0, 11.0);
+    for (second, (leader, rates, expected)) in (0..).zip([
+        (1, [idle, active], ""),
+        // Broker 2 is down, so its end offsets are out of date.
+        (2, [idle, idle], ""),
+        (1, [idle, idle], "Firing t"),
+        // A new partition, and a restart of the monitor.
+        (1, [idle, new], ""),
+        (1, [new.updated(0.0, 1.0); 2], ""),
+        (1, [idle, active], "Resolved t"),
+    ]) {
+        let mut snapshot = unhealthy_cluster();
+        let partitions = rates.map(|records_per_second| Partition {
+            leader: Some(leader),
+            records_per_second,
+            ..Partition::default()
+        });
+        snapshot.topics.get_mut("t").unwrap().partitions = partitions.into();
+        assert_eq!(
+            step(&mut state, &snapshot, second, true),
+            expected,
+            "{second}"
+        );
+    }
 }

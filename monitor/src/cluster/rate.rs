@@ -26,8 +26,18 @@ impl Rate {
         f64::from(self.observed_seconds)
     }
 
+    /// Returns for how long the amount has not increased, at most the time measured.
+    pub(crate) fn idle_seconds(self) -> f64 {
+        f64::from(self.idle_seconds)
+    }
+
+    /// Returns whether the amount has increased since the measurement began.
+    pub(crate) fn has_increased(self) -> bool {
+        self.idle_seconds < self.observed_seconds
+    }
+
     /// Returns the rate after `amount` was added in the last `seconds`.
-    pub(super) fn updated(self, amount: f64, seconds: f64) -> Rate {
+    pub(crate) fn updated(self, amount: f64, seconds: f64) -> Rate {
         if seconds <= 0.0 {
             return self;
         }

@@ -3,7 +3,7 @@
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::harness::{Site, Visitor};
+use crate::harness::{Site, Visitor, eventually};
 use crate::receivers::Inbox;
 
 /// Returns the new channel's ID.
@@ -48,7 +48,7 @@ async fn every_channel_gets_the_alert_and_its_recovery_once() {
     let port = inbox.serve_smtp().await;
     let mail = [mail_fields(&port), vec![("security", "none")]].concat();
     let mut ids = vec![add_channel(&admin, "mail", &mail).await];
-    for kind in ["webhook", "slack", "dingtalk", "wecom"] {
+    for kind in ["webhook", "slack", "dingtalk", "wecom", "feishu"] {
         let url = format!("{base}/{}", kind.replace("webhook", "flaky"));
         ids.push(add_channel(&admin, kind, &[("url", &url), ("secret", "key")]).await);
     }
@@ -71,22 +71,21 @@ async fn every_channel_gets_the_alert_and_its_recovery_once() {
     let chat = json!({ "msgtype": "text", "text": { "content": text("‹b›Down") } });
     assert_eq!(inbox.take("/dingtalk?timestamp=").await.json(), chat);
     assert_eq!(inbox.take("/wecom").await.json(), chat);
+    let feishu = inbox.take("/feishu").await.json();
+    assert_eq!(feishu["content"]["text"], text("‹b›Down"));
+    assert!(feishu["sign"].is_string());
     let mail = inbox.take("EHLO").await;
     assert!(mail.target.contains("AUTH PLAIN") && mail.target.contains("RCPT TO:<b@example.com>"));
-    assert!(
-        mail.body
-            .contains("Subject: [Ringlog] Firing: <b>Down on test\n"),
-        "{}",
-        mail.body
-    );
+    let subject = "Subject: [Ringlog] Firing: <b>Down on test\n";
+    assert!(mail.body.contains(subject), "{}", mail.body);
 
-    let all_sent = |page: &Value| page.to_string().matches(r#""sent""#).count() == 5;
+    let all_sent = |page: &Value| page.to_string().matches(r#""sent""#).count() == 6;
     let firing = admin.json_when("/alerts", all_sent).await;
     assert_eq!(firing["alerts"]["rows"][0]["deliveries"][1]["attempts"], 2);
     assert!(!admin.html("/alerts").await.contains("<b>Down"));
     site.restart_monitor().await;
     site.start_broker();
-    for prefix in ["/flaky", "/slack", "/dingtalk", "/wecom", "EHLO"] {
+    for prefix in ["/flaky", "/slack", "/dingtalk", "/wecom", "/feishu", "EHLO"] {
         assert!(
             inbox.take(prefix).await.body.contains("Resolved: "),
             "{prefix}"
@@ -135,10 +134,12 @@ async fn failures_are_reported_and_secrets_are_not_shown() {
     let (site, inbox) = (Site::start().await, Inbox::default());
     let (admin, base) = (site.admin().await, inbox.serve_http().await);
     let port = inbox.serve_smtp().await;
-    let [moved, refusing] = ["moved", "refusing"].map(|it| format!("{base}/{it}?url-secret"));
+    let [moved, refusing, unsigned] =
+        ["moved", "refusing", "unsigned"].map(|it| format!("{base}/{it}?url-secret"));
     for (kind, fields, expected) in [
         ("webhook", vec![("url", moved.as_str())], "HTTP 307"),
         ("dingtalk", vec![("url", refusing.as_str())], "error 310000"),
+        ("feishu", vec![("url", unsigned.as_str())], "error 19021"),
         // The password must not be sent if the server does not offer encryption.
         ("mail", mail_fields(&port), "STARTTLS"),
     ] {
@@ -209,4 +210,71 @@ async fn invalid_settings_are_rejected() {
                 .contains(">alerts.")
         );
     }
+}
+
+#[tokio::test]
+async fn mail_reaches_each_valid_recipient_once() {
+    let public_url = Some("http://monitor.example.com".to_owned());
+    let mut site = Site::start_with(|config| config.public_url = public_url).await;
+    let (admin, inbox) = (site.admin().await, Inbox::default());
+    let port = inbox.serve_smtp().await;
+    let mut fields = mail_fields(&port);
+    fields.retain(|field| field.0 != "to");
+    fields.push(("to", "gone@example.com, a@example.com, busy@example.com"));
+    fields.push(("security", "none"));
+    add_broker_rule(&admin, &add_channel(&admin, "mail", &fields).await).await;
+    site.stop_broker();
+    let first = inbox.take("EHLO monitor.example.com\n").await.target;
+    assert!(first.contains("RCPT TO:<a@"), "{first}");
+    let retry = inbox.take("EHLO").await.target;
+    assert!(
+        retry.contains("<busy@") && !retry.contains("<a@"),
+        "{retry}"
+    );
+    let delivery = |page: &Value| page["alerts"]["rows"][0]["deliveries"][0].clone();
+    let page = admin
+        .json_when("/alerts", |it| delivery(it)["progress"] == "sent")
+        .await;
+    let error = delivery(&page)["error"].to_string();
+    assert!(
+        error.contains("sent to 2 of 3 recipients; gone@example.com"),
+        "{error}"
+    );
+    assert!(inbox.is_empty());
+}
+
+#[tokio::test]
+async fn slow_produce_requests_and_a_silent_topic_raise_alerts() {
+    let site = Site::start().await;
+    let admin = site.admin().await;
+    admin
+        .json_when("/clusters/test", |it| it["totals"]["brokers_up"] == 1)
+        .await;
+    admin
+        .change("/clusters/test/topics", &[("name", "t")])
+        .await;
+    for kind in ["latency", "silent"] {
+        let rule = [("name", kind), ("kind", kind), ("threshold", "0")];
+        admin.change("/alerts/rules", &rule).await;
+    }
+    let silent = admin
+        .json_when("/alerts", |it| it["alerts"]["total"] == 1)
+        .await;
+    assert!(
+        silent.to_string().contains("Topic t has had no new record"),
+        "{silent}"
+    );
+    eventually("the latency alert", async || {
+        admin
+            .change("/clusters/test/topics/t/records", &[("value", "v")])
+            .await;
+        let alerts = admin.json("/alerts").await.to_string();
+        alerts
+            .contains("Broker 1 has a Produce p99 of")
+            .then_some(())
+    })
+    .await;
+    admin
+        .json_when("/alerts/history?q=silent", |it| it["alerts"]["total"] != 0)
+        .await;
 }

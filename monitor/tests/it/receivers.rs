@@ -43,7 +43,7 @@ impl Inbox {
     }
 
     /// Returns the URL. `/flaky` fails once, `/refusing` reports an error as DingTalk does,
-    /// and `/moved` redirects.
+    /// `/unsigned` as Feishu does, and `/moved` redirects.
     pub(crate) async fn serve_http(&self) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -55,6 +55,7 @@ impl Inbox {
                 }
                 "/moved" => (StatusCode::TEMPORARY_REDIRECT, ""),
                 "/refusing" => (StatusCode::OK, r#"{"errcode":310000,"errmsg":"bad sign"}"#),
+                "/unsigned" => (StatusCode::OK, r#"{"code":19021,"msg":"sign match fail"}"#),
                 _ => {
                     let target = uri.to_string();
                     inbox.0.lock().unwrap().push(Received {
@@ -62,7 +63,7 @@ impl Inbox {
                         headers,
                         body,
                     });
-                    (StatusCode::OK, r#"{"errcode":0,"errmsg":"ok"}"#)
+                    (StatusCode::OK, r#"{"errcode":0,"errmsg":"ok","code":0}"#)
                 }
             };
             (status, [("location", "/elsewhere")], response)
@@ -71,25 +72,32 @@ impl Inbox {
         url
     }
 
-    /// Returns the server's port.
+    /// Returns the server's port. It rejects an address in EHLO and the recipient `gone`, and
+    /// defers the recipient `busy` in the first session.
     pub(crate) async fn serve_smtp(&self) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (port, inbox) = (listener.local_addr().unwrap().port(), self.clone());
         tokio::spawn(async move {
+            let mut is_first = true;
             while let Ok((stream, _)) = listener.accept().await {
-                let _ = inbox.smtp_session(stream).await;
+                let _ = inbox
+                    .smtp_session(stream, std::mem::take(&mut is_first))
+                    .await;
             }
         });
         port.to_string()
     }
 
-    async fn smtp_session(&self, mut stream: TcpStream) -> std::io::Result<()> {
+    async fn smtp_session(&self, mut stream: TcpStream, is_first: bool) -> std::io::Result<()> {
         let (reader, mut writer) = stream.split();
         let (mut lines, mut target) = (BufReader::new(reader).lines(), String::new());
         writer.write_all(b"220 test\r\n").await?;
         while let Some(command) = lines.next_line().await? {
             target += &format!("{command}\n");
             let response = match &command[..4] {
+                "EHLO" if command.contains('[') => "550 invalid greeting\r\n",
+                "RCPT" if command.contains("<gone@") => "550 no such user\r\n",
+                "RCPT" if command.contains("<busy@") && is_first => "450 try later\r\n",
                 "EHLO" => "250-test\r\n250 AUTH PLAIN\r\n",
                 "AUTH" => "235 ok\r\n",
                 "DATA" => {

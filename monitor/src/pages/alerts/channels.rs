@@ -184,7 +184,7 @@ async fn test(cx: Context) -> Result<Response> {
     };
     let attempt = async {
         let failed = Error::new(StatusCode::BAD_GATEWAY, "alerts.test_failed").with(&channel.name);
-        (send(&channel, &notification).await).map_err(|cause| failed.with(cause))
+        (send(&channel, &notification, &[]).await).map_err(|it| failed.with(it.cause))
     };
     cx.audited("channel.test", &channel.name, "", attempt)
         .await?;

@@ -48,7 +48,8 @@ impl Row {
         let subject = encode(&self.alert.subject);
         let page = match self.alert.kind {
             RuleKind::BrokerDown | RuleKind::Disk => "brokers".to_owned(),
-            RuleKind::UnderReplicated => format!("topics/{subject}"),
+            RuleKind::UnderReplicated | RuleKind::Silent => format!("topics/{subject}"),
+            RuleKind::Latency => format!("latency?broker={subject}"),
             _ => format!("consumers/group?id={subject}"),
         };
         format!("/clusters/{}/{page}", encode(&self.alert.cluster))
@@ -93,7 +94,11 @@ impl AlertsPage<'_> {
             (Progress::Pending, _) if delivery.attempts > 0 => ("alerts.retrying", "warn"),
             (Progress::Pending, _) => ("alerts.queued", ""),
         };
-        (self.cx.t1(key, &delivery.channel), tone)
+        let is_partial = delivery.progress == Progress::Sent && delivery.error.is_some();
+        (
+            self.cx.t1(key, &delivery.channel),
+            if is_partial { "warn" } else { tone },
+        )
     }
 }
 
