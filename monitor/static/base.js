@@ -15,11 +15,20 @@ for (const link of all("nav [aria-current=page]")) {
 
 // Times
 
+function zoneOffset(date) {
+  const minutes = -date.getTimezoneOffset();
+  const size = new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
+  return minutes === 0 ? "" : `${minutes < 0 ? "-" : "+"}${size}`;
+}
+
+/** Only the labels of a chart's axis omit the zone, which the chart shows once. */
 function localTime(date, style) {
+  if (style === "zone") return `UTC${zoneOffset(date)}`;
   const shifted = new Date(date.getTime() - date.getTimezoneOffset() * 60_000);
   const text = shifted.toISOString().replace("T", " ");
-  const parts = { second: [11, 19], minute: [11, 16], day: [5, 16], exact: [0, 23] };
-  return text.slice(...(parts[style] ?? [0, 19]));
+  const label = { second: [11, 19], minute: [11, 16], day: [5, 16] }[style];
+  if (label) return text.slice(...label);
+  return `${text.slice(0, style === "exact" ? 23 : 19)} ${zoneOffset(date) || "UTC"}`;
 }
 
 /** Shows the `<time>` elements under `root` in the browser's time zone. */
@@ -36,6 +45,9 @@ function localise(root) {
 localise(document);
 // Other scripts send this event after they have added elements.
 document.addEventListener("content-added", (event) => localise(event.target));
+
+// An empty time field starts an hour ago, in the browser's zone.
+for (const field of all("[data-time]")) field.value ||= localTime(new Date(Date.now() - 3_600_000));
 
 // Live updates
 

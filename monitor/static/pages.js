@@ -1,18 +1,7 @@
-// Behaviour of the pages about a cluster: the live tail, JSON colours, time fields and the wall.
+// Behaviour of the pages about a cluster: the live tail, JSON colours and the wall.
 
 const TAIL_INTERVAL_MS = 1000;
 const TAIL_RECORDS_MAX = 500;
-
-// A time field is in the browser's time zone, and its URL parameter is in UTC.
-for (const field of document.querySelectorAll("[data-time]")) {
-  const text = field.dataset.time;
-  const time = new Date(/^\d+$/.test(text) ? Number(text) : text || Date.now() - 3_600_000);
-  const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000);
-  if (!Number.isNaN(local.getTime())) field.value = local.toISOString().slice(0, 19);
-  field.form.addEventListener("formdata", ({ formData }) => {
-    if (formData.get(field.name)) formData.set(field.name, new Date(field.value).toISOString());
-  });
-}
 
 // JSON is coloured when its record is opened. The text only ever becomes text nodes.
 function colour(block) {

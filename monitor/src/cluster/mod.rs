@@ -13,6 +13,7 @@ mod handle;
 mod offsets;
 mod rate;
 mod records;
+mod scram;
 mod settings;
 mod snapshot;
 mod topics;

@@ -30,6 +30,9 @@ const EXPORT_TIME_MAX: Duration = Duration::from_secs(600);
 /// The bytes that a page shows, shared among its records.
 const SHOWN_BYTES_MAX: usize = 512 << 10;
 const PREVIEW_BYTES_MAX: usize = 240;
+/// The part of a preview that fits a phone, and the part before a match that is further on.
+const VISIBLE_BYTES: usize = 40;
+const CONTEXT_BYTES: usize = 12;
 const HEADERS_SHOWN_MAX: usize = 50;
 
 pub(super) fn routes() -> Routes {
@@ -77,7 +80,9 @@ impl Query {
         let start = match (&self.cursor, self.offset, &self.time) {
             (Some(text), _, _) => Start::Cursor(cursor(text)?),
             (_, Some(offset), _) => Start::Offset(offset),
-            (_, _, Some(text)) => Start::Time(records::parse_time(text).ok_or(invalid("time"))?),
+            (_, _, Some(text)) => {
+                Start::Time(records::parse_time(text).ok_or(Error::invalid("ui.time_rule"))?)
+            }
             _ => Start::Edge,
         };
         let filter = Filter::new(&self.filter, self.field);
@@ -108,6 +113,7 @@ struct BrowsePage<'a> {
     topic: &'a Topic,
     page: Page,
     view: View,
+    filter: Filter,
     /// Why there are no records. The form stays, so that the user can correct it.
     error: Option<String>,
 }
@@ -128,8 +134,22 @@ struct Shown {
     is_cut: bool,
 }
 
+/// One line of a key, a value or a header value, split at the filter's match.
+#[derive(Default)]
+struct Preview {
+    before: String,
+    found: String,
+    after: String,
+}
+
+impl Preview {
+    fn joined(self) -> String {
+        self.before + &self.found + &self.after
+    }
+}
+
 impl BrowsePage<'_> {
-    fn shown(&self, bytes: &[u8]) -> Shown {
+    fn shown(&self, field: Field, bytes: &[u8]) -> Shown {
         let size_max = SHOWN_BYTES_MAX / self.page.records.len().max(1);
         let (text, is_cut) = (Payload::text(bytes), bytes.len() > size_max);
         let json = text.filter(|_| self.view == View::Json && !is_cut);
@@ -139,21 +159,41 @@ impl BrowsePage<'_> {
             is_json: json.is_some(),
             text: json.unwrap_or_else(|| match (self.view, text) {
                 (View::Hex, _) | (View::Json, None) => records::hex_dump(part),
+                (_, Some(text)) if is_cut => self.excerpt(field, text, size_max, size_max).joined(),
                 _ => String::from_utf8_lossy(part).into_owned(),
             }),
             is_cut,
         }
     }
 
-    /// Returns the start of the bytes on one line.
-    fn preview(&self, bytes: &[u8]) -> String {
-        match (self.view, Payload::text(bytes)) {
+    fn preview(&self, field: Field, bytes: &[u8]) -> Preview {
+        let after = match (self.view, Payload::text(bytes)) {
             (View::Hex, _) | (View::Json, None) => {
                 let part = bytes.iter().take(PREVIEW_BYTES_MAX / 3);
                 part.map(|byte| format!("{byte:02x} ")).collect()
             }
-            (_, Some(text)) => text[..text.floor_char_boundary(PREVIEW_BYTES_MAX)].to_owned(),
+            (_, Some(text)) => return self.excerpt(field, text, VISIBLE_BYTES, PREVIEW_BYTES_MAX),
             _ => String::from_utf8_lossy(&bytes[..bytes.len().min(PREVIEW_BYTES_MAX)]).into(),
+        };
+        Preview {
+            after,
+            ..Preview::default()
+        }
+    }
+
+    /// Returns up to `size_max` bytes from the start of the text, or from shortly before the match
+    /// if that ends after the first `visible` bytes.
+    fn excerpt(&self, field: Field, text: &str, visible: usize, size_max: usize) -> Preview {
+        let found = self.filter.find(field, text).unwrap_or_default();
+        let start = if found.end > visible { found.start } else { 0 };
+        let start = text.floor_char_boundary(start.saturating_sub(CONTEXT_BYTES));
+        let end = text.floor_char_boundary(start + size_max);
+        let (from, to) = (found.start.min(end), found.end.min(end));
+        let ellipsis = if start > 0 { "…" } else { "" };
+        Preview {
+            before: format!("{ellipsis}{}", &text[start..from]),
+            found: text[from..to].to_owned(),
+            after: text[to..end].to_owned(),
         }
     }
 
@@ -161,7 +201,8 @@ impl BrowsePage<'_> {
         let headers = record.headers.iter().take(HEADERS_SHOWN_MAX);
         let headers = headers.map(|(key, value)| {
             let key = String::from_utf8_lossy(&key[..key.len().min(PREVIEW_BYTES_MAX)]);
-            (key.into(), value.as_deref().map(|it| self.preview(it)))
+            let value = value.as_deref().map(|it| self.preview(Field::Headers, it));
+            (key.into(), value.map(Preview::joined))
         });
         headers.collect()
     }
@@ -238,6 +279,7 @@ async fn show(cx: Context) -> Result<Response> {
         cx: &cx,
         topic,
         view: query.view,
+        filter: Filter::new(&query.filter, query.field).unwrap_or_default(),
         error: found.as_ref().err().map(|it| it.message(cx.language)),
         page: found.unwrap_or_default(),
     };

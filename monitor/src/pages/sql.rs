@@ -122,7 +122,21 @@ impl SqlPage<'_> {
         Some(self.cx.t(match result.limited_by? {
             Limit::ResultSize => "sql.more_rows",
             Limit::ScanBytes | Limit::ScanTime => "sql.partial",
+            Limit::ValueSize => return None,
         }))
+    }
+
+    /// Returns the name and the link of each record that was too large.
+    fn oversized(&self, result: &Outcome) -> Vec<(String, String)> {
+        let records = result.oversized_records.iter().map(|it| {
+            let (partition, offset) = (it.partition, it.offset);
+            let link = self.cx.messages_link(&it.topic);
+            (
+                format!("{}-{partition}@{offset}", it.topic),
+                format!("{link}&partition={partition}&offset={offset}&order=oldest&limit=1"),
+            )
+        });
+        records.collect()
     }
 
     fn seconds(&self, result: &Outcome) -> f64 {
@@ -136,6 +150,7 @@ impl From<SqlError> for Error {
             SqlError::Invalid(cause) => Error::invalid("sql.invalid").with(cause),
             SqlError::Forbidden => Error::invalid("sql.forbidden"),
             SqlError::UnknownTopic(name) => Error::invalid("sql.unknown_topic").with(name),
+            SqlError::UnquotedTopic(name) => Error::invalid("sql.unquoted_topic").with(name),
             SqlError::Timeout => Error::invalid("sql.timeout"),
             SqlError::Memory => Error::invalid("sql.memory"),
             SqlError::Busy => Error::new(StatusCode::TOO_MANY_REQUESTS, "sql.busy"),
@@ -178,6 +193,10 @@ async fn show(cx: Context) -> Result<Response> {
         (query, result) = (cx.param("query").to_owned(), outcome.map(Some));
     }
     let (result, error) = match result {
+        Ok(Some(mut result)) if !cx.is_api => {
+            result.show_zone(" UTC");
+            (Some(result), None)
+        }
         Ok(result) => (result, None),
         Err(error) if cx.is_api => return Err(error),
         Err(error) => (None, Some(error.message(cx.language))),
@@ -195,7 +214,8 @@ async fn show(cx: Context) -> Result<Response> {
 }
 
 async fn export(cx: Context) -> Result<Response> {
-    let outcome = run(&cx, EXPORT_ROWS_MAX).await?;
+    let mut outcome = run(&cx, EXPORT_ROWS_MAX).await?;
+    outcome.show_zone("Z");
     let columns: Vec<Value> = outcome.columns.into_iter().map(Value::from).collect();
     let mut text = "\u{feff}".to_owned() + &csv_line(&columns);
     text.extend(outcome.rows.iter().map(|row| csv_line(row)));

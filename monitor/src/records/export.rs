@@ -6,7 +6,8 @@ use ringlog::types::{Offset, PartitionIndex, Timestamp};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::text::{Encoding, Payload, time_text};
+use super::text::{Encoding, Payload};
+use super::time::time_text;
 use crate::cluster::Record;
 
 /// The byte order mark makes Excel read the file as UTF-8.
@@ -59,7 +60,7 @@ pub(crate) fn csv_record(record: &Record) -> String {
         record.partition.into(),
         record.offset.into(),
         record.timestamp.into(),
-        time_text(record.timestamp).into(),
+        time_text(record.timestamp).map(|utc| utc + "Z").into(),
         text(&record.key),
         text(&record.value),
         Value::Array(headers.collect()),

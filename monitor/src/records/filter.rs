@@ -1,5 +1,7 @@
 //! Selects records by their text.
 
+use std::ops::Range;
+
 use regex_lite::{Regex, RegexBuilder};
 use ringlog::batch::Record;
 use serde::{Deserialize, Serialize};
@@ -8,6 +10,8 @@ const PATTERN_SIZE_MAX: usize = 1000;
 
 /// Bounds the compiled form of a regular expression, and with it the time per byte searched.
 const COMPILED_SIZE_MAX: usize = 32 << 10;
+
+const PUNCTUATION: [char; 6] = ['{', '}', '[', ']', ':', ','];
 
 /// The part of a record that a filter searches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -30,12 +34,13 @@ pub(crate) struct Filter {
 enum Pattern {
     #[default]
     Everything,
-    Lowercase(String),
+    Substring(Substring),
     Regex(Regex),
 }
 
 impl Filter {
-    /// `/text/` is a regular expression. Anything else is a substring in any case.
+    /// `/text/` is a regular expression. Anything else is a substring in any case, which also
+    /// matches JSON that is formatted differently.
     pub(crate) fn new(text: &str, field: Field) -> Result<Filter, String> {
         if text.len() > PATTERN_SIZE_MAX {
             return Err(format!(
@@ -50,7 +55,7 @@ impl Filter {
                 Pattern::Regex(built.map_err(|error| error.to_string())?)
             }
             None if text.is_empty() => Pattern::Everything,
-            None => Pattern::Lowercase(text.to_lowercase()),
+            None => Pattern::Substring(Substring::new(text)),
         };
         Ok(Filter { pattern, field })
     }
@@ -59,7 +64,7 @@ impl Filter {
         if matches!(self.pattern, Pattern::Everything) {
             return true;
         }
-        let searches = |field| self.field == Field::All || self.field == field;
+        let searches = |field| self.searches(field);
         let mut headers = record.headers;
         (searches(Field::Key) && self.is_in(record.key))
             || (searches(Field::Value) && self.is_in(record.value))
@@ -67,13 +72,114 @@ impl Filter {
                 && headers.any(|it| self.is_in(Some(it.key)) || self.is_in(it.value)))
     }
 
+    /// Returns the bytes of the first match in the text of a field.
+    pub(crate) fn find(&self, field: Field, text: &str) -> Option<Range<usize>> {
+        match &self.pattern {
+            _ if !self.searches(field) => None,
+            Pattern::Everything => None,
+            Pattern::Regex(regex) => regex.find(text).map(|found| found.range()),
+            Pattern::Substring(wanted) => {
+                let found = wanted.find(&text.to_lowercase())?;
+                Some(original_position(text, found.start)..original_position(text, found.end))
+            }
+        }
+    }
+
+    fn searches(&self, field: Field) -> bool {
+        self.field == Field::All || self.field == field
+    }
+
     fn is_in(&self, bytes: Option<&[u8]>) -> bool {
         bytes
             .map(String::from_utf8_lossy)
             .is_some_and(|text| match &self.pattern {
                 Pattern::Everything => true,
-                Pattern::Lowercase(wanted) => text.to_lowercase().contains(wanted),
+                Pattern::Substring(wanted) => wanted.find(&text.to_lowercase()).is_some(),
                 Pattern::Regex(regex) => regex.is_match(&text),
             })
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Substring {
+    lowercase: String,
+    /// Without the white space that formatting adds to JSON. `None` if it is not like JSON.
+    compact: Option<String>,
+}
+
+impl Substring {
+    fn new(text: &str) -> Substring {
+        let lowercase = text.to_lowercase();
+        let is_like_json = lowercase.contains(PUNCTUATION) || lowercase.contains('"');
+        let compact = is_like_json.then(|| tokens(&lowercase).collect());
+        Substring { lowercase, compact }
+    }
+
+    /// `text` must be in lower case.
+    fn find(&self, text: &str) -> Option<Range<usize>> {
+        if let Some(start) = text.find(&self.lowercase) {
+            return Some(start..start + self.lowercase.len());
+        }
+        let is_json = text.trim_start().starts_with(['{', '[']);
+        let wanted = self.compact.as_ref().filter(|_| is_json)?;
+        let start = tokens(text).collect::<String>().find(wanted)?;
+        let mut positions = tokens(text).flat_map(|token| {
+            let position = token.as_ptr().addr() - text.as_ptr().addr();
+            position..position + token.len()
+        });
+        let first = positions.nth(start)?;
+        let last = positions.take(wanted.len() - 1).last();
+        Some(first..last.unwrap_or(first) + 1)
+    }
+}
+
+/// Splits text at JSON's punctuation, and drops the white space around it. It also does so within
+/// strings, because a fragment does not show where they begin.
+fn tokens(text: &str) -> impl Iterator<Item = &str> {
+    text.split_inclusive(PUNCTUATION).flat_map(|part| {
+        let body = part.strip_suffix(PUNCTUATION).unwrap_or(part);
+        [body.trim(), &part[body.len()..]]
+    })
+}
+
+/// Converts a position in the lower-case form of `text`, where some letters have another size.
+fn original_position(text: &str, position: usize) -> usize {
+    let mut passed = 0;
+    for (index, c) in text.char_indices() {
+        if passed >= position {
+            return index;
+        }
+        passed += c.to_lowercase().map(char::len_utf8).sum::<usize>();
+    }
+    text.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_substring_ignores_case_and_the_formatting_of_json() {
+        let json = r#"{"İİ":1,"country":"DE", "items" : [{"sku":7}]}"#;
+        for (filter, text, expected) in [
+            (r#""country": "DE""#, json, Some(r#""country":"DE""#)),
+            (
+                r#"  "de",   "items": [  {"#,
+                json,
+                Some(r#""DE", "items" : [{"#),
+            ),
+            (" , ", json, Some(",")),
+            (r#""country": "D E""#, json, None),
+            ("/sku.:\\d/", json, Some(r#"sku":7"#)),
+            ("a: b", "a:b", None),
+            ("", json, None),
+        ] {
+            let filter = Filter::new(filter, Field::Value).unwrap();
+            assert_eq!(
+                filter.find(Field::Value, text).map(|it| &text[it]),
+                expected
+            );
+            assert_eq!(filter.find(Field::Key, text), None);
+        }
     }
 }

@@ -5,9 +5,11 @@ mod export;
 mod filter;
 mod reader;
 mod text;
+mod time;
 
 pub(crate) use browse::{Cursor, Order, Page, Search, Start, browse};
 pub(crate) use export::{CSV_HEADER, JsonRecord, csv_line, csv_record};
 pub(crate) use filter::{Field, Filter};
 pub(crate) use reader::{Ranges, Reader};
-pub(crate) use text::{Payload, hex_dump, indent_json, parse_hex, parse_time, time_text};
+pub(crate) use text::{Payload, hex_dump, indent_json, parse_hex};
+pub(crate) use time::{ZONE_STARTS, parse_time, time_text};

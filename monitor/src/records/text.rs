@@ -1,12 +1,10 @@
-//! Converts between record bytes or timestamps and text.
+//! Converts between record bytes and text.
 
 use std::borrow::Cow;
 use std::fmt::Write;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use chrono::{DateTime, NaiveDate, NaiveDateTime};
-use ringlog::types::Timestamp;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
@@ -122,29 +120,6 @@ pub(crate) fn indent_json(text: &str) -> Option<String> {
     Some(out)
 }
 
-/// Formats a record's timestamp in UTC, in the form that SQLite's date functions use.
-pub(crate) fn time_text(timestamp: Timestamp) -> Option<String> {
-    /// 10000-01-01, from which the text would no longer sort by time.
-    const END: Timestamp = 253_402_300_800_000;
-    let time = DateTime::from_timestamp_millis(timestamp).filter(|_| (0..END).contains(&timestamp));
-    Some(time?.format("%Y-%m-%d %H:%M:%S%.3f").to_string())
-}
-
-/// Parses milliseconds since 1970, or an ISO 8601 date with an optional time and offset. Without
-/// an offset the time is UTC.
-pub(crate) fn parse_time(text: &str) -> Option<Timestamp> {
-    let text = text.trim().replace(' ', "T");
-    let with_offset = || Some(DateTime::parse_from_rfc3339(&text).ok()?.naive_utc());
-    let local = |format| NaiveDateTime::parse_from_str(&text, format).ok();
-    let date = || text.parse::<NaiveDate>().ok()?.and_hms_opt(0, 0, 0);
-    let time = with_offset()
-        .or_else(|| local("%Y-%m-%dT%H:%M:%S%.f"))
-        .or_else(|| local("%Y-%m-%dT%H:%M"))
-        .or_else(date);
-    let time = time.map(|time| time.and_utc().timestamp_millis());
-    time.or_else(|| text.parse().ok()).filter(|time| *time >= 0)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -168,22 +143,5 @@ mod tests {
         assert_eq!((parse_hex("0"), parse_hex("0g")), (None, None));
         assert!(hex_dump(b"A\xff").starts_with("00000000  41 ff "));
         assert!(hex_dump(b"A\xff").ends_with(" |A.|\n"));
-    }
-
-    #[test]
-    fn times_parse_in_each_form() {
-        let forms = [
-            "86400000",
-            "1970-01-02",
-            "1970-01-02T00:00",
-            "1970-01-02 00:00:00.000",
-            "1970-01-02T08:00:00+08:00",
-        ];
-        for text in forms {
-            assert_eq!(parse_time(text), Some(86_400_000), "{text}");
-        }
-        assert_eq!((parse_time("-1"), parse_time("noon")), (None, None));
-        assert_eq!(time_text(1).as_deref(), Some("1970-01-01 00:00:00.001"));
-        assert_eq!((time_text(-1), time_text(i64::MAX)), (None, None));
     }
 }

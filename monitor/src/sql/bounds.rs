@@ -3,13 +3,14 @@
 //! SQLite still checks every condition on every row, so a range may be too wide but never too
 //! narrow. Conditions that are not understood are left out.
 
+use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 use rusqlite::types::ValueRef;
 use rusqlite::vtab::{Filters, IndexConstraintOp as Op, IndexInfo};
 
-use super::table::{OFFSET, PARTITION, TIME, TIMESTAMP};
-use crate::records::{parse_time, time_text};
+use super::table::{OFFSET, PARTITION, TIME, TIME_COLLATION, TIMESTAMP};
+use crate::records::{ZONE_STARTS, parse_time, time_text};
 
 pub(super) struct Bounds {
     pub(super) partition: RangeInclusive<i64>,
@@ -31,9 +32,14 @@ pub(super) fn plan(info: &mut IndexInfo) {
             _ => continue,
         };
         let column = constraint.column();
+        let collation = if column == TIME {
+            TIME_COLLATION
+        } else {
+            "BINARY"
+        };
         if constraint.is_usable()
             && [PARTITION, OFFSET, TIMESTAMP, TIME].contains(&column)
-            && matches!(info.collation(position), Ok("BINARY"))
+            && info.collation(position).is_ok_and(|it| it == collation)
         {
             plan += &format!("{column}{operator}");
             used.push(position);
@@ -75,14 +81,22 @@ impl Bounds {
     }
 }
 
-/// Parses a time only if it is written as the `time` column is, so that both sort alike.
+/// Returns the text by which the column `time` compares: a time with a zone or a `T` becomes the
+/// same instant in the column's form, and any other text stays as it is.
+pub(super) fn comparable_time(text: &str) -> Cow<'_, str> {
+    let after_date = text.get("YYYY-MM-DD".len()..).unwrap_or_default();
+    let has_other_form = after_date.starts_with(['T', 't']) || after_date.contains(ZONE_STARTS);
+    let converted = has_other_form.then(|| time_text(parse_time(text)?));
+    converted.flatten().map_or(text.into(), Cow::Owned)
+}
+
+/// Parses a time only if it compares in the form of the `time` column, so that both sort alike.
 fn time_prefix(text: &[u8]) -> Option<i64> {
     // Digits alone would be read as milliseconds.
-    let text = std::str::from_utf8(text)
-        .ok()
-        .filter(|it| it.contains('-'))?;
-    let time = parse_time(text)?;
-    time_text(time)?.starts_with(text).then_some(time)
+    let text = std::str::from_utf8(text).ok().filter(|it| it.contains('-'));
+    let text = comparable_time(text?);
+    let time = parse_time(&text)?;
+    time_text(time)?.starts_with(&*text).then_some(time)
 }
 
 fn narrow(range: &mut RangeInclusive<i64>, operator: u8, value: i64) {

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use ringlog::types::{Offset, PartitionIndex};
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit as SqliteLimit;
 use rusqlite::types::ValueRef;
@@ -14,10 +15,11 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use super::bounds::comparable_time;
 use super::source::{Source, TopicSource};
 use super::table;
 use crate::cluster::{Cluster, KafkaError, Record};
-use crate::records::Reader;
+use crate::records::{Reader, parse_time};
 
 pub(crate) const QUERY_SIZE_MAX: usize = 8000;
 
@@ -29,7 +31,8 @@ const SCAN_TIME_MAX: Duration = Duration::from_secs(10);
 const QUERY_TIME_MAX: Duration = Duration::from_secs(15);
 
 const RESULT_BYTES_MAX: usize = 8 << 20;
-const VALUE_BYTES_MAX: i32 = 4 << 20;
+pub(super) const VALUE_BYTES_MAX: i32 = 4 << 20;
+const OMITTED_LISTED_MAX: usize = 10;
 const TOPICS_MAX: usize = 8;
 
 /// SQLite counts memory for the whole process. Queries are interrupted at the first limit, which
@@ -52,6 +55,8 @@ pub(crate) enum Limit {
     /// Only part of the topic was read.
     ScanBytes,
     ScanTime,
+    /// A record's key, value or headers were too large, and were read as NULL.
+    ValueSize,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -63,6 +68,34 @@ pub(crate) struct Outcome {
     pub(crate) scanned_bytes: u64,
     pub(crate) milliseconds: u64,
     pub(crate) limited_by: Option<Limit>,
+    /// The first records that had a part above the size limit.
+    pub(crate) oversized_records: Vec<RecordId>,
+    /// The result's columns that are a topic's `time`.
+    #[serde(skip)]
+    time_columns: Vec<usize>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct RecordId {
+    pub(crate) topic: String,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) offset: Offset,
+}
+
+impl Outcome {
+    /// Appends a name of UTC to the values of `time`, for people and spreadsheets.
+    pub(crate) fn show_zone(&mut self, zone: &str) {
+        for row in &mut self.rows {
+            for &column in &self.time_columns {
+                // A compound query can put other text into the column.
+                if let Value::String(text) = &mut row[column]
+                    && parse_time(&format!("{text}{zone}")).is_some()
+                {
+                    text.push_str(zone);
+                }
+            }
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -73,6 +106,8 @@ pub(crate) enum SqlError {
     Forbidden,
     #[error("topic `{0}` does not exist; put a name with `.` or `-` in double quotes")]
     UnknownTopic(String),
+    #[error("put the name of topic `{0}` in double quotes")]
+    UnquotedTopic(String),
     #[error("the query exceeded its time limit; add conditions on partition, offset or time")]
     Timeout,
     #[error("the query exceeded its memory limit; sort or group fewer rows")]
@@ -117,6 +152,18 @@ impl Meter {
             outcome.limited_by = Some(Limit::ScanTime);
         }
         outcome.limited_by.is_none()
+    }
+
+    pub(super) fn omit(&self, topic: &str, record: &Record) {
+        let listed = &mut self.state().0.oversized_records;
+        let id = RecordId {
+            topic: topic.to_owned(),
+            partition: record.partition,
+            offset: record.offset,
+        };
+        if listed.len() < OMITTED_LISTED_MAX && !listed.contains(&id) {
+            listed.push(id);
+        }
     }
 
     pub(super) fn fail(&self, error: KafkaError) {
@@ -191,11 +238,13 @@ pub(super) fn execute(query: &str, limits: Limits, open: Open<'_>) -> Result<Out
     });
     let (used, cause) = std::mem::take(&mut *meter.state());
     let result = result.map_err(|error| cause.unwrap_or(error))?;
+    let omitted = used.oversized_records.first().map(|_| Limit::ValueSize);
     Ok(Outcome {
         scanned_records: used.scanned_records,
         scanned_bytes: used.scanned_bytes,
         milliseconds: meter.started.elapsed().as_millis() as u64,
-        limited_by: used.limited_by.or(result.limited_by),
+        limited_by: used.limited_by.or(result.limited_by).or(omitted),
+        oversized_records: used.oversized_records,
         ..result
     })
 }
@@ -210,6 +259,9 @@ fn connect(meter: &Arc<Meter>) -> rusqlite::Result<Connection> {
     db.set_limit(SqliteLimit::SQLITE_LIMIT_COLUMN, 100)?;
     db.set_limit(SqliteLimit::SQLITE_LIMIT_EXPR_DEPTH, 100)?;
     db.set_limit(SqliteLimit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, 500)?;
+    db.create_collation(table::TIME_COLLATION, |a, b| {
+        comparable_time(a).cmp(&comparable_time(b))
+    })?;
     let meter = Arc::clone(meter);
     db.progress_handler(CHECK_INTERVAL, Some(move || meter.must_interrupt()))?;
     Ok(db)
@@ -231,6 +283,9 @@ fn register_topics(
         let Err(error) = db.prepare(query).map(drop) else {
             return Ok(());
         };
+        if let Some(name) = name_at_error(&error).filter(|name| open(name).is_some()) {
+            return Err(SqlError::UnquotedTopic(name.to_owned()));
+        }
         let error = SqlError::from(error);
         let SqlError::UnknownTopic(name) = &error else {
             return Err(error);
@@ -239,11 +294,29 @@ fn register_topics(
             let message = format!("a query can read at most {TOPICS_MAX} topics");
             return Err(SqlError::Invalid(message));
         }
-        match open(name).filter(|_| names.insert(name.clone())) {
-            Some(source) => table::register(db, name, source, meter)?,
-            None => return Err(error),
+        match open(name) {
+            Some(source) if names.insert(name.clone()) => table::register(db, name, source, meter)?,
+            // SQLite reads `a.b` as table `b` of database `a`.
+            Some(_) if name.contains('.') => return Err(SqlError::UnquotedTopic(name.clone())),
+            _ => return Err(error),
         }
     }
+}
+
+/// Returns the text around a syntax error that can be the name of a topic.
+fn name_at_error(error: &rusqlite::Error) -> Option<&str> {
+    let rusqlite::Error::SqlInputError {
+        sql, offset, msg, ..
+    } = error
+    else {
+        return None;
+    };
+    let is_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let (before, after) = sql.split_at_checked(usize::try_from(*offset).ok()?)?;
+    let start = before.trim_end_matches(is_name).len();
+    let end = sql.len() - after.trim_start_matches(is_name).len();
+    let is_syntax = msg.ends_with("syntax error") || msg.starts_with("unrecognized token");
+    is_syntax.then(|| &sql[start..end])
 }
 
 fn authorize(action: AuthAction<'_>, topics: &BTreeSet<String>) -> Authorization {
@@ -277,6 +350,9 @@ fn read_rows(db: &Connection, query: &str, rows_max: usize) -> Result<Outcome, S
     }
     let mut outcome = Outcome {
         columns: statement.column_names().map(str::to_owned).collect(),
+        time_columns: (statement.columns().enumerate())
+            .filter_map(|(index, it)| (it.decl_type() == Some(table::TIME_TYPE)).then_some(index))
+            .collect(),
         ..Outcome::default()
     };
     let (mut rows, mut size) = (statement.query([])?, 0);

@@ -15,14 +15,18 @@ use rusqlite::{Connection, Error, Result};
 use serde::de::IgnoredAny;
 
 use super::bounds::{self, Bounds};
-use super::engine::Meter;
+use super::engine::{Meter, VALUE_BYTES_MAX};
 use super::source::Source;
 use crate::cluster::{KafkaError, Record};
 use crate::records::{Payload, Ranges, time_text};
 
-const SCHEMA: &CStr = c"CREATE TABLE x(\"partition\" INTEGER, \"offset\" INTEGER, time TEXT, \
-    \"key\" TEXT, value TEXT, headers TEXT, timestamp INTEGER HIDDEN, json TEXT HIDDEN, \
-    size INTEGER HIDDEN)";
+const SCHEMA: &CStr = c"CREATE TABLE x(\"partition\" INTEGER, \"offset\" INTEGER, \
+    time UTC_TEXT COLLATE instant, \"key\" TEXT, value TEXT, headers TEXT, \
+    timestamp INTEGER HIDDEN, json TEXT HIDDEN, size INTEGER HIDDEN)";
+/// The declared type and the collation of the column `time`.
+pub(super) const TIME_TYPE: &str = "UTC_TEXT";
+pub(super) const TIME_COLLATION: &str = "instant";
+
 pub(super) const PARTITION: c_int = 0;
 pub(super) const OFFSET: c_int = 1;
 pub(super) const TIME: c_int = 2;
@@ -39,6 +43,7 @@ pub(super) const LATE_RECORDS_MAX: usize = 1000;
 /// What a table's cursors share.
 #[derive(Clone)]
 pub(super) struct Topic {
+    name: String,
     source: Arc<Mutex<Box<dyn Source>>>,
     meter: Arc<Meter>,
 }
@@ -62,6 +67,7 @@ pub(super) fn register(
 ) -> Result<()> {
     const MODULE: Module<Table> = Module::eponymous_only_module();
     let topic = Topic {
+        name: name.to_owned(),
         source: Arc::new(Mutex::new(source)),
         meter: Arc::clone(meter),
     };
@@ -144,6 +150,15 @@ impl Cursor {
         Ok(())
     }
 
+    /// Returns `None` for bytes that would make SQLite fail the query, and reports their record.
+    fn fitting<'a>(&self, record: &Record, bytes: Option<&'a [u8]>) -> Option<&'a [u8]> {
+        if bytes?.len() <= VALUE_BYTES_MAX as usize {
+            return bytes;
+        }
+        self.topic.meter.omit(&self.topic.name, record);
+        None
+    }
+
     fn record(&self) -> Result<&Record> {
         self.records.front().ok_or(Error::QueryReturnedNoRows)
     }
@@ -188,16 +203,20 @@ unsafe impl VTabCursor for Cursor {
     fn column(&self, context: &mut Context, column: c_int) -> Result<()> {
         let record = self.record()?;
         let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len) as i64;
+        let fitting = |bytes| self.fitting(record, bytes);
         match column {
             PARTITION => context.set_result(record.partition),
             OFFSET => context.set_result(record.offset),
             TIME => context.set_result(time_text(record.timestamp)),
-            KEY => context.set_result(text_or_blob(record.key.as_deref())),
-            VALUE => context.set_result(text_or_blob(record.value.as_deref())),
-            HEADERS => context.set_result(headers(record)),
+            KEY => context.set_result(text_or_blob(fitting(record.key.as_deref()))),
+            VALUE => context.set_result(text_or_blob(fitting(record.value.as_deref()))),
+            HEADERS => {
+                let text = headers(record);
+                context.set_result(text_or_blob(self.fitting(record, Some(text.as_bytes()))))
+            }
             TIMESTAMP => context.set_result(record.timestamp),
             JSON => {
-                let text = record.value.as_deref().and_then(Payload::text);
+                let text = fitting(record.value.as_deref()).and_then(Payload::text);
                 context.set_result(text.filter(|it| serde_json::from_str::<IgnoredAny>(it).is_ok()))
             }
             _ => context.set_result(size(&record.key) + size(&record.value)),

@@ -18,6 +18,8 @@ const LIMITS: Limits = Limits {
     query_time: Duration::from_secs(600),
 };
 
+const HUGE_OFFSET: Offset = 999_998;
+
 /// Three partitions with this many records each.
 struct Fake(Offset);
 
@@ -32,6 +34,7 @@ fn record(partition: PartitionIndex, offset: Offset) -> Record {
             0 => None,
             1 => Some(vec![0, 255]),
             2 => Some(b"plain".to_vec()),
+            HUGE_OFFSET => Some(vec![b'x'; 8 << 20]),
             _ => Some(format!(r#"{{"n":{offset},"tags":["a","b"]}}"#).into_bytes()),
         },
         headers: vec![(b"trace".to_vec(), Some(b"t".to_vec()))],
@@ -65,7 +68,7 @@ impl Source for Fake {
 
 fn run(query: &str, limits: Limits) -> Result<Outcome, SqlError> {
     execute(query, limits, &|name| match name {
-        "t" | "a.b-c" => Some(Box::new(Fake(100))),
+        "t" | "a.b-c" | "page-views" | "a.b" | "1st" | "order" => Some(Box::new(Fake(100))),
         "large" => Some(Box::new(Fake(1_000_000))),
         _ => None,
     })
@@ -100,11 +103,12 @@ fn pushed_conditions_select_the_same_rows_as_unpushed_ones() {
         let (mut pushed, mut unpushed) = (String::new(), String::new());
         for position in 0..random.usize(1..5) {
             let time = time_text(random.i64(0..170) * 1000).unwrap();
-            let (column, value) = match random.u8(0..5) {
+            let (column, value) = match random.u8(0..6) {
                 0 => ("partition", random.i64(-1..4).to_string()),
                 1 => ("offset", random.i64(-1..110).to_string()),
                 2 => ("offset", format!("{}.5", random.i64(0..100))),
                 3 => ("timestamp", (random.i64(-1..170) * 1000).to_string()),
+                4 => ("time", format!("'{} +01:00'", time.replace(" 00:", " 01:"))),
                 _ => (
                     "time",
                     format!("'{}'", &time[..random.usize(1..=time.len())]),
@@ -118,6 +122,10 @@ fn pushed_conditions_select_the_same_rows_as_unpushed_ones() {
             };
             pushed += &format!(" {joint} {column} {operator} {value}");
             // SQLite passes no condition on an expression to the table.
+            let value = match value.strip_suffix(" +01:00'") {
+                Some(_) => format!("'{time}'"),
+                None => value,
+            };
             unpushed += &format!(" {joint} coalesce({column}, 0) {operator} {value}");
         }
         let select =
@@ -138,6 +146,8 @@ fn conditions_on_partition_offset_and_time_limit_the_scan() {
     );
     let minute = "partition = 0 AND time >= '1970-01-01 01:00' AND time < '1970-01-01 01:01'";
     assert!(scanned(minute) < LATE_RECORDS_MAX as u64 + 200);
+    let zoned = "partition = 0 AND time BETWEEN '1970-01-01 09:00 +08:00' AND '1970-01-01T01:01Z'";
+    assert!(scanned(zoned) < LATE_RECORDS_MAX as u64 + 200);
     assert_eq!(scanned("timestamp > 5 AND timestamp < 5"), 0);
 }
 
@@ -205,4 +215,28 @@ fn each_limit_is_reported() {
     )
     .unwrap_err();
     assert_eq!(error, SqlError::Timeout);
+}
+
+#[test]
+fn an_unquoted_topic_is_named() {
+    for name in ["page-views", "a.b-c", "a.b", "1st", "order"] {
+        let error = run(&format!("select key from {name} limit 1"), LIMITS).unwrap_err();
+        assert_eq!(error, SqlError::UnquotedTopic(name.to_owned()));
+    }
+    let error = run("select key from t where", LIMITS).unwrap_err();
+    assert!(matches!(error, SqlError::Invalid(_)), "{error}");
+}
+
+#[test]
+fn an_oversized_value_is_null_and_its_record_is_named() {
+    let query = |columns: &str| {
+        let query = format!("SELECT {columns} FROM large WHERE partition = 1 AND offset >= 999998");
+        json!(run(&query, LIMITS).unwrap())
+    };
+    let outcome = query("value IS NULL, json->>'n'");
+    assert_eq!(outcome["rows"], json!([[1, null], [0, 999_999]]));
+    assert_eq!(outcome["limited_by"], "value_size");
+    let named = json!([{"topic": "large", "partition": 1, "offset": HUGE_OFFSET}]);
+    assert_eq!(outcome["oversized_records"], named);
+    assert_eq!(query("key, size")["limited_by"], Value::Null);
 }

@@ -21,9 +21,13 @@ thread_local! {
     };
 }
 
+pub(crate) fn host() -> String {
+    HOST.with(String::clone)
+}
+
 /// Returns port 0 of the test's own host.
 fn any_port() -> String {
-    HOST.with(|host| format!("{host}:0"))
+    format!("{}:0", host())
 }
 
 /// A monitor with one cluster named `test`. Dropping it stops both.
@@ -113,32 +117,14 @@ impl Site {
     }
 
     pub(crate) fn anonymous(&self) -> Visitor {
-        let trusted = self.authority.iter();
-        let trusted = trusted.map(|pem| Certificate::from_pem(pem.as_bytes()).unwrap());
-        let client = reqwest::Client::builder()
-            .no_proxy()
-            .tls_certs_only(trusted)
-            .pool_max_idle_per_host(0);
-        let client = client.redirect(reqwest::redirect::Policy::none());
-        Visitor {
-            client: client.build().unwrap(),
-            base: self.monitor.as_ref().unwrap().url(),
-            cookie: String::new(),
-            csrf: String::new(),
-        }
+        Visitor::new(
+            self.monitor.as_ref().unwrap().url(),
+            self.authority.as_deref(),
+        )
     }
 
     pub(crate) async fn log_in(&self, name: &str) -> Visitor {
-        let mut visitor = self.anonymous();
-        let form = [("name", name), ("password", PASSWORD)];
-        let response = visitor.post("/login", &form).await;
-        assert_eq!(response.status(), 303);
-        let cookie = response.headers()["set-cookie"].to_str().unwrap();
-        visitor.cookie = cookie.split(';').next().unwrap().to_owned();
-        let page = visitor.html("/account").await;
-        let rest = page.split_once(r#"name="csrf" value=""#).unwrap().1;
-        visitor.csrf = rest.split_once('"').unwrap().0.to_owned();
-        visitor
+        self.anonymous().log_in(name).await
     }
 
     pub(crate) async fn admin(&self) -> Visitor {
@@ -172,6 +158,37 @@ pub(crate) struct Visitor {
 }
 
 impl Visitor {
+    /// `authority` is the PEM certificate to trust for HTTPS.
+    pub(crate) fn new(base: String, authority: Option<&str>) -> Visitor {
+        // It fails only if a monitor of this process has installed a provider already.
+        #[allow(deprecated, reason = "ring lacks only post-quantum key exchange")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let trusted = authority.map(|pem| Certificate::from_pem(pem.as_bytes()).unwrap());
+        let client = reqwest::Client::builder()
+            .no_proxy()
+            .tls_certs_only(trusted)
+            .pool_max_idle_per_host(0);
+        let client = client.redirect(reqwest::redirect::Policy::none());
+        Visitor {
+            client: client.build().unwrap(),
+            base,
+            cookie: String::new(),
+            csrf: String::new(),
+        }
+    }
+
+    pub(crate) async fn log_in(mut self, name: &str) -> Visitor {
+        let form = [("name", name), ("password", PASSWORD)];
+        let response = self.post("/login", &form).await;
+        assert_eq!(response.status(), 303);
+        let cookie = response.headers()["set-cookie"].to_str().unwrap();
+        self.cookie = cookie.split(';').next().unwrap().to_owned();
+        let page = self.html("/account").await;
+        let rest = page.split_once(r#"name="csrf" value=""#).unwrap().1;
+        self.csrf = rest.split_once('"').unwrap().0.to_owned();
+        self
+    }
+
     pub(crate) fn request(&self, method: Method, path: &str) -> RequestBuilder {
         let request = self.client.request(method, format!("{}{path}", self.base));
         request.header("cookie", &self.cookie)
@@ -227,7 +244,7 @@ impl Visitor {
 
 /// Returns a certificate for the test's own host.
 pub(crate) fn issue(authority: &Authority) -> Issued {
-    let host = HOST.with(String::clone);
+    let host = host();
     let subject = Subject {
         common_name: "loopback",
         hosts: &[&host],

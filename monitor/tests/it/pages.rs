@@ -29,7 +29,14 @@ pub(crate) fn with_client<F: Future<Output = ()> + 'static>(
     site: &Site,
     body: impl Fn(Client) -> F + Clone + Send + 'static,
 ) {
-    let options = ClientOptions::new(site.bootstrap_server());
+    with_client_of(site.bootstrap_server(), body);
+}
+
+pub(crate) fn with_client_of<F: Future<Output = ()> + 'static>(
+    server: &str,
+    body: impl Fn(Client) -> F + Clone + Send + 'static,
+) {
+    let options = ClientOptions::new(server);
     let shards = ringlog::io::start(ReactorOptions::default(), move |reactor| {
         let (options, body) = (options.clone(), body.clone());
         async move { body(Client::connect(&reactor, options).await.unwrap()).await }
@@ -414,6 +421,8 @@ async fn pages_report_an_outage_and_recover_from_it() {
         let html = admin.html(&format!("{CLUSTER}{page}")).await;
         assert!(html.contains("Cluster test is unreachable."), "{page}");
     }
+    let tile = "<strong>0</strong><small>None responds</small>";
+    assert!(admin.html(CLUSTER).await.contains(tile));
     let (status, _) = admin
         .try_change(&url("/topics", &[]), &[("name", "u")])
         .await;
@@ -424,4 +433,49 @@ async fn pages_report_an_outage_and_recover_from_it() {
     admin.json_when(CLUSTER, is_up).await;
     assert_eq!(search(&admin, &[]).await, [5, 4, 3, 2, 1, 0]);
     create_topic(&admin, "u", "1").await;
+}
+
+#[tokio::test]
+async fn shown_times_have_a_zone_and_find_their_record() {
+    let site = Site::start().await;
+    let admin = site.admin().await;
+    fill(&site, &admin, EPOCH, 3, 0).await;
+    let (utc, local) = ("2096-10-02 07:06:41.000", "2096-10-02 15:06:41.000 +08:00");
+    let query = format!("SELECT time FROM t WHERE time = '{local}'");
+    let query = [("query", query.as_str())];
+    assert_eq!(
+        admin.json(&url("/sql", &query)).await["result"]["rows"],
+        json!([[utc]])
+    );
+    for (page, zone) in [
+        (url("/sql", &query), " UTC"),
+        (url("/sql/export", &query), "Z"),
+        (
+            url("/messages/export", &[("topic", "t"), ("format", "csv")]),
+            "Z",
+        ),
+    ] {
+        let shown = format!("{utc}{zone}");
+        assert!(admin.html(&page).await.contains(&shown), "{page}");
+        assert_eq!(search(&admin, &[("time", &shown)]).await, [1, 0]);
+    }
+    assert_eq!(search(&admin, &[("time", local)]).await, [1, 0]);
+}
+
+#[tokio::test]
+async fn formatted_text_matches_and_the_match_is_shown() {
+    let site = Site::start().await;
+    let admin = site.admin().await;
+    create_topic(&admin, "t", "1").await;
+    let value = format!(r#"{{"a":"{}","country":"DE"}}"#, "é".repeat(300_000));
+    admin
+        .change(&url("/topics/t/records", &[]), &[("value", &value)])
+        .await;
+    let query = [("topic", "t"), ("filter", r#""country": "DE""#)];
+    let html = admin
+        .html(&url("/messages", &query))
+        .await
+        .replace("&#34;", "\"");
+    assert!(html.contains(r#"é",<mark>"country":"DE"</mark>}</code>"#));
+    assert!(html.contains(r#"é","country":"DE"}</pre>"#));
 }

@@ -137,11 +137,11 @@ class Journey:
 
         zone = timezone(timedelta(hours=8))
         start = datetime.fromtimestamp(self.first_time_ms / 1000 + 100, zone)
-        start += timedelta(seconds=3 * (start.second == 0))
-        user.fill(".controls", {"from": "time", "time": start.strftime("%Y-%m-%dT%H:%M:%S")})
+        shown = start.strftime("%Y-%m-%d %H:%M:%S.000 +08:00")
+        user.fill(".controls", {"from": "time", "time": shown})
         user.submit(".controls", {"filter": "北京"})
-        expect(user(".record time").first).to_contain_text(start.strftime("%Y-%m-%d %H:%M:%S"))
-        expect(user(".record summary").nth(1)).to_contain_text("北京")
+        expect(user(".record time").first).to_have_text(shown)
+        expect(user(".record mark").nth(1)).to_have_text("北京")
         user(".record summary").first.click()
         expect(user(".record[open] .string").first).to_have_text('"北京"')
         user.shoot("messages-search", is_full=False)
@@ -218,6 +218,11 @@ class Journey:
         user.open(f"{CLUSTER}/consumers")
         for group in ("audit", GROUP):
             expect(user(f"#groups tr:has-text('{group}')")).to_contain_text("271")
+        user.page.set_viewport_size({"width": 375, "height": 800})
+        expect(user("#groups td:text-is('271')").first).to_be_in_viewport(ratio=1)
+        expect(user("#groups .trend").first).to_be_visible()
+        user.shoot("phone-consumers")
+        user.page.set_viewport_size({"width": 1440, "height": 900})
         user.open(f"{CLUSTER}/consumers/group?id=audit")
         expect(user("#members")).to_contain_text(re.compile(f"audit-worker.*{TOPIC} 0–2", re.S))
         user.open(GROUP_PAGES["group"])
@@ -387,4 +392,5 @@ class Journey:
         for node in self.nodes.all.values():
             node.kill()
         expect(user("#outages")).to_contain_text("Cluster default is unreachable")
+        expect(user("#totals .stat").first).to_contain_text("0None responds")
         user.shoot("unreachable-dashboard")

@@ -81,7 +81,10 @@ impl Request {
         let target = match strategy {
             Strategy::Earliest => Some(Target::Offset(0)),
             Strategy::Latest => Some(Target::Offset(Offset::MAX)),
-            Strategy::Time => self.time.as_deref().and_then(parse_time).map(Target::Time),
+            Strategy::Time => match self.time.as_deref().map(parse_time) {
+                Some(None) => return Err(Error::invalid("ui.time_rule")),
+                time => time.flatten().map(Target::Time),
+            },
             Strategy::Offset => self.offset.map(Target::Offset),
             Strategy::Shift => self.shift.map(Target::Shift),
         };

@@ -1,16 +1,22 @@
 //! The SCRAM users of a cluster.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
 use ringlog::client::{Admin, ScramMechanism, SecurityAdminError};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
 
 use super::routes::{Frame, call, checked_name, choice, wait_until};
 use crate::auth::is_acceptable_password;
 use crate::web::{Context, Error, Input, Key, Result, Table, encode};
 
 const PATH: &str = "/security/users";
+
+/// Held from the check for an existing user until brokers know the new one.
+static CREATION: Mutex<()> = Mutex::const_new(());
 
 /// A mechanism with its iteration count.
 type Credential = (ScramMechanism, i32);
@@ -66,15 +72,24 @@ pub(super) async fn list(cx: Context) -> Result<Response> {
     })
 }
 
-/// Returns no credentials for a user that does not exist.
+/// Returns the credentials that any broker knows, which are none for a user that does not exist.
 async fn credentials_of(cx: &Context, name: &str) -> Result<Vec<Credential>> {
-    let name = name.to_owned();
-    let describe = async move |admin: Admin| admin.describe_scram_users(Some(&[&name])).await;
-    let users = call(cx, describe).await?;
-    let credentials = users.into_iter().flat_map(|user| user.credentials);
-    Ok(credentials
-        .map(|it| (it.mechanism, it.iterations))
-        .collect())
+    let user = name.to_owned();
+    // This call also explains a denial, and works before the first snapshot.
+    let describe = async move |admin: Admin| admin.describe_scram_users(Some(&[&user])).await;
+    let known = call(cx, describe)
+        .await?
+        .into_iter()
+        .flat_map(|user| user.credentials);
+    let mut all: BTreeMap<_, _> = known.map(|it| (it.mechanism, it.iterations)).collect();
+    all.extend(
+        cx.cluster
+            .scram_credentials(name)
+            .await?
+            .into_iter()
+            .flatten(),
+    );
+    Ok(all.into_iter().collect())
 }
 
 async fn existing_credentials(cx: &Context, name: &str) -> Result<Vec<Credential>> {
@@ -144,6 +159,7 @@ pub(super) async fn create(cx: Context, Input(new): Input<NewUser>) -> Result<Re
     if name.starts_with("User:") {
         return Err(Error::invalid("security.prefix_rule"));
     }
+    let _exclusive = CREATION.lock().await;
     // The broker would replace the password of an existing user.
     if !credentials_of(&cx, &name).await?.is_empty() {
         return Err(Error::new(StatusCode::CONFLICT, "error.exists").with(&name));
@@ -155,7 +171,8 @@ pub(super) async fn create(cx: Context, Input(new): Input<NewUser>) -> Result<Re
 }
 
 async fn has_credentials(cx: &Context, name: &str, count: usize) -> Result<bool> {
-    Ok(credentials_of(cx, name).await?.len() == count)
+    let brokers = cx.cluster.scram_credentials(name).await?;
+    Ok(brokers.iter().all(|known| known.len() == count))
 }
 
 #[derive(Deserialize)]
@@ -190,7 +207,11 @@ pub(super) async fn delete(cx: Context, Input(deletion): Input<Deletion>) -> Res
     let (credentials, user) = (existing_credentials(&cx, &name).await?, name.clone());
     let delete = async move |admin: Admin| {
         for (mechanism, _) in credentials {
-            admin.delete_scram_credential(&user, mechanism).await?;
+            match admin.delete_scram_credential(&user, mechanism).await {
+                // A lagging broker can list a credential that is already deleted.
+                Err(SecurityAdminError::NotFound(_)) => {}
+                result => result?,
+            }
         }
         Ok::<_, SecurityAdminError>(())
     };
