@@ -1,4 +1,4 @@
-"""Certificates from openssl, and PKCS#12 stores from keytool."""
+"""Certificates from openssl, and PKCS#12 and JKS stores from keytool."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -6,7 +6,7 @@ from pathlib import Path
 
 from driver import process
 
-STORE_PASSWORD = "store-secret"
+STORE_PASSWORD, KEY_PASSWORD = "store-secret", "key-secret"
 KEYS = {"rsa": ("rsa:2048",), "ec": ("ec", "-pkeyopt", "ec_paramgen_curve:P-256")}
 VALID = ("-startdate", "20200101000000Z", "-days", "2")
 EXPIRED = ("-startdate", "20200101000000Z", "-enddate", "20200102000000Z")
@@ -66,13 +66,28 @@ class Authority:
             "openssl", "req", "-newkey", *KEYS[key], "-nodes", "-subj", f"/O=Ringlog/CN={name}",
             "-addext", f"subjectAltName={names}", "-keyout", identity.key, "-out", request,
         ])
+        self.sign(request, identity.certificate, expired)
+        identity.both.write_text(identity.key.read_text() + identity.certificate.read_text())
+        return identity
+
+    def sign(self, request: Path, certificate: Path, expired: bool = False) -> None:
         process.run([
             "openssl", "ca", "-batch", "-notext", "-rand_serial", "-config", self.configuration,
             "-cert", self.certificate, "-keyfile", self.key, *(EXPIRED if expired else VALID),
-            "-in", request, "-out", identity.certificate,
+            "-in", request, "-out", certificate,
         ])
-        identity.both.write_text(identity.key.read_text() + identity.certificate.read_text())
-        return identity
+
+    def jks_key_store(self, name: str, address: str) -> Path:
+        """Makes a store by the steps in Kafka's documentation. Its key has its own password."""
+        store, request, signed = (self.directory / f"{name}.{end}" for end in ("jks", "csr", "crt"))
+        of_store = ("-keystore", store, "-storetype", "JKS", "-storepass", STORE_PASSWORD)
+        of_key = (*of_store, "-alias", "localhost", "-keypass", KEY_PASSWORD)
+        keytool("-genkeypair", *of_key, "-keyalg", "RSA", "-dname", f"CN={name},O=Ringlog")
+        keytool("-certreq", *of_key, "-ext", f"SAN=IP:{address}", "-file", request)
+        self.sign(request, signed)
+        keytool("-importcert", *of_store, "-alias", "CARoot", "-file", self.certificate)
+        keytool("-importcert", *of_key, "-file", signed)
+        return store
 
     def key_store(self, identity: Identity) -> Path:
         """Returns a store with the identity's key and certificate chain."""
@@ -87,10 +102,10 @@ class Authority:
         )
         return store
 
-    def trust_store(self) -> Path:
-        store = self.directory / "ca.p12"
+    def trust_store(self, kind: str = "PKCS12") -> Path:
+        store = self.directory / f"ca.{kind.lower()}"
         keytool(
-            "-importcert", "-file", self.certificate, "-keystore", store, "-storetype", "PKCS12",
+            "-importcert", "-file", self.certificate, "-keystore", store, "-storetype", kind,
             "-storepass", STORE_PASSWORD,
         )
         return store

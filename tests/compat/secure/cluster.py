@@ -1,6 +1,7 @@
 """Three nodes with TLS and authentication on every listener, and StandardAuthorizer."""
 
 import argparse
+import os
 
 from driver.cluster import eventually
 from driver.groups import check_code
@@ -8,12 +9,12 @@ from driver.network import Loopback
 from driver.nodes import NODE_IDS, Node, Nodes
 from driver.records import check_equal
 from secure import acls, connector, settings
-from secure.certificates import Authority
+from secure.certificates import KEY_PASSWORD, STORE_PASSWORD, Authority
 from secure.settings import OAUTHBEARER, PLAIN, SCRAM_256, SCRAM_512, Login, of_listener, store
-from secure.tokens import Provider
+from secure.tokens import Provider, password
 
 # How the nodes authenticate on the controller listener.
-CONTROLLER_MECHANISMS = {"plain": PLAIN, "mtls": None, "oauthbearer": OAUTHBEARER}
+CONTROLLER_MECHANISMS = {"plain": PLAIN, "mtls": None, "oauthbearer": OAUTHBEARER, "jks": PLAIN}
 ADMIN, NODE = "admin", "node"
 # Each client logs in as the user of its own name.
 CLIENT_MECHANISMS = {"java": SCRAM_512, "librdkafka": SCRAM_256, "franz-go": PLAIN}
@@ -38,12 +39,13 @@ class SecuredNodes(Nodes):
             if mechanism != PLAIN:
                 self.format_options += settings.add_scram(mechanism, user)
         self.internal = {each: network.third_address(each) for each in NODE_IDS}
-        self.identities = {
-            node.id: self.authority.issue(f"{NODE}-{node.id}", [node.address.partition(":")[0]])
-            for node in self.all.values()
-        }
+        self.stores = {node.id: self.create_stores(node) for node in self.all.values()}
         for node in self.all.values():
             connector.register(node.address, ADMIN, self.authority.certificate)
+
+    def create_stores(self, node: Node) -> settings.Properties:
+        identity = self.authority.issue(f"{NODE}-{node.id}", [node.address.partition(":")[0]])
+        return store("keystore", identity.both) | store("truststore", self.authority.certificate)
 
     def listeners(self, node: Node) -> dict[str, object]:
         protocol = "SASL_SSL" if self.mechanism else "SSL"
@@ -53,11 +55,15 @@ class SecuredNodes(Nodes):
             "listener.security.protocol.map":
                 f"CLIENT:SASL_SSL,INTERNAL:SASL_SSL,CONTROLLER:{protocol}",
             "inter.broker.listener.name": "INTERNAL",
-            "sasl.mechanism.inter.broker.protocol": SCRAM_512,
             "connections.max.reauth.ms": SESSION_LIFETIME_MS,
             **settings.authorizer(ADMIN, NODE),
-            **store("keystore", self.identities[node.id].both),
-            **store("truststore", self.authority.certificate),
+            **self.stores[node.id],
+            **self.authentication(),
+        }
+
+    def authentication(self) -> settings.Properties:
+        return {
+            "sasl.mechanism.inter.broker.protocol": SCRAM_512,
             **settings.sasl_listener("CLIENT", CLIENT_MECHANISMS.values(), (ADMIN, "franz-go")),
             **settings.sasl_listener("INTERNAL", [SCRAM_512], (), {SCRAM_512: NODE}),
             **self.controller_listener(),
@@ -101,3 +107,42 @@ class SecuredNodes(Nodes):
                 check_equal(count, len(creations), f"ACLs on node {node_id}")
 
         eventually(are_applied)
+
+
+class JksNodes(SecuredNodes):
+    """Set up as in Kafka's documentation: JKS stores, and a JAAS file that KAFKA_OPTS names."""
+
+    def __init__(self, arguments: argparse.Namespace, network: Loopback) -> None:
+        super().__init__(arguments, network)
+        self.trust_store = self.authority.trust_store("JKS")
+        users = "".join(
+            f'\n    user_{user}="{password(user)}"' for user in (NODE, ADMIN, "franz-go")
+        )
+        jaas = self.directory / "kafka_server_jaas.conf"
+        jaas.write_text(
+            "KafkaServer {\n"
+            f"    {settings.PACKAGE}.{settings.MODULES[PLAIN]} required\n"
+            f'    username="{NODE}"\n    password="{password(NODE)}"{users};\n\n'
+            f"    {settings.PACKAGE}.{settings.MODULES[SCRAM_512]} required;\n"
+            "};\n"
+        )
+        os.environ["KAFKA_OPTS"] = f"-Djava.security.auth.login.config={jaas}"
+        self.java_options.append(os.environ["KAFKA_OPTS"])
+
+    def create_stores(self, node: Node) -> settings.Properties:
+        path = self.authority.jks_key_store(f"{NODE}-{node.id}", node.address.partition(":")[0])
+        return {
+            "ssl.keystore.location": str(path),
+            "ssl.keystore.password": STORE_PASSWORD,
+            "ssl.key.password": KEY_PASSWORD,
+        }
+
+    def authentication(self) -> settings.Properties:
+        return {
+            "ssl.truststore.location": str(self.trust_store),
+            "ssl.truststore.password": STORE_PASSWORD,
+            "sasl.enabled.mechanisms": ",".join(CLIENT_MECHANISMS.values()),
+            "sasl.mechanism.inter.broker.protocol": PLAIN,
+            "sasl.mechanism.controller.protocol": PLAIN,
+            **of_listener("CONTROLLER", {"ssl.client.auth": "required"}),
+        }
