@@ -99,7 +99,7 @@ fn options_override_properties_and_properties_override_files() {
     let broker = TestBroker::start(&[]);
     let directory = directory();
     let path = directory.path().join("client.properties");
-    std::fs::write(&path, "bootstrap.servers=invalid\n").unwrap();
+    std::fs::write(&path, "bootstrap.servers=host:invalid\n").unwrap();
     let (file, port) = (
         format!("--command-config {}", path.display()),
         broker.address().port(),
@@ -111,7 +111,7 @@ fn options_override_properties_and_properties_override_files() {
     )
     .success();
     ringlog(
-        &format!("topic -b :{port} list -X bootstrap.servers=invalid"),
+        &format!("topic -b :{port} list -X bootstrap.servers=host:invalid"),
         "",
     )
     .success();
