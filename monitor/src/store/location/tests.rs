@@ -71,64 +71,67 @@ fn an_existing_file_keeps_a_name_that_looks_like_parameters() {
     assert_eq!(target(&format!("sqlite:{path}")), path);
 }
 
+/// The scheme, the parameters, and the name of the mode in sqlx.
+const TLS_CASES: &[(&str, &str, &str)] = &[
+    ("mysql", "", "Preferred"),
+    (
+        "mysql",
+        "sslMode=VERIFY_IDENTITY&useSSL=false",
+        "VerifyIdentity",
+    ),
+    ("mysql", "ssl-mode=disabled", "Disabled"),
+    (
+        "mysql",
+        "useSSL=false&verifyServerCertificate=false",
+        "Disabled",
+    ),
+    (
+        "mysql",
+        "useSSL=true&enabledTLSProtocols=TLSv1.2",
+        "Required",
+    ),
+    ("mysql", "requireSSL=true", "Required"),
+    (
+        "mysql",
+        "useSSL=true&verifyServerCertificate=true",
+        "VerifyCa",
+    ),
+    ("mysql", "ssl-ca=ca.pem", "VerifyCa"),
+    ("mariadb", "useSsl=true", "VerifyIdentity"),
+    (
+        "mariadb",
+        "useSsl&disableSslHostnameVerification",
+        "VerifyCa",
+    ),
+    (
+        "mariadb",
+        "useSsl=true&trustServerCertificate=true",
+        "Required",
+    ),
+    ("mariadb", "sslMode=trust", "Required"),
+    (
+        "mariadb",
+        "sslMode=verify-full&serverSslCert=ca.pem",
+        "VerifyIdentity",
+    ),
+    ("postgresql", "ssl=true", "VerifyFull"),
+    ("postgresql", "ssl=true&sslmode=require", "Require"),
+    (
+        "postgresql",
+        "ssl&sslfactory=org.postgresql.ssl.NonValidatingFactory",
+        "Require",
+    ),
+    (
+        "postgresql",
+        "sslmode=require&sslrootcert=ca.pem",
+        "VerifyCa",
+    ),
+    ("postgresql", "sslMode=VERIFY_IDENTITY", "VerifyFull"),
+];
+
 #[test]
 fn each_driver_s_tls_parameters_select_its_mode() {
-    for (scheme, query, expected) in [
-        ("mysql", "", "Preferred"),
-        (
-            "mysql",
-            "sslMode=VERIFY_IDENTITY&useSSL=false",
-            "VerifyIdentity",
-        ),
-        ("mysql", "ssl-mode=disabled", "Disabled"),
-        (
-            "mysql",
-            "useSSL=false&verifyServerCertificate=false",
-            "Disabled",
-        ),
-        (
-            "mysql",
-            "useSSL=true&enabledTLSProtocols=TLSv1.2",
-            "Required",
-        ),
-        ("mysql", "requireSSL=true", "Required"),
-        (
-            "mysql",
-            "useSSL=true&verifyServerCertificate=true",
-            "VerifyCa",
-        ),
-        ("mysql", "ssl-ca=ca.pem", "VerifyCa"),
-        ("mariadb", "useSsl=true", "VerifyIdentity"),
-        (
-            "mariadb",
-            "useSsl&disableSslHostnameVerification",
-            "VerifyCa",
-        ),
-        (
-            "mariadb",
-            "useSsl=true&trustServerCertificate=true",
-            "Required",
-        ),
-        ("mariadb", "sslMode=trust", "Required"),
-        (
-            "mariadb",
-            "sslMode=verify-full&serverSslCert=ca.pem",
-            "VerifyIdentity",
-        ),
-        ("postgresql", "ssl=true", "VerifyFull"),
-        ("postgresql", "ssl=true&sslmode=require", "Require"),
-        (
-            "postgresql",
-            "ssl&sslfactory=org.postgresql.ssl.NonValidatingFactory",
-            "Require",
-        ),
-        (
-            "postgresql",
-            "sslmode=require&sslrootcert=ca.pem",
-            "VerifyCa",
-        ),
-        ("postgresql", "sslMode=VERIFY_IDENTITY", "VerifyFull"),
-    ] {
+    for &(scheme, query, expected) in TLS_CASES {
         let url = target(&format!("jdbc:{scheme}://u@h/d?{query}"));
         let mode = if scheme == "postgresql" {
             format!(
