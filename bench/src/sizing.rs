@@ -134,7 +134,7 @@ impl Display for Sizing {
             None => f.write_str("no byte cap")?,
         }
         if self.broker_cpus.is_empty() {
-            return f.write_str("; the clients have no cores of their own");
+            return f.write_str("; client threads not pinned");
         }
         let (broker, clients) = (cpu_list(&self.broker_cpus), cpu_list(&self.client_cpus));
         write!(f, "; broker on CPUs {broker}, clients on {clients}")

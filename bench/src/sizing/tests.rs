@@ -31,7 +31,7 @@ fn local(request: &mut Request) -> &mut LocalBroker {
 
 #[test]
 fn the_load_grows_with_the_machine() {
-    let shared = "; the clients have no cores of their own";
+    let shared = "; client threads not pinned";
     for (cores, threads, counts, gib, cpus) in [
         (1, 1, [1, 8], 8, shared),
         (2, 1, [1, 16], 8, shared),
