@@ -245,7 +245,7 @@ impl<'a> Opening<'a> {
                 disk.create_dir(&self.path).await.map_err(failed)?;
                 let created = self.write_metadata().await;
                 if created.is_err() {
-                    // No later startup could tell whose it is. The first error is the one to report.
+                    // No later startup could tell whose it is. The first error is reported.
                     let _ = disk.remove_dir_all(&self.path).await;
                 }
                 created?;
