@@ -1,7 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!--
-  Apache Kafka's broker, whole, to write log directories that Ringlog takes over; nothing is compiled.
-  It wants log4j at run time.
+  The reference version of Apache Kafka: its broker, clients and tools. The broker needs log4j.
 -->
 <project>
   <modelVersion>4.0.0</modelVersion>
@@ -10,7 +9,7 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <kafka.version>4.1.1</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
     <log4j.version>2.25.4</log4j.version>
   </properties>
   <dependencies>
@@ -18,6 +17,14 @@
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka_2.13</artifactId>
       <version>${kafka.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-tools</artifactId>
+      <version>${kafka.version}</version>
+      <exclusions>
+        <exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion>
+      </exclusions>
     </dependency>
     <dependency>
       <groupId>org.apache.logging.log4j</groupId>
