@@ -5,9 +5,9 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Proxy;
 import java.util.Arrays;
 import java.util.Map;
-import org.apache.kafka.common.utils.Exit;
 
 /**
  * Runs many of Kafka's command line tools in one JVM. Each input line is a JSON array of a main
@@ -18,16 +18,24 @@ public final class Tools {
     private static Integer exitCode;
 
     public static void main(String[] arguments) throws IOException, ReflectiveOperationException {
-        Exit.setExitProcedure((code, message) -> {
-            exitCode = exitCode == null ? code : exitCode;
-            throw new Error("exit");
-        });
+        interceptExit();
         ObjectMapper json = new ObjectMapper();
         PrintStream results = System.out;
         BufferedReader commands = new BufferedReader(new InputStreamReader(System.in));
         for (String line = commands.readLine(); line != null; line = commands.readLine()) {
             results.println(json.writeValueAsString(run(json.readValue(line, String[].class))));
         }
+    }
+
+    /** Uses reflection, because this file is compiled against an older release than the tools'. */
+    private static void interceptExit() throws ReflectiveOperationException {
+        Class<?> exit = Class.forName("org.apache.kafka.common.utils.internals.Exit");
+        Class<?>[] procedure = {Class.forName(exit.getName() + "$Procedure")};
+        Object handler = Proxy.newProxyInstance(exit.getClassLoader(), procedure, (p, m, args) -> {
+            exitCode = exitCode == null ? (Integer) args[0] : exitCode;
+            throw new Error("exit");
+        });
+        exit.getMethod("setExitProcedure", procedure).invoke(null, handler);
     }
 
     private static Map<String, Object> run(String[] command) throws ReflectiveOperationException {

@@ -1,4 +1,4 @@
-"""Runs Kafka's command line tools in one JVM (java/Tools.java)."""
+"""Runs Kafka 4.4's command line tools in one JVM (java/Tools.java)."""
 
 import json
 import subprocess
@@ -24,7 +24,8 @@ CLASSES = {
     "kafka-share-groups": f"{PACKAGE}.consumer.group.ShareGroupCommand",
     "kafka-console-share-consumer": f"{PACKAGE}.consumer.ConsoleShareConsumer",
     "kafka-acls": f"{PACKAGE}.AclCommand",
-    "kafka-configs": "kafka.admin.ConfigCommand",
+    "kafka-configs": f"{PACKAGE}.ConfigCommand",
+    "kafka-features": f"{PACKAGE}.FeatureCommand",
 }
 
 
@@ -32,7 +33,10 @@ class ToolRunner(ABC):
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.transcript = directory / "tools.log"
-        classpath = f"{TOOLS}/java/*:{TOOLS}/kafka/*:{TOOLS}/java-member"
+        # Unlike Log4j, the simple logger follows each redirection of the tools' output.
+        jars = [each for each in TOOLS.glob("kafka/*.jar") if "slf4j-impl" not in each.name]
+        jars += TOOLS.glob("java/slf4j-simple-*.jar")
+        classpath = ":".join(map(str, [*jars, TOOLS / "java-member"]))
         with self.transcript.open("ab") as log:
             self.process = subprocess.Popen(
                 java_command(classpath, "Tools"), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
@@ -51,7 +55,8 @@ class ToolRunner(ABC):
         tool, *words = line.split()
         # Only kafka-cluster takes these options after its subcommand.
         position = 1 if tool == "kafka-cluster" else 0
-        words[position:position] = self.connection_options()
+        if "--bootstrap-controller" not in words:
+            words[position:position] = self.connection_options()
         command = [CLASSES[tool], *words]
         timer = threading.Timer(TIMEOUT_S, self.process.kill)
         timer.start()
