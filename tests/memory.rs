@@ -48,7 +48,7 @@ fn decode(key: Api, direction: Direction, body: CheckedBody) -> Result<(), Malfo
 
 fn for_every_message(mut visit: impl FnMut(&'static ApiSpec, Direction, i16)) {
     for row in APIS {
-        for version in row.decoded.iter() {
+        for version in row.served.iter() {
             visit(row, Direction::Request, version);
             visit(row, Direction::Response, version);
         }

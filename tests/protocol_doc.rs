@@ -130,7 +130,7 @@ fn head(path: &str) -> String {
 }
 
 fn versions(row: &ApiSpec) -> String {
-    match (row.decoded.min, row.decoded.max) {
+    match (row.served.min, row.decoded.max) {
         (min, max) if min == max => min.to_string(),
         (min, max) => format!("{min}-{max}"),
     }
@@ -141,7 +141,7 @@ fn every_handler_header_matches_the_table() {
     for row in APIS {
         let path = handler_path(row.name);
         let header = head(&path);
-        let (min, max) = (row.decoded.min, row.decoded.max);
+        let (min, max) = (row.served.min, row.decoded.max);
         let range = match min == max {
             true => format!("version {min}"),
             false => format!("versions {min}-{max}"),
@@ -184,7 +184,7 @@ fn document() -> String {
             OrderingClass::OnDispatch => "yes",
             OrderingClass::OnReply => "no",
         };
-        let advertised = match row.advertised == row.decoded {
+        let advertised = match row.advertised == row.served {
             true => String::new(),
             false => format!(
                 " (advertised {}-{})",
@@ -194,7 +194,7 @@ fn document() -> String {
         let (key, name) = (row.key.code(), row.name);
         let api = format!("[{name}](../{})", handler_path(name));
         let versions = versions(row);
-        let flexible = match row.flexible_from <= row.decoded.max {
+        let flexible = match row.flexible_from <= row.served.max {
             true => row.flexible_from.to_string(),
             false => "none".to_owned(),
         };

@@ -256,8 +256,13 @@ impl Connection {
     }
 
     /// Returns the newest version of `api` that both sides support and that is at most `max`.
+    /// The types in [`messages`](crate::protocol::messages) can encode it.
     pub fn api_version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
-        let ours = api.row().decoded;
+        self.common_version(api, max.min(api.row().decoded.max))
+    }
+
+    fn common_version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
+        let ours = api.row().served;
         let theirs = self.handle.versions.iter().find(|(key, _)| *key == api);
         let newest = theirs.map(|(_, theirs)| {
             let newest = theirs.max.min(ours.max).min(max);
@@ -267,8 +272,8 @@ impl Connection {
     }
 
     /// Returns the newest version of request `R` that both sides support, up to `max`.
-    pub(super) fn version_of<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
-        self.api_version(Api::of::<R>(), max)
+    pub(crate) fn version_of<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
+        self.common_version(Api::of::<R>(), max.min(R::VERSIONS.max))
     }
 
     /// That the broker has no version of an API in which what is to be said can be said.

@@ -31,6 +31,8 @@ impl OffsetSpec {
             -3 => (OffsetSpec::MaxTimestamp, 7),
             -4 => (OffsetSpec::EarliestLocal, 8),
             -5 => (OffsetSpec::LatestTiered, 9),
+            // Without tiered storage, no offset awaits an upload either.
+            -6 => (OffsetSpec::LatestTiered, 11),
             0.. => (OffsetSpec::Timestamp(timestamp), 0),
             _ => return Err(ErrorCode::UnsupportedVersion),
         };

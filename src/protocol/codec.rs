@@ -96,7 +96,7 @@ fn encode_frame<T: Encodable>(
     start: impl FnOnce(usize) -> BytesMut,
 ) -> Result<Bytes, Unencodable> {
     assert!(
-        key.row().decoded.contains(version),
+        key.row().served.contains(version),
         "{key} has no version {version}"
     );
     let fail = |reason: &dyn ToString| Unencodable::new(key, version, reason.to_string());

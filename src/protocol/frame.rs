@@ -86,7 +86,7 @@ impl Header {
             return Err(FrameError::UnknownApi { key: code, version });
         };
         let row = api_key.row();
-        if !row.decoded.contains(version) {
+        if !row.served.contains(version) {
             return Ok(Parsed::UnsupportedVersion {
                 api: api_key,
                 version,

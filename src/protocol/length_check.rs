@@ -88,7 +88,7 @@ pub struct CheckedBody {
 }
 
 impl Api {
-    /// Checks a request body. The version must be one of the row's `decoded` (assertion), which
+    /// Checks a request body. The version must be one of the row's `served` (assertion), which
     /// parsing the header ensures. Bytes after the body are ignored.
     pub fn check_request(self, version: i16, body: Bytes) -> Result<CheckedBody, MalformedFrame> {
         checked(self.row(), self.row().request, version, body)
@@ -131,10 +131,10 @@ fn walk<'a>(
     repaired: Option<RepairedBody<'a>>,
 ) -> Result<Walk<'a>, MalformedFrame> {
     assert!(
-        row.decoded.contains(version),
+        row.served.contains(version),
         "{} version {version} is outside of {:?}",
         row.name,
-        row.decoded
+        row.served
     );
     let mut walk = Walk {
         bytes: body,

@@ -33,6 +33,7 @@ mod frame;
 mod gather;
 pub mod hostile;
 
+pub(crate) mod latest;
 pub mod layout;
 mod length_check;
 mod lossy_text;

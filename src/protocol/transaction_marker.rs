@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::messages::write_txn_markers_request::WritableTxnMarker;
+use super::latest::write_txn_markers_request::WritableTxnMarker;
 use crate::batch::TransactionMarker;
 
 /// An empty tagged field that stands for `is_epoch_bumped`, which version 1 lacks. Kafka numbers
@@ -12,15 +12,17 @@ const EPOCH_BUMPED_TAG: i32 = 10_000;
 impl TransactionMarker {
     /// Returns an entry of a request, without topics.
     pub(crate) fn to_wire(self) -> WritableTxnMarker {
-        let entry = WritableTxnMarker::default()
+        let mut entry = WritableTxnMarker::default()
             .with_producer_id(self.producer_id.into())
             .with_producer_epoch(self.producer_epoch)
             .with_coordinator_epoch(self.coordinator_epoch)
             .with_transaction_result(self.is_commit);
-        match self.is_epoch_bumped {
-            true => entry.with_unknown_tagged_field(EPOCH_BUMPED_TAG, Bytes::new()),
-            false => entry,
+        if self.is_epoch_bumped {
+            entry
+                .unknown_tagged_fields
+                .insert(EPOCH_BUMPED_TAG, Bytes::new());
         }
+        entry
     }
 
     pub(crate) fn from_wire(entry: &WritableTxnMarker) -> TransactionMarker {
@@ -29,7 +31,8 @@ impl TransactionMarker {
             producer_epoch: entry.producer_epoch,
             coordinator_epoch: entry.coordinator_epoch,
             is_commit: entry.transaction_result,
-            is_epoch_bumped: entry.unknown_tagged_fields.contains_key(&EPOCH_BUMPED_TAG),
+            is_epoch_bumped: entry.transaction_version >= 2
+                || entry.unknown_tagged_fields.contains_key(&EPOCH_BUMPED_TAG),
         }
     }
 }
@@ -39,6 +42,7 @@ mod tests {
     use kafka_protocol::protocol::{Decodable, Encodable};
 
     use super::*;
+    use crate::protocol::latest::WriteTxnMarkersRequest;
 
     #[test]
     fn a_marker_survives_the_wire() {
@@ -51,9 +55,10 @@ mod tests {
                 is_epoch_bumped,
             };
             let mut bytes = Vec::new();
-            marker.to_wire().encode(&mut bytes, 1).unwrap();
-            let entry = WritableTxnMarker::decode(&mut Bytes::from(bytes), 1).unwrap();
-            assert_eq!(TransactionMarker::from_wire(&entry), marker);
+            let sent = WriteTxnMarkersRequest::default().with_markers(vec![marker.to_wire()]);
+            sent.encode(&mut bytes, 1).unwrap();
+            let received = WriteTxnMarkersRequest::decode(&mut Bytes::from(bytes), 1).unwrap();
+            assert_eq!(TransactionMarker::from_wire(&received.markers[0]), marker);
         }
     }
 }

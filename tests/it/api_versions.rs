@@ -56,7 +56,7 @@ fn every_version_lists_what_is_served_and_nothing_else() {
 #[test]
 fn a_version_from_the_future_is_answered_in_version_0_with_one_entry() {
     let broker = TestBroker::start(&[]);
-    for version in [5i16, 99, i16::MAX, -1] {
+    for version in [6i16, 99, i16::MAX, -1] {
         let mut wire = broker.connect();
         // The body of such a version is not looked at.
         let mut frame = vec![0, 0, 0, 13, 0, 18];
@@ -65,7 +65,7 @@ fn a_version_from_the_future_is_answered_in_version_0_with_one_entry() {
         frame.extend_from_slice(&[0xff; 5]);
         wire.write(&frame);
         let mut expected = 77i32.to_be_bytes().to_vec();
-        for field in [code(ErrorCode::UnsupportedVersion), 0, 1, 18, 0, 4] {
+        for field in [code(ErrorCode::UnsupportedVersion), 0, 1, 18, 0, 5] {
             expected.extend_from_slice(&field.to_be_bytes());
         }
         let Outcome::Frame(answer) = wire.read() else {

@@ -11,7 +11,7 @@ use crate::wire::Outcome;
 
 /// First, last, and the first with compact lengths.
 fn telling_versions(row: &ApiSpec) -> Vec<i16> {
-    let versions = row.decoded;
+    let versions = row.served;
     let mut telling = vec![versions.min, versions.max, row.flexible_from];
     telling.retain(|&version| versions.contains(version));
     telling.sort_unstable();

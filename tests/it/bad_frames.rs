@@ -86,7 +86,7 @@ fn impossible_sizes_close_the_connection() {
 fn a_stream_that_ends_anywhere_is_the_end_of_that_connection_only() {
     let victim = Victim::start();
     for row in APIS {
-        let version = row.decoded.max;
+        let version = row.served.max;
         let body = row.sample(Direction::Request, version, SMALL).body;
         let frame = row.key.raw_request_frame(version, 1, &body);
         for end in 0..frame.len() {
@@ -110,7 +110,7 @@ fn unknown_keys_and_versions_close_the_connection() {
         (i16::MIN, 0),
     ];
     for row in APIS.iter().filter(|row| row.key != Api::ApiVersions) {
-        let versions = row.decoded;
+        let versions = row.served;
         for version in [versions.min - 1, versions.max + 1, -1, i16::MAX, i16::MIN] {
             pairs.push((row.key.code(), version));
         }
@@ -149,7 +149,7 @@ fn bytes_behind_a_body_are_ignored() {
     }
     // For every API.
     for row in APIS {
-        for version in row.decoded.iter() {
+        for version in row.served.iter() {
             let mut body = row.sample(Direction::Request, version, SMALL).body;
             body.extend_from_slice(&[0xff; 9]);
             let frame = row.key.raw_request_frame(version, 8, &body);
@@ -170,7 +170,7 @@ fn tagged_fields_that_nobody_knows_are_skipped() {
     };
     for row in APIS {
         for version in row
-            .decoded
+            .served
             .iter()
             .filter(|&version| row.is_flexible(version))
         {

@@ -57,7 +57,7 @@ impl Case {
 fn all_cases(subject: &Subject) -> Vec<Case> {
     let mut cases = Vec::new();
     for row in APIS {
-        for version in row.decoded.iter() {
+        for version in row.served.iter() {
             let case = |spoilt, cut| Case {
                 row,
                 version,
@@ -82,7 +82,7 @@ fn all_cases(subject: &Subject) -> Vec<Case> {
 /// A request with several fields at their extremes.
 fn random_case(random: &mut Random) -> Case {
     let row = &APIS[random.below(APIS.len() as u64) as usize];
-    let versions: Vec<i16> = row.decoded.iter().collect();
+    let versions: Vec<i16> = row.served.iter().collect();
     Case {
         row,
         version: versions[random.below(versions.len() as u64) as usize],

@@ -29,6 +29,14 @@ mod consumers;
 mod exposition;
 mod extremes;
 mod fake_host;
+#[allow(
+    dead_code,
+    unreachable_pub,
+    unused_imports,
+    reason = "tests use some of the messages"
+)]
+#[path = "../../src/protocol/latest/mod.rs"]
+mod latest;
 mod process;
 mod records;
 mod share_worker;

@@ -73,7 +73,7 @@ fn every_api_is_rejected_before_authentication() {
             false => matches!(row.key, Api::ApiVersions | Api::SaslHandshake),
             true => row.key == Api::SaslAuthenticate,
         };
-        for version in row.decoded.iter().filter(|_| !is_allowed) {
+        for version in row.served.iter().filter(|_| !is_allowed) {
             let mut wire = broker.connect();
             if has_handshake {
                 assert_eq!(handshake(&mut wire, 1, "PLAIN"), 0);

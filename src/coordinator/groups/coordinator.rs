@@ -358,7 +358,9 @@ fn without_group(group_id: &str, client: &Client, call: GroupCall) -> Handled {
         GroupCall::CommitOffsets(_) if client.api_version < 9 => {
             Err(ResponseError::IllegalGeneration.into())
         }
-        GroupCall::CommitInTransaction(..) => Err(ResponseError::IllegalGeneration.into()),
+        GroupCall::CommitInTransaction(..) if client.api_version < 6 => {
+            Err(ResponseError::IllegalGeneration.into())
+        }
         GroupCall::ConsumerHeartbeat(request) if request.member_epoch > 0 => {
             let message = format!("Consumer group {group_id} not found.");
             Err(Failure::new(GroupIdNotFound, message))
@@ -404,7 +406,7 @@ fn call_group(
             group.commit_offsets(context, None, &request).map(done)
         }
         (GroupCall::CommitInTransaction((id, epoch), request), _) => {
-            membership.check_transactional_commit(&request)?;
+            membership.check_transactional_commit(context, &request)?;
             context.output.write_in_transaction(id, epoch);
             group.commit_offsets(context, Some(id), &request).map(done)
         }

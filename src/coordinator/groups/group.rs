@@ -13,8 +13,9 @@ use super::share::ShareGroup;
 use crate::coordinator::machine::Failure;
 use crate::protocol::StrBytes;
 use crate::protocol::consumer_protocol::PROTOCOL_TYPE;
+use crate::protocol::latest::OffsetCommitRequest;
+use crate::protocol::messages::GroupId;
 use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::protocol::messages::{GroupId, OffsetCommitRequest};
 use crate::types::TopicId;
 
 /// A group that only stores offsets is an empty classic group without a protocol type.
@@ -95,7 +96,7 @@ impl Membership {
         }
         match self {
             Membership::Classic(group) => Ok(group.check_commit(context, request)?),
-            Membership::Consumer(group) => group.check_commit(client, request),
+            Membership::Consumer(group) => group.check_commit(context, client, request),
             Membership::Share(_) => Err(not_a_consumer_group(context)),
         }
     }
@@ -104,6 +105,7 @@ impl Membership {
     /// a plain commit, it is accepted during a rebalance and does not count as a heartbeat.
     pub(super) fn check_transactional_commit(
         &mut self,
+        context: &Context<'_>,
         request: &OffsetCommitRequest,
     ) -> Result<(), Failure> {
         let (id, generation) = (&request.member_id, request.generation_id_or_member_epoch);
@@ -113,7 +115,7 @@ impl Membership {
         }
         let current = match self {
             Membership::Classic(group) => group.generation_of(request)?,
-            Membership::Consumer(group) => group.epoch_of(id)?,
+            Membership::Consumer(group) => return group.check_commit_epoch(context, request),
             Membership::Share(_) => return Err(ResponseError::GroupIdNotFound.into()),
         };
         match generation == current {

@@ -9,20 +9,20 @@ use super::offsets::{Committed, Offsets};
 use super::records;
 use crate::coordinator::machine::Failure;
 use crate::metadata::MetadataImage;
-use crate::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
-use crate::protocol::messages::offset_commit_response::{
+use crate::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
+use crate::protocol::latest::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
+use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
+use crate::protocol::latest::offset_fetch_response::{
+    OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
+};
+use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::messages::offset_fetch_response::{
-    OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
-};
-use crate::protocol::messages::{
-    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, TopicName,
-};
+use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
+use crate::protocol::{from_uuid, to_uuid};
 use crate::types::{ProducerId, TopicId};
 
 /// The bytes of an offset record without its group ID, topic and metadata.
@@ -34,6 +34,11 @@ fn look_up(image: &MetadataImage, topic: &str) -> (TopicId, i32) {
     found.map_or((TopicId::ZERO, 0), |topic| {
         (topic.topic_id, topic.partitions.len() as i32)
     })
+}
+
+/// Whether two IDs belong to different topics of one name. An absent ID is zero.
+fn differ(requested: uuid::Uuid, actual: TopicId) -> bool {
+    !requested.is_nil() && actual != TopicId::ZERO && from_uuid(requested) != actual
 }
 
 impl Group {
@@ -84,6 +89,9 @@ impl Group {
             let index = partition.partition_index;
             let response = OffsetCommitResponsePartition::default().with_partition_index(index);
             let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
+            if differ(topic.topic_id, topic_id) {
+                return response.with_error_code(ResponseError::UnknownTopicId.code());
+            }
             if !(0..partition_count).contains(&index) {
                 return response.with_error_code(ResponseError::UnknownTopicOrPartition.code());
             }
@@ -113,6 +121,7 @@ impl Group {
             response
         });
         OffsetCommitResponseTopic::default()
+            .with_topic_id(topic.topic_id)
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
     }
@@ -165,22 +174,28 @@ pub(super) fn fetch(
     };
     let Some(topics) = request.topics else {
         let all = offsets.topics().map(|(topic, partitions)| {
+            let first = partitions.values().next().expect("no topic's map is empty");
             let partitions = partitions
                 .iter()
                 .map(|(&index, one)| result(topic, index, Some(one)));
             OffsetFetchResponseTopics::default()
                 .with_name(TopicName(topic.clone()))
+                .with_topic_id(to_uuid(first.topic_id))
                 .with_partitions(partitions.collect())
         });
         return all.collect();
     };
     let named = topics.into_iter().map(|topic| {
         let indexes = topic.partition_indexes.iter();
-        let partitions =
-            indexes.map(|&index| result(&topic.name, index, offsets.get(&topic.name, index)));
+        let partitions = indexes.map(|&index| {
+            let committed = offsets.get(&topic.name, index);
+            let committed = committed.filter(|it| !differ(topic.topic_id, it.topic_id));
+            result(&topic.name, index, committed)
+        });
         OffsetFetchResponseTopics::default()
             .with_partitions(partitions.collect())
             .with_name(topic.name)
+            .with_topic_id(topic.topic_id)
     });
     named.collect()
 }

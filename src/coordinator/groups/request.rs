@@ -8,14 +8,15 @@ use super::share::{ShareFailures, ShareTask};
 use crate::batch::TransactionMarker;
 use crate::metadata::MetadataImage;
 use crate::protocol::StrBytes;
+use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
+use crate::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
+use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
-    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
+    OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
     consumer_group_describe_response, describe_groups_response, share_group_describe_response,
 };
 use crate::security::acl::{AclOperation, Requester, ResourceType, StandardAuthorizer};

@@ -1,5 +1,5 @@
 //! The fields of every request and response by version, as constant tables. They drive the length
-//! check and the malformed-request tests. The `kafka-protocol` crate decodes the values.
+//! check and the malformed-request tests. The message types decode the values.
 //!
 //! [`APIS`](crate::protocol::APIS) gives each API's supported and flexible versions.
 //!
@@ -70,9 +70,14 @@ mod share_acknowledge;
 mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
+mod streams_group_describe;
+mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
+mod unregister_controller;
+mod update_features;
 mod write_share_group_state;
 mod write_txn_markers;
 
@@ -166,15 +171,26 @@ pub use read_share_group_state_summary::{
     READ_SHARE_GROUP_STATE_SUMMARY_REQUEST, READ_SHARE_GROUP_STATE_SUMMARY_RESPONSE,
 };
 pub use remove_raft_voter::{REMOVE_RAFT_VOTER_REQUEST, REMOVE_RAFT_VOTER_RESPONSE};
+pub use request_types::{Key, Latest};
 pub use sasl_authenticate::{SASL_AUTHENTICATE_REQUEST, SASL_AUTHENTICATE_RESPONSE};
 pub use sasl_handshake::{SASL_HANDSHAKE_REQUEST, SASL_HANDSHAKE_RESPONSE};
 pub use share_acknowledge::{SHARE_ACKNOWLEDGE_REQUEST, SHARE_ACKNOWLEDGE_RESPONSE};
 pub use share_fetch::{SHARE_FETCH_REQUEST, SHARE_FETCH_RESPONSE};
 pub use share_group_describe::{SHARE_GROUP_DESCRIBE_REQUEST, SHARE_GROUP_DESCRIBE_RESPONSE};
 pub use share_group_heartbeat::{SHARE_GROUP_HEARTBEAT_REQUEST, SHARE_GROUP_HEARTBEAT_RESPONSE};
+pub use streams_group_describe::{STREAMS_GROUP_DESCRIBE_REQUEST, STREAMS_GROUP_DESCRIBE_RESPONSE};
+pub use streams_group_heartbeat::{
+    STREAMS_GROUP_HEARTBEAT_REQUEST, STREAMS_GROUP_HEARTBEAT_RESPONSE,
+};
+pub use streams_group_topology_description_update::{
+    STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE_REQUEST,
+    STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE_RESPONSE,
+};
 pub use sync_group::{SYNC_GROUP_REQUEST, SYNC_GROUP_RESPONSE};
 pub use txn_offset_commit::{TXN_OFFSET_COMMIT_REQUEST, TXN_OFFSET_COMMIT_RESPONSE};
 pub use unregister_broker::{UNREGISTER_BROKER_REQUEST, UNREGISTER_BROKER_RESPONSE};
+pub use unregister_controller::{UNREGISTER_CONTROLLER_REQUEST, UNREGISTER_CONTROLLER_RESPONSE};
+pub use update_features::{UPDATE_FEATURES_REQUEST, UPDATE_FEATURES_RESPONSE};
 pub use write_share_group_state::{
     WRITE_SHARE_GROUP_STATE_REQUEST, WRITE_SHARE_GROUP_STATE_RESPONSE,
 };

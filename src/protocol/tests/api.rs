@@ -1,22 +1,41 @@
 //! The table against itself, against the crate, and what ApiVersions makes of it.
 
 use kafka_protocol::messages::{ApiKey as CrateApiKey, ApiVersionsRequest};
+use kafka_protocol::protocol::Request;
 
 use crate::protocol::hostile::Direction;
 use crate::protocol::layout::{Kind, Struct};
 use crate::protocol::{
-    APIS, Api, StrBytes, api_versions_response, decode_response, is_client_software_valid,
+    APIS, Api, ApiSpec, StrBytes, api_versions_response, decode_response, is_client_software_valid,
     unknown_version_reply,
 };
+
+fn agrees_with_type<R: Request>(row: &ApiSpec) {
+    assert_eq!(R::KEY, row.key.code());
+    assert_eq!(
+        (R::VERSIONS.min, R::VERSIONS.max),
+        (row.served.min, row.served.max)
+    );
+    for version in row.served.iter() {
+        assert_eq!(
+            R::header_version(version),
+            row.request_header_version(version)
+        );
+    }
+}
 
 #[test]
 fn the_table_is_in_order_and_agrees_with_the_crate() {
     assert!(APIS.is_sorted_by_key(|row| row.key.code()));
     for row in APIS {
         assert_eq!(Api::from_code(row.key.code()), Some(row.key));
-        let theirs = CrateApiKey::try_from(row.key.code()).expect("a key of the crate");
+        crate::for_request_type!(row.key, agrees_with_type(row));
+        let Ok(theirs) = CrateApiKey::try_from(row.key.code()) else {
+            assert!([88, 89, 93, 94].contains(&row.key.code()), "{}", row.name);
+            continue;
+        };
         assert_eq!(format!("{theirs:?}").trim_end_matches("Key"), row.name);
-        for version in row.decoded.iter() {
+        for version in row.served.iter() {
             let (name, at) = (row.name, version);
             let header = theirs.request_header_version(version);
             assert_eq!(
@@ -56,7 +75,7 @@ fn every_element_takes_a_byte_and_none_nests_deep() {
         }
     }
     for row in APIS {
-        for version in row.decoded.iter() {
+        for version in row.served.iter() {
             for direction in [Direction::Request, Direction::Response] {
                 visit(row.layout(direction), version, row.is_flexible(version), 1);
             }
@@ -106,7 +125,7 @@ fn produce_is_advertised_from_zero() {
         .collect();
     assert_eq!(keys.len(), APIS.len());
     assert_eq!(keys[0], (0, 0, 13));
-    assert!(keys.contains(&(18, 0, 4)));
+    assert!(keys.contains(&(18, 0, 5)));
 }
 
 #[test]
@@ -122,7 +141,7 @@ fn the_answer_to_an_unknown_version_lists_one_api() {
     };
     assert_eq!(
         (only.api_key, only.min_version, only.max_version),
-        (18, 0, 4)
+        (18, 0, 5)
     );
 }
 

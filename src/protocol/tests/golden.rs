@@ -1,5 +1,5 @@
-//! Real Kafka's bytes: bodies that Kafka 4.3.1's own classes wrote, and frames that ten clients
-//! and the broker exchanged. What of it falls into 4.1's versions must come back byte for byte.
+//! Real Kafka's bytes: bodies that the classes of Kafka 4.3.1 and 4.4.0 wrote, and frames that ten
+//! clients and the broker exchanged. Every served version must come back byte for byte.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -143,7 +143,7 @@ fn kafkas_messages_of_our_apis_pass_the_length_check() {
         let Some(key) = Api::from_code(row.key) else {
             continue;
         };
-        if !key.row().decoded.contains(row.version) {
+        if !key.row().served.contains(row.version) {
             continue;
         }
         let body = unhex(&row.body);
@@ -153,7 +153,7 @@ fn kafkas_messages_of_our_apis_pass_the_length_check() {
     }
     let version_count = crate::protocol::APIS
         .iter()
-        .map(|row| row.decoded.iter().count());
+        .map(|row| row.served.iter().count());
     assert_eq!(
         kinds.len(),
         2 * version_count.sum::<usize>(),
@@ -168,7 +168,7 @@ fn real_frames_decode() {
         let Some(key) = Api::from_code(row.key) else {
             continue;
         };
-        if !key.row().decoded.contains(row.version) {
+        if !key.row().served.contains(row.version) {
             continue;
         }
         let outcome = match row.direction() {
@@ -216,10 +216,10 @@ fn response_frame_decodes(key: Api, row: &Row) -> Result<(), String> {
 
 #[test]
 fn the_answer_to_an_unknown_version_is_kafkas() {
-    let is_answer = |row: &Row| (row.key, row.version, row.kind.as_str()) == (18, 5, "response");
+    let is_answer = |row: &Row| (row.key, row.version, row.kind.as_str()) == (18, 6, "response");
     let row = rows(FRAMES)
         .find(is_answer)
-        .expect("the answer to version 5 is in the corpus");
+        .expect("the answer to version 6 is in the corpus");
     let ours = unknown_version_reply(0);
     assert_eq!(ours.slice(4..), unhex(&row.frame));
 }

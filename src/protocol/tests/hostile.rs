@@ -36,7 +36,7 @@ const FILLS: [Fill; 4] = [
 /// Every sample with its API, direction and version.
 fn samples() -> impl Iterator<Item = (&'static ApiSpec, Direction, i16, Sample)> {
     APIS.iter().flat_map(|row| {
-        row.decoded.iter().flat_map(move |version| {
+        row.served.iter().flat_map(move |version| {
             [Direction::Request, Direction::Response]
                 .into_iter()
                 .flat_map(move |direction| {

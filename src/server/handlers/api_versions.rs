@@ -1,28 +1,51 @@
-//! ApiVersions (18), versions 0-4: lists the supported APIs, versions and features (KIP-35,
+//! ApiVersions (18), versions 0-5: lists the supported APIs, versions and features (KIP-35,
 //! KIP-511, KIP-584).
 //!
 //! A request with a newer version gets a version 0 response with UNSUPPORTED_VERSION and the
 //! supported versions of ApiVersions only. The dispatcher builds that response from the request
 //! header alone.
+//!
+//! From v5, a client can name the cluster and node that it expects. It gets REBOOTSTRAP_REQUIRED if
+//! the address now belongs to another one (KIP-1242).
 
-use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::ResponseError;
+
+use crate::metrics::Stage;
+use crate::protocol::latest::ApiVersionsRequest;
+use crate::protocol::messages::ApiVersionsResponse;
 use crate::protocol::{CheckedBody, api_versions_response, is_client_software_valid};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture, ready};
 
 /// From this version on the client says what it is.
 const CLIENT_SOFTWARE_VERSION_MIN: i16 = 3;
 
+/// Later versions have the same response, so the public type encodes them too.
+const RESPONSE_VERSION_MAX: i16 = 4;
+
 pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ApiVersionsRequest = call.decode(body)?;
     let version = call.header.api_version;
-    let is_valid = version < CLIENT_SOFTWARE_VERSION_MIN
+    let epoch = call.node.shard.finalized_features_epoch();
+    let response = match check(call, &request) {
+        Ok(()) => api_versions_response(version, epoch),
+        Err(error) => ApiVersionsResponse::default().with_error_code(call.counted(error.code())),
+    };
+    call.lap(Stage::Handle);
+    let mut header = call.header.clone();
+    header.api_version = version.min(RESPONSE_VERSION_MAX);
+    Ok(ready(header.encode_response(&response)?))
+}
+
+fn check(call: &Call, request: &ApiVersionsRequest) -> Result<(), ResponseError> {
+    let is_valid = call.header.api_version < CLIENT_SOFTWARE_VERSION_MIN
         || is_client_software_valid(&request.client_software_name)
             && is_client_software_valid(&request.client_software_version);
-    if !is_valid {
-        let error = ErrorCode::InvalidRequest.code();
-        return call.reply_now(&ApiVersionsResponse::default().with_error_code(error));
+    if !is_valid || request.cluster_id.is_some() != (request.node_id != -1) {
+        return Err(ResponseError::InvalidRequest);
     }
-    let epoch = call.node.shard.finalized_features_epoch();
-    call.reply_now(&api_versions_response(version, epoch))
+    let this_node = (&*call.node.cluster_id, call.node.config.node_id);
+    match request.cluster_id.as_deref() {
+        Some(id) if (id, request.node_id) != this_node => Err(ResponseError::RebootstrapRequired),
+        _ => Ok(()),
+    }
 }

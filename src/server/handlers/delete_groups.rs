@@ -1,13 +1,16 @@
-//! DeleteGroups (42), versions 0-2: deletes empty groups with their offsets or share state.
+//! DeleteGroups (42), versions 0-3: deletes empty groups with their offsets or share state.
+//!
+//! From v3, an error can have a message of up to 4 KiB.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::group_access::message_of;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
-use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
-use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+use crate::protocol::latest::delete_groups_response::DeletableGroupResult;
+use crate::protocol::latest::{DeleteGroupsRequest, DeleteGroupsResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
@@ -26,11 +29,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 .iter()
                 .map(|id| call.ask_group::<()>(Operation::Delete, id.0.clone(), GroupCall::Delete));
             for (id, deleted) in ids.iter().zip(asked.collect::<Vec<_>>()) {
-                let code = deleted
-                    .await
-                    .map_or_else(|failure| call.code_of(&failure), |()| 0);
+                let failure = deleted.await.err();
+                let code = failure.as_ref().map_or(0, |failure| call.code_of(failure));
                 call.audit_change(Resource::Group(id), code, || Value::Null);
-                let result = DeletableGroupResult::default().with_group_id(id.clone());
+                let result = DeletableGroupResult::default()
+                    .with_group_id(id.clone())
+                    .with_error_message(failure.and_then(message_of));
                 results.push(result.with_error_code(code));
             }
         }

@@ -9,7 +9,8 @@ use kafka_protocol::protocol::Encodable;
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse, Subscriber};
 use crate::coordinator::share::unknown_partition;
-use crate::protocol::{Api, StrBytes};
+use crate::protocol::messages::TopicName;
+use crate::protocol::{Api, StrBytes, from_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::Call;
 use crate::types::{TopicId, TopicIdPartition};
@@ -59,6 +60,13 @@ impl Call {
         }
         let topic = self.node.shard.topic_by_name(name);
         topic.map(|it| it.topic_id).ok_or_else(unknown_partition)
+    }
+
+    /// Returns the name of the topic with this ID, if it exists.
+    pub(super) fn topic_name(&self, topic_id: uuid::Uuid) -> Option<TopicName> {
+        let image = self.node.shard.image();
+        let name = image.topic(from_uuid(topic_id))?.name.to_string();
+        Some(TopicName(name.into()))
     }
 
     /// Authorizes `operation` on a group and sends the call to its coordinator. It is on its way,

@@ -1,4 +1,4 @@
-//! ListOffsets (2), versions 1-10: looks up a log's start offset, its end offset, or the first
+//! ListOffsets (2), versions 1-11: looks up a log's start offset, its end offset, or the first
 //! offset at or after a timestamp.
 //!
 //! Negative timestamps select special offsets. Those not listed here get UNSUPPORTED_VERSION for
@@ -11,6 +11,7 @@
 //! | -3 | Record with the largest timestamp (KIP-734) | v7 |
 //! | -4 | Local log start offset, which equals the log start offset (KIP-405) | v8 |
 //! | -5 | Latest tiered offset, of which there is none (KIP-1005) | v9 |
+//! | -6 | Earliest offset that awaits an upload, of which there is none (KIP-1023) | v11 |
 //!
 //! Consumers see the log up to the high watermark, or up to the last stable offset if their
 //! `isolation_level` (v2) is `read_committed`. A request with a replica ID sees the whole log. An
@@ -25,11 +26,11 @@ use std::collections::BTreeMap;
 
 use crate::partition::{Isolation, OffsetSpec};
 use crate::protocol::CheckedBody;
-use crate::protocol::messages::list_offsets_request::ListOffsetsPartition;
-use crate::protocol::messages::list_offsets_response::{
+use crate::protocol::latest::list_offsets_request::ListOffsetsPartition;
+use crate::protocol::latest::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use crate::protocol::latest::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{ListOffsetsItem, ListedOffset, TopicView};

@@ -1,5 +1,5 @@
-//! OffsetCommit (8), versions 2-9: stores a group's offsets, and responds after they are committed
-//! to `__consumer_offsets` in that topic's durability mode.
+//! OffsetCommit (8), versions 2-10: stores a group's offsets, and responds after they are committed
+//! to `__consumer_offsets` in that topic's durability mode. From v10, topics are given by ID.
 //!
 //! The offsets of one request are stored atomically. A request of more than 8 MiB of records, and a
 //! new offset beyond `group.coordinator.memory.bytes`, get INVALID_COMMIT_OFFSET_SIZE.
@@ -8,22 +8,25 @@ use kafka_protocol::ResponseError;
 
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
-use crate::protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
-use crate::protocol::messages::offset_commit_response::{
+use crate::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
+use crate::protocol::latest::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+
+const TOPIC_ID_VERSION_MIN: i16 = 10;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let mut request: OffsetCommitRequest = call.decode(body)?;
     let group_id = request.group_id.0.clone();
+    let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
     let mut rejected = Vec::new();
     if call.is_authorized(Operation::Read, Resource::Group(&group_id)) {
         request
             .topics
-            .retain_mut(|topic| keep_known(&call, topic, &mut rejected));
+            .retain_mut(|topic| keep_known(&call, by_id, topic, &mut rejected));
         if request.topics.is_empty() {
             return call.reply_now(&counted(&call, rejected));
         }
@@ -47,11 +50,24 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 /// Moves the partitions that are denied or unknown to `rejected`. Returns whether any are left.
+/// A topic that is given `by_id` gets its name.
 pub(super) fn keep_known(
     call: &Call,
+    by_id: bool,
     topic: &mut OffsetCommitRequestTopic,
     rejected: &mut Vec<OffsetCommitResponseTopic>,
 ) -> bool {
+    if by_id {
+        let Some(name) = call.topic_name(topic.topic_id) else {
+            rejected.push(with_error(
+                topic,
+                ResponseError::UnknownTopicId.code(),
+                |_| true,
+            ));
+            return false;
+        };
+        topic.name = name;
+    }
     let (error, count) = match call.is_authorized(Operation::Read, Resource::Topic(&topic.name)) {
         false => (ResponseError::TopicAuthorizationFailed, 0),
         true => {
@@ -88,6 +104,7 @@ pub(super) fn with_error(
     });
     OffsetCommitResponseTopic::default()
         .with_name(topic.name.clone())
+        .with_topic_id(topic.topic_id)
         .with_partitions(partitions.collect())
 }
 

@@ -1,27 +1,28 @@
-//! OffsetFetch (9), versions 1-9: returns committed offsets, and -1 where there is none.
+//! OffsetFetch (9), versions 1-10: returns committed offsets, and -1 where there is none.
 //!
 //! From v2, a request without topics returns all offsets of the group; from v8, it can name several
 //! groups (KIP-709). With `require_stable` (v7), a partition for which an open transaction has
-//! written an offset gets UNSTABLE_OFFSET_COMMIT (KIP-447).
+//! written an offset gets UNSTABLE_OFFSET_COMMIT (KIP-447). From v10, topics are given by ID.
 
 use kafka_protocol::ResponseError;
 
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::offset_fetch_request::{
+use crate::protocol::latest::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use crate::protocol::messages::offset_fetch_response::{
+use crate::protocol::latest::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
-use crate::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use crate::protocol::latest::{OffsetFetchRequest, OffsetFetchResponse};
+use crate::protocol::{CheckedBody, to_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 const GROUP_ERROR_VERSION_MIN: i16 = 2;
 const GROUP_LIST_VERSION_MIN: i16 = 8;
+const TOPIC_ID_VERSION_MIN: i16 = 10;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: OffsetFetchRequest = call.decode(body)?;
@@ -50,8 +51,15 @@ async fn fetch(
     require_stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopics>, Failure> {
     let is_allowed = |name: &str| call.is_authorized(Operation::Describe, Resource::Topic(name));
-    let mut denied = Vec::new();
+    let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
+    let (mut unknown, mut denied) = (Vec::new(), Vec::new());
     if let Some(topics) = &mut group.topics {
+        if by_id {
+            for topic in topics.iter_mut() {
+                topic.name = call.topic_name(topic.topic_id).unwrap_or_default();
+            }
+            unknown.extend(topics.extract_if(.., |topic| topic.name.is_empty()));
+        }
         denied.extend(topics.extract_if(.., |topic| !is_allowed(&topic.name)));
     }
     let group_id = group.group_id.0.clone();
@@ -62,16 +70,30 @@ async fn fetch(
     );
     let mut topics: Vec<OffsetFetchResponseTopics> = asked.await?;
     topics.retain(|topic| call.is_permitted(Operation::Describe, Resource::Topic(&topic.name)));
+    if by_id {
+        topics.retain_mut(|topic| identify(call, topic));
+    }
     for partition in topics.iter().flat_map(|topic| &topic.partitions) {
         call.counted(partition.error_code);
     }
-    let code = ResponseError::TopicAuthorizationFailed.code();
-    topics.extend(
-        denied
-            .into_iter()
-            .map(|topic| failed(topic, call.counted(code))),
-    );
+    for (rejected, error) in [
+        (unknown, ResponseError::UnknownTopicId),
+        (denied, ResponseError::TopicAuthorizationFailed),
+    ] {
+        let rejected = rejected.into_iter();
+        topics.extend(rejected.map(|topic| failed(topic, call.counted(error.code()))));
+    }
     Ok(topics)
+}
+
+/// Adds the ID to a topic whose offsets were stored without one. Returns whether it has an ID.
+fn identify(call: &Call, topic: &mut OffsetFetchResponseTopics) -> bool {
+    if topic.topic_id.is_nil()
+        && let Some(view) = call.node.shard.topic_by_name(&topic.name)
+    {
+        topic.topic_id = to_uuid(view.topic_id);
+    }
+    !topic.topic_id.is_nil()
 }
 
 fn failed(topic: OffsetFetchRequestTopics, code: i16) -> OffsetFetchResponseTopics {
@@ -84,6 +106,7 @@ fn failed(topic: OffsetFetchRequestTopics, code: i16) -> OffsetFetchResponseTopi
     OffsetFetchResponseTopics::default()
         .with_partitions(partitions.collect())
         .with_name(topic.name)
+        .with_topic_id(topic.topic_id)
 }
 
 /// Serves the versions that have one group.

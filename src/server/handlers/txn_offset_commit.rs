@@ -1,25 +1,26 @@
-//! TxnOffsetCommit (28), versions 0-5: stores a group's offsets as part of a transaction.
+//! TxnOffsetCommit (28), versions 0-6: stores a group's offsets as part of a transaction.
 //!
 //! The offsets stay pending until the transaction's marker commits or discards them. From v5, the
 //! request adds the group's partition of `__consumer_offsets` to the transaction (KIP-890). Older
 //! versions require AddOffsetsToTxn first, which the broker verifies.
 //!
 //! From v3, a request can name a member and its generation or epoch, and is rejected if they are
-//! not current (KIP-447). The limits are those of OffsetCommit.
+//! not current (KIP-447). The limits are those of OffsetCommit. From v6, topics are given by ID
+//! (KIP-1319).
 
 use kafka_protocol::ResponseError::{self, *};
 
 use super::offset_commit::{keep_known, merge, with_error};
 use crate::coordinator::groups::{GroupCall, GroupRequest};
 use crate::protocol::CheckedBody;
-use crate::protocol::messages::offset_commit_request::{
+use crate::protocol::latest::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::protocol::messages::offset_commit_response::OffsetCommitResponseTopic;
-use crate::protocol::messages::txn_offset_commit_response::{
+use crate::protocol::latest::offset_commit_response::OffsetCommitResponseTopic;
+use crate::protocol::latest::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use crate::protocol::messages::{
+use crate::protocol::latest::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use crate::server::authorization::{Operation, Resource};
@@ -30,6 +31,7 @@ use crate::shard::Transaction;
 const LOADING_VERSION_MIN: i16 = 2;
 const ABORTABLE_VERSION_MIN: i16 = 4;
 const IMPLICIT_ADD_VERSION_MIN: i16 = 5;
+const TOPIC_ID_VERSION_MIN: i16 = 6;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: TxnOffsetCommitRequest = call.decode(body)?;
@@ -43,8 +45,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     if let Err(error) = authorize(&call, &transaction.transactional_id, &commit.group_id) {
         return call.reply_now(&response(&call, failed(&commit, error)));
     }
+    let by_id = version >= TOPIC_ID_VERSION_MIN;
     let mut rejected = Vec::new();
-    (commit.topics).retain_mut(|topic| keep_known(&call, topic, &mut rejected));
+    (commit.topics).retain_mut(|topic| keep_known(&call, by_id, topic, &mut rejected));
     let invalid = if commit.group_id.is_empty() {
         Some(InvalidGroupId)
     } else {
@@ -98,6 +101,7 @@ fn for_version(error: ResponseError, version: i16) -> ResponseError {
         NotLeaderOrFollower => NotCoordinator,
         UnknownTopicOrPartition | RequestTimedOut => CoordinatorNotAvailable,
         TransactionAbortable if version < ABORTABLE_VERSION_MIN => InvalidTxnState,
+        StaleMemberEpoch if version < TOPIC_ID_VERSION_MIN => IllegalGeneration,
         error => error,
     }
 }
@@ -113,13 +117,14 @@ fn plain_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
         });
         OffsetCommitRequestTopic::default()
             .with_name(topic.name)
+            .with_topic_id(topic.topic_id)
             .with_partitions(partitions.collect())
     });
     OffsetCommitRequest::default()
         .with_group_id(request.group_id)
         .with_member_id(request.member_id)
         .with_group_instance_id(request.group_instance_id)
-        .with_generation_id_or_member_epoch(request.generation_id)
+        .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
         .with_topics(topics.collect())
 }
 
@@ -139,6 +144,7 @@ fn response(call: &Call, topics: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCom
         TxnOffsetCommitResponseTopic::default()
             .with_partitions(partitions.collect())
             .with_name(topic.name)
+            .with_topic_id(topic.topic_id)
     });
     TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }

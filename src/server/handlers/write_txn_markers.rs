@@ -1,4 +1,4 @@
-//! WriteTxnMarkers (27), version 1: appends the markers that commit or abort transactions.
+//! WriteTxnMarkers (27), versions 1-2: appends the markers that commit or abort transactions.
 //!
 //! Transaction coordinators send it, and so do administrators who abort a hanging transaction. It
 //! requires CLUSTER_ACTION or ALTER on the cluster. The response waits for the high watermark to
@@ -8,8 +8,9 @@
 //! epoch gets TRANSACTION_COORDINATOR_FENCED. A marker that ends an open transaction is accepted
 //! even while the disk is too full for Produce.
 //!
-//! Ringlog's coordinators add a tagged field to a marker that bumps the producer's epoch. A delayed
-//! duplicate of such a marker succeeds without ending the producer's next transaction.
+//! A marker of transaction version 2 (v2, KIP-1228) bumps the producer's epoch. A delayed duplicate
+//! of such a marker succeeds without ending the producer's next transaction. Ringlog's coordinators
+//! send v1, which every release accepts, and give that version in a tagged field.
 
 use std::future::Future;
 use std::time::Duration;
@@ -18,10 +19,10 @@ use kafka_protocol::ResponseError;
 
 use crate::batch::TransactionMarker;
 use crate::protocol::CheckedBody;
-use crate::protocol::messages::write_txn_markers_response::{
+use crate::protocol::latest::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
-use crate::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use crate::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::TopicIdPartition;

@@ -20,8 +20,8 @@ use crate::coordinator::transactions::{
 };
 use crate::metadata::TRANSACTION_STATE_TOPIC;
 use crate::protocol::StrBytes;
+use crate::protocol::latest::write_txn_markers_request::WritableTxnMarker;
 use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
-use crate::protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use crate::shard::coordinators::host::{Caller, Host};
 use crate::shard::coordinators::load::{LoadOptions, load};
 use crate::shard::core::{Core, ReplyTo, Shard};

@@ -15,11 +15,11 @@ use crate::batch::TransactionMarker;
 use crate::client::Backoff;
 use crate::coordinator::transactions::{Decision, Partitions, TransactionResponse};
 use crate::protocol::StrBytes;
-use crate::protocol::messages::write_txn_markers_request::{
+use crate::protocol::latest::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
-use crate::protocol::messages::write_txn_markers_response::WritableTxnMarkerResult;
-use crate::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use crate::protocol::latest::write_txn_markers_response::WritableTxnMarkerResult;
+use crate::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use crate::shard::coordinators::host::now;
 use crate::shard::core::Shard;
 use crate::types::{NodeId, PartitionIndex, TopicIdPartition};

@@ -18,9 +18,9 @@ from driver import wire
 Fields = dict[str, Any]
 
 VERSIONS = {
-    "OffsetCommit": (2, 9), "OffsetFetch": (1, 9), "JoinGroup": (0, 9), "Heartbeat": (0, 4),
+    "OffsetCommit": (2, 10), "OffsetFetch": (1, 10), "JoinGroup": (0, 9), "Heartbeat": (0, 4),
     "LeaveGroup": (0, 5), "SyncGroup": (0, 5), "DescribeGroups": (0, 6), "ListGroups": (0, 5),
-    "DeleteGroups": (0, 2), "OffsetDelete": (0, 0), "ConsumerGroupHeartbeat": (0, 1),
+    "DeleteGroups": (0, 3), "OffsetDelete": (0, 0), "ConsumerGroupHeartbeat": (0, 1),
     "ConsumerGroupDescribe": (0, 1),
 }
 PARTITION_COUNT = 4

@@ -1,9 +1,7 @@
-"""Kafka's messages to bytes and back, from the message definitions that kafka-python ships, or
-Kafka's own for the APIs that it lacks.
+"""Kafka's messages to bytes and back, from Kafka's message definitions.
 
-A message is a dict with the names of the definitions, each beginning with a capital. The
-definitions are neither Ringlog's nor those of the crate that Ringlog decodes with, so a mistake in
-either shows.
+A message is a dict with the names of the definitions, each beginning with a capital. This codec
+shares no code with Ringlog's, so a mistake in either shows.
 """
 
 import json
@@ -13,9 +11,8 @@ import uuid
 import zipfile
 from functools import cache
 
-from kafka.protocol.schemas.load_json import load_json
-
 from driver.clients import TOOLS
+from driver.kafka import VERSION
 
 NUMBERS = {
     "bool": ">?", "int8": ">b", "int16": ">h", "uint16": ">H", "int32": ">i", "uint32": ">I",
@@ -40,11 +37,8 @@ def versions(text):
 
 
 def definition_of(name: str) -> dict:
-    try:
-        return load_json(name)
-    except FileNotFoundError:
-        with zipfile.ZipFile(TOOLS / "kafka" / "kafka-clients-4.1.1.jar") as jar:
-            text = jar.read(f"common/message/{name}.json").decode()
+    with zipfile.ZipFile(TOOLS / "kafka" / f"kafka-clients-{VERSION}.jar") as jar:
+        text = jar.read(f"common/message/{name}.json").decode()
     definition = json.loads(re.sub(r"(?m)^\s*//.*$", "", text))
     common = {each["name"]: each["fields"] for each in definition.get("commonStructs", [])}
 

@@ -17,9 +17,9 @@ from differential.world import World
 
 VERSIONS = {
     "InitProducerId": (0, 5), "AddPartitionsToTxn": (0, 5), "AddOffsetsToTxn": (0, 4),
-    "EndTxn": (0, 5), "WriteTxnMarkers": (1, 1), "TxnOffsetCommit": (0, 5),
+    "EndTxn": (0, 5), "WriteTxnMarkers": (1, 2), "TxnOffsetCommit": (0, 6),
     "DescribeTransactions": (0, 0), "ListTransactions": (0, 2), "Produce": (3, 13),
-    "Fetch": (4, 18), "ListOffsets": (1, 10), "OffsetFetch": (1, 9), "DescribeProducers": (0, 0),
+    "Fetch": (4, 18), "ListOffsets": (1, 11), "OffsetFetch": (1, 10), "DescribeProducers": (0, 0),
 }
 # The first version of each API that belongs to the new protocol.
 NEW_PROTOCOL_FROM = {"Produce": 12, "EndTxn": 5, "TxnOffsetCommit": 5}

@@ -18,6 +18,8 @@ ANSWER_TIMEOUT_S = 30
 SILENCE_TIMEOUT_S = 1.5
 READY_TIMEOUT_S = 30
 API_VERSIONS_KEY = 18
+# The first version with topic IDs in place of names.
+BY_TOPIC_ID = {"OffsetCommit": 10, "OffsetFetch": 10, "TxnOffsetCommit": 6}
 NUMBERS = itertools.count()
 LOCAL_NODE_ID = 1
 # ConfigSource of what was set for the topic itself.
@@ -135,6 +137,7 @@ class World:
         the encoded body."""
         request = schema.message(f"{api}Request")
         response = schema.message(f"{api}Response")
+        body = self.with_topic_ids(body) if version >= BY_TOPIC_ID.get(api, 1 << 15) else body
         encoded = request.encode(body, version, unknown_tags)
         encoded = change(encoded) if change else encoded
         flexible = version in request.flexible
@@ -213,6 +216,13 @@ class World:
         """A topic by name and id: each version of an API takes what it has."""
         known = f"id of {self.names.get(name)}" in self.ids.values()
         return {"Name": name, "TopicId": self.id_of(name) if known else UNKNOWN_ID}
+
+    def with_topic_ids(self, body):
+        """Adds IDs to the topics that a request of offsets names."""
+        if "Groups" in body:
+            return {**body, "Groups": [self.with_topic_ids(each) for each in body["Groups"]]}
+        topics = body.get("Topics", [])
+        return {**body, "Topics": topics and [self.named(it.get("Name")) | it for it in topics]}
 
     def write(self, name, records, partition=0):
         body = {"Acks": -1, "TimeoutMs": 10_000, "TopicData": [

@@ -10,6 +10,7 @@ from driver import wire
 from driver.broker import free_port
 from driver.clients import TOOLS
 
+VERSION = "4.4.0"
 START_TIMEOUT_S = 120
 STOP_TIMEOUT_S = 60
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -101,7 +102,7 @@ class OneKafka(Kafka):
     """Real Kafka on a fresh directory that goes with it."""
 
     def name(self):
-        return "Kafka 4.1.1"
+        return f"Kafka {VERSION}"
 
     def start(self):
         data = tempfile.mkdtemp(prefix="data-", dir=self.directory)
@@ -122,7 +123,7 @@ class KeptKafka(Kafka):
         self.data = self.directory / "data"
 
     def name(self):
-        return "Kafka 4.1.1"
+        return f"Kafka {VERSION}"
 
     def start(self):
         if not self.data.exists():

@@ -26,7 +26,7 @@ pub fn run(data: &[u8]) {
     let frame = match input.u8() % 2 {
         0 => {
             let row = crate::selected_api(input.u8());
-            let versions: Vec<i16> = row.decoded.iter().collect();
+            let versions: Vec<i16> = row.served.iter().collect();
             let version = versions[usize::from(input.u8()) % versions.len()];
             Bytes::from(row.key.raw_request_frame(version, 1, input.rest()))
                 .slice(FRAME_PREFIX_SIZE..)

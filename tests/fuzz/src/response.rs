@@ -23,7 +23,7 @@ pub fn run(data: &[u8]) {
         return crate::client::run(input.rest());
     }
     let row = crate::selected_api(input.u8());
-    let versions: Vec<i16> = row.decoded.iter().collect();
+    let versions: Vec<i16> = row.served.iter().collect();
     let version = versions[usize::from(input.u8()) % versions.len()];
     let frame = Bytes::copy_from_slice(input.rest());
     for_request_type!(row.key, check(row.key, version, frame));

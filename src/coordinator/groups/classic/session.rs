@@ -6,11 +6,10 @@ use kafka_protocol::ResponseError::{
 
 use super::group::{ClassicGroup, State};
 use crate::coordinator::groups::context::Context;
+use crate::protocol::latest::OffsetCommitRequest;
 use crate::protocol::messages::leave_group_request::MemberIdentity;
 use crate::protocol::messages::leave_group_response::MemberResponse;
-use crate::protocol::messages::{
-    HeartbeatRequest, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
-};
+use crate::protocol::messages::{HeartbeatRequest, LeaveGroupRequest, LeaveGroupResponse};
 use crate::types::Monotonic;
 
 /// Builds the response from the outcome of each member.

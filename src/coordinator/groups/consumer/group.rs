@@ -229,6 +229,8 @@ impl ConsumerGroup {
         }
         self.held.extend(current.held());
         context.write(record::current(context.group_id, id, &current));
+        let since = |partition| member.assignment_epoch(&partition).unwrap_or(current.epoch);
+        member.assignment_epochs = current.held().map(since).collect();
         member.current = current;
     }
 

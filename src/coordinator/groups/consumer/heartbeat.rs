@@ -12,11 +12,12 @@ use crate::coordinator::compile_pattern;
 use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::Failure;
+use crate::protocol::latest::OffsetCommitRequest;
+use crate::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
+use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
 use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest as Request, ConsumerGroupHeartbeatResponse as Response,
-    OffsetCommitRequest,
 };
 use crate::protocol::{StrBytes, from_uuid, to_uuid};
 
@@ -305,13 +306,14 @@ impl ConsumerGroup {
 
     pub(in crate::coordinator::groups) fn check_commit(
         &self,
+        context: &Context<'_>,
         client: &Client,
         request: &OffsetCommitRequest,
     ) -> Result<(), Failure> {
         if !self.member(&request.member_id, None)?.is_classic() && client.api_version < 9 {
             return Err(ResponseError::UnsupportedVersion.into());
         }
-        self.check_offset_epoch(&request.member_id, request.generation_id_or_member_epoch)
+        self.check_commit_epoch(context, request)
     }
 
     pub(in crate::coordinator::groups) fn check_fetch(
@@ -325,8 +327,27 @@ impl ConsumerGroup {
         self.check_offset_epoch(&id, request.member_epoch)
     }
 
-    pub(in crate::coordinator::groups) fn epoch_of(&self, id: &StrBytes) -> Result<i32, Failure> {
-        Ok(self.member(id, None)?.current.epoch)
+    /// Accepts the member's epoch, or an earlier one since which it has held every partition of the
+    /// request. A commit therefore survives a rebalance of other partitions (KIP-1251).
+    pub(in crate::coordinator::groups) fn check_commit_epoch(
+        &self,
+        context: &Context<'_>,
+        request: &OffsetCommitRequest,
+    ) -> Result<(), Failure> {
+        let member = self.member(&request.member_id, None)?;
+        let epoch = request.generation_id_or_member_epoch;
+        let has_held = |topic: &OffsetCommitRequestTopic| {
+            let found = context.shared.image.topic_by_name(&topic.name);
+            topic.partitions.iter().all(|partition| {
+                let index = partition.partition_index;
+                let since = found.and_then(|it| member.assignment_epoch(&(it.topic_id, index)));
+                since.is_some_and(|since| since <= epoch)
+            })
+        };
+        if (0..member.current.epoch).contains(&epoch) && request.topics.iter().all(has_held) {
+            return Ok(());
+        }
+        self.check_offset_epoch(&request.member_id, epoch)
     }
 
     fn check_offset_epoch(&self, id: &StrBytes, epoch: i32) -> Result<(), Failure> {

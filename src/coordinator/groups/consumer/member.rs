@@ -82,6 +82,9 @@ pub(in crate::coordinator::groups) struct ConsumerMember {
     pub(in crate::coordinator::groups) metadata: MemberMetadata,
     pub(in crate::coordinator::groups) target: Partitions,
     pub(in crate::coordinator::groups) current: Current,
+    /// The epoch in which it got each partition of [`Current::held`]. This is not stored, so after
+    /// loading it is empty and the current epoch applies.
+    pub(in crate::coordinator::groups) assignment_epochs: Vec<i32>,
     pub(in crate::coordinator::groups) session_deadline: Monotonic,
     /// When it must have revoked its partitions or, if it is classic, sent JoinGroup or SyncGroup.
     pub(in crate::coordinator::groups) rebalance_deadline: Option<Monotonic>,
@@ -97,6 +100,19 @@ impl ConsumerMember {
 
     pub(in crate::coordinator::groups) fn is_classic(&self) -> bool {
         self.metadata.classic.is_some()
+    }
+
+    /// Returns the epoch since which it holds a partition.
+    pub(super) fn assignment_epoch(&self, partition: &Partition) -> Option<i32> {
+        let Current {
+            assigned,
+            revoking,
+            epoch,
+            ..
+        } = &self.current;
+        let index = assigned.index_of(partition);
+        let index = index.or_else(|| Some(assigned.len() + revoking.index_of(partition)?))?;
+        Some(*self.assignment_epochs.get(index).unwrap_or(epoch))
     }
 
     pub(super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {

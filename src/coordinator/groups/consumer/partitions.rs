@@ -76,7 +76,11 @@ impl Partitions {
     }
 
     pub(super) fn contains(&self, partition: &Partition) -> bool {
-        self.0.binary_search(partition).is_ok()
+        self.index_of(partition).is_some()
+    }
+
+    pub(super) fn index_of(&self, partition: &Partition) -> Option<usize> {
+        self.0.binary_search(partition).ok()
     }
 
     pub(super) fn without(&self, other: &Partitions) -> Partitions {

@@ -8,11 +8,11 @@ use super::harness::*;
 use crate::batch::TransactionMarker;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::machine::{Loader, Output, StoredRecord};
-use crate::protocol::messages::offset_fetch_request::{
+use crate::protocol::latest::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
-use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use crate::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
+use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::types::{ProducerId, TopicId};
 
 impl Harness {

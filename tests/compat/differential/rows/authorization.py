@@ -234,7 +234,7 @@ REQUESTS: dict[str, Callable[[Resources], Body]] = {
 # The versions of variants that not every version can express.
 VERSIONS = {
     "Metadata, all topics": range(1, 14), "Metadata, by ID": range(12, 14),
-    "OffsetFetch, all topics": range(2, 10), "FindCoordinator, a transaction": range(1, 7),
+    "OffsetFetch, all topics": range(2, 11), "FindCoordinator, a transaction": range(1, 7),
     "DeleteTopics, by ID": range(6, 7), "AddPartitionsToTxn, by a client": range(3, 4),
     "FindCoordinator, a share partition": range(6, 7),
 }

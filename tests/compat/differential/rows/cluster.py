@@ -4,7 +4,7 @@ from differential.rows.table import table
 
 # ---- ApiVersions ----
 
-row = table("ApiVersions", 0, 4)
+row = table("ApiVersions", 0, 5)
 
 
 def client(name="row", version="1.0"):
@@ -16,9 +16,21 @@ for name in ("", "-", "a b", "name-", "na.me", "1", "é", "a" * 1000):
     row(f"software name {name[:9]!r}", lambda w, n=name: client(n), since=3)
 for version in ("", ".", "1.0-rc.1", "1.0 ", "v1"):
     row(f"software version {version!r}", lambda w, v=version: client(version=v), since=3)
-row("a version too new", lambda w: client(), since=4, wire_version=5, reply_version=0)
+row("a version too new", lambda w: client(), since=4, wire_version=6, reply_version=0)
 row("a version far too new", lambda w: client(), since=4, wire_version=32_767, reply_version=0)
 row("version -1", lambda w: client(), until=0, wire_version=-1, reply_version=0)
+
+
+def expected_nodes(world):
+    own = world.call("DescribeCluster", 0, {})["ClusterId"]
+    for cluster_id in (own, "other", "", None):
+        for node_id in (1, 2, -1, -2):
+            answer = world.call("ApiVersions", 5, {**client(), "ClusterId": cluster_id,
+                                                   "NodeId": node_id})
+            world.answers.append({"ErrorCode": answer["ErrorCode"], "APIs": bool(answer["ApiKeys"])})
+
+
+row("the expected cluster and node", act=expected_nodes, since=5)
 
 # ---- FindCoordinator ----
 

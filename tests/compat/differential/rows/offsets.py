@@ -14,6 +14,7 @@ from differential.group import (
     wait_until,
 )
 from differential.rows.topics import gone
+from differential.schema import NO_ID
 
 # ---- OffsetCommit ----
 
@@ -83,6 +84,24 @@ def a_member_of_a_consumer_group(group: Group) -> None:
         a.commit(GenerationIdOrMemberEpoch=epoch)
     group.fetch()
 
+
+@commits.conversation(since=9)
+def an_earlier_epoch_of_the_owner(group: Group) -> None:
+    a = group.consumer()
+    earlier = a.epoch
+    added = group.world.topic("added")
+    group.world.temporary_topics.append(added)
+    with group.setup():
+        a.heartbeat(SubscribedTopicNames=[group.topic, added])
+    assert a.epoch > earlier
+    topics = [{"Name": name, "Partitions": [{"PartitionIndex": 0}]} for name in (group.topic, added)]
+    for epoch in (earlier - 1, earlier, a.epoch):
+        a.commit(GenerationIdOrMemberEpoch=epoch, Topics=topics[:1])
+        a.commit(GenerationIdOrMemberEpoch=epoch, Topics=topics)
+
+
+commits.play("the zero topic ID", since=10, script=lambda g: g.commit(
+    Topics=[{"TopicId": NO_ID, "Partitions": [{"PartitionIndex": 0}]}]))
 
 # ---- OffsetFetch ----
 

@@ -168,7 +168,7 @@ session("opened anew under its id", at(0, 0), nothing_new(1))
 
 # ---- ListOffsets ----
 
-listed = table("ListOffsets", 1, 10)
+listed = table("ListOffsets", 1, 11)
 
 
 def at_time(world, name, timestamp, partition=0, epoch=-1, **more):

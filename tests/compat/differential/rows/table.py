@@ -24,7 +24,7 @@ class Row:
 
 
 def table(api, first, last):
-    """The rows of one API, whose versions are `first` to `last` in Kafka 4.1: what comes back adds
+    """The rows of one API, whose versions are `first` to `last` in Kafka 4.4: what comes back adds
     one. `body` is a function from the World to a request's fields. The first row is asked in every
     version, the others where they can differ: the first version and the last, the first with
     compact lengths, and the neighbours of the last. `every` asks a later row in every version."""

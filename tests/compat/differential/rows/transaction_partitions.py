@@ -72,6 +72,8 @@ def a_batch_that_is_not_transactional_after_the_commit(producer: Producer) -> No
 
 # ---- WriteTxnMarkers ----
 
+EPOCH = "GenerationIdOrMemberEpoch"
+
 markers = Rows("WriteTxnMarkers")
 markers.request("an abort", lambda p: {"Markers": [p.ready().write().marker()]})
 markers.request("no markers", lambda p: {"Markers": []})
@@ -90,6 +92,9 @@ marked("commit", True)
 marked("abort")
 marked("an old epoch", ProducerEpoch=1)
 marked("a new epoch", ProducerEpoch=9)
+marked("transaction version 2", ProducerEpoch=3, TransactionVersion=2)
+markers.play("transaction version 2, delayed", since=2, new=True, script=lambda p: (
+    p.ready().write().mark(TransactionVersion=2), p.producers(), p.fetch()))
 marked("coordinator epoch -1", CoordinatorEpoch=-1)
 marked("another producer", ProducerId=2**40)
 marked("unknown partitions", partitions=[0, 2, -1])
@@ -177,7 +182,7 @@ committed("too much metadata", {"CommittedMetadata": "m" * 4097})
 committed("an unknown partition", {"PartitionIndex": 2})
 committed("no topics", Topics=[])
 committed("an empty transactional ID", TransactionalId="")
-committed("an unknown member of no group", MemberId="nobody", GenerationId=1)
+committed("an unknown member of no group", MemberId="nobody", GenerationIdOrMemberEpoch=1)
 commits.play("an unknown topic", lambda p: p.ready().join_group().commit(Topics=[
     {"Name": name, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 1}]}
     for name in (p.topic, p.world.name("nowhere"))]), since=4)
@@ -196,9 +201,9 @@ def the_same_producer_with_an_old_epoch(producer: Producer) -> None:
 def a_classic_group(producer: Producer) -> None:
     producer.group.topic = producer.topic
     (member,) = producer.group.stable(static=True)
-    right = {**member.identity(), "GenerationId": member.generation}
+    right = {**member.identity(), EPOCH: member.generation}
     producer.ready().join_group().commit()
-    for wrong in ({}, {"GenerationId": 9}, {"GenerationId": -1}, {"MemberId": "nobody"},
+    for wrong in ({}, {EPOCH: 9}, {EPOCH: -1}, {"MemberId": "nobody"},
                   {"MemberId": "nobody", "GroupInstanceId": None}, {"GroupInstanceId": "other"}):
         producer.commit(**{**right, **wrong})
 
@@ -207,9 +212,9 @@ def a_classic_group(producer: Producer) -> None:
 def a_consumer_group(producer: Producer) -> None:
     producer.group.topic = producer.topic
     member = producer.group.consumer()
-    right = {"MemberId": member.id, "GenerationId": member.epoch}
+    right = {"MemberId": member.id, EPOCH: member.epoch}
     producer.ready().join_group().commit()
-    for wrong in ({}, {"GenerationId": 9}, {"GenerationId": 0}, {"GenerationId": -1},
+    for wrong in ({}, {EPOCH: 9}, {EPOCH: 0}, {EPOCH: -1},
                   {"MemberId": "nobody"}):
         producer.commit(**{**right, **wrong})
 
