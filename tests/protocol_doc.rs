@@ -1,4 +1,4 @@
-//! Generates `docs/protocol.md` from the API table and the list of unsupported Kafka 4.1 APIs.
+//! Generates `docs/protocol.md` from the API table and the list of unsupported Kafka 4.4 APIs.
 //! Checks that the committed page is current, and that the handlers' headers match the table.
 //!
 //! Regenerate it with `UPDATE=1 cargo test --test protocol_doc`.
@@ -22,8 +22,8 @@ const INTRODUCTION: &str = "\
 <!-- Generated from `src/protocol/api.rs` and `tests/protocol_doc.rs`.
 Regenerate with `UPDATE=1 cargo test --test protocol_doc`. -->
 
-Ringlog implements the Kafka 4.1 wire protocol. Each [supported API](#supported-apis) is available
-in every version that Kafka 4.1 serves. [Unsupported APIs](#unsupported-apis) are not advertised.
+Ringlog implements the Kafka 4.4 wire protocol. Each [supported API](#supported-apis) is available
+in every version that Kafka 4.4 serves. [Unsupported APIs](#unsupported-apis) are not advertised.
 [Differences from Kafka](differences.md) lists the deliberate deviations.
 
 - An unknown API key or version closes the connection and is logged. Only a newer ApiVersions
@@ -43,11 +43,11 @@ progress. For the others, it waits until the response is ready.
 ";
 
 const UNSUPPORTED: &str = "\
-The versions are those that Kafka 4.1 serves. Only Kafka's nodes use its internal APIs; Ringlog's
+The versions are those that Kafka 4.4 serves. Only Kafka's nodes use its internal APIs; Ringlog's
 quorum has its own protocol.
 ";
 
-/// A Kafka 4.1 API that Ringlog does not support.
+/// A Kafka 4.4 API that Ringlog does not support.
 struct Absent {
     key: i16,
     name: &'static str,
@@ -68,7 +68,7 @@ const INTERNAL: &str = "Internal to Kafka";
 const TOKENS: &str = "Delegation tokens are not supported";
 const TELEMETRY: &str = "Ringlog has no client telemetry receiver";
 
-/// Kafka 4.1's APIs besides the table's.
+/// Kafka 4.4's APIs besides the table's.
 const ABSENT: &[Absent] = &[
     absent(38, "CreateDelegationToken", "1-3", TOKENS),
     absent(39, "RenewDelegationToken", "1-2", TOKENS),
@@ -96,11 +96,11 @@ const ABSENT: &[Absent] = &[
     absent(82, "UpdateRaftVoter", "0", INTERNAL),
 ];
 
-/// Keys that Kafka had and 4.1 has not: LeaderAndIsr, StopReplica, UpdateMetadata,
-/// ControlledShutdown; and those of streams groups, which 4.1 knows and does not advertise.
+/// Keys that Kafka had and 4.4 has not: LeaderAndIsr, StopReplica, UpdateMetadata,
+/// ControlledShutdown; and those of streams groups, which 4.4 knows and does not advertise.
 const GONE_OR_UNSTABLE: &[i16] = &[4, 5, 6, 7, 88, 89];
 
-/// The last key of Kafka 4.1.
+/// The last key of Kafka 4.4.
 const LAST_KEY: i16 = 92;
 
 fn root() -> PathBuf {

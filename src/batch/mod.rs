@@ -63,4 +63,5 @@ pub use header::{
 pub use record::{Header, Headers, Record, RecordIter};
 pub(crate) use rewrite::{empty_batch, write_retained};
 pub use scan::{BatchIter, CrcCheck, ScanEnd};
+pub(crate) use validate::validate_within;
 pub use validate::{ProduceLimits, ValidatedBatch, faulty_records, validate_produce};

@@ -126,6 +126,17 @@ pub fn validate_produce(
     limits: &ProduceLimits,
     decompressor: &mut Decompressor,
 ) -> Result<ValidatedBatch, BatchError> {
+    validate_within(records, limits, &|| usize::MAX, decompressor)
+}
+
+/// [`validate_produce`] with `max.decompressed.message.bytes`, which is looked up only for a
+/// compressed batch.
+pub(crate) fn validate_within(
+    records: &Bytes,
+    limits: &ProduceLimits,
+    record_size_max: &dyn Fn() -> usize,
+    decompressor: &mut Decompressor,
+) -> Result<ValidatedBatch, BatchError> {
     let batch = BatchView::parse(records)?;
     let rest = records.len() - batch.size_in_bytes();
     if rest > 0 {
@@ -147,7 +158,10 @@ pub fn validate_produce(
     }
     batch.check_crc()?;
     check_header(batch.header())?;
-    let rules = rules(limits);
+    let mut rules = rules(limits);
+    if codec != Codec::None {
+        rules.size_max = record_size_max();
+    }
     if let Some(target) = limits.compression.filter(|target| target.codec != codec) {
         return recompressed(&batch, target, limits, &rules, decompressor);
     }
@@ -185,6 +199,7 @@ fn rules(limits: &ProduceLimits) -> RecordRules {
         timestamp_min: Timestamp::MIN,
         timestamp_max: Timestamp::MAX,
         needs_key: limits.is_compacted,
+        size_max: usize::MAX,
     };
     if limits.timestamp_type == TimestampType::CreateTime {
         rules.timestamp_min = limits.now.saturating_sub(limits.timestamp_before_max_ms);

@@ -47,6 +47,8 @@ pub(super) struct RecordRules {
     pub(super) timestamp_min: Timestamp,
     pub(super) timestamp_max: Timestamp,
     pub(super) needs_key: bool,
+    /// Of a record without its length field.
+    pub(super) size_max: usize,
 }
 
 impl RecordRules {
@@ -102,6 +104,10 @@ pub(super) fn walk_records<S: RecordSource>(
             let fault = "offset deltas must be consecutive, starting at 0";
             return Err(BatchError::Record { index, fault });
         }
+        if start.size > rules.size_max {
+            let fault = "its decompressed size exceeds max.decompressed.message.bytes";
+            return Err(BatchError::Record { index, fault });
+        }
         let timestamp = header.base_timestamp.wrapping_add(start.timestamp_delta);
         rules.check(index, start.key_length >= 0, timestamp)?;
         if timestamp > summary.max_timestamp {
@@ -125,6 +131,7 @@ pub(super) fn walk_records<S: RecordSource>(
 
 /// The numbers before a record's key.
 struct RecordStart {
+    size: usize,
     timestamp_delta: i64,
     offset_delta: i32,
     key_length: i32,
@@ -158,6 +165,7 @@ fn parse_start(bytes: &[u8]) -> Result<(RecordStart, usize), &'static str> {
         .checked_sub(position)
         .ok_or(CUT_OFF)?;
     let start = RecordStart {
+        size: length,
         timestamp_delta,
         offset_delta,
         key_length,

@@ -134,7 +134,7 @@ pub fn document() -> String {
         add_theme(&mut text, theme);
     }
     text.push_str(
-        "\n## Kafka's other keys\n\nThese are the remaining broker keys of Kafka 4.1, and keys of \
+        "\n## Kafka's other keys\n\nThese are the remaining broker keys of Kafka 4.4, and keys of \
          earlier releases that are still common. They have no effect.\n",
     );
     for group in kafka_names::GROUPS {

@@ -1,7 +1,7 @@
 //! Kafka's dynamic broker keys that have no effect in Ringlog.
 //!
 //! Administration tools set them as a matter of routine, such as the sizes of thread pools.
-//! They are validated as in Kafka 4.1, stored and described. Security keys are not among them: a
+//! They are validated as in Kafka 4.4, stored and described. Security keys are not among them: a
 //! successful response would claim a protection that does not exist.
 
 use super::kafka_names;
@@ -43,6 +43,17 @@ const fn at_least(name: &'static str, kind: Kind, default: &'static str, low: i6
 
 pub(super) static KEYS: &[Key] = &[
     at_least("background.threads", Kind::Int, "10", 1),
+    any(
+        "follower.fetch.last.tiered.offset.enable",
+        Kind::Boolean,
+        "false",
+    ),
+    at_least(
+        "group.coordinator.cached.buffer.max.bytes",
+        Kind::Int,
+        "1048588",
+        524_288,
+    ),
     any("log.cleaner.io.buffer.load.factor", Kind::Double, "0.9"),
     at_least("log.cleaner.io.buffer.size", Kind::Int, "524288", 0),
     at_least("max.connection.creation.rate", Kind::Int, INT_MAX, 0),
@@ -90,6 +101,12 @@ pub(super) static KEYS: &[Key] = &[
         "remote.log.manager.fetch.max.bytes.per.second",
         Kind::Long,
         LONG_MAX,
+        1,
+    ),
+    at_least(
+        "remote.log.manager.follower.thread.pool.size",
+        Kind::Int,
+        "2",
         1,
     ),
     at_least("remote.log.reader.threads", Kind::Int, "10", 1),

@@ -79,6 +79,7 @@ pub static GROUPS: &[Group] = &[
         reason: "each shard is one thread with its own event loop, so set `shards` instead",
         names: &[
             "background.threads",
+            "group.coordinator.background.threads",
             "group.coordinator.threads",
             "num.io.threads",
             "num.network.threads",
@@ -268,6 +269,15 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
+        title: "Unverified tokens",
+        rest: Rest::NotBuilt,
+        reason: "the issuer and audience of an OAuth token are always verified",
+        names: &[
+            "sasl.oauthbearer.allow.unverified.audience",
+            "sasl.oauthbearer.allow.unverified.issuer",
+        ],
+    },
+    Group {
         title: DELEGATION_TOKENS,
         rest: Rest::NotBuilt,
         reason: "delegation tokens are not implemented",
@@ -284,7 +294,19 @@ pub static GROUPS: &[Group] = &[
         reason: "group commit batches the coordinator's writes without a fixed delay",
         names: &[
             "group.coordinator.append.linger.ms",
+            "group.coordinator.cached.buffer.max.bytes",
             "share.coordinator.append.linger.ms",
+        ],
+    },
+    Group {
+        title: "Assignment batching",
+        rest: Rest::NotBuilt,
+        reason: "the coordinator computes a new assignment at the first heartbeat after a change",
+        names: &[
+            "group.consumer.assignment.interval.ms",
+            "group.consumer.assignor.offload.enable",
+            "group.consumer.max.assignment.interval.ms",
+            "group.consumer.min.assignment.interval.ms",
         ],
     },
     Group {
@@ -356,6 +378,8 @@ pub static GROUPS: &[Group] = &[
         names: &[
             "controller.quorum.append.linger.ms",
             "controller.quorum.election.backoff.max.ms",
+            "controller.quorum.fetch.max.bytes",
+            "controller.quorum.fetch.snapshot.max.bytes",
             "controller.quorum.fetch.timeout.ms",
             "controller.quorum.request.timeout.ms",
             "controller.quorum.retry.backoff.ms",
@@ -410,13 +434,16 @@ pub static GROUPS: &[Group] = &[
         rest: Rest::NotBuilt,
         reason: "tiered storage is not implemented",
         names: &[
+            "follower.fetch.last.tiered.offset.enable",
             "remote.fetch.max.wait.ms",
             "remote.list.offsets.request.timeout.ms",
             "remote.log.index.file.cache.total.size.bytes",
+            "remote.log.index.file.cache.ttl.ms",
             "remote.log.manager.copier.thread.pool.size",
             "remote.log.manager.copy.max.bytes.per.second",
             "remote.log.manager.expiration.thread.pool.size",
             "remote.log.manager.fetch.max.bytes.per.second",
+            "remote.log.manager.follower.thread.pool.size",
             "remote.log.manager.task.interval.ms",
             "remote.log.manager.task.retry.backoff.max.ms",
             "remote.log.manager.task.retry.backoff.ms",

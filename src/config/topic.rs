@@ -71,6 +71,7 @@ pub(crate) struct TopicSettings {
     /// Longest time that a record of a kill-safe log stays unflushed; `None`: no limit.
     pub(crate) flush_interval: Option<Duration>,
     pub(crate) index_interval_bytes: u32,
+    pub(crate) max_decompressed_message_bytes: u32,
     pub(crate) max_message_bytes: u32,
     pub(crate) message_timestamp_type: TimestampType,
     /// How much earlier than the broker's clock a CreateTime may be; `i64::MAX`: any.
@@ -192,6 +193,7 @@ impl TopicSettings {
                 ms => Some(milliseconds(ms)),
             },
             index_interval_bytes: size(settings, "index.interval.bytes"),
+            max_decompressed_message_bytes: size(settings, "max.decompressed.message.bytes"),
             max_message_bytes: size(settings, "max.message.bytes").min(BATCH_SIZE_MAX),
             message_timestamp_type: match settings.text("message.timestamp.type") {
                 "LogAppendTime" => TimestampType::LogAppendTime,

@@ -10,6 +10,8 @@ const DIRTY_RATIO_DOC: &str =
     "The fraction of a log that must be uncompacted before it is eligible for compaction.";
 const MIN_LAG_DOC: &str = "The minimum time that a record stays uncompacted.";
 const MAX_LAG_DOC: &str = "The maximum time before a record becomes eligible for compaction.";
+const COPY_TIME_DOC: &str = "The age at which a segment is uploaded.";
+const COPY_SIZE_DOC: &str = "The amount of newer data at which a segment is uploaded.";
 const LOCAL_TIME_DOC: &str =
     "The age at which a tiered segment is deleted from the local disk. -2 uses `retention.ms`.";
 const LOCAL_SIZE_DOC: &str =
@@ -146,4 +148,34 @@ pub(super) const KEYS: &[Key] = &[
     .valid(Valid::AtLeast(-2))
     .support(TIERED)
     .doc(LOCAL_SIZE_DOC),
+    Key::broker("log.remote.copy.lag.ms", Kind::Long)
+        .dynamic()
+        .default("0")
+        .valid(Valid::AtLeast(-1))
+        .support(TIERED)
+        .doc(COPY_TIME_DOC),
+    Key::topic(
+        "remote.copy.lag.ms",
+        Kind::Long,
+        &[same("log.remote.copy.lag.ms")],
+    )
+    .default("0")
+    .valid(Valid::AtLeast(-1))
+    .support(TIERED)
+    .doc(COPY_TIME_DOC),
+    Key::broker("log.remote.copy.lag.bytes", Kind::Long)
+        .dynamic()
+        .default("-1")
+        .valid(Valid::AtLeast(-1))
+        .support(TIERED)
+        .doc(COPY_SIZE_DOC),
+    Key::topic(
+        "remote.copy.lag.bytes",
+        Kind::Long,
+        &[same("log.remote.copy.lag.bytes")],
+    )
+    .default("-1")
+    .valid(Valid::AtLeast(-1))
+    .support(TIERED)
+    .doc(COPY_SIZE_DOC),
 ];

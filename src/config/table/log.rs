@@ -25,6 +25,8 @@ const FLUSH_MESSAGES_DOC: &str = "The number of records between two flushes of a
     partition. 1 makes the topic power-safe.";
 const FLUSH_MS_DOC: &str =
     "The maximum time that a record in a kill-safe partition stays unflushed.";
+const MAX_DECOMPRESSED_DOC: &str =
+    "The largest record that a producer may send in a compressed batch, after decompression.";
 const MAX_MESSAGE_DOC: &str = "The maximum size of a record batch, after compression. A batch \
     never exceeds 1 GiB, whatever the value.";
 const TIMESTAMP_TYPE_DOC: &str = "`CreateTime` keeps the producer's timestamps. `LogAppendTime` \
@@ -201,6 +203,19 @@ pub(super) const KEYS: &[Key] = &[
         .default("1048588")
         .valid(Valid::AtLeast(0))
         .doc(MAX_MESSAGE_DOC),
+    Key::broker("max.decompressed.message.bytes", Kind::Int)
+        .dynamic()
+        .default("2147483639")
+        .valid(Valid::Between(1, 2_147_483_639))
+        .doc(MAX_DECOMPRESSED_DOC),
+    Key::topic(
+        "max.decompressed.message.bytes",
+        Kind::Int,
+        &[same("max.decompressed.message.bytes")],
+    )
+    .default("2147483639")
+    .valid(Valid::Between(1, 2_147_483_639))
+    .doc(MAX_DECOMPRESSED_DOC),
     Key::broker("log.message.timestamp.type", Kind::String)
         .dynamic()
         .default("CreateTime")

@@ -34,7 +34,7 @@ use super::produce_transaction::{report, transaction_of};
 use super::topology::LeaderHints;
 use crate::batch::{
     BatchError, Codec, Compression, DECOMPRESSED_SIZE_MAX, Decompressor, ProduceLimits,
-    ValidatedBatch, faulty_records, validate_produce,
+    ValidatedBatch, faulty_records, validate_within,
 };
 use crate::config::{StoredCompression, TopicConfig};
 use crate::metadata::is_internal_topic;
@@ -224,7 +224,7 @@ async fn check(
         partition: partition.index,
     };
     let limits = limits(call, &view.config);
-    let batch = validated(call, records, limits).await;
+    let batch = validated(call, view, records, limits).await;
     let batch = batch.map_err(|faults| Refusal {
         leader_of: faults.0.is_of_leader().then_some(partition),
         ..refuse(faults)
@@ -281,6 +281,7 @@ type Faults = (BatchError, Vec<BatchError>);
 /// or every record at fault is looked for.
 async fn validated(
     call: &Call,
+    view: &TopicView,
     records: Bytes,
     limits: ProduceLimits,
 ) -> Result<ValidatedBatch, Faults> {
@@ -289,8 +290,10 @@ async fn validated(
         ..limits
     };
     let shard = &call.node.shard;
-    let outcome =
-        shard.with_decompressor(|decompressor| validate_produce(&records, &here, decompressor));
+    let size_max = || shard.decompressed_record_size_max(view.topic_id);
+    let outcome = shard.with_decompressor(|decompressor| {
+        validate_within(&records, &here, &size_max, decompressor)
+    });
     match outcome {
         Ok(batch) => return Ok(batch),
         Err(
@@ -300,20 +303,22 @@ async fn validated(
         ) => {}
         Err(error) => return Err((error, Vec::new())),
     }
+    let size_max = size_max();
     let _turn = call.node.unpacking.acquire(1).await;
     let beside = call
         .node
         .reactor
-        .beside(move || validate(&records, &limits, &mut Decompressor::new()));
+        .beside(move || validate(&records, &limits, size_max, &mut Decompressor::new()));
     beside.await
 }
 
 fn validate(
     records: &Bytes,
     limits: &ProduceLimits,
+    record_size_max: usize,
     decompressor: &mut Decompressor,
 ) -> Result<ValidatedBatch, Faults> {
-    validate_produce(records, limits, decompressor).map_err(|error| {
+    validate_within(records, limits, &|| record_size_max, decompressor).map_err(|error| {
         let faults = faulty_records(&error, records, limits, decompressor, RECORD_ERRORS_MAX);
         (error, faults)
     })

@@ -144,6 +144,13 @@ impl Shard {
         })
     }
 
+    /// Returns a topic's `max.decompressed.message.bytes`.
+    pub(crate) fn decompressed_record_size_max(&self, topic_id: TopicId) -> usize {
+        let topics = self.core.metadata.topic_configs.borrow();
+        let settings = topics.get(&topic_id).map(|topic| &topic.settings);
+        settings.map_or(usize::MAX, |it| it.max_decompressed_message_bytes as usize)
+    }
+
     pub fn topic_by_name(&self, name: &str) -> Option<TopicView> {
         let topic_id = self
             .core

@@ -14,7 +14,8 @@ TOPIC_KEYS = (
     "max.message.bytes", "message.timestamp.after.max.ms", "message.timestamp.before.max.ms",
     "message.timestamp.type", "min.cleanable.dirty.ratio", "min.insync.replicas", "preallocate",
     "retention.bytes", "retention.ms", "segment.bytes", "segment.index.bytes", "segment.jitter.ms",
-    "segment.ms", "unclean.leader.election.enable",
+    "segment.ms", "unclean.leader.election.enable", "max.decompressed.message.bytes",
+    "remote.copy.lag.bytes", "remote.copy.lag.ms",
 )
 BROKER_KEYS = (
     "log.retention.ms", "log.retention.hours", "log.retention.bytes", "log.segment.bytes",
