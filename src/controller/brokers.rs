@@ -5,8 +5,8 @@ use super::request::{ControllerReply, Outcome};
 use crate::metadata::{FeatureRecord, MetadataRecord, RegisterBroker};
 use crate::types::ErrorCode;
 
-/// Finalized features of a new cluster: the levels of Kafka 4.1 (`metadata.version` 27 is 4.1-IV1).
-const BOOTSTRAP_FEATURES: &[(&str, i16)] = &[("kraft.version", 1), ("metadata.version", 27)];
+/// Finalized features of a new cluster: the levels of Kafka 4.4 (`metadata.version` 33 is 4.4-IV2).
+const BOOTSTRAP_FEATURES: &[(&str, i16)] = &[("kraft.version", 1), ("metadata.version", 33)];
 
 /// The first batch of an empty metadata log.
 pub fn bootstrap_records() -> Vec<MetadataRecord> {

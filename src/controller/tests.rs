@@ -646,7 +646,7 @@ fn a_new_cluster_has_kafkas_features() {
     let features = driven.controller.image().features();
     assert_eq!(
         (features["metadata.version"], features["kraft.version"]),
-        (27, 1)
+        (33, 1)
     );
 }
 

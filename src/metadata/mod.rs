@@ -27,6 +27,7 @@ mod security;
 mod serialization;
 mod topic_name;
 mod topic_page;
+mod upgrade;
 
 #[cfg(test)]
 mod tests;
