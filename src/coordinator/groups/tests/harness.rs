@@ -22,6 +22,7 @@ use crate::protocol::consumer_protocol::{Assignment, Subscription};
 use crate::protocol::latest::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use crate::protocol::messages::leave_group_request::MemberIdentity;
