@@ -15,6 +15,7 @@ use crate::types::NodeId;
 pub(super) const ROLES: &str = "process.roles";
 pub(super) const VOTERS: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+pub(super) const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
 pub(super) const CONTROLLER_NAMES: &str = "controller.listener.names";
 pub(super) const INTER_BROKER_NAME: &str = "inter.broker.listener.name";
 
@@ -36,6 +37,8 @@ pub(crate) struct ClusterConfig {
     pub(crate) is_controller: bool,
     pub(crate) voters: Vec<QuorumVoter>,
     pub(crate) bootstrap_servers: Vec<(String, u16)>,
+    /// Whether this controller asks to become a voter although no list of voters names it.
+    pub(crate) auto_join: bool,
     /// Whether the configuration alone selects cluster mode. False for Kafka's single-node files.
     pub(crate) names_other_nodes: bool,
     /// The address to bind. `None` on a broker-only node.
@@ -143,6 +146,7 @@ impl ClusterConfig {
                 || (!is_broker && own.for_clients.is_empty()),
             voters,
             bootstrap_servers,
+            auto_join: settings.boolean(AUTO_JOIN),
             controller_listener,
             controller_address: controller_address.filter(|_| is_controller),
             controller_listener_name: controller_name

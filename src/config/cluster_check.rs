@@ -7,8 +7,8 @@ use std::net::IpAddr;
 
 use super::BrokerConfig;
 use super::cluster::{
-    BOOTSTRAP_SERVERS, CONTROLLER_NAMES, ClusterConfig, INTER_BROKER_NAME, OwnListeners, ROLES,
-    VOTERS, address, is_loopback, is_same_host, voter,
+    AUTO_JOIN, BOOTSTRAP_SERVERS, CONTROLLER_NAMES, ClusterConfig, INTER_BROKER_NAME, OwnListeners,
+    ROLES, VOTERS, address, is_loopback, is_same_host, voter,
 };
 use super::error::ConfigErrors;
 use super::initial_voters::InitialVoters;
@@ -171,6 +171,10 @@ impl Rules<'_> {
             let advice = "add it to the list on every node, correct `node.id`, or set \
                           process.roles=broker";
             return self.fail(VOTERS, reason, advice);
+        }
+        if !self.cluster.is_controller && self.cluster.auto_join {
+            let advice = format!("add the controller role to `{ROLES}`, or remove the key");
+            return self.fail(AUTO_JOIN, "only a controller can join the voters", &advice);
         }
         if !self.cluster.is_controller && is_voter {
             let reason = format!("node.id={id} is listed in `{VOTERS}` but is not a controller");

@@ -80,8 +80,8 @@ impl Node {
 
     /// Fetches once, and returns whether the peer served the fetch.
     async fn follow(self: &Rc<Self>, address: &Address, search: &mut Search) -> bool {
-        let is_joining =
-            self.is_listed() && !search.is_removed && !self.replica.borrow().is_voter();
+        let wants_to_vote = self.is_listed() || self.options.config.auto_join;
+        let is_joining = wants_to_vote && !search.is_removed && !self.replica.borrow().is_voter();
         // Joining comes first, so that a node with a duplicate ID stops before it applies anything.
         let is_reachable = !is_joining || self.ask_to_join(address, search).await;
         let request = Request::Fetch {

@@ -35,6 +35,12 @@ pub(in crate::config) const KEYS: &[Key] = &[
             "The `host:port` of controllers through which a node finds a dynamic quorum. An \
              address other than the node's own selects cluster mode.",
         ),
+    Key::broker("controller.quorum.auto.join.enable", Kind::Boolean)
+        .default("false")
+        .doc(
+            "Whether this controller adds itself to the voters of a dynamic quorum once it has \
+             caught up. A voter that was removed stays an observer.",
+        ),
     at_least(
         "controller.quorum.election.timeout.ms",
         Kind::Int,

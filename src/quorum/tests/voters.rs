@@ -47,6 +47,25 @@ fn an_unlisted_controller_votes_only_after_it_is_added() {
 }
 
 #[test]
+fn controllers_with_auto_join_become_voters_until_they_are_removed() {
+    for seed in 0..4 {
+        let mut cluster = Cluster::started(seed, 3);
+        for node in [cluster.add(true), cluster.add(true)] {
+            cluster.members[node].options.config.auto_join = true;
+            cluster.start(node);
+        }
+        cluster.await_voters(&[0, 1, 2, 3, 4]);
+        cluster.converge();
+        assert_eq!(code(&cluster, 0, remove(&cluster, 4)), 0);
+        cluster.kill(4);
+        cluster.start(4);
+        cluster.converge();
+        cluster.sim.run_for(SECOND * 3);
+        cluster.await_voters(&[0, 1, 2, 3]);
+    }
+}
+
+#[test]
 fn removed_voters_stay_observers_and_the_last_one_remains() {
     for seed in 0..6 {
         let mut cluster = Cluster::started(seed, 3);
