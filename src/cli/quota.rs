@@ -15,11 +15,20 @@ use super::text::{write_json, write_table};
 use super::user::user_name;
 use crate::client::{Admin, ClientQuota, ClientRole, QuotaEntity, QuotaFilter, QuotaName};
 
-const ENTITY: [&str; 4] = ["user", "default_user", "client_id", "default_client_id"];
-const LIMITS: [&str; 3] = [
+const ENTITY: [&str; 6] = [
+    "user",
+    "default_user",
+    "client_id",
+    "default_client_id",
+    "ip",
+    "default_ip",
+];
+const CLIENT_ENTITY: [&str; 4] = ["user", "default_user", "client_id", "default_client_id"];
+const LIMITS: [&str; 4] = [
     "producer_byte_rate",
     "consumer_byte_rate",
     "request_percentage",
+    "connection_creation_rate",
 ];
 
 /// The arguments of `ringlog quota`.
@@ -33,12 +42,12 @@ pub(super) struct QuotaArgs {
 
 #[derive(Subcommand, Clone, Debug)]
 enum Action {
-    /// List all quotas, or those of a user or client ID
+    /// List all quotas, or those of a user, client ID or IP address
     #[command(visible_alias = "describe")]
     List(ListArgs),
-    /// Set quotas of a user, a client ID or both; the limits apply on each broker
+    /// Set quotas of a user, a client ID, both or an IP address; the limits apply on each broker
     Set(SetArgs),
-    /// Delete the given quotas of a user, a client ID or both, or all of them
+    /// Delete the given quotas of a user, a client ID, both or an IP address, or all of them
     Delete(DeleteArgs),
 }
 
@@ -56,6 +65,12 @@ struct EntityArgs {
     /// Each client ID that has no quota of its own
     #[arg(long, alias = "client-defaults", conflicts_with = "client_id")]
     default_client_id: bool,
+    /// An IP address
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = CLIENT_ENTITY)]
+    ip: Option<String>,
+    /// Each IP address that has no quota of its own
+    #[arg(long, alias = "ip-defaults", conflicts_with = "ip", conflicts_with_all = CLIENT_ENTITY)]
+    default_ip: bool,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -82,6 +97,9 @@ struct SetArgs {
     /// Request processing time, in percent of one core
     #[arg(long, value_name = "PERCENT", value_parser = percentage)]
     request_percentage: Option<f64>,
+    /// New connections per second from an IP address
+    #[arg(long, value_name = "RATE", conflicts_with_all = CLIENT_ENTITY)]
+    connection_creation_rate: Option<u32>,
     /// Validate the change without applying it
     #[arg(long)]
     validate_only: bool,
@@ -104,6 +122,9 @@ struct DeleteArgs {
     /// Delete the quota on request processing time
     #[arg(long)]
     request_percentage: bool,
+    /// Delete the quota on new connections
+    #[arg(long)]
+    connection_creation_rate: bool,
     /// Print the deleted quotas as one JSON object
     #[arg(long)]
     json: bool,
@@ -120,10 +141,11 @@ impl EntityArgs {
         let name = |name: &Option<String>, is_default: bool| {
             (name.clone().map(QuotaName::Named)).or(is_default.then_some(QuotaName::Default))
         };
-        QuotaEntity::new(
-            name(&self.user, self.default_user),
-            name(&self.client_id, self.default_client_id),
-        )
+        QuotaEntity {
+            user: name(&self.user, self.default_user),
+            client_id: name(&self.client_id, self.default_client_id),
+            ip: name(&self.ip, self.default_ip),
+        }
     }
 
     fn filter(&self, is_strict: bool) -> QuotaFilter {
@@ -181,6 +203,10 @@ async fn set(admin: &Admin, args: &SetArgs, out: &mut Output) -> Result<()> {
             rate(args.consumer_byte_rate),
         ),
         (ClientQuota::REQUEST_PERCENTAGE, args.request_percentage),
+        (
+            ClientQuota::CONNECTION_CREATION_RATE,
+            args.connection_creation_rate.map(f64::from),
+        ),
     ];
     changes.retain(|(_, value)| value.is_some());
     let entity = args.entity.entity();
@@ -200,6 +226,10 @@ async fn delete(admin: &Admin, args: &DeleteArgs, out: &mut Output) -> Result<()
         (ClientQuota::PRODUCER_BYTE_RATE, args.producer_byte_rate),
         (ClientQuota::CONSUMER_BYTE_RATE, args.consumer_byte_rate),
         (ClientQuota::REQUEST_PERCENTAGE, args.request_percentage),
+        (
+            ClientQuota::CONNECTION_CREATION_RATE,
+            args.connection_creation_rate,
+        ),
     ];
     let is_all = keys.iter().all(|(_, is_given)| !is_given);
     let filter = args.entity.filter(true);

@@ -48,7 +48,7 @@ pub use record::{
 };
 pub(crate) use security::{
     CLIENT_ID_ENTITY, ClientQuotas, EntityName, IP_ENTITY, QuotaEntity, QuotaKind, QuotaLimit,
-    ResolvedQuota, SecurityRecord, SecurityState, USER_ENTITY,
+    ResolvedQuota, SecurityRecord, SecurityState, USER_ENTITY, canonical_address,
 };
 pub(crate) use topic_name::SHARE_GROUP_STATE_TOPIC;
 pub use topic_name::{

@@ -48,7 +48,7 @@ metrics! {
         ConnectionsAccepted, "connections_accepted", Count, "Connections accepted.";
         ConnectionsClosed, "connections_closed", Count, "Connections closed by either side.";
         ConnectionsRefused, "connections_refused", Count,
-            "Connections rejected because of the per-IP connection limit.";
+            "Connections rejected because of a per-IP connection limit or quota.";
         ConnectionsIdleClosed, "connections_idle_closed", Count,
             "Connections closed because they were idle.";
         RequestsMalformed, "requests_malformed", Count,

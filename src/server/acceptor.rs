@@ -4,14 +4,16 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::connections::ConnectionCounts;
 use super::descriptor_share::DescriptorShare;
-use crate::io::{Accepted, Listener, Reactor};
+use super::quotas::QuotaBuckets;
+use crate::io::{Accepted, Listener, Reactor, Semaphore};
 use crate::metrics::Counter;
 use crate::shard::{Incoming, Shard};
-use crate::types::ShardId;
+use crate::types::{Monotonic, ShardId};
 
 /// How long accepting pauses after an error that will not go away at once (EMFILE, ENFILE, ...).
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
@@ -26,6 +28,12 @@ const FINAL_ACCEPT_WAIT: Duration = Duration::from_millis(1);
 /// Connections that are still taken from one listener's queue at a stop; so many fit into it.
 const FINAL_ACCEPT_COUNT_MAX: usize = 1024;
 
+/// Connections above their quota that one listener holds open. Further ones are closed at once.
+pub(super) const THROTTLED_COUNT_MAX: usize = 256;
+
+/// The shortest time between two warnings about connection quotas.
+const THROTTLE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 /// Addresses with a limit of their own, the names of the configuration looked up.
 pub(super) type IpLimits = BTreeMap<IpAddr, usize>;
 
@@ -35,11 +43,14 @@ pub(super) struct Acceptor {
     pub(super) listener: Listener,
     /// Its place in `listeners`.
     pub(super) index: usize,
-    /// A separate inter-broker listener is exempt from `max.connections`, as in Kafka.
+    /// A separate inter-broker listener is exempt from `max.connections` and connection quotas.
     pub(super) is_for_brokers: bool,
     pub(super) shard: Shard,
     pub(super) counts: ConnectionCounts,
     pub(super) ip_limits: Rc<IpLimits>,
+    pub(super) quotas: Arc<QuotaBuckets>,
+    /// One permit for each throttled connection that is held open.
+    pub(super) throttled: Semaphore,
     /// What the listeners have in common.
     pub(super) descriptors: Rc<DescriptorShare>,
     /// What is not said again until it has ended.
@@ -53,6 +64,7 @@ pub(super) struct Told {
     lacks_descriptors: Cell<bool>,
     cannot_accept: Cell<bool>,
     ip_refused: Cell<Option<IpAddr>>,
+    next_throttle_warning: Cell<Monotonic>,
 }
 
 impl Acceptor {
@@ -132,12 +144,38 @@ impl Acceptor {
         usize::try_from(limit).unwrap_or(0)
     }
 
+    /// Closes a connection above its quota after `delay`, which slows down the client's retries.
+    fn throttle(&self, accepted: Accepted, ip: IpAddr, delay: Duration) {
+        self.shard.metrics().increment(Counter::ConnectionsRefused);
+        let (now, warn_at) = (self.reactor.now(), &self.told.next_throttle_warning);
+        if now >= warn_at.get() {
+            warn_at.set(now + THROTTLE_WARNING_INTERVAL);
+            tracing::warn!(
+                "rejecting connections from {ip}: it exceeds its connection_creation_rate quota"
+            );
+        }
+        if let Some(permit) = self.throttled.try_acquire(1) {
+            let reactor = self.reactor.clone();
+            let closing = async move {
+                reactor.sleep(delay).await;
+                drop((accepted, permit));
+            };
+            self.reactor.spawn(closing).detach();
+        }
+    }
+
     fn place(&self, accepted: Accepted) {
         // One that is gone already is found out by its shard.
         let Some(peer) = accepted.peer_address() else {
             return;
         };
         let ip = peer.ip().to_canonical();
+        if !self.is_for_brokers
+            && let Some(rate) = self.shard.image().client_quotas().connection_rate(ip)
+            && let Err(delay) = self.quotas.admit_connection(self.reactor.now(), ip, rate)
+        {
+            return self.throttle(accepted, ip, delay);
+        }
         let own_limit = self.ip_limits.get(&ip).copied();
         let of_ip_max = own_limit.unwrap_or_else(|| self.limit("max.connections.per.ip"));
         let Some(to) = self.counts.add(ip, of_ip_max) else {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 
-use super::acceptor::{Acceptor, Told};
+use super::acceptor::{Acceptor, THROTTLED_COUNT_MAX, Told};
 use super::authentication::Gate;
 use super::authorization::Authorizer;
 use super::broker::BrokerInfo;
@@ -296,6 +296,7 @@ async fn start(
         started,
         profiling: Profiling::default(),
     };
+    let security = plan.security.get().expect("loaded before the logs open");
     let ip_limits = Rc::new(overrides);
     let descriptors = Rc::new(DescriptorShare::default());
     let acceptors = bound.into_iter().enumerate().map(|(index, listener)| {
@@ -308,6 +309,8 @@ async fn start(
             counts: plan.counts.clone(),
             ip_limits: Rc::clone(&ip_limits),
             descriptors: Rc::clone(&descriptors),
+            quotas: Arc::clone(&security.quotas),
+            throttled: Semaphore::new(THROTTLED_COUNT_MAX),
             told: Told::default(),
         })
     });

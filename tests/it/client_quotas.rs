@@ -2,7 +2,9 @@
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
-use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, ApiVersionsRequest, DescribeClientQuotasRequest,
+};
 
 use crate::broker::TestBroker;
 use crate::topics::text;
@@ -11,6 +13,7 @@ use crate::wire::Wire;
 pub(crate) const PRODUCE: &str = "producer_byte_rate";
 const FETCH: &str = "consumer_byte_rate";
 const TIME: &str = "request_percentage";
+const CONNECT: &str = "connection_creation_rate";
 
 const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_REQUEST: i16 = 42;
@@ -175,13 +178,20 @@ fn an_invalid_entry_changes_nothing() {
     let broker = TestBroker::start(&[]);
     let wire = &mut broker.connect();
     let long = "x".repeat(1025);
-    let cases: [(Entity<'_>, (&str, f64), &str); 13] = [
+    let cases: [(Entity<'_>, (&str, f64), &str); 16] = [
         (&[], (PRODUCE, 1.0), "empty client quota entity"),
         (&[("group", None)], (PRODUCE, 1.0), "Unhandled"),
-        (&[("ip", None)], (PRODUCE, 1.0), "by IP address"),
+        (&[("ip", None)], (PRODUCE, 1.0), "Invalid configuration key"),
+        (
+            &[("ip", Some("10.0.0.0/8"))],
+            (CONNECT, 1.0),
+            "not an IP address",
+        ),
+        (&[("ip", None), ("user", None)], (CONNECT, 1.0), "combined"),
+        (ALICE, (CONNECT, 1.0), "Invalid configuration key"),
         (&[("user", Some(""))], (PRODUCE, 1.0), "Empty user"),
         (&[("user", Some(&long))], (PRODUCE, 1.0), "1024 bytes"),
-        (ALICE, ("controller_mutation_rate", 1.0), "does not enforce"),
+        (ALICE, ("controller_mutation_rate", 1.0), "not supported"),
         (ALICE, ("rate", 1.0), "Invalid configuration key rate"),
         (ALICE, (FETCH, 1.0), "Duplicate quota key"),
         (ALICE, (PRODUCE, 0.0), "greater than 0"),
@@ -204,4 +214,33 @@ fn an_invalid_entry_changes_nothing() {
     let codes: Vec<i16> = results.iter().map(|it| it.error_code).collect();
     assert_eq!(codes, [INVALID_REQUEST, 0]);
     assert_eq!(list(wire), ["user=bob consumer_byte_rate=1"]);
+}
+
+/// Opens up to 200 connections from 127.0.0.`host`, and returns whether the broker closed one.
+fn is_throttled(broker: &TestBroker, host: u8) -> bool {
+    (0..200).any(|_| {
+        let mut wire = Wire::connect_from([127, 0, 0, host].into(), broker.address());
+        let sent = wire.send(0, &ApiVersionsRequest::default());
+        wire.try_receive(sent).is_none()
+    })
+}
+
+#[test]
+fn an_address_above_its_connection_rate_is_rejected_and_others_are_not() {
+    let mut broker = TestBroker::start(&[]);
+    let wire = &mut broker.connect();
+    let (any, own) = (&[("ip", None)], &[("ip", Some("::ffff:127.0.0.3"))]);
+    assert_eq!(alter(wire, any, &[(CONNECT, Some(1.0))]).0, 0);
+    assert_eq!(alter(wire, own, &[(CONNECT, Some(1e6))]).0, 0);
+    broker.restart(&[]);
+    assert!(is_throttled(&broker, 2));
+    assert!(!is_throttled(&broker, 3));
+    let wire = &mut broker.connect();
+    let found = describe(wire, 1, &[("ip", 0, Some("[::FFFF:7f00:3]"))], true);
+    assert_eq!(
+        found.unwrap(),
+        ["ip=127.0.0.3 connection_creation_rate=1000000"]
+    );
+    assert_eq!(alter(wire, any, &[(CONNECT, None)]).0, 0);
+    assert!(!is_throttled(&broker, 2));
 }

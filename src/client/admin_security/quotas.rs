@@ -128,6 +128,8 @@ impl ClientQuota {
     pub const CONSUMER_BYTE_RATE: &'static str = "consumer_byte_rate";
     /// The share of one thread's time that the entity's requests may take on each broker.
     pub const REQUEST_PERCENTAGE: &'static str = "request_percentage";
+    /// New connections per second from one IP address.
+    pub const CONNECTION_CREATION_RATE: &'static str = "connection_creation_rate";
 }
 
 impl Admin {

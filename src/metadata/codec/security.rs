@@ -58,6 +58,9 @@ impl Writer {
                 self.entity_name(&entity.user);
                 self.entity_name(&entity.client_id);
                 self.unsigned(*kind as u64);
+                if *kind == QuotaKind::Connections {
+                    self.entity_name(&entity.ip);
+                }
                 if let Some(limit) = limit {
                     self.0.extend_from_slice(&limit.get().to_be_bytes());
                 }
@@ -100,13 +103,7 @@ impl Reader<'_> {
                     .then(|| self.credential())
                     .transpose()?,
             },
-            QUOTA | REMOVE_QUOTA => SecurityRecord::Quota {
-                entity: self.entity()?,
-                kind: self.coded("quota", |code| {
-                    QuotaKind::ALL.into_iter().find(|it| *it as i8 == code)
-                })?,
-                limit: (kind == QUOTA).then(|| self.limit()).transpose()?,
-            },
+            QUOTA | REMOVE_QUOTA => self.quota(kind == QUOTA)?,
             _ => return Err(RecordError::UnknownType(kind)),
         })
     }
@@ -146,15 +143,29 @@ impl Reader<'_> {
         Ok(self.bytes(size)?.to_vec())
     }
 
-    fn entity(&mut self) -> Result<QuotaEntity, RecordError> {
-        let entity = QuotaEntity {
-            user: self.entity_name()?,
-            client_id: self.entity_name()?,
+    fn quota(&mut self, has_limit: bool) -> Result<SecurityRecord, RecordError> {
+        let (user, client_id) = (self.entity_name()?, self.entity_name()?);
+        let kind = self.coded("quota", |code| {
+            QuotaKind::ALL.into_iter().find(|it| *it as i8 == code)
+        })?;
+        let ip = match kind {
+            QuotaKind::Connections => self.entity_name()?,
+            _ => EntityName::Absent,
         };
-        match entity == QuotaEntity::default() {
-            true => Err(RecordError::Invalid("entity")),
-            false => Ok(entity),
+        let entity = QuotaEntity {
+            user,
+            client_id,
+            ip,
+        };
+        if !entity.accepts(kind) {
+            return Err(RecordError::Invalid("entity"));
         }
+        let limit = has_limit.then(|| self.limit()).transpose()?;
+        Ok(SecurityRecord::Quota {
+            entity,
+            kind,
+            limit,
+        })
     }
 
     fn entity_name(&mut self) -> Result<EntityName, RecordError> {

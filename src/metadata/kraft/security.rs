@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::reader::Reader;
 use super::record::KraftError;
 use super::translate::NotTranslatable;
-use crate::metadata::{EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord};
+use crate::metadata::{
+    EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord, canonical_address,
+};
 use crate::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use crate::security::scram::{ScramCredential, ScramMechanism};
 
@@ -94,9 +96,13 @@ fn quota_record((parts, key): &QuotaId, value: f64) -> Option<SecurityRecord> {
     for (entity_type, name) in parts {
         *entity.part_mut(entity_type)? = EntityName::of(name.as_deref());
     }
-    (!parts.is_empty()).then_some(SecurityRecord::Quota {
+    if let EntityName::Named(name) = &mut entity.ip {
+        *name = canonical_address(name)?.into();
+    }
+    let kind = QuotaKind::from_key(key)?;
+    entity.accepts(kind).then_some(SecurityRecord::Quota {
         entity,
-        kind: QuotaKind::from_key(key)?,
+        kind,
         limit: Some(QuotaLimit::new(value)?),
     })
 }

@@ -8,7 +8,7 @@ mod tests;
 
 pub(crate) use quotas::{
     CLIENT_ID_ENTITY, ClientQuotas, EntityName, IP_ENTITY, QuotaEntity, QuotaKind, QuotaLimit,
-    ResolvedQuota, USER_ENTITY,
+    ResolvedQuota, USER_ENTITY, canonical_address,
 };
 pub(crate) use record::SecurityRecord;
 pub(crate) use state::SecurityState;

@@ -1,10 +1,11 @@
-//! Client quotas, by user and client ID.
+//! Client quotas, by user and client ID or by IP address.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-// Kafka's entity types. Ringlog has no quotas by IP address.
+// Kafka's entity types.
 pub(crate) const USER_ENTITY: &str = "user";
 pub(crate) const CLIENT_ID_ENTITY: &str = "client-id";
 pub(crate) const IP_ENTITY: &str = "ip";
@@ -18,11 +19,17 @@ pub(crate) enum QuotaKind {
     Fetch = 1,
     /// Percent of one core.
     RequestTime = 2,
+    /// New connections per second. It is the only quota of an IP address.
+    Connections = 3,
 }
 
 impl QuotaKind {
-    pub(crate) const ALL: [QuotaKind; 3] =
-        [QuotaKind::Produce, QuotaKind::Fetch, QuotaKind::RequestTime];
+    pub(crate) const ALL: [QuotaKind; 4] = [
+        QuotaKind::Produce,
+        QuotaKind::Fetch,
+        QuotaKind::RequestTime,
+        QuotaKind::Connections,
+    ];
 
     /// Returns Kafka's configuration key.
     pub(crate) fn key(self) -> &'static str {
@@ -30,6 +37,7 @@ impl QuotaKind {
             QuotaKind::Produce => "producer_byte_rate",
             QuotaKind::Fetch => "consumer_byte_rate",
             QuotaKind::RequestTime => "request_percentage",
+            QuotaKind::Connections => "connection_creation_rate",
         }
     }
 
@@ -52,7 +60,7 @@ impl QuotaLimit {
     }
 }
 
-/// The user or the client ID of a [`QuotaEntity`].
+/// The user, client ID or IP address of a [`QuotaEntity`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) enum EntityName {
     /// The entity does not have this part.
@@ -75,14 +83,36 @@ impl EntityName {
 pub(crate) struct QuotaEntity {
     pub(crate) user: EntityName,
     pub(crate) client_id: EntityName,
+    /// In the form of [`canonical_address`]. An entity with this part has no other.
+    pub(crate) ip: EntityName,
+}
+
+/// Returns the one spelling under which an IP address is stored, or `None` if it is no address.
+pub(crate) fn canonical_address(text: &str) -> Option<String> {
+    let unbracketed = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let address: IpAddr = unbracketed.unwrap_or(text).parse().ok()?;
+    Some(address.to_canonical().to_string())
 }
 
 impl QuotaEntity {
+    pub(crate) fn is_address(&self) -> bool {
+        self.ip != EntityName::Absent
+    }
+
+    /// Returns whether the entity is valid and can have this kind of quota.
+    pub(crate) fn accepts(&self, kind: QuotaKind) -> bool {
+        match kind {
+            QuotaKind::Connections => self.is_address() && self.parts().count() == 1,
+            _ => !self.is_address() && self.parts().count() > 0,
+        }
+    }
+
     /// Returns the type and name of each part, in the protocol's form.
     pub(crate) fn parts(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
         let parts = [
             (USER_ENTITY, &self.user),
             (CLIENT_ID_ENTITY, &self.client_id),
+            (IP_ENTITY, &self.ip),
         ];
         parts.into_iter().filter_map(|(kind, name)| match name {
             EntityName::Absent => None,
@@ -96,6 +126,7 @@ impl QuotaEntity {
         match entity_type {
             USER_ENTITY => Some(&mut self.user),
             CLIENT_ID_ENTITY => Some(&mut self.client_id),
+            IP_ENTITY => Some(&mut self.ip),
             _ => None,
         }
     }
@@ -180,17 +211,34 @@ impl<T: Default + PartialEq> ByName<T> {
 pub(crate) struct ClientQuotas {
     /// By user, then by client ID.
     limits: ByName<ByName<Limits>>,
-    entity_count: usize,
+    /// The number of entities in `limits`.
+    client_count: usize,
+    connection_rates: BTreeMap<EntityName, QuotaLimit>,
 }
 
 impl ClientQuotas {
     pub(crate) fn is_empty(&self) -> bool {
-        self.entity_count == 0
+        self.entity_count() == 0
+    }
+
+    /// Returns whether any user or client ID has a quota.
+    pub(crate) fn limits_requests(&self) -> bool {
+        self.client_count > 0
+    }
+
+    /// Returns how many connections an address may open per second, if that is limited.
+    pub(crate) fn connection_rate(&self, ip: IpAddr) -> Option<f64> {
+        let rates = &self.connection_rates;
+        if rates.is_empty() {
+            return None;
+        }
+        let own = rates.get(&EntityName::Named(ip.to_canonical().to_string().into()));
+        Some(own.or(rates.get(&EntityName::Default))?.get())
     }
 
     /// Returns the number of entities that have a quota.
     pub(crate) fn entity_count(&self) -> usize {
-        self.entity_count
+        self.client_count + self.connection_rates.len()
     }
 
     /// Finds a client's quota by Kafka's precedence: the user, the default user and no user, each
@@ -216,6 +264,9 @@ impl ClientQuotas {
 
     /// Returns the quota that is set on exactly this entity.
     pub(crate) fn get(&self, entity: &QuotaEntity, kind: QuotaKind) -> Option<QuotaLimit> {
+        if kind == QuotaKind::Connections {
+            return self.connection_rates.get(&entity.ip).copied();
+        }
         self.limits.get(&entity.user)?.get(&entity.client_id)?[kind as usize]
     }
 
@@ -226,22 +277,41 @@ impl ClientQuotas {
 
     /// Returns every entity that has quotas, in order, with those quotas.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (QuotaEntity, Vec<(QuotaKind, QuotaLimit)>)> {
-        self.limits.iter().flat_map(|(user, clients)| {
+        let clients = self.limits.iter().flat_map(|(user, clients)| {
             clients.iter().filter_map(move |(client_id, limits)| {
                 let set = QuotaKind::ALL.into_iter();
                 let set = set.filter_map(|kind| Some((kind, limits[kind as usize]?)));
                 let set: Vec<_> = set.collect();
-                let user = user.clone();
-                (!set.is_empty()).then_some((QuotaEntity { user, client_id }, set))
+                let entity = QuotaEntity {
+                    user: user.clone(),
+                    client_id,
+                    ip: EntityName::Absent,
+                };
+                (!set.is_empty()).then_some((entity, set))
             })
-        })
+        });
+        let addresses = self.connection_rates.iter().map(|(ip, &limit)| {
+            let entity = QuotaEntity {
+                ip: ip.clone(),
+                ..QuotaEntity::default()
+            };
+            (entity, vec![(QuotaKind::Connections, limit)])
+        });
+        clients.chain(addresses)
     }
 
     pub(super) fn set(&mut self, entity: &QuotaEntity, kind: QuotaKind, limit: Option<QuotaLimit>) {
-        self.entity_count -= usize::from(self.has_entity(entity));
+        if kind == QuotaKind::Connections {
+            match limit {
+                Some(limit) => self.connection_rates.insert(entity.ip.clone(), limit),
+                None => self.connection_rates.remove(&entity.ip),
+            };
+            return;
+        }
+        self.client_count -= usize::from(self.has_entity(entity));
         self.limits.change(&entity.user, |clients| {
             clients.change(&entity.client_id, |limits| limits[kind as usize] = limit);
         });
-        self.entity_count += usize::from(self.has_entity(entity));
+        self.client_count += usize::from(self.has_entity(entity));
     }
 }

@@ -8,6 +8,7 @@ fn quota(user: &EntityName, client_id: &EntityName, limit: Option<f64>) -> Secur
         entity: QuotaEntity {
             user: user.clone(),
             client_id: client_id.clone(),
+            ip: EntityName::Absent,
         },
         kind: QuotaKind::Fetch,
         limit: limit.and_then(QuotaLimit::new),

@@ -1,11 +1,13 @@
-//! AlterClientQuotas (49), versions 0-1: sets and removes the quotas of users and client IDs
-//! (KIP-546).
+//! AlterClientQuotas (49), versions 0-1: sets and removes the quotas of users, client IDs and IP
+//! addresses (KIP-546, KIP-612).
 //!
 //! It requires ALTER_CONFIGS on the cluster. The keys are `producer_byte_rate`,
-//! `consumer_byte_rate` and `request_percentage`. An entity that is listed twice, or has a key
-//! twice, is not changed; Kafka reports an error too but applies the first listing.
+//! `consumer_byte_rate` and `request_percentage`, and `connection_creation_rate` for addresses. An
+//! entity that is listed twice, or has a key twice, is not changed; Kafka reports an error too but
+//! applies the first listing.
 //!
-//! Not supported: `controller_mutation_rate` and the entity type `ip`, which get INVALID_REQUEST.
+//! Not supported: `controller_mutation_rate`, and a host name in place of an address. They get
+//! INVALID_REQUEST.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +16,9 @@ use serde_json::{Value, json};
 
 use super::cluster_access::Rejection;
 use super::security_access::{Checked, check_size, error_fields};
-use crate::metadata::{EntityName, IP_ENTITY, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord};
+use crate::metadata::{
+    EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord, canonical_address,
+};
 use crate::protocol::messages::alter_client_quotas_request::OpData;
 use crate::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
@@ -25,7 +29,7 @@ use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 /// Kafka's other key for users and client IDs.
 const MUTATION_RATE_KEY: &str = "controller_mutation_rate";
 
-/// The fraction that Kafka tolerates in a byte rate.
+/// The fraction that Kafka tolerates in a rate of bytes or connections.
 const FRACTION_MAX: f64 = 1e-6;
 
 /// An entity as the request gives it: names by entity type.
@@ -43,7 +47,11 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         }
         let changes = listings.iter().map(|(parts, listed)| {
             authorized.clone()?;
-            records(parts, listed)
+            let entity = entity(parts)?;
+            if entity.is_address() {
+                call.require_finalized("A quota on an IP address")?;
+            }
+            records(&entity, listed)
         });
         let changed = call.change_security(changes.collect(), request.validate_only);
         let outcomes = changed.await?;
@@ -67,8 +75,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-fn records(parts: &Parts<'_>, listed: &[&[OpData]]) -> Checked<Vec<SecurityRecord>> {
-    let entity = entity(parts)?;
+fn records(entity: &QuotaEntity, listed: &[&[OpData]]) -> Checked<Vec<SecurityRecord>> {
     let [operations] = listed else {
         let message = format!("Ignoring duplicate entity {entity}");
         return Err(Rejection::invalid(message));
@@ -81,14 +88,15 @@ fn records(parts: &Parts<'_>, listed: &[&[OpData]]) -> Checked<Vec<SecurityRecor
                 "Duplicate quota key {key} not updating quota for this entity {entity}"
             )));
         }
-        let (kind, limit) = match (QuotaKind::from_key(key), operation.remove) {
+        let kind = QuotaKind::from_key(key).filter(|&kind| entity.accepts(kind));
+        let (kind, limit) = match (kind, operation.remove) {
             (Some(kind), true) => (kind, None),
             (Some(kind), false) => (kind, Some(limit(kind, operation.value)?)),
             (None, true) => continue,
             (None, false) if key == MUTATION_RATE_KEY => {
                 return Err(Rejection::invalid(format!(
-                    "Ringlog does not enforce {key}. The quota keys are producer_byte_rate, \
-                     consumer_byte_rate and request_percentage."
+                    "The quota {key} is not supported. Users and client IDs can have \
+                     producer_byte_rate, consumer_byte_rate and request_percentage."
                 )));
             }
             (None, false) => {
@@ -113,12 +121,7 @@ fn entity(parts: &Parts<'_>) -> Checked<QuotaEntity> {
     for (entity_type, name) in parts {
         let (entity_type, name) = (entity_type.as_str(), name.map(|name| name.as_str()));
         let part = entity.part_mut(entity_type).ok_or_else(|| {
-            Rejection::invalid(match entity_type {
-                IP_ENTITY => "Ringlog does not enforce quotas by IP address. Set quotas on a user \
-                    or client-id, or limit connections with max.connections.per.ip."
-                    .to_owned(),
-                _ => format!("Unhandled client quota entity type: {entity_type}"),
-            })
+            Rejection::invalid(format!("Unhandled client quota entity type: {entity_type}"))
         })?;
         if name == Some("") {
             let message = format!("Empty {entity_type} not supported");
@@ -128,17 +131,32 @@ fn entity(parts: &Parts<'_>) -> Checked<QuotaEntity> {
         check_size("An entity name", size, ResponseError::InvalidRequest)?;
         *part = EntityName::of(name);
     }
+    if entity.is_address() && parts.len() > 1 {
+        let message = "An IP address cannot be combined with a user or client ID.";
+        return Err(Rejection::invalid(message));
+    }
+    if let EntityName::Named(name) = &mut entity.ip {
+        let address = canonical_address(name).ok_or_else(|| {
+            Rejection::invalid(format!(
+                "{name} is not an IP address. Quotas on host names and ranges are not supported."
+            ))
+        })?;
+        *name = address.into();
+    }
     Ok(entity)
 }
 
 fn limit(kind: QuotaKind, value: f64) -> Checked<QuotaLimit> {
-    let (key, is_byte_rate) = (kind.key(), kind != QuotaKind::RequestTime);
+    let (key, is_integer) = (kind.key(), kind != QuotaKind::RequestTime);
     let message = match QuotaLimit::new(value) {
         _ if value <= 0.0 => format!("Quota {key} must be greater than 0"),
-        _ if is_byte_rate && value > i64::MAX as f64 => {
+        _ if kind == QuotaKind::Connections && value > f64::from(i32::MAX) => {
+            format!("Proposed value for {key} is too large for an INT.")
+        }
+        _ if is_integer && value > i64::MAX as f64 => {
             format!("Proposed value for {key} is too large for a LONG.")
         }
-        _ if is_byte_rate && value.fract() > FRACTION_MAX => {
+        _ if is_integer && value.fract() > FRACTION_MAX => {
             format!("{key} cannot be a fractional value.")
         }
         None => format!("Quota {key} must be a finite number"),

@@ -1,13 +1,13 @@
-//! DescribeClientQuotas (48), versions 0-1: lists the quotas of the users and client IDs that match
-//! a filter (KIP-546).
+//! DescribeClientQuotas (48), versions 0-1: lists the quotas of the users, client IDs and IP
+//! addresses that match a filter (KIP-546).
 //!
-//! It requires DESCRIBE_CONFIGS on the cluster. A filter for the entity type `ip` matches nothing.
+//! It requires DESCRIBE_CONFIGS on the cluster. An address matches in any spelling.
 
 use std::collections::BTreeMap;
 
 use super::cluster_access::Rejection;
 use super::security_access::{Checked, text};
-use crate::metadata::{CLIENT_ID_ENTITY, IP_ENTITY, QuotaEntity, USER_ENTITY};
+use crate::metadata::{CLIENT_ID_ENTITY, IP_ENTITY, QuotaEntity, USER_ENTITY, canonical_address};
 use crate::protocol::messages::describe_client_quotas_request::ComponentData;
 use crate::protocol::messages::describe_client_quotas_response::{
     EntityData, EntryData, ValueData,
@@ -23,14 +23,14 @@ const MATCH_DEFAULT: i8 = 1;
 const MATCH_SPECIFIED: i8 = 2;
 
 /// What a filter requires of one part of an entity.
-enum Wanted<'a> {
+enum Wanted {
     /// `None` is the default.
-    Name(Option<&'a str>),
+    Name(Option<String>),
     Any,
 }
 
 /// By entity type.
-type Filter<'a> = BTreeMap<&'a str, Wanted<'a>>;
+type Filter<'a> = BTreeMap<&'a str, Wanted>;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeClientQuotasRequest = call.decode(body)?;
@@ -103,10 +103,12 @@ fn filter(components: &[ComponentData]) -> Checked<Filter<'_>> {
     Ok(filter)
 }
 
-fn wanted(component: &ComponentData) -> Checked<Wanted<'_>> {
+fn wanted(component: &ComponentData) -> Checked<Wanted> {
     let mistake = match (component.match_type, component._match.as_deref()) {
         (MATCH_EXACT, name @ Some(_)) | (MATCH_DEFAULT, name @ None) => {
-            return Ok(Wanted::Name(name));
+            let address = name.filter(|_| component.entity_type.as_str() == IP_ENTITY);
+            let address = address.and_then(canonical_address);
+            return Ok(Wanted::Name(address.or_else(|| name.map(str::to_owned))));
         }
         (MATCH_SPECIFIED, None) => return Ok(Wanted::Any),
         (MATCH_EXACT, None) => "MATCH_TYPE_EXACT, but set match string to null",
@@ -121,7 +123,7 @@ fn wanted(component: &ComponentData) -> Checked<Wanted<'_>> {
 fn matches(filter: &Filter<'_>, is_strict: bool, entity: &QuotaEntity) -> bool {
     let matching = entity.parts().filter(|(entity_type, name)| {
         filter.get(entity_type).is_some_and(|wanted| match wanted {
-            Wanted::Name(wanted) => wanted == name,
+            Wanted::Name(wanted) => wanted.as_deref() == *name,
             Wanted::Any => true,
         })
     });

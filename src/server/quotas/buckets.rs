@@ -1,6 +1,7 @@
 //! The usage of each quota, shared by all shards.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The usage of the clients that share one limit.
 pub(super) struct Bucket {
-    /// Bytes per second, or seconds per second.
+    /// Bytes, seconds or connections per second.
     rate: f64,
     /// How far clients may be ahead of the rate.
     burst: Duration,
@@ -83,6 +84,29 @@ impl QuotaBuckets {
         }
     }
 
+    /// Counts a new connection of an address that may open `rate` per second. A connection above
+    /// the rate is not counted, and the error says how long to hold it before closing it.
+    pub(in crate::server) fn admit_connection(
+        &self,
+        now: Monotonic,
+        ip: IpAddr,
+        rate: f64,
+    ) -> Result<(), Duration> {
+        // The address takes the place of the client ID, so the table's limit covers it.
+        let quota = ResolvedQuota {
+            limit: rate,
+            per_user: false,
+            per_client_id: true,
+        };
+        let bucket = self.get(now, QuotaKind::Connections, &quota, ("", &ip.to_string()));
+        let excess = bucket.excess(now);
+        if !excess.is_zero() {
+            return Err(excess.min(self.window));
+        }
+        bucket.charge(now, 1.0);
+        Ok(())
+    }
+
     pub(super) fn get(
         &self,
         now: Monotonic,
@@ -111,7 +135,7 @@ impl QuotaBuckets {
             Arc::new(Bucket {
                 rate: match kind {
                     QuotaKind::RequestTime => quota.limit / 100.0,
-                    QuotaKind::Produce | QuotaKind::Fetch => quota.limit,
+                    QuotaKind::Produce | QuotaKind::Fetch | QuotaKind::Connections => quota.limit,
                 },
                 burst: self.burst,
                 paid_at: Mutex::default(),
@@ -152,6 +176,23 @@ mod tests {
                 total += size;
             }
             assert!((610e3..614e3).contains(&total), "seed {seed}: {total}");
+        }
+    }
+
+    #[test]
+    fn each_address_gets_its_connection_rate_however_often_it_tries() {
+        for seed in 0..10 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let all = QuotaBuckets::new(&BrokerConfig::default());
+            let (mut now, mut admitted) = (at(0), [0; 2]);
+            while now < at(60) {
+                let host = random.u8(0..2);
+                let outcome = all.admit_connection(now, [10, 0, 0, host].into(), 4.0);
+                admitted[usize::from(host)] += u32::from(outcome.is_ok());
+                now = now + Duration::from_millis(random.u64(0..40));
+            }
+            let is_expected = admitted.iter().all(|count| (277..=281).contains(count));
+            assert!(is_expected, "seed {seed}: {admitted:?}");
         }
     }
 

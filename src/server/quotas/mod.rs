@@ -1,4 +1,4 @@
-//! Enforces client quotas on produced bytes, fetched bytes and request time.
+//! Enforces client quotas on produced bytes, fetched bytes, request time and new connections.
 //!
 //! As in Kafka (KIP-219), a request that exceeds a quota is served, its response reports the
 //! throttle time, and the broker does not read the connection's next request during that time.

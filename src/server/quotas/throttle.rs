@@ -54,7 +54,7 @@ impl Meter {
                 call.header.api_key,
                 Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate
             );
-            (!quotas.is_empty() && !is_handshake).then(|| Meter::current(call, quotas))
+            (quotas.limits_requests() && !is_handshake).then(|| Meter::current(call, quotas))
         })?;
         let buckets = [&meter.produce, &meter.fetch, &meter.request_time];
         let is_exempt = buckets.iter().all(|it| it.is_none())

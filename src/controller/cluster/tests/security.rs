@@ -35,6 +35,7 @@ fn quota(user: &str) -> SecurityRecord {
         entity: QuotaEntity {
             user: EntityName::of(Some(user)),
             client_id: EntityName::Absent,
+            ip: EntityName::Absent,
         },
         kind: QuotaKind::Produce,
         limit: QuotaLimit::new(1.0),
