@@ -181,7 +181,8 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 fn log_to_stderr(default_level: &str) {
     let filter =
         EnvFilter::try_from_env("RINGLOG_LOG").unwrap_or_else(|_| EnvFilter::new(default_level));
-    tracing_subscriber::fmt()
+    let initial = filter.to_string();
+    let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(|| LogOutput)
         // In a file they would stand between the names and the values that people look for.
@@ -189,7 +190,13 @@ fn log_to_stderr(default_level: &str) {
         // A line that cannot be written, on a full disk say, is lost: to complain of it there
         // would be a panic.
         .log_internal_errors(false)
-        .init();
+        .with_filter_reloading();
+    let handle = subscriber.reload_handle();
+    subscriber.init();
+    crate::server::Loggers::install(initial, move |filter| {
+        let reloaded = handle.reload(filter);
+        reloaded.expect("the global subscriber is never dropped");
+    });
 }
 
 /// <https://no-color.org>: set, and not empty.

@@ -24,6 +24,7 @@ mod follower_memory;
 mod frame_buffer;
 mod handlers;
 mod listeners;
+mod loggers;
 mod monitor;
 mod node;
 mod pages;
@@ -38,4 +39,5 @@ mod zero_copy;
 
 pub use broker::{Broker, BrokerInfo, StartError};
 pub(crate) use cpu_layout::{CpuLayout, HostCpus, cpu_list_text};
+pub(crate) use loggers::Loggers;
 pub use shard_body::{BrokerPlan, run_shard};

@@ -32,6 +32,10 @@ pub(crate) const BROKER: i8 = 4;
 /// The id of the tests' brokers.
 pub(crate) const NODE: &str = "1";
 
+const NO_LOGGERS: &str = "Broker loggers are not supported in a program that embeds the broker.";
+const NO_CLIENT_METRICS: &str =
+    "Client metrics subscriptions are not supported, because Ringlog collects no client telemetry.";
+
 pub(crate) const SET: i8 = 0;
 pub(crate) const DELETE: i8 = 1;
 const APPEND: i8 = 2;
@@ -250,9 +254,9 @@ fn resources_that_there_are_not_are_refused_beside_those_that_there_are() {
             Some("Broker id must be an integer, but it is: x"),
         ),
         (0, "t", InvalidRequest, Some("Unknown resource type 0")),
-        (8, "1", InvalidRequest, Some("Unknown resource type 8")),
-        (16, "t", InvalidRequest, Some("Unknown resource type 16")),
-        (16, "t", InvalidRequest, Some("Unknown resource type 16")),
+        (8, "1", InvalidRequest, Some(NO_LOGGERS)),
+        (16, "t", InvalidRequest, Some(NO_CLIENT_METRICS)),
+        (16, "t", InvalidRequest, Some(NO_CLIENT_METRICS)),
         (32, "", InvalidRequest, Some("Group name must not be empty")),
     ];
     for version in versions(ApiKey::DescribeConfigs) {

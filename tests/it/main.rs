@@ -105,6 +105,7 @@ mod listeners;
 mod log_dir_moves;
 mod log_files;
 mod log_output;
+mod loggers;
 mod man_command;
 mod metadata;
 mod metrics;

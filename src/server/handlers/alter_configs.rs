@@ -10,7 +10,11 @@
 
 use serde_json::{Value, json};
 
-use super::config_access::{self, audited_setting, resource_of};
+use super::cluster_access::Rejection;
+use super::config_access::{
+    self, BROKER_LOGGER, CLIENT_METRICS, NO_CLIENT_METRICS, audited_setting, resource_of,
+};
+use super::logger_configs;
 use super::store_changes::StoreChange;
 use crate::controller::{AlterConfigs, AlterResource, ConfigChange};
 use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
@@ -20,7 +24,6 @@ use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::security::follow_store_settings;
-use crate::types::ErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterConfigsRequest = call.decode(body)?;
@@ -70,15 +73,27 @@ impl Call {
     ) -> Result<Vec<Altered>, CloseReason> {
         let audited = (!asked.validate_only).then(|| asked.resources.clone());
         let (mut results, mut change) = (Vec::new(), StoreChange::None);
+        let is_logger = |it: &&AlterResource| it.resource_type == BROKER_LOGGER;
+        let logger_count = asked.resources.iter().filter(is_logger).count();
         for resource in std::mem::take(&mut asked.resources) {
             let (resource_type, name) = (resource.resource_type, resource.name.clone());
-            let (error_code, message) = match self.check_alteration(&resource).await {
-                Ok(own) => {
+            let checked = self.check_alteration(&resource).await;
+            let accepted = checked.and_then(|own| match (resource_type, logger_count) {
+                (BROKER_LOGGER, 1) => {
+                    logger_configs::alter(self.node.config.node_id, &resource, asked.validate_only)
+                }
+                (BROKER_LOGGER, _) => Err(Rejection::invalid(
+                    "A request may list only one logger resource.",
+                )),
+                _ => {
                     change = change.max(own);
                     asked.resources.push(resource);
-                    (0, None)
+                    Ok(())
                 }
-                Err((code, message)) => (code, Some(message)),
+            });
+            let (error_code, message) = match accepted {
+                Ok(()) => (0, None),
+                Err(Rejection { code, message }) => (code, message.map(|it| it.to_string())),
             };
             results.push(Altered {
                 resource_type,
@@ -97,7 +112,8 @@ impl Call {
         {
             follow_store_settings(&self.node.reactor, &self.node.shard, stores).await;
         }
-        let allowed = results.iter_mut().filter(|result| result.error_code == 0);
+        let allowed = (results.iter_mut())
+            .filter(|it| it.error_code == 0 && it.resource_type != BROKER_LOGGER);
         match altered.ok_or(CloseReason::Stopping)? {
             Ok(altered) => allowed.zip(altered).for_each(|(result, altered)| {
                 (result.error_code, result.message) = (altered.error.code(), altered.message);
@@ -107,7 +123,12 @@ impl Call {
         for result in &results {
             self.counted(result.error_code);
         }
-        for (asked, result) in audited.iter().flatten().zip(&results) {
+        self.audit_alterations(&audited.unwrap_or_default(), &results);
+        Ok(results)
+    }
+
+    fn audit_alterations(&self, resources: &[AlterResource], results: &[Altered]) {
+        for (asked, result) in resources.iter().zip(results) {
             let (resource, code) = (
                 resource_of(asked.resource_type, &asked.name),
                 result.error_code,
@@ -120,19 +141,18 @@ impl Call {
                 details
             });
         }
-        Ok(results)
     }
 
-    /// Checks what the controller cannot. The error is a code and a message.
-    async fn check_alteration(
-        &self,
-        resource: &AlterResource,
-    ) -> Result<StoreChange, (i16, String)> {
+    /// Checks what the controller cannot.
+    async fn check_alteration(&self, resource: &AlterResource) -> Result<StoreChange, Rejection> {
         let (resource_type, name) = (resource.resource_type, &resource.name);
         config_access::authorize(self, Operation::AlterConfigs, resource_type, name)
-            .map_err(|(error, message)| (error.code(), message.to_owned()))?;
+            .map_err(|(error, message)| Rejection::new(error.code(), message))?;
+        if resource_type == CLIENT_METRICS {
+            return Err(Rejection::invalid(NO_CLIENT_METRICS));
+        }
         let validated = self.validate_stores(resource).await;
-        validated.map_err(|message| (ErrorCode::InvalidRequest.code(), message))
+        validated.map_err(Rejection::invalid)
     }
 }
 

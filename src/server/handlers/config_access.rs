@@ -9,6 +9,15 @@ use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::Call;
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
+pub(super) const BROKER_LOGGER: i8 = 8;
+pub(super) const CLIENT_METRICS: i8 = 16;
+
+pub(super) const NO_CLIENT_METRICS: &str =
+    "Client metrics subscriptions are not supported, because Ringlog collects no client telemetry.";
+
+// Operations of IncrementalAlterConfigs.
+pub(super) const SET: i8 = 0;
+pub(super) const DELETE: i8 = 1;
 
 /// Why a configuration resource is denied: Kafka's error and its message.
 pub(super) type Denial = (ResponseError, &'static str);

@@ -6,9 +6,10 @@
 //! From v3 it also has its type and, on request, Ringlog's own documentation. As in Kafka, unknown
 //! key names are omitted, and a resource that is listed several times is returned as many times.
 //!
-//! Not supported: other resource types (loggers, client metrics), which get
-//! INVALID_REQUEST. Kafka rejects the whole request if one type is unknown; Ringlog still describes
-//! the other resources.
+//! A node also describes its own loggers (KIP-412).
+//!
+//! Not supported: client metrics, which get INVALID_REQUEST. Kafka rejects the whole request if one
+//! type is unknown; Ringlog still describes the other resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +17,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
-use super::config_access;
+use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS, NO_CLIENT_METRICS};
+use super::logger_configs;
 use crate::config::{
     BrokerLevel, ConfigSource, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
     group_overrides,
@@ -172,6 +174,10 @@ impl Describer<'_> {
             number if number == ConfigResourceType::Topic as i8 => named(self.topic(name)?),
             number if number == ConfigResourceType::Broker as i8 => self.broker(name)?,
             GROUP_RESOURCE_TYPE => named(self.group(name)?),
+            BROKER_LOGGER => {
+                return logger_configs::describe(self.node_id, resource).map_err(invalid);
+            }
+            CLIENT_METRICS => return Err(invalid(NO_CLIENT_METRICS.to_owned())),
             number => return Err(invalid(format!("Unknown resource type {number}"))),
         };
         let asked: Option<BTreeSet<&str>> = resource

@@ -12,8 +12,9 @@
 //! exist independently of the group, and at most 10,000 groups can have any; more get
 //! POLICY_VIOLATION.
 //!
-//! Not supported: the keys of streams groups, and other resource types (loggers, client
-//! metrics).
+//! A node changes the levels of its own loggers, until it restarts (KIP-412).
+//!
+//! Not supported: the keys of streams groups, and client metrics.
 
 use crate::controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;

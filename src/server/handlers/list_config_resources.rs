@@ -1,10 +1,11 @@
 //! ListConfigResources (74), versions 0-1: lists the resources that can be configured (KIP-1142).
 //!
 //! Version 0 is the former ListClientMetricsResources and returns an empty list. Version 1 returns
-//! the topics, the brokers and the groups that have settings, optionally filtered by type. Kafka's
-//! other types (loggers, client metrics) have no resources. A type that Kafka does not define fails
-//! the whole request with UNSUPPORTED_VERSION, as in Kafka.
+//! the topics, the brokers, their loggers and the groups that have settings, optionally filtered by
+//! type. There are no client metrics resources. A type that Kafka does not define fails the whole
+//! request with UNSUPPORTED_VERSION, as in Kafka.
 
+use super::config_access::{BROKER_LOGGER, CLIENT_METRICS};
 use crate::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
 use crate::protocol::messages::list_config_resources_response::ConfigResource;
 use crate::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
@@ -21,7 +22,13 @@ const TOPIC: i8 = ConfigResourceType::Topic as i8;
 const BROKER: i8 = ConfigResourceType::Broker as i8;
 
 /// `ConfigResource.Type` of Kafka: topics, brokers, loggers, client metrics, groups.
-const KNOWN_TYPES: &[i8] = &[TOPIC, BROKER, 8, 16, GROUP_RESOURCE_TYPE];
+const KNOWN_TYPES: &[i8] = &[
+    TOPIC,
+    BROKER,
+    BROKER_LOGGER,
+    CLIENT_METRICS,
+    GROUP_RESOURCE_TYPE,
+];
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListConfigResourcesRequest = call.decode(body)?;
@@ -50,9 +57,12 @@ fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<Answer, C
         let groups = image.configured_groups();
         resources.extend(groups.map(|id| resource(GROUP_RESOURCE_TYPE, id.to_string())));
     }
-    if is_asked(BROKER) {
+    for number in [BROKER_LOGGER, BROKER]
+        .into_iter()
+        .filter(|&it| is_asked(it))
+    {
         let brokers = image.brokers().map(|broker| broker.node_id.to_string());
-        resources.extend(brokers.map(|name| resource(BROKER, name)));
+        resources.extend(brokers.map(|name| resource(number, name)));
     }
     if is_asked(TOPIC) {
         let topics = image.topics().map(|topic| topic.name.to_string());

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::config_access::{DELETE, SET};
 use crate::config::{Overrides, StoreKey};
 use crate::controller::{
     AlterConfigs, AlterResource, AlterResult, ClusterReply, ClusterRequest, ConfigChange,
@@ -14,10 +15,6 @@ use crate::io::{TlsRole, explain_tls_error};
 use crate::metadata::ConfigResourceType;
 use crate::server::dispatch::Call;
 use crate::types::ErrorCode;
-
-/// Operations of IncrementalAlterConfigs.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 const OLD_CONTROLLER: &str = "The active controller cannot store TLS settings; upgrade all nodes.";
 
