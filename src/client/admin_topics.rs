@@ -6,12 +6,11 @@ use super::admin::{
     Admin, DELETE_TOPICS_STATES_FROM, TopicResult, check_controller, in_order, millis, topic_name,
 };
 use super::error::ClientError;
+use crate::protocol::latest::DescribeLogDirsRequest;
+use crate::protocol::latest::describe_log_dirs_response::DescribeLogDirsResult;
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::delete_topics_request::DeleteTopicState;
-use crate::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use crate::protocol::messages::{
-    CreatePartitionsRequest, DeleteTopicsRequest, DescribeLogDirsRequest,
-};
+use crate::protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
 use crate::protocol::{Api, from_uuid, to_uuid};
 use crate::types::{ErrorCode, NodeId, Offset, TopicId, TopicPartition};
 
@@ -154,19 +153,37 @@ impl Admin {
 
     /// The log directories of a broker with everything in them.
     pub async fn describe_log_dirs(&self, broker: NodeId) -> Result<Vec<LogDirView>, ClientError> {
-        let request = DescribeLogDirsRequest::default().with_topics(None);
+        let results = self.log_dirs(broker, true).await?;
+        Ok(results.iter().map(log_dir_view).collect())
+    }
+
+    /// Returns whether all online log directories of a broker are cordoned.
+    pub(crate) async fn is_cordoned(&self, broker: NodeId) -> Result<bool, ClientError> {
+        let results = self.log_dirs(broker, false).await?;
+        Ok(results
+            .iter()
+            .all(|it| it.is_cordoned || it.error_code != 0))
+    }
+
+    async fn log_dirs(
+        &self,
+        broker: NodeId,
+        with_replicas: bool,
+    ) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
+        let request =
+            DescribeLogDirsRequest::default().with_topics((!with_replicas).then(Vec::new));
         let request = &request;
         let response = self
             .read(|| async move {
                 let connection = self.client.connection(broker).await?;
-                let version = connection.api_version(Api::DescribeLogDirs, i16::MAX)?;
+                let version = connection.version_of::<DescribeLogDirsRequest>(i16::MAX)?;
                 let response = connection.call(version, request).await?;
                 let subject = || format!("log directories of broker {broker}");
                 ClientError::check(response.error_code, subject, None)?;
                 Ok(response)
             })
             .await?;
-        Ok(response.results.iter().map(log_dir_view).collect())
+        Ok(response.results)
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::types::NodeId;
 
 use super::cluster::ClusterConfig;
+use super::cordon::{self, CORDONED_LOG_DIRS};
 use super::error::ConfigErrors;
 use super::host_share::HostShare;
 use super::inputs::Inputs;
@@ -322,7 +323,11 @@ fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>, ConfigErrors> {
         let advice = format!("add one, or remove the key to use {other}");
         return Err(settings.mistake(name, "the value names no directory".to_owned(), &advice));
     }
-    Ok(dirs.iter().map(PathBuf::from).collect())
+    let dirs: Vec<PathBuf> = dirs.iter().map(PathBuf::from).collect();
+    cordon::check(settings.list(CORDONED_LOG_DIRS), &dirs).map_err(|reason| {
+        settings.mistake(CORDONED_LOG_DIRS, reason, "list log directories, or only *")
+    })?;
+    Ok(dirs)
 }
 
 fn topic_defaults(settings: &Settings) -> Result<TopicConfig, ConfigErrors> {

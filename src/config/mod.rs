@@ -31,6 +31,7 @@ pub(crate) mod client_names;
 mod cluster;
 mod cluster_check;
 mod compaction;
+mod cordon;
 mod describe;
 mod document;
 mod dynamic;
@@ -81,6 +82,7 @@ pub(crate) use cluster::ClusterConfig;
 #[cfg(test)]
 pub(crate) use cluster::QuorumVoter;
 pub(crate) use compaction::{CleanerConfig, CompactionConfig};
+pub(crate) use cordon::CORDONED_LOG_DIRS;
 pub use describe::{ConfigSource, Described, DescribedSynonym, TopicDescription};
 pub use document::document;
 pub(crate) use dynamic::alterable_broker_key;

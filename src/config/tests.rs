@@ -104,6 +104,7 @@ fn another_value(key: &Key) -> String {
 /// Keys whose effect does not show when they alone are changed, or that are read from the settings
 /// each time, since they may change.
 const CHECKED_ELSEWHERE: &[&str] = &[
+    "cordoned.log.dirs",
     "max.connections",
     "max.connections.per.ip",
     "listener.security.protocol.map",

@@ -7,7 +7,10 @@ use std::ops::Range;
 use super::directories::DirectoryPlacer;
 use super::machine::Controller;
 use crate::metadata::{MetadataRecord, PartitionRecord};
-use crate::types::{ErrorCode, NodeId, PartitionIndex, TopicId};
+use crate::types::{DirectoryId, ErrorCode, NodeId, PartitionIndex, TopicId};
+
+pub(super) const NO_USABLE_BROKER: &str =
+    "All brokers are currently fenced, or have all their log directories cordoned.";
 
 /// Why something is refused: the code, and the sentence that goes with it.
 #[derive(Debug)]
@@ -22,13 +25,31 @@ pub(super) fn replica_count(replication_factor: i16, broker_count: usize) -> Res
     if count == 0 || count > broker_count {
         return Err(format!(
             "The target replication factor of {replication_factor} cannot be reached because \
-             only {broker_count} broker(s) are registered."
+             only {broker_count} broker(s) are registered or some brokers have all their log \
+             directories cordoned."
         ));
     }
     Ok(count)
 }
 
 impl Controller {
+    /// Returns the registered directories of a cluster's broker that can get new partitions.
+    pub(super) fn uncordoned_directories(&self, id: NodeId) -> Vec<DirectoryId> {
+        let mut directories = self.image.broker_directories(id).to_vec();
+        directories.retain(|it| !self.image.cordoned_directories(id).contains(it));
+        directories
+    }
+
+    /// Returns whether all log directories of a broker are cordoned.
+    pub(super) fn is_cordoned(&self, id: NodeId) -> bool {
+        if self.cluster.is_none() {
+            let mut log_dirs = self.config.log_dirs.iter();
+            return log_dirs.all(|it| self.dynamic().is_cordoned(it));
+        }
+        !self.image.cordoned_directories(id).is_empty()
+            && self.uncordoned_directories(id).is_empty()
+    }
+
     /// Places these partitions of a topic on the registered brokers.
     pub(super) fn spread(
         &self,
@@ -38,6 +59,9 @@ impl Controller {
     ) -> Result<Placement, String> {
         if self.cluster.is_some() {
             return self.spread_over_racks(topic_id, partitions, replication_factor);
+        }
+        if self.is_cordoned(self.config.node_id) {
+            return Err(NO_USABLE_BROKER.to_owned());
         }
         let brokers: Vec<NodeId> = self.image.brokers().map(|broker| broker.node_id).collect();
         let replica_count = replica_count(replication_factor, brokers.len())?;
@@ -74,6 +98,11 @@ impl Controller {
             if self.image.broker(broker).is_none() {
                 return refuse(format!(
                     "broker {broker}, but no such broker is registered."
+                ));
+            }
+            if self.is_cordoned(broker) {
+                return refuse(format!(
+                    "broker {broker}, but all its log directories are cordoned."
                 ));
             }
             if previous.replace(broker) == Some(broker) {

@@ -242,7 +242,8 @@ fn bad_numbers_are_refused_with_kafkas_message() {
             },
             ErrorCode::InvalidReplicationFactor,
             "Unable to replicate the partition 3 time(s): The target replication factor of 3 \
-             cannot be reached because only 1 broker(s) are registered.",
+             cannot be reached because only 1 broker(s) are registered or some brokers have all \
+             their log directories cordoned.",
         ),
         (
             "a",

@@ -19,6 +19,8 @@ pub(crate) enum ClusterRecord {
         state: BrokerState,
     },
     Unregister(NodeId),
+    /// Replaces the list of a broker's log directories that get no new partitions.
+    Cordon(NodeId, Vec<DirectoryId>),
     /// Replaces a partition's [`PartitionExtra`].
     PartitionExtra(TopicIdPartition, PartitionExtra),
     /// In snapshots only: a topic that was deleted. The oldest comes first.

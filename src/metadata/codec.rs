@@ -123,22 +123,20 @@ impl AnyRecord {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<AnyRecord, RecordError> {
-        decode(
-            bytes,
-            security::LAST_KIND,
-            |input, kind, version| match kind {
-                security::FIRST_KIND.. => input.security_record(kind).map(AnyRecord::Security),
-                cluster::FIRST_KIND..=cluster::LAST_KIND => {
-                    input.cluster_record(kind).map(AnyRecord::Cluster)
-                }
-                GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
-                    group_id: input.string()?,
-                    key: input.string()?.to_string(),
-                    value: input.optional_string()?.map(|value| value.to_string()),
-                })),
-                _ => input.record(kind, version).map(AnyRecord::Base),
-            },
-        )
+        decode(bytes, cluster::CORDON, |input, kind, version| match kind {
+            security::FIRST_KIND..=security::LAST_KIND => {
+                input.security_record(kind).map(AnyRecord::Security)
+            }
+            cluster::FIRST_KIND..=cluster::LAST_KIND | cluster::CORDON => {
+                input.cluster_record(kind).map(AnyRecord::Cluster)
+            }
+            GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
+                group_id: input.string()?,
+                key: input.string()?.to_string(),
+                value: input.optional_string()?.map(|value| value.to_string()),
+            })),
+            _ => input.record(kind, version).map(AnyRecord::Base),
+        })
     }
 }
 

@@ -33,6 +33,8 @@ pub struct MetadataImage {
     features: Arc<BTreeMap<Arc<str>, i16>>,
     next_producer_id: ProducerId,
     statuses: Arc<BTreeMap<NodeId, BrokerStatus>>,
+    /// The cordoned log directories of the brokers that have any.
+    cordoned: Arc<BTreeMap<NodeId, Vec<DirectoryId>>>,
     extras: Arc<BTreeMap<TopicId, Arc<TopicExtras>>>,
     deleted: DeletedTopics,
     security: SecurityState,

@@ -643,6 +643,6 @@ fn a_group_config_record_has_stable_bytes() {
     for size in 0..bytes.len() {
         assert!(super::AnyRecord::decode(&bytes[..size]).is_err());
     }
-    let unknown = super::AnyRecord::decode(&[1, 21, 0]);
-    assert_eq!(unknown, Err(RecordError::UnknownType(21)));
+    let unknown = super::AnyRecord::decode(&[1, 99, 0]);
+    assert_eq!(unknown, Err(RecordError::UnknownType(99)));
 }

@@ -169,6 +169,14 @@ impl Core {
         Some(plan.log_changes.begin())
     }
 
+    /// Returns the directories in `cordoned.log.dirs`, in the order of `log.dirs`.
+    pub(super) fn cordoned_directories(&self) -> Vec<DirectoryId> {
+        let (settings, directories) = (self.published_settings(), self.directories.borrow());
+        let both = self.config.log_dirs.iter().zip(&directories.plans);
+        let cordoned = both.filter(|(path, _)| settings.is_cordoned(path));
+        cordoned.filter_map(|(_, plan)| plan.directory_id).collect()
+    }
+
     /// Whether one of `log.dirs` is offline.
     pub(super) fn misses_directories(&self) -> bool {
         let directories = self.directories.borrow();
@@ -395,13 +403,14 @@ impl Core {
 
     /// The directories that take new partitions. Where logs of an earlier change are still being
     /// made or deleted the disk hangs, and a deleted name may not be free.
-    async fn free_directories(&self) -> Vec<(DirectoryId, LogDirectory)> {
+    async fn free_directories(&self, excluded: &[DirectoryId]) -> Vec<(DirectoryId, LogDirectory)> {
+        let accepts = |plan: &DirectoryPlan| {
+            plan.accepts_partitions() && plan.directory_id.is_some_and(|id| !excluded.contains(&id))
+        };
         loop {
-            let is_free = |plan: &DirectoryPlan| {
-                plan.accepts_partitions() && !plan.log_changes.are_under_way()
-            };
+            let is_free = |plan: &DirectoryPlan| accepts(plan) && !plan.log_changes.are_under_way();
             let free = self.directories_that(is_free);
-            let accepting = self.directories_that(DirectoryPlan::accepts_partitions);
+            let accepting = self.directories_that(accepts);
             if !free.is_empty() || accepting.is_empty() {
                 return free;
             }
@@ -410,12 +419,12 @@ impl Core {
     }
 
     /// What the controller chooses from for a new partition; none when no directory can be used.
-    pub(super) async fn directory_spaces(&self) -> Vec<DirectorySpace> {
+    pub(super) async fn directory_spaces(&self, excluded: &[DirectoryId]) -> Vec<DirectorySpace> {
         let disk = self.reactor.disk();
         loop {
             let mut spaces = Vec::new();
             let mut has_lost_one = false;
-            for (directory_id, directory) in self.free_directories().await {
+            for (directory_id, directory) in self.free_directories(excluded).await {
                 match directory.current_space(&disk).await {
                     Ok(space) => spaces.push(DirectorySpace {
                         directory_id,
@@ -459,6 +468,14 @@ impl Core {
 }
 
 impl Shard {
+    /// Returns whether the controller knows which of this broker's directories are cordoned.
+    pub(crate) fn is_cordon_recorded(&self) -> bool {
+        let (image, node_id) = (self.image(), self.core.config.node_id);
+        let mut cordoned = self.core.cordoned_directories();
+        cordoned.retain(|id| image.broker_directories(node_id).contains(id));
+        cordoned == image.cordoned_directories(node_id)
+    }
+
     /// The log directories as they are now, in the order of `log.dirs`.
     pub async fn log_dirs(&self) -> Vec<LogDirState> {
         let plans = self.core.directories.borrow().plans.clone();

@@ -70,7 +70,8 @@ async fn decommission(session: &Session, args: &DecommissionArgs) -> Result<()> 
             "it is the quorum's only voter; add another voter first".to_owned(),
         ));
     }
-    let moves = layout.plan(&mover.scope, Goal::Drain(id));
+    let cordoned = layout.cordoned(&mover.admin).await?;
+    let moves = layout.plan(&mover.scope, Goal::Drain(id), &cordoned);
     let moves = moves.map_err(|error| refusal(format!("{error}; start another broker first")))?;
     let mut steps = Vec::new();
     if !own_votes.is_empty() {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 
 use super::planner::{self, Goal};
-use crate::client::{Admin, BrokerView, PartitionView, Reassignment};
+use crate::client::{Admin, BrokerView, ClientError, PartitionView, Reassignment};
 use crate::types::{NodeId, TopicPartition};
 
 pub(super) struct Layout {
@@ -86,6 +86,20 @@ impl Layout {
         self.brokers.iter().find(|broker| broker.node_id == id)
     }
 
+    /// Returns the live brokers that accept no replicas, because their directories are cordoned.
+    pub(super) async fn cordoned(&self, admin: &Admin) -> Result<Vec<NodeId>> {
+        let mut cordoned = Vec::new();
+        for broker in self.brokers.iter().filter(|broker| !broker.is_fenced) {
+            match admin.is_cordoned(broker.node_id).await {
+                Ok(true) => cordoned.push(broker.node_id),
+                // The broker may have been fenced since it was listed.
+                Ok(false) | Err(ClientError::UnknownBroker(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(cordoned)
+    }
+
     pub(super) fn is_live(&self, id: NodeId) -> bool {
         self.broker(id).is_some_and(|broker| !broker.is_fenced)
     }
@@ -125,7 +139,7 @@ impl Layout {
 
     /// Plans the moves to a goal. Running reassignments count as done and are listed first, so a
     /// command that was interrupted continues its work.
-    pub(super) fn plan(&self, scope: &Scope, goal: Goal) -> Result<Vec<Move>> {
+    pub(super) fn plan(&self, scope: &Scope, goal: Goal, cordoned: &[NodeId]) -> Result<Vec<Move>> {
         let mut partitions = Vec::new();
         let mut other_counts: BTreeMap<NodeId, usize> = BTreeMap::new();
         for key in self.partitions.keys() {
@@ -141,7 +155,7 @@ impl Layout {
         let brokers = self.brokers.iter().map(|broker| planner::Broker {
             id: broker.node_id,
             rack: broker.rack.clone(),
-            is_destination: !broker.is_fenced,
+            is_destination: !broker.is_fenced && !cordoned.contains(&broker.node_id),
             other_count: other_counts.get(&broker.node_id).copied().unwrap_or(0),
         });
         let planned = planner::plan(&brokers.collect::<Vec<_>>(), &partitions, goal)?;

@@ -71,7 +71,8 @@ async fn rebalance(mover: &Mover<'_>, args: &RebalanceArgs, layout: &Layout) -> 
         );
     }
     let factor_min = args.replication_factor.map_or(1, usize::from);
-    let moves = layout.plan(&mover.scope, Goal::Balance { factor_min });
+    let cordoned = layout.cordoned(&mover.admin).await?;
+    let moves = layout.plan(&mover.scope, Goal::Balance { factor_min }, &cordoned);
     let moves = moves.map_err(|error| anyhow!("{error}; start more brokers"))?;
     if moves.is_empty()
         && layout.electable(&mover.scope).is_empty()

@@ -22,4 +22,11 @@ pub(super) const KEYS: &[Key] = &[
     Key::broker("log.dir", Kind::StringList)
         .default("./ringlog-data")
         .doc("The directories that hold partitions, if `log.dirs` is not set."),
+    Key::broker("cordoned.log.dirs", Kind::List)
+        .default("")
+        .dynamic()
+        .doc(
+            "The entries of `log.dirs` that get no new partitions, or `*` for all. It cannot be \
+             set as a default for all brokers.",
+        ),
 ];

@@ -114,6 +114,7 @@ impl Controller {
         self.remove_impaired_replicas(draft, node_id, &heartbeat.health.impaired);
         self.replace_unreachable_leaders(draft, &heartbeat.health.unreachable);
         self.take_reports(draft, &heartbeat);
+        self.record_cordon(draft, &heartbeat)?;
         Ok(ClusterReply::Heartbeat {
             is_fenced: next == BrokerState::Fenced,
             should_shut_down: match shutdown_index {
@@ -121,6 +122,24 @@ impl Controller {
                 None => heartbeat.wants_shutdown || heartbeat.is_stopping,
             },
         })
+    }
+
+    /// Stores a broker's cordoned directories, so that they stay cordoned while it is down.
+    fn record_cordon(&self, draft: &mut Draft, heartbeat: &Heartbeat) -> Result<(), Rejection> {
+        let node_id = heartbeat.node_id;
+        let mut cordoned = self.image.broker_directories(node_id).to_vec();
+        cordoned.retain(|id| heartbeat.cordoned.contains(id));
+        let session = self.soft.sessions.get(&node_id);
+        let is_latest = session.is_some_and(|it| it.applied_index == heartbeat.applied_index);
+        // A broker that stops during startup has not applied its dynamic settings.
+        if is_latest
+            && !heartbeat.is_stopping
+            && cordoned != self.image.cordoned_directories(node_id)
+            && self.image.is_upgrade_finalized()
+        {
+            draft.apply(AnyRecord::Cluster(ClusterRecord::Cordon(node_id, cordoned)))?;
+        }
+        Ok(())
     }
 
     fn have_active_brokers_applied(&self, draft: &Draft, index: u64) -> bool {

@@ -1,14 +1,14 @@
 //! Rack-aware placement of new partitions, with the goals of Kafka's `StripedReplicaPlacer`.
 //!
 //! In order of priority, a partition's replicas are spread over racks, avoid fenced brokers, and
-//! even out the topic's replicas per broker. Brokers in controlled shutdown get none. The topic ID
-//! breaks ties, so the result is deterministic and small topics spread too.
+//! even out the topic's replicas per broker. Brokers that are cordoned or in controlled shutdown
+//! get none. The topic ID breaks ties, so the result is deterministic and small topics spread too.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::controller::directories::DirectoryPlacer;
-use crate::controller::placement::{Placement, replica_count};
+use crate::controller::placement::{NO_USABLE_BROKER, Placement, replica_count};
 use crate::controller::{Controller, DirectorySpace};
 use crate::metadata::BrokerState;
 use crate::types::{NodeId, TopicId};
@@ -48,7 +48,7 @@ impl Controller {
     ) -> Result<Placement, String> {
         let brokers = self.placement_candidates();
         if brokers.iter().all(|b| b.fitness == Fitness::Fenced) {
-            return Err("All brokers are currently fenced.".to_owned());
+            return Err(NO_USABLE_BROKER.to_owned());
         }
         let replica_count = replica_count(replication_factor, brokers.len())?;
         let id = u128::from_be_bytes(topic_id.0);
@@ -78,6 +78,7 @@ impl Controller {
             let session = self.soft.sessions.get(&broker.node_id);
             let spaces = session.and_then(|session| session.directories.as_ref());
             let fitness = match self.image.broker_state(broker.node_id) {
+                _ if self.is_cordoned(broker.node_id) => continue,
                 BrokerState::ShuttingDown => continue,
                 BrokerState::Fenced => Fitness::Fenced,
                 BrokerState::Active if spaces.is_some_and(Vec::is_empty) => Fitness::NoSpace,
@@ -101,7 +102,7 @@ impl Controller {
             let id = broker.node_id;
             let session = self.soft.sessions.get(&id);
             let reported = session.and_then(|session| session.directories.clone());
-            let registered = || DirectorySpace::unmeasured(self.image.broker_directories(id));
+            let registered = || DirectorySpace::unmeasured(&self.uncordoned_directories(id));
             let spaces = reported.filter(|spaces| !spaces.is_empty());
             (id, spaces.unwrap_or_else(registered))
         });

@@ -95,7 +95,12 @@ impl Controller {
         for &(of, fault) in &request.faults {
             reported.entry(of).or_default().push(fault);
         }
-        let spaces = DirectorySpace::unmeasured(&request.directories);
+        let mut spaces = DirectorySpace::unmeasured(&request.directories);
+        let cordoned = self.image.cordoned_directories(node_id);
+        // A lost replica needs a directory even if all of them are cordoned.
+        if !request.directories.iter().all(|id| cordoned.contains(id)) {
+            spaces.retain(|space| !cordoned.contains(&space.directory_id));
+        }
         let mut placer = DirectoryPlacer::new(&spaces, &self.image, node_id);
         let mut lost_count = 0;
         for (of, state) in all_partitions(&self.image) {

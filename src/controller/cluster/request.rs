@@ -101,6 +101,9 @@ pub(crate) struct Heartbeat {
     pub(crate) is_stopping: bool,
     /// The directories that take new partitions.
     pub(crate) directories: Vec<DirectorySpace>,
+    /// The directories in `cordoned.log.dirs`.
+    #[serde(default)]
+    pub(crate) cordoned: Vec<DirectoryId>,
     /// Reports add to those of earlier heartbeats.
     pub(crate) leaderless: Vec<LogEndReport>,
     #[serde(default)]

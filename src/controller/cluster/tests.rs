@@ -190,6 +190,7 @@ impl Cluster {
             wants_shutdown: false,
             is_stopping: false,
             directories: DirectorySpace::unmeasured(self.image().broker_directories(node_id)),
+            cordoned: Vec::new(),
             leaderless: Vec::new(),
             health: BrokerHealth::default(),
         }

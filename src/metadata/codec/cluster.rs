@@ -15,6 +15,7 @@ const UNREGISTER: u64 = 11;
 const PARTITION_EXTRA: u64 = 12;
 const DELETED_TOPIC: u64 = 13;
 const LATEST_EPOCH: u64 = 14;
+pub(super) const CORDON: u64 = 21;
 
 pub(super) const FIRST_KIND: u64 = REGISTER;
 pub(super) const LAST_KIND: u64 = LATEST_EPOCH;
@@ -53,6 +54,11 @@ pub(crate) fn split_entry(entry: &[u8]) -> Result<Vec<&[u8]>, RecordError> {
 }
 
 impl Writer {
+    fn directories(&mut self, directories: &[DirectoryId]) {
+        self.unsigned(directories.len() as u64);
+        directories.iter().for_each(|id| self.id(&id.0));
+    }
+
     pub(super) fn cluster_record(&mut self, record: &ClusterRecord) {
         match record {
             ClusterRecord::Register(broker, status) => {
@@ -61,8 +67,7 @@ impl Writer {
                 self.unsigned(status.state as u64);
                 self.unsigned(status.registered_at);
                 self.signed(i64::from(status.min_insync_replicas));
-                self.unsigned(status.directories.len() as u64);
-                status.directories.iter().for_each(|id| self.id(&id.0));
+                self.directories(&status.directories);
             }
             ClusterRecord::BrokerState {
                 node_id,
@@ -77,6 +82,11 @@ impl Writer {
             ClusterRecord::Unregister(node_id) => {
                 self.kind(UNREGISTER);
                 self.signed(i64::from(*node_id));
+            }
+            ClusterRecord::Cordon(node_id, directories) => {
+                self.kind(CORDON);
+                self.signed(i64::from(*node_id));
+                self.directories(directories);
             }
             ClusterRecord::PartitionExtra(of, extra) => {
                 self.kind(PARTITION_EXTRA);
@@ -110,6 +120,7 @@ impl Reader<'_> {
                 state: self.broker_state()?,
             },
             UNREGISTER => ClusterRecord::Unregister(self.signed("node_id")?),
+            CORDON => ClusterRecord::Cordon(self.signed("node_id")?, self.directories()?),
             PARTITION_EXTRA => {
                 let of = TopicIdPartition {
                     topic_id: self.topic_id()?,
@@ -128,10 +139,14 @@ impl Reader<'_> {
             state: self.broker_state()?,
             registered_at: self.unsigned()?,
             min_insync_replicas: self.signed("min_insync_replicas")?,
-            directories: (0..self.count()?)
-                .map(|_| self.id().map(DirectoryId))
-                .collect::<Result<_, _>>()?,
+            directories: self.directories()?,
         })
+    }
+
+    fn directories(&mut self) -> Result<Vec<DirectoryId>, RecordError> {
+        (0..self.count()?)
+            .map(|_| self.id().map(DirectoryId))
+            .collect()
     }
 
     fn broker_state(&mut self) -> Result<BrokerState, RecordError> {

@@ -98,6 +98,11 @@ impl MetadataImage {
         self.statuses.get(&id).map_or(&[], |s| &s.directories)
     }
 
+    /// Returns the log directories that a broker last reported as cordoned.
+    pub(crate) fn cordoned_directories(&self, id: NodeId) -> &[DirectoryId] {
+        self.cordoned.get(&id).map_or(&[], Vec::as_slice)
+    }
+
     /// Returns whether the broker registered without this directory.
     pub(crate) fn is_directory_offline(&self, id: NodeId, directory: DirectoryId) -> bool {
         let online = self.broker_directories(id);
@@ -207,7 +212,13 @@ impl MetadataImage {
             ClusterRecord::Unregister(node_id) => {
                 Arc::make_mut(&mut self.brokers).remove(node_id);
                 Arc::make_mut(&mut self.statuses).remove(node_id);
+                Arc::make_mut(&mut self.cordoned).remove(node_id);
                 delta.brokers_changed.insert(*node_id);
+            }
+            ClusterRecord::Cordon(node_id, directories) => {
+                let cordoned = Arc::make_mut(&mut self.cordoned);
+                cordoned.insert(*node_id, directories.clone());
+                cordoned.retain(|_, directories| !directories.is_empty());
             }
             ClusterRecord::PartitionExtra(of, extra) => {
                 self.set_extra(*of, extra)?;
@@ -252,6 +263,10 @@ impl MetadataImage {
             let record = ClusterRecord::Register(RegisterBroker::clone(broker), status);
             Some(AnyRecord::Cluster(record))
         }));
+        for (&node_id, directories) in self.cordoned.iter() {
+            let record = ClusterRecord::Cordon(node_id, directories.clone());
+            records.push(AnyRecord::Cluster(record));
+        }
         for (of, extra) in self.partition_extras() {
             let record = ClusterRecord::PartitionExtra(of, extra.clone());
             records.push(AnyRecord::Cluster(record));

@@ -112,6 +112,7 @@ impl Call {
         {
             follow_store_settings(&self.node.reactor, &self.node.shard, stores).await;
         }
+        self.cordon_recorded().await;
         let allowed = (results.iter_mut())
             .filter(|it| it.error_code == 0 && it.resource_type != BROKER_LOGGER);
         match altered.ok_or(CloseReason::Stopping)? {
@@ -151,6 +152,7 @@ impl Call {
         if resource_type == CLIENT_METRICS {
             return Err(Rejection::invalid(NO_CLIENT_METRICS));
         }
+        self.validate_cordon(resource)?;
         let validated = self.validate_stores(resource).await;
         validated.map_err(Rejection::invalid)
     }

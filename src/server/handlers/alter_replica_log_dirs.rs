@@ -3,7 +3,8 @@
 //!
 //! The response is sent when the moves have started; DescribeLogDirs shows their progress. Naming a
 //! replica's current directory cancels its move. If a request repeats a partition, the last
-//! directory counts. A replica that this broker does not have yet gets REPLICA_NOT_AVAILABLE.
+//! directory counts. A replica that this broker does not have yet gets REPLICA_NOT_AVAILABLE, and
+//! a cordoned directory INVALID_REPLICA_ASSIGNMENT.
 //!
 //! Differences from Kafka: the broker does not remember the directory for such a replica, but moves
 //! it when the request is repeated, as `kafka-reassign-partitions.sh` does. A restart cancels the
@@ -38,6 +39,11 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move {
         let (mut results, mut items, mut slots) = (Vec::new(), Vec::new(), Vec::new());
         let wanted = wanted(&call, &request);
+        let (settings, log_dirs) = (
+            call.node.shard.broker_settings(),
+            &call.node.config.log_dirs,
+        );
+        let is_cordoned: Vec<bool> = log_dirs.iter().map(|it| settings.is_cordoned(it)).collect();
         for (&name, partitions) in &wanted {
             let topic = call.node.shard.topic_by_name(name);
             let mut result = AlterReplicaLogDirTopicResult::default().with_topic_name(name.clone());
@@ -46,6 +52,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 let code = match (directory, topic.map(|it| it.topic_id)) {
                     _ if !is_authorized => ErrorCode::ClusterAuthorizationFailed.code(),
                     (None, _) => LOG_DIR_NOT_FOUND,
+                    (Some(at), _) if is_cordoned[at] => ErrorCode::InvalidReplicaAssignment.code(),
                     (_, None) => ErrorCode::UnknownTopicOrPartition.code(),
                     (Some(directory), Some(topic_id)) => {
                         let partition = TopicIdPartition {
@@ -74,8 +81,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                     Resource::Topic(&result.topic_name),
                     entry.error_code,
                     || {
-                        let path =
-                            directory.map(|at| call.node.config.log_dirs[at].to_string_lossy());
+                        let path = directory.map(|at| log_dirs[at].to_string_lossy());
                         json!({ "partition": entry.partition_index, "log_dir": path })
                     },
                 );

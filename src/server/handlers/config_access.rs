@@ -18,6 +18,7 @@ pub(super) const NO_CLIENT_METRICS: &str =
 // Operations of IncrementalAlterConfigs.
 pub(super) const SET: i8 = 0;
 pub(super) const DELETE: i8 = 1;
+pub(super) const APPEND: i8 = 2;
 
 /// Why a configuration resource is denied: Kafka's error and its message.
 pub(super) type Denial = (ResponseError, &'static str);

@@ -1,5 +1,5 @@
-//! DescribeLogDirs (35), versions 1-4: lists the partitions in each log directory (KIP-113) and,
-//! from v4, its total and usable space (KIP-827).
+//! DescribeLogDirs (35), versions 1-5: lists the partitions in each log directory (KIP-113), from
+//! v4 its total and usable space (KIP-827), and from v5 whether it is cordoned (KIP-1066).
 //!
 //! A request without a topic list describes all partitions. Requested partitions that are not on
 //! this broker are omitted, as in Kafka. An offline directory returns only KAFKA_STORAGE_ERROR. A
@@ -11,11 +11,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use crate::protocol::messages::describe_log_dirs_response::{
+use crate::protocol::latest::describe_log_dirs_request::DescribableLogDirTopic;
+use crate::protocol::latest::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
+use crate::protocol::latest::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use crate::protocol::messages::TopicName;
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
@@ -40,11 +41,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let mut described = described.ok_or(CloseReason::Stopping)?;
         let moves = moves.into_iter().map(|(_, progress)| progress).collect();
         let futures = add_moves(&mut described, moves);
+        let settings = call.node.shard.broker_settings();
         let results = described
             .into_iter()
             .zip(futures)
             .map(|(described, futures)| {
-                let result = result(described, futures);
+                let is_cordoned = settings.is_cordoned(&described.state.path);
+                let result = result(described, futures).with_is_cordoned(is_cordoned);
                 call.count_error(ErrorCode::from_code(result.error_code));
                 result
             });

@@ -19,6 +19,7 @@ mod cluster_access;
 mod config_access;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
+mod cordon_changes;
 mod create_acls;
 mod create_partitions;
 mod create_topics;

@@ -71,6 +71,8 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
 }
 
 fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
+    let (cordoned, mut directories) = (core.cordoned_directories(), node.spaces.borrow().clone());
+    directories.retain(|space| !cordoned.contains(&space.directory_id));
     Heartbeat {
         node_id: core.config.node_id,
         broker_epoch: core.replication.broker_epoch(),
@@ -79,7 +81,8 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
         wants_shutdown: node.phase.get() != Phase::Running
             && core.replication.config.controlled_shutdown,
         is_stopping: node.is_stopped(),
-        directories: node.spaces.borrow().clone(),
+        directories,
+        cordoned,
         leaderless: Vec::new(),
         health: node.health.reported.borrow().clone(),
     }
@@ -139,7 +142,7 @@ fn without_leader(image: &MetadataImage, node_id: NodeId) -> Vec<TopicIdPartitio
 /// Keeps the free space of the log directories up to date for the heartbeats.
 pub(super) async fn measure_spaces(core: Rc<Core>, node: Rc<ClusterNode>) {
     while !node.is_stopped() {
-        let spaces = core.directory_spaces().await;
+        let spaces = core.directory_spaces(&[]).await;
         *node.spaces.borrow_mut() = spaces;
         core.reactor
             .sleep(core.replication.config.heartbeat_interval)

@@ -287,7 +287,10 @@ impl ControllerDriver {
         let directories = match request {
             ControllerRequest::CreateTopics(_)
             | ControllerRequest::AutoCreateTopics(_)
-            | ControllerRequest::CreatePartitions(_) => self.core.directory_spaces().await,
+            | ControllerRequest::CreatePartitions(_) => {
+                let cordoned = self.core.cordoned_directories();
+                self.core.directory_spaces(&cordoned).await
+            }
             _ => Vec::new(),
         };
         let now = self.core.reactor.now();
@@ -300,8 +303,9 @@ impl ControllerDriver {
         }
         let made = partitions_made(self.controller.image(), &outcome.records);
         if made as u64 > self.core.partitions_that_fit(&directories) {
-            let message = "No log directory can hold the new partitions: each is offline or has \
-                           too little free space. Free disk space, or check the broker's log.";
+            let message = "No log directory can hold the new partitions: each is offline, is \
+                           cordoned or has too little free space. Free disk space, or check the \
+                           broker's log.";
             let refused = outcome.reply.refused(ErrorCode::KafkaStorageError, message);
             return done(Ok(refused));
         }

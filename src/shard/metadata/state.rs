@@ -86,6 +86,10 @@ impl Core {
         self.metadata.published.image()
     }
 
+    pub(in crate::shard) fn published_settings(&self) -> Arc<DynamicBrokerConfig> {
+        self.metadata.published.settings()
+    }
+
     pub(in crate::shard) fn metadata_log_end(&self) -> i64 {
         self.metadata.log_end.get()
     }

@@ -87,7 +87,7 @@ fn fenced_brokers_come_last_and_stopping_brokers_get_nothing() {
         result
             .message
             .unwrap()
-            .ends_with("only 3 broker(s) are registered.")
+            .contains("only 3 broker(s) are registered")
     );
     let result = cluster.create("manual", |topic| {
         topic.assignments.push(ManualAssignment {
@@ -104,7 +104,7 @@ fn fenced_brokers_come_last_and_stopping_brokers_get_nothing() {
         result
             .message
             .unwrap()
-            .ends_with("All brokers are currently fenced.")
+            .contains("All brokers are currently fenced")
     );
 }
 
