@@ -223,6 +223,8 @@ apis! {
         ALTER_SHARE_GROUP_OFFSETS_REQUEST, ALTER_SHARE_GROUP_OFFSETS_RESPONSE;
     DeleteShareGroupOffsets = 92: 0..=0, 0, OnReply, Finish,
         DELETE_SHARE_GROUP_OFFSETS_REQUEST, DELETE_SHARE_GROUP_OFFSETS_RESPONSE;
+    UnregisterController = 94: 0..=0, 0, OnReply, Finish,
+        UNREGISTER_CONTROLLER_REQUEST, UNREGISTER_CONTROLLER_RESPONSE;
 }
 
 /// librdkafka needs Produce to be advertised from version 0 (KAFKA-18659).

@@ -14,11 +14,15 @@ use futures_lite::future::or;
 
 use super::authentication::{self, QuorumSecurity, Refusal};
 use super::codec;
+use super::interface::KafkaClient;
 use super::membership::Address;
 use super::wire::{Hello, MESSAGE_SIZE_MAX, Response};
 use crate::io::{Closer, Notify, OneshotSender, Reactor, Reader, Stream, Writer, oneshot};
 
 pub(super) const PREAMBLE: &[u8; 8] = b"RINGLOGQ";
+
+/// A client's first request is below 16 MiB, so its size begins with this byte. No preamble does.
+const KAFKA_FIRST_BYTE: u8 = 0;
 
 const HEADER_SIZE: usize = 9;
 const FRAME_SIZE_MAX: usize = 64 << 10;
@@ -138,6 +142,13 @@ impl From<String> for DialError {
     }
 }
 
+/// Who has connected to the controller listener.
+pub(super) enum Caller {
+    /// Another node, and its principal.
+    Node(Box<Socket>, String),
+    Client(Box<KafkaClient>),
+}
+
 /// A connection after the handshake.
 pub(super) struct Socket {
     pub(super) peer: Hello,
@@ -210,7 +221,7 @@ impl Socket {
         })
     }
 
-    /// Authenticates a peer, and returns its principal too. This node's handshake is sent only
+    /// Authenticates a node, or recognizes a Kafka client. This node's handshake is sent only
     /// after a valid one from a principal that `authorize` accepts.
     pub(super) async fn accept(
         reactor: &Reactor,
@@ -218,11 +229,20 @@ impl Socket {
         (hello, security): (&Hello, &QuorumSecurity),
         authorize: impl Fn(&str) -> Result<(), String>,
         timeout: Duration,
-    ) -> Result<(Socket, String), String> {
+    ) -> Result<Caller, String> {
         let from = stream.peer_address();
         let accepting = async {
             let (stream, mut principal) = security.accept_tls(reactor, stream).await?;
             let (mut incoming, mut writer, closer) = split(reactor, stream, timeout)?;
+            incoming.fill(1).await?;
+            if incoming.buffer[0] == KAFKA_FIRST_BYTE {
+                return Ok(Caller::Client(Box::new(KafkaClient {
+                    peer: from,
+                    principal,
+                    received: incoming.buffer,
+                    halves: (incoming.reader, writer, closer),
+                })));
+            }
             if let Some(server) = &security.listener.sasl {
                 let exchange =
                     authentication::authenticate(reactor, server, &mut incoming, &mut writer);
@@ -239,7 +259,7 @@ impl Socket {
                 writer,
                 closer,
             };
-            Ok((socket, principal))
+            Ok(Caller::Node(Box::new(socket), principal))
         };
         within(reactor, timeout, accepting).await
     }

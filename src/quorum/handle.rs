@@ -1,5 +1,6 @@
 //! The handle through which the broker uses the quorum.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -101,6 +102,17 @@ impl Quorum {
     /// The number of voters, as of the last applied entry.
     pub(crate) fn voter_count(&self) -> usize {
         self.node.replica.borrow().membership.voters.len()
+    }
+
+    /// The addresses of the voters and of this node, as far as this node knows them.
+    pub(crate) fn controllers(&self) -> BTreeMap<NodeId, (String, u16)> {
+        let (node, replica) = (&self.node, self.node.replica.borrow());
+        let ids = replica.membership.voters.iter().map(|it| it.node_id());
+        let voters = ids.filter_map(|id| Some((id, node.address_of(id)?)));
+        let own = node.options.config.controller_address.clone();
+        voters
+            .chain(own.map(|it| (node.options.node_id, it)))
+            .collect()
     }
 
     pub(crate) fn leader_id(&self) -> Option<NodeId> {

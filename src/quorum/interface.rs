@@ -1,17 +1,18 @@
 //! The types that the quorum exchanges with the rest of the broker.
 
 use std::future::Future;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::authentication::QuorumSecurity;
 use super::codec::directory_text;
 use crate::config::{ClusterConfig, InitialVoter};
+use crate::io::{Closer, Reader, Writer};
 use crate::log_state::FirstQuorum;
 use crate::types::{DirectoryId, NodeId, Timestamp};
 
@@ -45,6 +46,17 @@ impl QuorumOptions {
     }
 }
 
+/// A connection to the controller listener that speaks Kafka's protocol. The TLS handshake is
+/// complete, and SASL has not begun.
+pub(crate) struct KafkaClient {
+    pub(crate) peer: SocketAddr,
+    /// The principal if the listener has no SASL.
+    pub(crate) principal: String,
+    /// The start of the first request.
+    pub(crate) received: BytesMut,
+    pub(crate) halves: (Reader, Writer, Closer),
+}
+
 /// The replicated state machine. Only the quorum's own tasks call it.
 pub(crate) trait Application {
     /// Applies a committed entry. Entries arrive in order. An error stops the node.
@@ -66,6 +78,11 @@ pub(crate) trait Application {
     /// Returns whether a peer of the controller listener may send messages.
     fn allows_peer(&self, _principal: &str, _ip: IpAddr) -> bool {
         true
+    }
+
+    /// Takes over a client's connection. The error says why it was closed instead.
+    fn accept_client(&self, _client: KafkaClient) -> Result<(), String> {
+        Err("this node serves no Kafka clients".to_owned())
     }
 
     /// Reports that the quorum has stopped on this node, and that the node must stop too.
@@ -103,6 +120,10 @@ pub(crate) enum QuorumRequest {
         #[serde(with = "directory_text")]
         directory_id: DirectoryId,
     },
+    /// Forgets a controller that is not a voter. Sent only after the upgrade is finalized.
+    Unregister {
+        node_id: NodeId,
+    },
 }
 
 /// The response to a [`QuorumRequest`].
@@ -115,6 +136,16 @@ pub(crate) enum QuorumReply {
         code: i16,
         message: String,
     },
+}
+
+impl QuorumReply {
+    pub(crate) fn not_registered(node_id: NodeId) -> QuorumReply {
+        const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
+        QuorumReply::Rejected {
+            code: CONTROLLER_ID_NOT_REGISTERED,
+            message: format!("Controller ID {node_id} is not currently registered."),
+        }
+    }
 }
 
 /// The leader's view of the quorum, in the terms of DescribeQuorum.

@@ -14,7 +14,7 @@ use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
 
 use super::authentication::Refusal;
-use super::connection::{Channel, DialError, Socket};
+use super::connection::{Caller, Channel, DialError, Socket};
 use super::membership::{Address, address_text, node_id_of};
 use super::node::Node;
 use super::replica::Replica;
@@ -347,6 +347,24 @@ impl Node {
         ))
     }
 
+    /// Returns a node's connection and principal, or `None` after handing a client's connection to
+    /// the application.
+    async fn accept(&self, stream: Stream) -> Result<Option<(Socket, String)>, String> {
+        let (from, hello) = (stream.peer_address(), self.hello());
+        let authorize = |principal: &str| self.authorize(principal, from);
+        let own = (&hello, &self.options.security);
+        match Socket::accept(&self.reactor, stream, own, authorize, self.silence_max()).await? {
+            Caller::Node(socket, principal) => {
+                hello.admit(&socket.peer)?;
+                Ok(Some((*socket, principal)))
+            }
+            Caller::Client(client) => {
+                let application = self.application().ok_or("this node has stopped")?;
+                application.accept_client(*client).map(|()| None)
+            }
+        }
+    }
+
     async fn serve_connection(self: &Rc<Self>, stream: Stream, handshakes: &CpuShare) {
         let from = stream.peer_address();
         let reject = |reason: &str| {
@@ -355,13 +373,9 @@ impl Node {
             ));
             reason.to_owned()
         };
-        let hello = self.hello();
         let authorize = |principal: &str| self.authorize(principal, from);
-        let own = (&hello, &self.options.security);
-        let accepted = Socket::accept(&self.reactor, stream, own, authorize, self.silence_max());
-        let accepted = Box::pin(handshakes.run(&self.reactor, accepted)).await;
-        let admitted = accepted.and_then(|both| hello.admit(&both.0.peer).map(|()| both));
-        let Ok((socket, principal)) = admitted.map_err(|reason| reject(&reason)) else {
+        let accepted = Box::pin(handshakes.run(&self.reactor, self.accept(stream))).await;
+        let Ok(Some((socket, principal))) = accepted.map_err(|reason| reject(&reason)) else {
             return;
         };
         let peer = Rc::new(socket.peer.clone());

@@ -48,7 +48,7 @@ pub(crate) use authentication::{QuorumSecurity, Refusal};
 pub(crate) use file::{FileSummary, summarize_file};
 pub(crate) use handle::Quorum;
 pub(crate) use interface::{
-    Application, QuorumDescription, QuorumError, QuorumOptions, QuorumReply, QuorumRequest,
-    ReplicaState,
+    Application, KafkaClient, QuorumDescription, QuorumError, QuorumOptions, QuorumReply,
+    QuorumRequest, ReplicaState,
 };
 pub(crate) use salvage::salvage;

@@ -40,7 +40,7 @@ pub(super) struct Contact {
 pub(super) struct Followers {
     /// By Raft ID.
     pub(super) voters: BTreeMap<u64, Contact>,
-    observers: BTreeMap<ReplicaKey, Contact>,
+    pub(super) observers: BTreeMap<ReplicaKey, Contact>,
 }
 
 impl Node {
@@ -127,6 +127,7 @@ impl Node {
                 node_id,
                 directory_id,
             } => self.remove_voter(term, key(node_id, directory_id)).await,
+            QuorumRequest::Unregister { node_id } => self.unregister(node_id),
         }
     }
 

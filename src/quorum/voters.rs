@@ -12,7 +12,7 @@ use super::membership::{Address, Membership, ReplicaKey, Voter, address_text, no
 use super::node::Node;
 use super::wire::{Hello, Request, Response};
 use crate::config::VOTER_COUNT_MAX;
-use crate::types::{DirectoryId, KafkaErrorCode};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId};
 
 /// How many entries an observer may lag when it becomes a voter.
 const LAG_MAX: u64 = 100;
@@ -253,6 +253,24 @@ impl Node {
         self.change_voters(term, |next| next.remove(voter, true))
             .await?;
         Ok(QuorumReply::Changed)
+    }
+
+    /// Stops listing a controller as an observer, until it fetches again. A removed voter stays
+    /// marked as removed, so that it does not join again by itself.
+    pub(super) fn unregister(&self, node_id: NodeId) -> Result<QuorumReply, QuorumError> {
+        let membership = self.membership();
+        if membership.voter(node_id).is_some() {
+            let message = format!("node {node_id} is a voter; remove it from the quorum first");
+            return rejected(KafkaErrorCode::INVALID_REQUEST, message);
+        }
+        let observers = &mut self.followers.borrow_mut().observers;
+        let count = observers.len();
+        // Only controllers announce an address.
+        observers.retain(|key, contact| key.node_id != node_id || contact.address.is_none());
+        if observers.len() < count || membership.removed.iter().any(|it| it.node_id == node_id) {
+            return Ok(QuorumReply::Changed);
+        }
+        Ok(QuorumReply::not_registered(node_id))
     }
 
     /// The Raft IDs of the other voters that are connected and have responded recently.

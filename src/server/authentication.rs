@@ -17,6 +17,7 @@ use super::session::{Phase, Session};
 use crate::config::BrokerConfig;
 use crate::io::{CpuShare, Stream};
 use crate::metrics::ExtraCounter;
+use crate::quorum::KafkaClient;
 use crate::security::listener::ListenerSecurity;
 use crate::security::sasl::{Rejection, Step};
 
@@ -58,7 +59,7 @@ pub(super) async fn open_session(
     let (peer, reactor, gate) = (stream.peer_address(), &node.reactor, &node.gate);
     let security = &gate.listeners[listener];
     let deadline = reactor.now() + gate.timeout;
-    let session = Session::new(peer, (listener, Arc::clone(security)), deadline);
+    let session = Session::new(peer, Arc::clone(security), deadline);
     let Some(tls) = &security.tls else {
         return Some((stream, session));
     };
@@ -89,6 +90,25 @@ pub(super) async fn open_session(
         count(node, ExtraCounter::AuthenticationsSucceeded);
     }
     Some((stream, session))
+}
+
+/// Starts the session of a client of the controller listener.
+pub(super) fn controller_session(
+    node: &Node,
+    security: Arc<ListenerSecurity>,
+    client: &KafkaClient,
+) -> Session {
+    let mut session = Session::new(
+        client.peer,
+        security,
+        node.reactor.now() + node.gate.timeout,
+    );
+    session.is_on_controller = true;
+    if session.security.tls.is_some() && session.security.sasl.is_none() {
+        session.begin(&client.principal, None);
+        count(node, ExtraCounter::AuthenticationsSucceeded);
+    }
+    session
 }
 
 fn count(node: &Node, counter: ExtraCounter) {

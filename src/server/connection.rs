@@ -302,14 +302,25 @@ pub(super) async fn serve(
 ) -> Option<(ShardId, Accepted)> {
     let peer = stream.peer_address();
     let (stream, session) = open_session(&node, stream, listener).await?;
-    let (reader, writer, closer) = match stream.split() {
+    let halves = match stream.split() {
         Ok(halves) => halves,
         Err(error) => {
             tracing::warn!(%peer, %error, "connection closed: failed to set up its socket");
             return None;
         }
     };
-    let now = node.reactor.now();
+    serve_session(node, counts, session, halves, FrameBuffer::new()).await
+}
+
+/// Like [`serve`], after the TLS handshake. `frames` holds the bytes that were already read.
+pub(super) async fn serve_session(
+    node: Rc<Node>,
+    counts: &ConnectionCounts,
+    session: Session,
+    (reader, writer, closer): (Reader, Writer, Closer),
+    frames: FrameBuffer,
+) -> Option<(ShardId, Accepted)> {
+    let (peer, now) = (session.peer, node.reactor.now());
     let state = ConnectionState::new(peer, session, closer, writer.sent_bytes(), now);
     let state = Rc::new(state);
     let registration = node.connections.register(Rc::clone(&state));
@@ -318,7 +329,7 @@ pub(super) async fn serve(
     let sending = node
         .reactor
         .spawn(send_replies(Rc::clone(&node), Rc::clone(&state), writer));
-    let end = read_requests(&node, counts, &state, reader).await;
+    let end = read_requests(&node, counts, &state, reader, frames).await;
     state.reader_done.set(true);
     state.changed.notify_all();
     let has_ended = match &end {
@@ -379,8 +390,8 @@ async fn read_requests(
     counts: &ConnectionCounts,
     state: &ConnectionState,
     mut reader: Reader,
+    mut frames: FrameBuffer,
 ) -> Result<Option<(ShardId, Accepted)>, CloseReason> {
-    let mut frames = FrameBuffer::new();
     loop {
         state.fewer_unanswered_than(REQUESTS_IN_FLIGHT_MAX).await;
         if frames.is_empty()

@@ -13,6 +13,7 @@ use futures_lite::future;
 use super::answer::Answer;
 use super::authentication;
 use super::connection_memory::RequestCharge;
+use super::controller_listener::CONTROLLER_APIS;
 use super::handlers;
 use super::node::Node;
 use super::quotas::Meter;
@@ -66,6 +67,8 @@ pub(super) enum CloseReason {
     RecordsGone(ErrorCode),
     #[error("the client speaks TLS, but this listener does not; check its security.protocol")]
     UnexpectedTls,
+    #[error("the controller listener does not serve {0}; connect the client to a broker")]
+    NotForController(Api),
     /// The audit log has the reason.
     #[error("authentication failed")]
     Unauthenticated,
@@ -254,6 +257,9 @@ pub(super) async fn dispatch(
 
 /// Ends a connection whose client may not send this request now.
 fn admit(node: &Node, session: &Session, api: Api, arrival: Arrival) -> Result<(), CloseReason> {
+    if session.is_on_controller && !CONTROLLER_APIS.contains(&api) {
+        return Err(CloseReason::NotForController(api));
+    }
     session.admit(api, arrival.began).map_err(|reason| {
         authentication::reject(node, session, None, &reason);
         CloseReason::Unauthenticated

@@ -32,6 +32,14 @@ impl FrameBuffer {
         FrameBuffer::default()
     }
 
+    /// Continues a stream whose first bytes have been read elsewhere.
+    pub(super) fn starting_with(buffer: BytesMut) -> FrameBuffer {
+        FrameBuffer {
+            buffer,
+            is_new: false,
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.buffer.is_empty()
     }

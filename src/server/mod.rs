@@ -17,6 +17,7 @@ mod broker;
 mod connection;
 mod connection_memory;
 mod connections;
+mod controller_listener;
 mod cpu_layout;
 mod descriptor_share;
 mod dispatch;

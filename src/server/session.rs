@@ -36,8 +36,8 @@ pub(super) enum Phase {
 pub struct Session {
     principal: OnceCell<String>,
     pub(super) peer: SocketAddr,
-    /// The index in `listeners` of the listener that accepted the connection.
-    pub(super) listener: usize,
+    /// Whether the controller listener accepted the connection.
+    pub(super) is_on_controller: bool,
     pub(super) security: Arc<ListenerSecurity>,
     pub(super) phase: Cell<Phase>,
     /// Set in the two exchange phases.
@@ -61,14 +61,14 @@ impl Session {
     /// On a SASL listener, the client must authenticate before `deadline`.
     pub(super) fn new(
         peer: SocketAddr,
-        (listener, security): (usize, Arc<ListenerSecurity>),
+        security: Arc<ListenerSecurity>,
         deadline: Monotonic,
     ) -> Session {
         let has_sasl = security.sasl.is_some();
         Session {
             principal: OnceCell::new(),
             peer,
-            listener,
+            is_on_controller: false,
             security,
             phase: Cell::new(match has_sasl {
                 true => Phase::Handshake,
@@ -174,7 +174,7 @@ mod tests {
     }
 
     fn session() -> Session {
-        Session::new(([127, 0, 0, 1], 1).into(), (0, Arc::default()), at(10))
+        Session::new(([127, 0, 0, 1], 1).into(), Arc::default(), at(10))
     }
 
     #[test]

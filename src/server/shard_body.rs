@@ -14,6 +14,7 @@ use super::authorization::Authorizer;
 use super::broker::BrokerInfo;
 use super::connection::serve;
 use super::connections::{ConnectionCounts, Connections};
+use super::controller_listener;
 use super::descriptor_share::DescriptorShare;
 use super::follower_memory::FollowerMemory;
 use super::listeners;
@@ -30,6 +31,7 @@ use crate::log::{BrokenCleaning, BrokenJournal, Landmarks};
 use crate::metadata::Endpoint;
 use crate::metrics::Counter;
 use crate::metrics::Gauge;
+use crate::security::listener::ListenerSecurity;
 use crate::shard::{
     Broken, BrokenReplication, ImageLog, Incoming, Opened, ServerEvent, ServerStart, Shard,
     ShardError, ShardPlan, Sockets,
@@ -214,13 +216,13 @@ struct Started {
     info: BrokerInfo,
 }
 
-/// Opens the logs, in a cluster after joining it. Also returns the controller listener's address.
+/// Opens the logs, in a cluster after joining it. Also describes the controller listener.
 async fn open(
     reactor: &Reactor,
     plan: &BrokerPlan,
     shard: &Shard,
     endpoints: Vec<Endpoint>,
-) -> Result<(Opened, Option<SocketAddr>), ShardError> {
+) -> Result<(Opened, Option<(SocketAddr, ListenerSecurity)>), ShardError> {
     let loader = SecurityLoader::open(reactor, &plan.config, shard).await;
     let loaded = loader.broker().await?;
     let security = plan.security.get_or_init(|| loaded);
@@ -243,6 +245,7 @@ async fn open(
         })?);
     }
     let address = controller_listener.as_ref().map(Listener::local_address);
+    let controller = address.map(|address| (address, quorum.listener.clone()));
     let sockets = Sockets {
         endpoints,
         controller_listener,
@@ -252,7 +255,7 @@ async fn open(
     };
     let opened = shard.open(claimed, sockets).await?;
     loader.follow_metadata().await;
-    Ok((opened, address))
+    Ok((opened, controller))
 }
 
 /// Everything up to the moment when clients can be served.
@@ -267,14 +270,18 @@ async fn start(
     let addresses: Vec<SocketAddr> = bound.iter().map(Listener::local_address).collect();
     let endpoints = listeners::endpoints(reactor, &plan.config, &addresses);
     let advertised = endpoints.iter().flatten().cloned().collect();
-    let (opened, controller_address) = open(reactor, plan, shard, advertised).await?;
+    let (opened, controller) = open(reactor, plan, shard, advertised).await?;
+    let (controller_address, controller_security) = controller.unzip();
     let address = addresses.first().copied().or(controller_address);
     let start = ServerStart {
         cluster_id: Arc::clone(&opened.cluster_id),
         endpoints: Arc::clone(&endpoints),
     };
     shard.start_servers(&start).await;
-    serve_connections(reactor, plan, shard, start);
+    let node = serve_connections(reactor, plan, shard, start);
+    if let Some(security) = controller_security {
+        controller_listener::serve_clients(&node, plan.counts.clone(), security);
+    }
     let names = plan.config.listeners.iter().map(|l| l.name.clone());
     let info = BrokerInfo {
         address: address.expect("a node is a broker or a controller"),
@@ -330,7 +337,12 @@ fn is_for_brokers(config: &BrokerConfig, index: usize) -> bool {
 ///
 /// The task that reaps them owns the node: what the shard calls only points at it, since the node
 /// owns the shard.
-fn serve_connections(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard, start: ServerStart) {
+fn serve_connections(
+    reactor: &Reactor,
+    plan: &BrokerPlan,
+    shard: &Shard,
+    start: ServerStart,
+) -> Rc<Node> {
     let security = plan.security.get().expect("loaded before the logs open");
     let node = Rc::new(Node {
         reactor: reactor.clone(),
@@ -385,6 +397,7 @@ fn serve_connections(reactor: &Reactor, plan: &BrokerPlan, shard: &Shard, start:
             handle(&node, &counts, event);
         }
     }));
+    node
 }
 
 fn handle(node: &Rc<Node>, counts: &ConnectionCounts, event: ServerEvent) {

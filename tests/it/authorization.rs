@@ -13,8 +13,8 @@ mod transaction_probes;
 use std::sync::{Arc, Mutex};
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use ringlog::protocol::{APIS, Api, CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
 use ringlog::server::authorization::Operation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
@@ -53,12 +53,12 @@ const CLUSTER_DENIED: i32 = 31;
 const TRANSACTION_DENIED: i32 = 53;
 
 /// The API; the permissions of which any one suffices; the probe; its result without them.
-type Case = (ApiKey, Rules, Probe, i32);
+type Case = (Api, Rules, Probe, i32);
 
 /// An API's first case is the check that a user without any ACL fails.
 #[rustfmt::skip]
 const CASES: &[Case] = {
-    use ApiKey as A;
+    use Api as A;
     use cluster_probes as c;
     use group_probes as g;
     use probes as p;
@@ -132,6 +132,7 @@ const CASES: &[Case] = {
     (A::ListPartitionReassignments, &[(Describe, Cluster)], c::list_reassignments, CLUSTER_DENIED),
     (A::DescribeQuorum, &[(Describe, Cluster)], c::quorum, CLUSTER_DENIED),
     (A::UnregisterBroker, &[(Alter, Cluster)], c::unregister, CLUSTER_DENIED),
+    (A::UnregisterController, &[(Alter, Cluster)], c::unregister_controller, CLUSTER_DENIED),
     (A::AddRaftVoter, &[(Alter, Cluster)], c::add_voter, CLUSTER_DENIED),
     (A::RemoveRaftVoter, &[(Alter, Cluster)], c::remove_voter, CLUSTER_DENIED),
     (A::DescribeAcls, &[(Describe, Cluster)], s::describe_acls, CLUSTER_DENIED),
@@ -147,7 +148,7 @@ const CASES: &[Case] = {
 /// As [`CASES`]. Each starts while `x` has an open transaction.
 #[rustfmt::skip]
 const TRANSACTION_CASES: &[Case] = {
-    use ApiKey as A;
+    use Api as A;
     use transaction_probes as x;
     &[
     (A::InitProducerId, &[(Write, TRANSACTION)], probes::init_transactions, TRANSACTION_DENIED),
@@ -173,7 +174,7 @@ const TRANSACTION_CASES: &[Case] = {
 /// As [`CASES`]. Each starts after both share groups have initialized `t`.
 #[rustfmt::skip]
 const SHARE_CASES: &[Case] = {
-    use ApiKey as A;
+    use Api as A;
     use share_probes as s;
     const BROKER: Rules = &[(ClusterAction, Cluster)];
     &[
@@ -339,11 +340,11 @@ fn check_with_acls(broker: &TestBroker, case: (Case, Suite), given: Vec<AclCreat
 fn every_api_of_the_table_denies_a_user_without_acls() {
     let broker = acls::start(&SETTINGS);
     for row in APIS.iter().filter(|row| !WITHOUT_CASE.contains(&row.key)) {
-        let case = all_cases().find(|(case, _)| case.0 as i16 == row.key.code());
+        let case = all_cases().find(|(case, _)| case.0 == row.key);
         let case = case.unwrap_or_else(|| panic!("add a case for {}", row.name));
         // Some probes first look up the log directory or the producer's epoch.
         let lookup = match case {
-            ((ApiKey::AlterReplicaLogDirs, ..), _) => Some(Cluster),
+            ((Api::AlterReplicaLogDirs, ..), _) => Some(Cluster),
             ((_, [(Describe, _)], ..), _) | (_, Suite::Plain | Suite::Shares) => None,
             (_, Suite::Transactions) => Some(TRANSACTION),
         };
@@ -365,7 +366,7 @@ fn a_deny_acl_outweighs_access_to_everything() {
             .iter()
             .map(|&(operation, resource)| match (api, resource) {
                 // WRITE on any other topic would suffice.
-                (ApiKey::InitProducerId, TOPIC) => acls::deny(operation, every_topic),
+                (Api::InitProducerId, TOPIC) => acls::deny(operation, every_topic),
                 _ => acls::deny(operation, resource),
             });
         check_with_acls(&broker, case, denials.chain(everything).collect());

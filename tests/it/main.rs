@@ -73,6 +73,7 @@ mod consume_command;
 mod consume_group_command;
 mod consumer_groups;
 mod consumer_positions;
+mod controller_listener;
 mod cordon;
 mod corruption;
 mod create_partitions;

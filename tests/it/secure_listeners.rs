@@ -31,12 +31,16 @@ pub(crate) fn start(more: &[&str]) -> TestBroker {
     TestBroker::start(&[&own[..], more].concat())
 }
 
-fn handshake(wire: &mut Wire, version: i16, mechanism: &str) -> i16 {
+pub(crate) fn handshake(wire: &mut Wire, version: i16, mechanism: &str) -> i16 {
     let request = SaslHandshakeRequest::default().with_mechanism(text(mechanism));
     wire.call(version, &request).error_code
 }
 
-fn authenticate(wire: &mut Wire, user: &str, password: &str) -> SaslAuthenticateResponse {
+pub(crate) fn authenticate(
+    wire: &mut Wire,
+    user: &str,
+    password: &str,
+) -> SaslAuthenticateResponse {
     let token = Bytes::from(format!("\0{user}\0{password}"));
     wire.call(
         2,

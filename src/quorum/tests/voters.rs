@@ -114,3 +114,18 @@ fn a_removal_needs_the_directory_id_and_must_leave_a_running_majority() {
     cluster.sim.run_for(SECOND * 2);
     assert_eq!(cluster.describe(down).observers[0].node_id, down as i32);
 }
+
+#[test]
+fn a_stopped_controller_can_be_unregistered_unless_it_is_a_voter() {
+    let mut cluster = Cluster::started(1, 3);
+    let (controller, broker) = (cluster.add(true), cluster.add(false));
+    cluster.start(controller);
+    cluster.start(broker);
+    cluster.converge();
+    cluster.kill(controller);
+    cluster.sim.run_for(SECOND);
+    assert_eq!(cluster.describe(0).observers.len(), 2);
+    let unregister = |node_id| code(&cluster, 0, QuorumRequest::Unregister { node_id });
+    assert_eq!([1, 3, 3, 4].map(unregister), [42, 0, 136, 136]);
+    assert_eq!(cluster.describe(0).observers.len(), 1);
+}

@@ -1,14 +1,15 @@
-//! AddRaftVoter (80), version 0: makes a running controller a voter of the metadata quorum
+//! AddRaftVoter (80), versions 0-1: makes a running controller a voter of the metadata quorum
 //! (KIP-853).
 //!
 //! The request must give the node's address on the controller listener. Any broker forwards it to
-//! the quorum's leader. A single node rejects it.
+//! the quorum's leader. A single node rejects it. The response always waits until the new voters
+//! are committed, also if `ack_when_committed` is false.
 
 use serde_json::json;
 
 use super::cluster_access::{Rejection, code_of};
 use crate::protocol::CheckedBody;
-use crate::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
+use crate::protocol::latest::{AddRaftVoterRequest, AddRaftVoterResponse};
 use crate::quorum::QuorumRequest;
 use crate::server::authorization::Resource;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};

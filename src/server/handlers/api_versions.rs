@@ -14,6 +14,7 @@ use crate::metrics::Stage;
 use crate::protocol::latest::ApiVersionsRequest;
 use crate::protocol::messages::ApiVersionsResponse;
 use crate::protocol::{CheckedBody, api_versions_response, is_client_software_valid};
+use crate::server::controller_listener::CONTROLLER_APIS;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, ready};
 
 /// From this version on the client says what it is.
@@ -26,10 +27,14 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
     let request: ApiVersionsRequest = call.decode(body)?;
     let version = call.header.api_version;
     let epoch = call.node.shard.finalized_features_epoch();
-    let response = match check(call, &request) {
+    let mut response = match check(call, &request) {
         Ok(()) => api_versions_response(version, epoch),
         Err(error) => ApiVersionsResponse::default().with_error_code(call.counted(error.code())),
     };
+    if call.session.is_on_controller {
+        let is_served = |key| CONTROLLER_APIS.iter().any(|api| api.code() == key);
+        response.api_keys.retain(|it| is_served(it.api_key));
+    }
     call.lap(Stage::Handle);
     let mut header = call.header.clone();
     header.api_version = version.min(RESPONSE_VERSION_MAX);

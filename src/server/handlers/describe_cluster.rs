@@ -4,15 +4,16 @@
 //! brokers (KIP-1073). A cluster member whose log directory is full or has stalled adds an empty
 //! tagged field, number 10000, for `ringlog cluster status`.
 //!
-//! Not supported: endpoint type 2 (controllers), which only a controller endpoint serves. Types
-//! other than 1 and 2 are rejected with UNSUPPORTED_ENDPOINT_TYPE.
+//! The controller listener serves endpoint type 2 instead, which as in Kafka needs ALTER on the
+//! cluster. It lists the voters and the node itself, with the quorum's leader as the controller.
 
+use super::cluster_access::Rejection;
 use super::topology::{NO_BROKER, Topology};
 use crate::client::IMPAIRED_TAG;
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use crate::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
-use crate::server::authorization::Resource;
+use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::ErrorCode;
 
@@ -24,29 +25,63 @@ const CONTROLLERS: i8 = 2;
 
 pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeClusterRequest = call.decode(body)?;
-    let refused = match request.endpoint_type {
-        BROKERS => None,
-        CONTROLLERS => Some((
-            ErrorCode::MismatchedEndpointType,
-            "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of \
-             type CONTROLLER"
-                .to_owned(),
-        )),
-        other => Some((
-            ErrorCode::UnsupportedEndpointType,
-            format!("Unsupported endpoint type {other}"),
-        )),
-    };
-    if let Some((error, message)) = refused {
-        call.count_error(error);
+    if let Err(rejection) = check(call, request.endpoint_type) {
         let response = DescribeClusterResponse::default()
-            .with_error_code(error.code())
-            .with_error_message(Some(StrBytes::from_string(message)));
+            .with_error_code(call.counted(rejection.code))
+            .with_error_message(rejection.message);
         return call.reply_now(&response);
     }
+    let nodes = match request.endpoint_type {
+        CONTROLLERS => controllers(call),
+        _ => brokers(call, request.include_fenced_brokers),
+    };
+    let operations = match request.include_cluster_authorized_operations {
+        true => call.authorized_operations(Resource::Cluster),
+        false => OPERATIONS_NOT_ASKED,
+    };
+    let mut response = nodes
+        .with_endpoint_type(request.endpoint_type)
+        .with_cluster_id(StrBytes::from_string(call.node.cluster_id.to_string()))
+        .with_cluster_authorized_operations(operations);
+    if call.node.shard.has_impaired_directory() {
+        response = response.with_unknown_tagged_field(IMPAIRED_TAG, bytes::Bytes::new());
+    }
+    call.reply_now(&response)
+}
+
+/// Checks that the client may describe this type of endpoint on its listener.
+fn check(call: &Call, endpoint_type: i8) -> Result<(), Rejection> {
+    let is_on_controller = call.session.is_on_controller;
+    if is_on_controller {
+        call.authorize_on_cluster(Operation::Alter)?;
+    }
+    let (own, wanted) = match (endpoint_type, is_on_controller) {
+        (BROKERS, false) | (CONTROLLERS, true) => return Ok(()),
+        (BROKERS, true) => ("CONTROLLER", "BROKER"),
+        (CONTROLLERS, false) => ("BROKER", "CONTROLLER"),
+        (other, _) => {
+            let message = format!("Unsupported endpoint type {other}");
+            return Err(Rejection::new(
+                ErrorCode::UnsupportedEndpointType.code(),
+                message,
+            ));
+        }
+    };
+    let error = match call.header.api_version {
+        0 => ErrorCode::InvalidRequest,
+        _ => ErrorCode::MismatchedEndpointType,
+    };
+    let message = format!(
+        "The request was sent to an endpoint of type {own}, but we wanted an endpoint of type \
+         {wanted}"
+    );
+    Err(Rejection::new(error.code(), message))
+}
+
+fn brokers(call: &Call, with_fenced: bool) -> DescribeClusterResponse {
     let topology = Topology::new(call);
     let brokers = topology.registered();
-    let brokers = brokers.filter(|broker| request.include_fenced_brokers || !broker.is_fenced);
+    let brokers = brokers.filter(|broker| with_fenced || !broker.is_fenced);
     let brokers = brokers.map(|broker| {
         DescribeClusterBroker::default()
             .with_broker_id(broker.id)
@@ -55,18 +90,24 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
             .with_rack(broker.rack.clone())
             .with_is_fenced(broker.is_fenced)
     });
-    let operations = match request.include_cluster_authorized_operations {
-        true => call.authorized_operations(Resource::Cluster),
-        false => OPERATIONS_NOT_ASKED,
-    };
-    let mut response = DescribeClusterResponse::default()
-        .with_endpoint_type(BROKERS)
-        .with_cluster_id(StrBytes::from_string(call.node.cluster_id.to_string()))
+    DescribeClusterResponse::default()
         .with_controller_id(topology.controller().unwrap_or(NO_BROKER))
         .with_brokers(brokers.collect())
-        .with_cluster_authorized_operations(operations);
-    if call.node.shard.has_impaired_directory() {
-        response = response.with_unknown_tagged_field(IMPAIRED_TAG, bytes::Bytes::new());
-    }
-    call.reply_now(&response)
+}
+
+fn controllers(call: &Call) -> DescribeClusterResponse {
+    let shard = &call.node.shard;
+    let controllers = shard.controllers();
+    let leader = shard
+        .quorum_leader()
+        .filter(|id| controllers.contains_key(id));
+    let nodes = controllers.into_iter().map(|(id, (host, port))| {
+        DescribeClusterBroker::default()
+            .with_broker_id(BrokerId(id))
+            .with_host(StrBytes::from_string(host))
+            .with_port(port.into())
+    });
+    DescribeClusterResponse::default()
+        .with_controller_id(leader.map_or(NO_BROKER, BrokerId))
+        .with_brokers(nodes.collect())
 }

@@ -84,6 +84,7 @@ mod topology;
 mod transaction_access;
 mod txn_offset_commit;
 mod unregister_broker;
+mod unregister_controller;
 mod write_share_group_state;
 mod write_txn_markers;
 

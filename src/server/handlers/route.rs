@@ -63,6 +63,7 @@ routes! {
     ListPartitionReassignments => list_partition_reassignments,
     DescribeQuorum => describe_quorum,
     UnregisterBroker => unregister_broker,
+    UnregisterController => unregister_controller,
     AddRaftVoter => add_raft_voter,
     RemoveRaftVoter => remove_raft_voter,
     AddOffsetsToTxn => add_offsets_to_txn,

@@ -45,7 +45,7 @@ pub(super) struct Topology<'a> {
 impl Topology<'_> {
     pub(super) fn new(call: &Call) -> Topology<'_> {
         let image = call.node.shard.image();
-        let listener = &call.node.config.listeners[call.session.listener].name;
+        let listener = &call.session.security.name;
         let text = |text: &str| StrBytes::from_string(text.to_owned());
         let brokers = image.brokers().filter_map(|broker| {
             let mut endpoints = broker.endpoints.iter();

@@ -148,6 +148,11 @@ pub(in crate::shard) fn start_quorum(core: &Rc<Core>, to: ReplyTo, request: Quor
 
 /// A single node is its own quorum.
 fn of_single_node(core: &Core, request: &QuorumRequest) -> QuorumReply {
+    if let QuorumRequest::Unregister { node_id } = *request
+        && node_id != core.config.node_id
+    {
+        return QuorumReply::not_registered(node_id);
+    }
     if !matches!(request, QuorumRequest::Describe) {
         return QuorumReply::Rejected {
             code: ErrorCode::InvalidRequest.code(),

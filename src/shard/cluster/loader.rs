@@ -1,7 +1,7 @@
 //! Connects the quorum to the node's controller: committed entries are replayed, and requests from
 //! other nodes are queued.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::net::IpAddr;
@@ -15,13 +15,16 @@ use super::forward::{NodeReply, NodeRequest};
 use crate::controller::{ClusterRequest, Controller};
 use crate::io::{Notify, OneshotSender, oneshot};
 use crate::metadata::MetadataImage;
-use crate::quorum::{Application, QuorumError};
+use crate::quorum::{Application, KafkaClient, QuorumError};
 use crate::security::acl::StandardAuthorizer;
 use crate::shard::core::Core;
 use crate::shard::error::ShardError;
 
 /// Requests that wait for the active controller. Further ones are refused.
 const QUEUED_MAX: usize = 4096;
+
+/// Starts to serve a client of the controller listener, or says why not.
+pub(super) type AcceptClient = Box<dyn Fn(KafkaClient) -> Result<(), String>>;
 
 pub(super) struct Queued {
     pub(super) request: NodeRequest,
@@ -37,6 +40,8 @@ pub(super) struct Loader {
     authorizer: Option<StandardAuthorizer>,
     /// Until the node has caught up with the quorum, its ACLs may be missing or outdated.
     pub(super) has_caught_up: Cell<bool>,
+    /// Set once the node has started.
+    pub(super) on_client: OnceCell<AcceptClient>,
 }
 
 impl Loader {
@@ -48,6 +53,7 @@ impl Loader {
             queued: Notify::new(),
             authorizer: core.config.authorizer().map(StandardAuthorizer::new),
             has_caught_up: Cell::new(false),
+            on_client: OnceCell::new(),
         }
     }
 
@@ -125,6 +131,11 @@ impl Application for Loader {
                 let controller = self.controller.borrow();
                 authorizer.allows_cluster_action(controller.image().acls(), principal, ip)
             }
+    }
+
+    fn accept_client(&self, client: KafkaClient) -> Result<(), String> {
+        let accept = self.on_client.get();
+        accept.ok_or("this node serves Kafka clients only after it has started")?(client)
     }
 
     fn failed(&self, reason: String) {

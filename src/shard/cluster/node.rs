@@ -1,12 +1,13 @@
 //! The state that the tasks of a cluster node share, its readiness, and its controlled shutdown.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::health::Health;
 use super::heartbeat;
-use super::loader::Loader;
+use super::loader::{AcceptClient, Loader};
 use crate::controller::DirectorySpace;
 use crate::io::{Notify, Semaphore};
 use crate::metadata::MetadataImage;
@@ -160,6 +161,24 @@ impl Core {
 }
 
 impl Shard {
+    /// On shard 0: has `accept` serve the Kafka clients of the controller listener.
+    pub(crate) fn on_controller_client(&self, accept: AcceptClient) {
+        if let Some(node) = self.core.cluster_node() {
+            node.loader.on_client.get_or_init(|| accept);
+        }
+    }
+
+    /// On shard 0: returns the addresses of the voters and of this controller.
+    pub(crate) fn controllers(&self) -> BTreeMap<NodeId, (String, u16)> {
+        let node = self.core.cluster_node();
+        node.map(|it| it.quorum.controllers()).unwrap_or_default()
+    }
+
+    /// On shard 0: returns the leader of the quorum, if this node knows one.
+    pub(crate) fn quorum_leader(&self) -> Option<NodeId> {
+        self.core.cluster_node()?.quorum.leader_id()
+    }
+
     /// On shard 0: returns why the node should get no clients now, if it should not.
     pub(crate) fn check_ready(&self) -> Result<(), &'static str> {
         match self.core.cluster_node() {

@@ -28,9 +28,14 @@ pub(super) fn unregister(wire: &mut Wire, _: &Topic) -> i32 {
     wire.call(0, &request).error_code.into()
 }
 
-pub(super) fn add_voter(wire: &mut Wire, _: &Topic) -> i32 {
-    let request = AddRaftVoterRequest::default();
+pub(super) fn unregister_controller(wire: &mut Wire, _: &Topic) -> i32 {
+    let request = crate::latest::UnregisterControllerRequest::default().with_controller_id(7);
     wire.call(0, &request).error_code.into()
+}
+
+pub(super) fn add_voter(wire: &mut Wire, _: &Topic) -> i32 {
+    let request = crate::latest::AddRaftVoterRequest::default();
+    wire.call(1, &request).error_code.into()
 }
 
 pub(super) fn remove_voter(wire: &mut Wire, _: &Topic) -> i32 {

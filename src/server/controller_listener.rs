@@ -1,0 +1,77 @@
+//! Kafka's protocol on the controller listener, for `--bootstrap-controller` (KIP-919).
+//!
+//! The quorum accepts the connections, runs the TLS handshake and recognizes clients by their first
+//! byte. They stay on shard 0, and are authenticated and authorized as on any other listener.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::authentication::controller_session;
+use super::connection::serve_session;
+use super::connections::ConnectionCounts;
+use super::frame_buffer::FrameBuffer;
+use super::node::Node;
+use crate::io::Semaphore;
+use crate::metrics::Counter;
+use crate::protocol::Api;
+use crate::quorum::KafkaClient;
+use crate::security::listener::ListenerSecurity;
+
+/// Clients have a limit of their own, so that they cannot keep nodes from connecting.
+const CLIENT_COUNT_MAX: usize = 256;
+
+/// The APIs that a Kafka controller serves to administrators.
+pub(super) const CONTROLLER_APIS: &[Api] = &[
+    Api::SaslHandshake,
+    Api::ApiVersions,
+    Api::CreateTopics,
+    Api::DeleteTopics,
+    Api::DescribeAcls,
+    Api::CreateAcls,
+    Api::DeleteAcls,
+    Api::DescribeConfigs,
+    Api::AlterConfigs,
+    Api::SaslAuthenticate,
+    Api::CreatePartitions,
+    Api::ElectLeaders,
+    Api::IncrementalAlterConfigs,
+    Api::AlterPartitionReassignments,
+    Api::ListPartitionReassignments,
+    Api::AlterClientQuotas,
+    Api::DescribeUserScramCredentials,
+    Api::AlterUserScramCredentials,
+    Api::DescribeQuorum,
+    Api::DescribeCluster,
+    Api::UnregisterBroker,
+    Api::AddRaftVoter,
+    Api::RemoveRaftVoter,
+    Api::UnregisterController,
+];
+
+/// Serves the clients that the quorum hands over from now on.
+pub(super) fn serve_clients(node: &Rc<Node>, counts: ConnectionCounts, security: ListenerSecurity) {
+    let (weak, security) = (Rc::downgrade(node), Arc::new(security));
+    let slots = Semaphore::new(CLIENT_COUNT_MAX);
+    let accept = move |client: KafkaClient| -> Result<(), String> {
+        let node = weak.upgrade().ok_or("this node has stopped")?;
+        let Some(slot) = slots.try_acquire(1) else {
+            return Err(format!(
+                "it already serves {CLIENT_COUNT_MAX} Kafka clients"
+            ));
+        };
+        let session = controller_session(&node, Arc::clone(&security), &client);
+        let (reactor, counts) = (node.reactor.clone(), counts.clone());
+        let serving = async move {
+            let frames = FrameBuffer::starting_with(client.received);
+            node.shard.metrics().increment(Counter::ConnectionsAccepted);
+            let moved =
+                serve_session(Rc::clone(&node), &counts, session, client.halves, frames).await;
+            debug_assert!(moved.is_none(), "only producers move to other shards");
+            node.shard.metrics().increment(Counter::ConnectionsClosed);
+            drop(slot);
+        };
+        reactor.spawn(serving).detach();
+        Ok(())
+    };
+    node.shard.on_controller_client(Box::new(accept));
+}
