@@ -545,10 +545,14 @@ fn what_can_be_configured_is_listed_by_type() {
     let node = (BROKER, NODE.to_owned());
     let topics = [(TOPIC, "a".to_owned()), (TOPIC, "b".to_owned())];
     let [a, b] = topics.clone();
-    assert_eq!(list(&mut wire, &[]), (0, vec![node.clone(), a, b]));
+    let loggers = (8, NODE.to_owned());
+    assert_eq!(
+        list(&mut wire, &[]),
+        (0, vec![loggers.clone(), node.clone(), a, b])
+    );
     assert_eq!(list(&mut wire, &[TOPIC]), (0, topics.to_vec()));
     assert_eq!(list(&mut wire, &[BROKER, 16]), (0, vec![node]));
-    assert_eq!(list(&mut wire, &[8, 16, 32]), (0, vec![]));
+    assert_eq!(list(&mut wire, &[8, 16, 32]), (0, vec![loggers]));
     assert_eq!(
         list(&mut wire, &[TOPIC, 3]),
         (code(UnsupportedVersion), vec![])

@@ -116,10 +116,6 @@ PURPOSE = (
         "docs/differences.md",
     ),
     Difference(
-        "ListConfigResources: .*", r"0\.ConfigResources",
-        "docs/differences.md: there are no loggers",
-    ),
-    Difference(
         rows("Produce", "transactions: each identity: Ongoing"), r"5\.",
         "a rejected batch changes nothing; in Kafka, one with a newer epoch makes the producer's "
         "next batch out of order",
@@ -203,7 +199,7 @@ PURPOSE = (
         "UNACCEPTABLE_CREDENTIAL, not UNKNOWN_SERVER_ERROR",
     ),
     Difference(
-        rows("AlterClientQuotas", "controller_mutation_rate", "validation of an address"),
+        rows("AlterClientQuotas", "controller_mutation_rate"),
         r"0\.Entries\.0\.ErrorCode$|1\..*\.controller_mutation_rate$",
         "quotas that are not enforced are rejected",
     ),

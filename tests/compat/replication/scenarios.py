@@ -257,7 +257,8 @@ def quorum(nodes: Nodes, tools: Tools) -> None:
     )
     add = f"kafka-metadata-quorum --command-config {nodes[follower].properties} add-controller"
     tools.expect(add, "DuplicateVoterException", fails=True)
-    tools.run(remove)
+    direct = f"--bootstrap-controller {nodes[follower].controller} remove-controller --unregister"
+    tools.expect(remove.replace("remove-controller", direct), "Unregistered KRaft controller")
     eventually(lambda: has_roles(follower))
     create(tools, "two-voters", [follower])
     tools.expect(remove, "VoterNotFoundException", fails=True)

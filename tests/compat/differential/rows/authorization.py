@@ -205,6 +205,7 @@ REQUESTS: dict[str, Callable[[Resources], Body]] = {
     "DescribeCluster": lambda r: {"IncludeClusterAuthorizedOperations": True},
     "DescribeProducers": lambda r: {"Topics": r.partition("Name", "PartitionIndexes")},
     "UnregisterBroker": lambda r: {"BrokerId": replicas.ABSENT_NODE_ID},
+    "UnregisterController": lambda r: {"ControllerId": replicas.ABSENT_NODE_ID},
     "DescribeTransactions": lambda r: {"TransactionalIds": [r.transaction]},
     "ListTransactions": lambda r: r.transaction and {},
     "ConsumerGroupHeartbeat": lambda r: {

@@ -1,6 +1,6 @@
 """AlterReplicaLogDirs (34), ElectLeaders (43), AlterPartitionReassignments (45),
-ListPartitionReassignments (46), DescribeQuorum (55), UnregisterBroker (64), AddRaftVoter (80) and
-RemoveRaftVoter (81), on one node."""
+ListPartitionReassignments (46), DescribeQuorum (55), UnregisterBroker (64), AddRaftVoter (80),
+RemoveRaftVoter (81) and UnregisterController (94), on one node."""
 
 from typing import Any
 
@@ -96,9 +96,16 @@ describes("no topics", lambda w: {"Topics": []})
 unregisters = table("UnregisterBroker", 0, 0)
 unregisters("an unknown broker", lambda w: {"BrokerId": ABSENT_NODE_ID})
 
+# ---- UnregisterController ----
+
+forgets = table("UnregisterController", 0, 0)
+forgets("an unknown controller", lambda w: {"ControllerId": ABSENT_NODE_ID})
+forgets("the active controller", lambda w: {"ControllerId": LOCAL_NODE_ID})
+forgets("a negative ID", lambda w: {"ControllerId": -1})
+
 # ---- AddRaftVoter and RemoveRaftVoter: only requests that are rejected without a connection ----
 
-adds, removes = table("AddRaftVoter", 0, 0), table("RemoveRaftVoter", 0, 0)
+adds, removes = table("AddRaftVoter", 0, 1), table("RemoveRaftVoter", 0, 0)
 
 
 def voter(**changes: object) -> Body:
@@ -110,3 +117,4 @@ for rows in (adds, removes):
     rows("a negative ID", lambda w: voter(VoterId=-1))
     rows("no directory ID", lambda w: voter(VoterDirectoryId=None))
 adds("no listeners", lambda w: voter(TimeoutMs=10_000))
+adds("no wait for the commit", lambda w: voter(TimeoutMs=10_000, AckWhenCommitted=False), since=1)

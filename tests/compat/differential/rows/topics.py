@@ -409,7 +409,7 @@ limited("from a cursor of no topic asked for", 2000, ("aa", 1))
 
 # ---- DescribeLogDirs ----
 
-dirs = table("DescribeLogDirs", 1, 4)
+dirs = table("DescribeLogDirs", 1, 5)
 
 
 def in_dirs(*topics):
