@@ -12,6 +12,7 @@ use super::error::ClientError;
 use super::routing::Client;
 use crate::io::Semaphore;
 use crate::protocol::StrBytes;
+use crate::protocol::latest::StreamsGroupDescribeRequest;
 use crate::protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
     TxnOffsetCommitRequest,
@@ -300,6 +301,7 @@ group_requests! {
     };
     ShareGroupDescribeRequest: |response| response.groups.iter().map(|it| it.error_code);
     ShareGroupHeartbeatRequest: |response| [response.error_code];
+    StreamsGroupDescribeRequest: |response| response.groups.iter().map(|it| it.error_code);
     SyncGroupRequest: |response| [response.error_code];
     TxnOffsetCommitRequest: |response| {
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);

@@ -1,11 +1,16 @@
 //! The settings of a single group (config resource type 32), which override broker keys.
 
+mod streams;
+
 use super::describe::{ConfigSource, Described, DescribedSynonym};
 use super::dynamic::Overrides;
 use super::key::{Key, Kind, Valid};
 use super::settings::Settings;
 use super::share::ShareOffsetReset;
 use super::value::Value;
+
+/// Stands for the broker key of a bound that does not exist.
+const UNBOUNDED: &str = "";
 
 /// A group key, and the broker keys that give its default and its bounds.
 struct GroupKey {
@@ -108,8 +113,16 @@ impl GroupKey {
     }
 }
 
+fn number_keys() -> impl Iterator<Item = &'static GroupKey> {
+    KEYS.into_iter().chain(streams::KEYS)
+}
+
+fn text_keys() -> impl Iterator<Item = &'static Key> {
+    TEXT_KEYS.iter().chain(&streams::TEXT_KEYS)
+}
+
 pub(crate) fn key(name: &str) -> Option<&'static Key> {
-    let mut keys = KEYS.into_iter().map(|row| &row.key).chain(&TEXT_KEYS);
+    let mut keys = number_keys().map(|row| &row.key).chain(text_keys());
     keys.find(|key| key.name == name)
 }
 
@@ -117,8 +130,8 @@ pub(crate) fn key(name: &str) -> Option<&'static Key> {
 /// decimal number.
 pub(crate) fn normalize(name: &str, text: &str) -> Result<String, String> {
     let Some(key) = key(name) else {
-        return Err(match name.starts_with("streams.") {
-            true => format!("Unsupported group config name: {name}; Ringlog has no streams groups"),
+        return Err(match streams::UNSUPPORTED.contains(&name) {
+            true => format!("Unsupported group config name: {name}; it is internal to Kafka"),
             false => format!("Unknown group config name: {name}"),
         });
     };
@@ -141,19 +154,23 @@ pub(crate) fn validate(broker: &Settings, wanted: &Overrides) -> Result<Override
     for (name, text) in wanted {
         overrides.insert(name.clone(), normalize(name, text)?);
     }
-    for row in KEYS {
+    for row in number_keys() {
         let (name, value) = (row.key.name, row.value(broker, &overrides));
-        if value < broker.number(row.min) {
+        if row.min != UNBOUNDED && value < broker.number(row.min) {
             return Err(format!(
                 "{name} must be greater than or equal to {}",
                 row.min
             ));
         }
-        if value > broker.number(row.max) {
+        if row.max != UNBOUNDED && value > broker.number(row.max) {
             return Err(format!("{name} must be less than or equal to {}", row.max));
         }
     }
-    for (session, heartbeat) in [(&SESSION, &HEARTBEAT), (&SHARE_SESSION, &SHARE_HEARTBEAT)] {
+    for (session, heartbeat) in [
+        (&SESSION, &HEARTBEAT),
+        (&SHARE_SESSION, &SHARE_HEARTBEAT),
+        (&streams::SESSION, &streams::HEARTBEAT),
+    ] {
         if session.value(broker, &overrides) <= heartbeat.value(broker, &overrides) {
             let (session, heartbeat) = (session.key.name, heartbeat.key.name);
             return Err(format!("{session} must be greater than {heartbeat}"));
@@ -166,12 +183,17 @@ pub(crate) fn validate(broker: &Settings, wanted: &Overrides) -> Result<Override
 /// public [`ConfigSource`] has no variant for groups, so the group's own values have the source
 /// [`ConfigSource::Topic`], which the caller translates.
 pub(crate) fn describe(broker: &Settings, overrides: &Overrides) -> Vec<Described> {
-    let numbers = KEYS
-        .into_iter()
-        .map(|row| (&row.key, Some(row.value(broker, overrides).to_string())));
-    let texts = TEXT_KEYS.iter().map(|key| {
+    let numbers =
+        number_keys().map(|row| (&row.key, Some(row.value(broker, overrides).to_string())));
+    let tags = broker
+        .list("group.streams.rack.aware.assignment.tags")
+        .join(",");
+    let texts = text_keys().map(|key| {
         let own = overrides.get(key.name).map(String::as_str);
-        (key, own.or(key.default).map(str::to_owned))
+        let default = key
+            .default
+            .or((key.name == streams::TAGS).then_some(tags.as_str()));
+        (key, own.or(default).map(str::to_owned))
     });
     let described = numbers.chain(texts).map(|(key, value)| {
         let source = match overrides.contains_key(key.name) {

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{BrokerConfig, Overrides, ShareSettings, table};
+use super::{BrokerConfig, Overrides, ShareSettings, StreamsSettings, table};
 
 /// An assignor that the coordinator runs for KIP-848 groups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +47,7 @@ pub(crate) struct GroupSettings {
     pub(crate) commit_timeout: Duration,
     pub(crate) load_buffer_size: usize,
     pub(crate) share: ShareSettings,
+    pub(crate) streams: StreamsSettings,
 }
 
 impl GroupSettings {
@@ -101,6 +102,7 @@ impl BrokerConfig {
             commit_timeout: time("offsets.commit.timeout.ms"),
             load_buffer_size: size("offsets.load.buffer.size"),
             share: self.share_settings(),
+            streams: self.streams_settings(),
         }
     }
 }

@@ -66,6 +66,7 @@ mod security_check;
 mod settings;
 mod shard_cpus;
 mod share;
+mod streams;
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -104,6 +105,7 @@ pub(crate) use security::{AuthorizerConfig, SecurityProperties, SecurityProtocol
 pub use settings::{Setting, Settings, Source};
 pub(crate) use shard_cpus::ShardCpus;
 pub(crate) use share::{ShareGroupSettings, ShareOffsetReset, ShareSettings};
+pub(crate) use streams::{STREAMS_ASSIGNOR, StreamsSettings};
 pub(crate) use topic::TopicSettings;
 pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType};
 pub use topic_config::TopicConfig;

@@ -142,6 +142,16 @@ fn group_timeouts(settings: &Settings) -> Option<Mistake> {
             bounded!("group.consumer", "session.timeout.ms"),
         ),
         timing_rules(
+            bounded!("group.streams", "heartbeat.interval.ms"),
+            bounded!("group.streams", "session.timeout.ms"),
+        ),
+        bound_rules(bounded!("group.streams", "assignment.interval.ms")),
+        vec![(
+            "group.streams.num.standby.replicas",
+            Ordering::Greater,
+            "group.streams.max.standby.replicas",
+        )],
+        timing_rules(
             bounded!("group.share", "heartbeat.interval.ms"),
             bounded!("group.share", "session.timeout.ms"),
         ),

@@ -8,6 +8,7 @@ mod group_probes;
 mod probes;
 mod security_probes;
 pub(crate) mod share_probes;
+mod streams_probes;
 mod transaction_probes;
 
 use std::sync::{Arc, Mutex};
@@ -202,12 +203,29 @@ const SHARE_CASES: &[Case] = {
     ]
 };
 
+/// As [`CASES`]. Each starts with a streams group that reads `t` and lacks its changelog `new`.
+#[rustfmt::skip]
+const STREAMS_CASES: &[Case] = {
+    use Api as A;
+    use streams_probes as s;
+    const APP: Resource = Resource::Group("app");
+    &[
+    (A::StreamsGroupHeartbeat, &[(Read, APP)], s::heartbeat, GROUP_DENIED),
+    (A::StreamsGroupHeartbeat, &[(Describe, NEW)], s::heartbeat, TOPIC_DENIED),
+    (A::StreamsGroupHeartbeat, &[(Create, Cluster), (Create, NEW)], s::is_creation_denied, 1),
+    (A::StreamsGroupDescribe, &[(Describe, APP)], s::describe, GROUP_DENIED),
+    (A::StreamsGroupDescribe, &[(Describe, TOPIC)], s::describe, TOPIC_DENIED),
+    (A::StreamsGroupTopologyDescriptionUpdate, &[(Read, APP)], s::update, GROUP_DENIED),
+    ]
+};
+
 /// Cases that start from the same state.
 #[derive(Clone, Copy)]
 enum Suite {
     Plain,
     Transactions,
     Shares,
+    Streams,
 }
 
 impl Suite {
@@ -216,6 +234,7 @@ impl Suite {
             Suite::Plain => CASES,
             Suite::Transactions => TRANSACTION_CASES,
             Suite::Shares => SHARE_CASES,
+            Suite::Streams => STREAMS_CASES,
         }
     }
 
@@ -226,6 +245,7 @@ impl Suite {
             Suite::Plain => {}
             Suite::Transactions => transaction_probes::prepare(wire),
             Suite::Shares => share_probes::prepare(wire, &topic),
+            Suite::Streams => streams_probes::prepare(wire),
         }
         topic
     }
@@ -233,7 +253,7 @@ impl Suite {
     /// Returns what a denied request must not change.
     fn state(self, wire: &mut Wire) -> String {
         match self {
-            Suite::Plain => probes::state(wire),
+            Suite::Plain | Suite::Streams => probes::state(wire),
             Suite::Transactions => transaction_probes::state(wire),
             Suite::Shares => share_probes::state(wire),
         }
@@ -295,6 +315,11 @@ fn every_share_api_denies_as_kafka_does() {
     check_cases(Suite::Shares);
 }
 
+#[test]
+fn every_streams_api_denies_as_kafka_does() {
+    check_cases(Suite::Streams);
+}
+
 fn check_cases(suite: Suite) {
     let list = Arc::new(DenyList::default());
     let broker = TestBroker::start_with_authorizer(&SETTINGS, Some(list.clone()));
@@ -318,8 +343,15 @@ fn check_cases(suite: Suite) {
 }
 
 fn all_cases() -> impl Iterator<Item = (Case, Suite)> {
-    let suites = [Suite::Plain, Suite::Transactions, Suite::Shares].into_iter();
-    suites.flat_map(|suite| suite.cases().iter().map(move |case| (*case, suite)))
+    let suites = [
+        Suite::Plain,
+        Suite::Transactions,
+        Suite::Shares,
+        Suite::Streams,
+    ];
+    suites
+        .into_iter()
+        .flat_map(|suite| suite.cases().iter().map(move |case| (*case, suite)))
 }
 
 /// Runs a case as a user with only these ACLs, and checks that it changes nothing.
@@ -345,7 +377,9 @@ fn every_api_of_the_table_denies_a_user_without_acls() {
         // Some probes first look up the log directory or the producer's epoch.
         let lookup = match case {
             ((Api::AlterReplicaLogDirs, ..), _) => Some(Cluster),
-            ((_, [(Describe, _)], ..), _) | (_, Suite::Plain | Suite::Shares) => None,
+            ((_, [(Describe, _)], ..), _) | (_, Suite::Plain | Suite::Shares | Suite::Streams) => {
+                None
+            }
             (_, Suite::Transactions) => Some(TRANSACTION),
         };
         let given = lookup.map(|resource| acls::allow(Describe, resource));

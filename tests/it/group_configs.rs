@@ -98,7 +98,9 @@ fn invalid_settings_are_rejected() {
         (SESSION, "0", "Value must be at least 1"),
         (SESSION, "x", "Not a number of type INT"),
         ("foo", "1", "Unknown group config name: foo"),
-        ("streams.num.standby.replicas", "1", "no streams groups"),
+        ("streams.num.standby.replicas", "3", "streams.max.standby"),
+        ("streams.num.warmup.replicas", "1", "Unsupported group"),
+        ("streams.assignor.name", "x", "String must be one of"),
         ("share.isolation.level", "x", "String must be one of"),
         (
             "share.auto.offset.reset",

@@ -143,6 +143,7 @@ mod slow_readers;
 mod startup;
 mod stop;
 mod stored_batches;
+mod streams_groups;
 mod tls;
 mod tls_rotation;
 mod top;

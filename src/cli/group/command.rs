@@ -16,13 +16,14 @@ use crate::cli::session::{self, ServerArgs, Session};
 use crate::cli::text::{Failures, write_json};
 use crate::client::{Admin, ClientRole};
 
-const STATES: [&str; 6] = [
+const STATES: [&str; 7] = [
     "Empty",
     "Stable",
     "PreparingRebalance",
     "CompletingRebalance",
     "Assigning",
     "Reconciling",
+    "NotReady",
 ];
 
 /// The arguments of `ringlog group`.
@@ -55,7 +56,7 @@ struct ListArgs {
     state: Vec<String>,
     /// List only groups of this type; `consumer` is KIP-848, and `share` is a queue
     #[arg(long = "type", value_name = "TYPE")]
-    #[arg(ignore_case = true, value_parser = ["classic", "consumer", "share"])]
+    #[arg(ignore_case = true, value_parser = ["classic", "consumer", "share", "streams"])]
     group_type: Option<String>,
     /// Print one JSON object per line, with the state and type
     #[arg(long)]

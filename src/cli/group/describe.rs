@@ -65,7 +65,7 @@ pub(super) async fn run(admin: &Admin, args: &DescribeArgs, out: &mut Output) ->
                 }
                 report.json(&mut failures)
             }
-            // A listed group was deleted since, or is of another type, such as a streams group.
+            // A listed group was deleted since, or is of an unknown type.
             Err(GroupError::NotFound(_)) if args.groups.is_empty() => continue,
             // The remaining groups would each wait for the same timeout.
             Err(GroupError::Client(error)) if error.is_retriable() => return Err(error.into()),

@@ -26,7 +26,10 @@ const METRICS_LISTENER: &str = "metrics.listener";
 /// Describes a group of any type.
 pub(super) async fn describe_any(admin: &Admin, id: &str) -> Result<GroupDescription, GroupError> {
     match admin.describe_group(id).await {
-        Err(GroupError::NotFound(_)) => admin.describe_share_group(id).await,
+        Err(GroupError::NotFound(_)) => match admin.describe_share_group(id).await {
+            Err(GroupError::NotFound(_)) => admin.describe_streams_group(id).await,
+            described => described,
+        },
         described => described,
     }
 }

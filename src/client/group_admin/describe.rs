@@ -20,7 +20,7 @@ pub struct GroupDescription {
     pub group_id: String,
     /// Kafka's name of the state, such as `Stable` or `Empty`.
     pub state: String,
-    /// `classic`, `consumer` for KIP-848, or `share`.
+    /// `classic`, `consumer` for KIP-848, `share` or `streams`.
     pub group_type: String,
     /// Such as `consumer` or `connect`. `None` for a group that only stores offsets.
     pub protocol_type: Option<String>,
@@ -52,7 +52,8 @@ pub struct GroupMember {
 }
 
 impl Admin {
-    /// Describes a classic or KIP-848 group. See also [`Admin::describe_share_group`].
+    /// Describes a classic or KIP-848 group. See also [`Admin::describe_share_group`] and
+    /// [`Admin::describe_streams_group`].
     pub async fn describe_group(&self, group_id: &str) -> Result<GroupDescription, GroupError> {
         let coordinator = Coordinator::shared(&self.client, group_id);
         let mut group = match describe_consumer_group(&coordinator, group_id).await? {

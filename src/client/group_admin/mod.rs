@@ -10,6 +10,7 @@ mod groups;
 mod lag;
 mod offsets;
 mod share;
+mod streams;
 
 pub use describe::{GroupDescription, GroupMember};
 pub use error::GroupError;

@@ -3,7 +3,7 @@
 use super::super::key::{Key, Scope};
 use super::{
     cluster, compaction, fetch, groups, io, log, network, node, retention, security, shard, share,
-    topics, transactions,
+    streams, topics, transactions,
 };
 
 /// In the order in which documents show them.
@@ -22,6 +22,7 @@ static THEMES: &[Theme] = &[
     theme("Fetching", fetch::KEYS),
     theme("Consumer groups", groups::KEYS),
     theme("Share groups", share::KEYS),
+    theme("Streams groups", streams::KEYS),
     theme("Transactions", transactions::KEYS),
     theme("Cores and memory", shard::KEYS),
     theme("I/O budgets", io::KEYS),

@@ -13,6 +13,7 @@ mod retention;
 mod security;
 mod shard;
 mod share;
+mod streams;
 mod topics;
 mod transactions;
 

@@ -12,7 +12,7 @@ use super::offset_requests;
 use super::offsets::{Committed, Offsets};
 use super::request::{Client, GroupCall, GroupRequest, GroupResponse};
 use super::share::{ShareFailures, ShareGroup};
-use super::{classic, consumer, share};
+use super::{classic, consumer, share, streams};
 use crate::batch::TransactionMarker;
 use crate::coordinator::machine::{Failure, Now, Output, StateMachine, Token};
 use crate::metadata::{MetadataDelta, MetadataImage};
@@ -207,6 +207,9 @@ impl GroupCoordinator {
                 consumer::validate_heartbeat(&self.shared.settings, &request.client, heartbeat)
             }
             GroupCall::ShareHeartbeat(heartbeat) => share::validate_heartbeat(heartbeat),
+            GroupCall::StreamsHeartbeat(heartbeat) => {
+                streams::validate_heartbeat(&self.shared.image, heartbeat)
+            }
             _ => Ok(()),
         }
     }
@@ -332,6 +335,7 @@ fn was_never_stored(group: &Group) -> bool {
 fn creates_group(call: &GroupCall) -> bool {
     match call {
         GroupCall::Join(request) => request.member_id.is_empty(),
+        GroupCall::StreamsHeartbeat(request) => request.member_epoch == 0,
         GroupCall::ConsumerHeartbeat(request) => request.member_epoch == 0,
         GroupCall::ShareHeartbeat(request) => request.member_epoch == 0,
         GroupCall::CommitOffsets(request) | GroupCall::CommitInTransaction(_, request) => {
@@ -365,6 +369,10 @@ fn without_group(group_id: &str, client: &Client, call: GroupCall) -> Handled {
             let message = format!("Consumer group {group_id} not found.");
             Err(Failure::new(GroupIdNotFound, message))
         }
+        GroupCall::StreamsHeartbeat(request) if request.member_epoch > 0 => {
+            let message = format!("Streams group {group_id} not found.");
+            Err(Failure::new(GroupIdNotFound, message))
+        }
         GroupCall::ShareHeartbeat(request) if request.member_epoch > 0 => {
             let message = format!("Share group {group_id} not found.");
             Err(Failure::new(GroupIdNotFound, message))
@@ -384,9 +392,15 @@ fn call_group(
     client: &Client,
     call: GroupCall,
 ) -> Handled {
-    use Membership::{Classic, Consumer, Share};
+    use Membership::{Classic, Consumer, Share, Streams};
     let membership = &mut group.membership;
     match (call, &mut *membership) {
+        (GroupCall::StreamsHeartbeat(request), _) => membership
+            .streams_heartbeat(context, client, &request)
+            .map(done),
+        (GroupCall::DescribeStreams, Streams(it)) => Ok(done(it.describe())),
+        (GroupCall::DescribeStreams, _) => Err(streams::not_a_streams_group(context)),
+        (GroupCall::Sync(_) | GroupCall::Heartbeat(_), Streams(_)) => Err(UnknownMemberId.into()),
         (call, Share(it)) => it.call(context, token, client, call),
         (GroupCall::Join(request), _) => membership
             .join(context, token, client, &request)
@@ -411,23 +425,22 @@ fn call_group(
             group.commit_offsets(context, Some(id), &request).map(done)
         }
         (GroupCall::FetchOffsets(request, require_stable), membership) => {
-            if let Consumer(it) = membership {
-                it.check_fetch(&request)?;
+            match membership {
+                Consumer(it) => it.check_fetch(&request)?,
+                Streams(it) => it.check_fetch(&request)?,
+                Classic(_) | Share(_) => {}
             }
-            Ok(done(offset_requests::fetch(
-                &group.offsets,
-                request,
-                require_stable,
-            )))
+            let topics = offset_requests::fetch(&group.offsets, request, require_stable);
+            Ok(done(topics))
         }
         (GroupCall::DeleteOffsets(request), _) => group.delete_offsets(context, &request).map(done),
         (GroupCall::DescribeClassic, Classic(it)) => Ok(done(it.describe())),
         (GroupCall::DescribeConsumer, Consumer(it)) => Ok(done(it.describe(context))),
-        (GroupCall::DescribeClassic, Consumer(_)) => {
+        (GroupCall::DescribeClassic, _) => {
             let message = format!("Group {} is not a classic group.", context.group_id);
             Err(Failure::new(GroupIdNotFound, message))
         }
-        (GroupCall::DescribeConsumer, Classic(_)) => Err(consumer::not_a_consumer_group(context)),
+        (GroupCall::DescribeConsumer, _) => Err(consumer::not_a_consumer_group(context)),
         (GroupCall::Delete, _) => group.delete(context).map(done),
         (GroupCall::List | GroupCall::EndTransaction(_), _) => {
             unreachable!("the call concerns no single group")
@@ -518,6 +531,7 @@ impl StateMachine for GroupCoordinator {
             match &entry.group.membership {
                 Membership::Classic(group) => group.check_invariants(),
                 Membership::Consumer(group) => group.check_invariants(),
+                Membership::Streams(group) => group.check_invariants(),
                 Membership::Share(_) => assert!(entry.group.offsets.topics().next().is_none()),
             }
             let has_members = entry.group.membership.member_count() > 0;

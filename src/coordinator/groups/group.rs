@@ -10,6 +10,7 @@ use super::context::Context;
 use super::offsets::{Committed, Offsets};
 use super::request::Client;
 use super::share::ShareGroup;
+use super::streams::StreamsGroup;
 use crate::coordinator::machine::Failure;
 use crate::protocol::StrBytes;
 use crate::protocol::consumer_protocol::PROTOCOL_TYPE;
@@ -25,6 +26,7 @@ pub(super) enum Membership {
     Consumer(ConsumerGroup),
     /// It has no offsets and never changes its type. [`ShareGroup::call`] handles its requests.
     Share(Box<ShareGroup>),
+    Streams(Box<StreamsGroup>),
 }
 
 impl Default for Membership {
@@ -45,6 +47,7 @@ impl Membership {
             Membership::Classic(group) => group.state == State::Empty,
             Membership::Consumer(group) => group.members.is_empty(),
             Membership::Share(group) => group.members.is_empty(),
+            Membership::Streams(group) => group.members.is_empty(),
         }
     }
 
@@ -53,6 +56,7 @@ impl Membership {
             Membership::Classic(group) => group.members.len(),
             Membership::Consumer(group) => group.members.len(),
             Membership::Share(group) => group.members.len(),
+            Membership::Streams(group) => group.members.len(),
         }
     }
 
@@ -62,6 +66,7 @@ impl Membership {
             Membership::Classic(group) => group.size(),
             Membership::Consumer(group) => group.size(),
             Membership::Share(group) => group.size(),
+            Membership::Streams(group) => group.size(),
         }
     }
 
@@ -69,7 +74,7 @@ impl Membership {
     pub(super) fn has_consumers(&self) -> bool {
         match self {
             Membership::Classic(group) => &*group.protocol_type == PROTOCOL_TYPE,
-            Membership::Consumer(_) => true,
+            Membership::Consumer(_) | Membership::Streams(_) => true,
             Membership::Share(_) => false,
         }
     }
@@ -82,6 +87,7 @@ impl Membership {
             Membership::Classic(group) => group.subscribed_topics(),
             Membership::Consumer(group) => Some(group.subscribed_topics()),
             Membership::Share(_) => None,
+            Membership::Streams(group) => Some(group.subscribed_topics()),
         }
     }
 
@@ -98,6 +104,12 @@ impl Membership {
             Membership::Classic(group) => Ok(group.check_commit(context, request)?),
             Membership::Consumer(group) => group.check_commit(context, client, request),
             Membership::Share(_) => Err(not_a_consumer_group(context)),
+            Membership::Streams(group)
+                if client.api_version < 9 && group.members.contains_key(&request.member_id) =>
+            {
+                Err(ResponseError::UnsupportedVersion.into())
+            }
+            Membership::Streams(group) => Ok(group.check_commit(request)?),
         }
     }
 
@@ -117,6 +129,7 @@ impl Membership {
             Membership::Classic(group) => group.generation_of(request)?,
             Membership::Consumer(group) => return group.check_commit_epoch(context, request),
             Membership::Share(_) => return Err(ResponseError::GroupIdNotFound.into()),
+            Membership::Streams(group) => return Ok(group.check_commit(request)?),
         };
         match generation == current {
             true => Ok(()),
@@ -129,6 +142,7 @@ impl Membership {
             Membership::Classic(it) => ("classic", it.protocol_type.clone(), it.state.name()),
             Membership::Consumer(it) => ("consumer", PROTOCOL_TYPE.into(), it.state_name()),
             Membership::Share(it) => ("share", "share".into(), it.state_name()),
+            Membership::Streams(it) => ("streams", "streams".into(), it.state_name()),
         };
         ListedGroup::default()
             .with_group_id(GroupId(group_id.clone()))
@@ -144,6 +158,7 @@ impl Membership {
             Membership::Classic(group) => group.resume(context),
             Membership::Consumer(group) => group.resume(context),
             Membership::Share(group) => group.resume(context),
+            Membership::Streams(group) => group.resume(context),
         }
     }
 
@@ -151,6 +166,7 @@ impl Membership {
         match self {
             Membership::Classic(group) => group.on_timer(context),
             Membership::Share(group) => group.on_timer(context),
+            Membership::Streams(group) => group.on_timer(context),
             Membership::Consumer(group) => {
                 let expired = group.expired_members(context);
                 self.remove_consumer_members(context, &expired);
@@ -171,6 +187,7 @@ impl Group {
         match &self.membership {
             Membership::Classic(group) => group.write_tombstone(context),
             Membership::Consumer(group) => group.write_tombstones(context),
+            Membership::Streams(group) => group.write_tombstones(context),
             Membership::Share(_) => return Err(not_a_consumer_group(context)),
         }
         Ok(())
@@ -185,7 +202,7 @@ impl Group {
                 State::Stable => -1,
                 State::PreparingRebalance | State::CompletingRebalance => return,
             },
-            Membership::Consumer(_) => -1,
+            Membership::Consumer(_) | Membership::Streams(_) => -1,
             Membership::Share(_) => return,
         };
         let Some(subscribed) = self.membership.subscribed_topics() else {

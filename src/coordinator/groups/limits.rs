@@ -11,6 +11,21 @@ pub(super) const COMMIT_SIZE_MAX: usize = 8 << 20;
 
 pub(super) use crate::coordinator::wire::STRING_SIZE_MAX;
 
+/// The estimated memory that the topology of a streams group may take.
+pub(super) const TOPOLOGY_SIZE_MAX: usize = 4 << 20;
+
+/// The bytes of a subtopology ID, which every assignment repeats.
+pub(super) const SUBTOPOLOGY_ID_SIZE_MAX: usize = 64;
+
+/// The partitions that a topology may read. This also bounds its active tasks.
+pub(super) const INPUT_PARTITIONS_MAX: usize = 32_768;
+
+/// The tasks, the task offsets and the client tags that a streams heartbeat may each have.
+pub(super) const REPORTED_COUNT_MAX: usize = 2 * INPUT_PARTITIONS_MAX;
+
+/// The estimated memory of a task in an assignment.
+pub(super) const TASK_SIZE: usize = 96;
+
 /// The estimated memory of a group, without its members and offsets.
 pub(super) const GROUP_SIZE: usize = 2048;
 

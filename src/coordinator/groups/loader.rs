@@ -12,6 +12,7 @@ use super::offsets::Offsets;
 use super::records::{self, Key, Subject};
 use super::request::GroupResponse;
 use super::share::{DeletedEpochs, ShareGroup, StoredShareGroup};
+use super::streams::StoredStreamsGroup;
 use crate::config::GroupSettings;
 use crate::coordinator::machine::{Loader, Now, Output, StoredRecord, Unreadable};
 use crate::coordinator::memory::MemoryBudget;
@@ -25,6 +26,7 @@ struct StoredGroup {
     classic: Option<ClassicGroup>,
     consumer: StoredConsumerGroup,
     share: StoredShareGroup,
+    streams: StoredStreamsGroup,
     offsets: Offsets,
 }
 
@@ -34,6 +36,7 @@ impl StoredGroup {
             && self.classic.is_none()
             && self.consumer.is_deleted()
             && self.share.is_deleted()
+            && self.streams.is_deleted()
     }
 }
 
@@ -117,9 +120,10 @@ impl Loader for GroupLoader {
                 self.update(group_id, |group| group.classic = classic);
             }
             _ => self.update(group_id, |group| {
-                // Each ignores the other's records.
+                // Each ignores the others' records.
                 outcome = (group.consumer.replay(subject, record.value))
-                    .and_then(|()| group.share.replay(subject, record.value));
+                    .and_then(|()| group.share.replay(subject, record.value))
+                    .and_then(|()| group.streams.replay(subject, record.value));
             }),
         }
         outcome
@@ -153,6 +157,7 @@ impl Loader for GroupLoader {
                 classic,
                 consumer,
                 share,
+                streams,
                 offsets,
             } = *stored;
             let membership = match classic {
@@ -162,7 +167,11 @@ impl Loader for GroupLoader {
                 None if !share.is_deleted() && offsets.is_empty() => {
                     Membership::Share(Box::new(ShareGroup::from(share)))
                 }
-                classic => Membership::Classic(classic.unwrap_or_default()),
+                None => streams
+                    .into_group()
+                    .map(Membership::Streams)
+                    .unwrap_or_default(),
+                Some(classic) => Membership::Classic(classic),
             };
             (
                 group_id,

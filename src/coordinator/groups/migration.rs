@@ -1,7 +1,8 @@
 //! The requests that can change a group's type, and the conversions between the types.
 //!
-//! An empty group takes the type of the next member. With members, a classic group becomes a
-//! consumer group when a KIP-848 member joins, and a classic group again when the last one leaves.
+//! An empty group takes the type of the next member, but a streams group converts only from and
+//! to a classic group. With members, a classic group becomes a consumer group when a KIP-848 member
+//! joins, and a classic group again when the last one leaves.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,17 @@ impl Membership {
     ) -> Result<(), Failure> {
         match self {
             Membership::Classic(group) => group.join(context, token, client, request),
-            Membership::Share(_) => Err(InconsistentGroupProtocol.into()),
+            Membership::Streams(group) if group.members.is_empty() => {
+                if !request.member_id.is_empty() {
+                    return Err(UnknownMemberId.into());
+                }
+                group.write_tombstones(context);
+                let mut classic = ClassicGroup::default();
+                classic.store(context);
+                *self = Membership::Classic(classic);
+                self.join(context, token, client, request)
+            }
+            Membership::Share(_) | Membership::Streams(_) => Err(InconsistentGroupProtocol.into()),
             Membership::Consumer(group) if group.members.is_empty() => {
                 let mut classic = ClassicGroup::default();
                 // The tombstones precede anything that the new group writes.
@@ -69,7 +80,7 @@ impl Membership {
         let group = match self {
             Membership::Classic(group) => return group.leave(context, request),
             Membership::Consumer(group) => group,
-            Membership::Share(_) => {
+            Membership::Share(_) | Membership::Streams(_) => {
                 return LeaveGroupResponse::default().with_error_code(UnknownMemberId.code());
             }
         };

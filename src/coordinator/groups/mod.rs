@@ -1,6 +1,6 @@
 //! The group coordinator: the groups and offsets of one partition of `__consumer_offsets`.
 //!
-//! It implements the classic protocol, the consumer protocol of KIP-848 and share groups, and
+//! It implements classic groups, consumer groups (KIP-848), share groups and streams groups, and
 //! writes Kafka's record formats. `docs/groups.md` describes its behaviour and limits.
 //!
 //! # Non-obvious
@@ -25,11 +25,13 @@ mod pending_offsets;
 mod records;
 mod request;
 mod share;
+mod streams;
 
 pub(crate) use coordinator::GroupCoordinator;
 pub(crate) use loader::GroupLoader;
 pub(crate) use request::{Client, GroupCall, GroupRequest, GroupResponse, Subscriber};
 pub(crate) use share::{ShareFailures, ShareTask};
+pub(crate) use streams::{StreamsHeartbeat, topology_topics};
 
 #[cfg(test)]
 mod tests;

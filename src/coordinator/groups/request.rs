@@ -5,12 +5,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::share::{ShareFailures, ShareTask};
+use super::streams::StreamsHeartbeat;
 use crate::batch::TransactionMarker;
 use crate::metadata::MetadataImage;
 use crate::protocol::StrBytes;
 use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
 use crate::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
 use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
+use crate::protocol::latest::{StreamsGroupHeartbeatRequest, streams_group_describe_response};
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
@@ -83,6 +85,8 @@ pub(crate) enum GroupCall {
     DeleteOffsets(OffsetDeleteRequest),
     DescribeClassic,
     DescribeConsumer,
+    StreamsHeartbeat(Box<StreamsGroupHeartbeatRequest>),
+    DescribeStreams,
     ShareHeartbeat(ShareGroupHeartbeatRequest),
     DescribeShare,
     /// Lists the initialized share partitions. A group of another type has none.
@@ -146,4 +150,6 @@ responses! {
     ShareOffsets(ShareFailures),
     ShareTask(ShareTask),
     List(Vec<ListedGroup>),
+    StreamsHeartbeat(StreamsHeartbeat),
+    DescribeStreams(Box<streams_group_describe_response::DescribedGroup>),
 }

@@ -6,4 +6,5 @@ mod harness;
 mod model;
 mod offsets;
 mod share;
+mod streams;
 mod transactions;

@@ -454,7 +454,7 @@ fn settings_of_topics_and_consumer_groups_are_carried_over_and_no_others() {
         (config(4, "1", "log.cleaner.threads", "2"), "broker 1"),
         (config(16, "all", "metrics", "x"), "client metrics all"),
         (
-            config(32, "g", "streams.session.timeout.ms", "5"),
+            config(32, "g", "streams.num.warmup.replicas", "5"),
             "group g",
         ),
     ] {

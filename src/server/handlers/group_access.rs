@@ -87,6 +87,7 @@ impl Call {
                 GroupCall::DeleteOffsets(_)
                     | GroupCall::DescribeConsumer
                     | GroupCall::DescribeShare
+                    | GroupCall::DescribeStreams
             );
         let asked = if !self.is_authorized(operation, Resource::Group(&group_id)) {
             Err(ResponseError::GroupAuthorizationFailed)

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Buf;
-use futures_util::future::join4;
+use futures_util::future::{join_all, join4};
+use ringlog::client::Admin;
 use ringlog::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ringlog::protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
@@ -18,6 +19,9 @@ use crate::cluster::snapshot::{Group, Member};
 
 /// Groups in one request, which bounds the size of the response.
 pub(super) const BATCH_SIZE: usize = 250;
+
+/// Streams groups that are described at the same time, each with its own request.
+const CONCURRENT_DESCRIPTIONS_MAX: usize = 16;
 
 /// The first version of OffsetFetch that takes several groups, and the last with topic names.
 const OFFSET_FETCH_BATCHED_FROM: i16 = 8;
@@ -47,7 +51,7 @@ pub(in crate::cluster) async fn read(
     let response = list.await?;
     KafkaError::check(response.error_code, || "ListGroups request".to_owned())?;
     let (mut all, mut classic, mut modern) = (Vec::new(), Vec::new(), Vec::new());
-    let mut shared = Vec::new();
+    let (mut shared, mut streams) = (Vec::new(), Vec::new());
     for group in &response.groups {
         let ids = match group.group_type.to_lowercase().as_str() {
             "" | "classic" => &mut classic,
@@ -56,7 +60,7 @@ pub(in crate::cluster) async fn read(
                 shared.push(group.group_id.clone());
                 continue;
             }
-            // Streams groups are described by another API.
+            "streams" => &mut streams,
             _ => &mut Vec::new(),
         };
         if group.group_state.as_str() != "Empty" {
@@ -73,6 +77,7 @@ pub(in crate::cluster) async fn read(
     .await;
     let (mut offsets, mut descriptions) = (offsets?, classic?);
     descriptions.extend(modern?);
+    descriptions.extend(describe_streams(bridge, &streams).await);
     let shared = shared?;
     descriptions.extend(shared.descriptions);
     offsets.extend(shared.start_offsets);
@@ -197,6 +202,44 @@ async fn describe_modern(
         }
     }
     Ok(descriptions)
+}
+
+/// As with the other types, a group that cannot be described is shown without members.
+async fn describe_streams(bridge: &Bridge, ids: &[GroupId]) -> Descriptions {
+    let mut descriptions = Descriptions::new();
+    for ids in ids.chunks(CONCURRENT_DESCRIPTIONS_MAX) {
+        let mut requests = Vec::new();
+        for id in ids {
+            let id = id.to_string();
+            requests.push(bridge.run(move |client| async move {
+                Admin::new(&client).describe_streams_group(&id).await
+            }));
+        }
+        for (id, group) in ids.iter().zip(join_all(requests).await) {
+            let Ok(group) = group else { continue };
+            let members = group.members.into_iter().map(|member| {
+                let mut assignment = BTreeMap::<_, Vec<_>>::new();
+                for it in member.assignment {
+                    assignment
+                        .entry(it.topic.to_string())
+                        .or_default()
+                        .push(it.partition);
+                }
+                Member {
+                    id: member.member_id,
+                    instance_id: member.instance_id,
+                    client_id: member.client_id,
+                    host: member.host.trim_start_matches('/').to_owned(),
+                    assignment,
+                }
+            });
+            descriptions.insert(
+                id.clone(),
+                (group.assignor.unwrap_or_default(), members.collect()),
+            );
+        }
+    }
+    descriptions
 }
 
 /// Decodes an assignment of the consumer protocol. Any client can write these bytes, so nothing

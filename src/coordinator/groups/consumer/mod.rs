@@ -22,3 +22,4 @@ pub(super) use heartbeat::validate_heartbeat;
 pub(super) use member::{ClassicMetadata, ConsumerMember, Current, MemberMetadata, MemberState};
 pub(super) use partitions::Partitions;
 pub(super) use stored::{StoredConsumerGroup, set_or_remove};
+pub(super) use target::metadata_hash;

@@ -32,7 +32,7 @@ fn matching_topics(
 }
 
 /// FNV-1a over the topics' IDs and partition counts; 0 without topics.
-fn metadata_hash(topics: &[Arc<TopicImage>]) -> i64 {
+pub(in crate::coordinator::groups) fn metadata_hash(topics: &[Arc<TopicImage>]) -> i64 {
     let bytes = topics.iter().flat_map(|topic| {
         let count = topic.partitions.len() as u32;
         topic.topic_id.0.into_iter().chain(count.to_be_bytes())

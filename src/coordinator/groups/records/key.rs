@@ -24,6 +24,12 @@ pub(in crate::coordinator::groups) enum Subject<'a> {
     ShareAssignment(&'a str),
     /// The share partitions whose state is initializing, initialized or being deleted.
     ShareTopics,
+    StreamsGroupEpoch,
+    StreamsMember(&'a str),
+    StreamsTargetEpoch,
+    StreamsTarget(&'a str),
+    StreamsAssignment(&'a str),
+    StreamsTopology,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,6 +56,12 @@ impl<'a> Subject<'a> {
             Subject::ShareAssignment(member_id) => (14, Some(member_id)),
             Subject::ShareTopics => (15, None),
             Subject::Regex(regex) => (16, Some(regex)),
+            Subject::StreamsGroupEpoch => (17, None),
+            Subject::StreamsMember(member_id) => (19, Some(member_id)),
+            Subject::StreamsTargetEpoch => (20, None),
+            Subject::StreamsTarget(member_id) => (21, Some(member_id)),
+            Subject::StreamsAssignment(member_id) => (22, Some(member_id)),
+            Subject::StreamsTopology => (23, None),
         };
         let mut key = Writer::new(record_type, false);
         key.string(group_id);
@@ -90,6 +102,12 @@ impl<'a> Key<'a> {
             14 => Subject::ShareAssignment(reader.str()?),
             15 => Subject::ShareTopics,
             16 => Subject::Regex(reader.str()?),
+            17 => Subject::StreamsGroupEpoch,
+            19 => Subject::StreamsMember(reader.str()?),
+            20 => Subject::StreamsTargetEpoch,
+            21 => Subject::StreamsTarget(reader.str()?),
+            22 => Subject::StreamsAssignment(reader.str()?),
+            23 => Subject::StreamsTopology,
             _ => return Err(Unreadable("the record type is not supported")),
         };
         Ok(Key { group_id, subject })

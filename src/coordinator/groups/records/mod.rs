@@ -8,6 +8,7 @@ pub(super) mod consumer;
 mod key;
 pub(super) mod offset;
 pub(super) mod share;
+pub(super) mod streams;
 
 pub(super) use key::{Key, Subject};
 

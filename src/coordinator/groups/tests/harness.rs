@@ -161,7 +161,7 @@ impl Harness {
         }
     }
 
-    fn change_metadata(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
+    pub(super) fn change_metadata(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
         let (mut delta, mut output) = (MetadataDelta::default(), Output::default());
         for record in records {
             self.image.apply(&record, &mut delta).unwrap();

@@ -15,7 +15,7 @@ fn members(it: &Harness, random: &mut Rng) -> Vec<(StrBytes, i32, Option<StrByte
     let instance_id = random.bool().then(|| text(["i", "j"][random.usize(..2)]));
     let mut all = vec![(text(&format!("m{}", random.u8(..4))), 0, instance_id)];
     match it.group().map(|group| &group.membership) {
-        None | Some(Membership::Share(_)) => {}
+        None | Some(Membership::Share(_) | Membership::Streams(_)) => {}
         Some(Membership::Classic(group)) => {
             let members = group.members.iter();
             all.extend(
