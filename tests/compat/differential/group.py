@@ -22,6 +22,8 @@ VERSIONS = {
     "LeaveGroup": (0, 5), "SyncGroup": (0, 5), "DescribeGroups": (0, 6), "ListGroups": (0, 5),
     "DeleteGroups": (0, 3), "OffsetDelete": (0, 0), "ConsumerGroupHeartbeat": (0, 1),
     "ConsumerGroupDescribe": (0, 1),
+    "StreamsGroupHeartbeat": (0, 1), "StreamsGroupDescribe": (0, 1),
+    "StreamsGroupTopologyDescriptionUpdate": (0, 0),
 }
 PARTITION_COUNT = 4
 MEMBER_ID_REQUIRED = 79

@@ -218,6 +218,13 @@ REQUESTS: dict[str, Callable[[Resources], Body]] = {
     "RemoveRaftVoter": lambda r: replicas.voter(ClusterId="other"),
     "FindCoordinator, a share partition": lambda r: find(
         f"group:{share.encoded(UNKNOWN_ID)}:0", r.topic_id and share.SHARE_KEY),
+    # A topology with this epoch is invalid, which is checked after its topics are authorized.
+    "StreamsGroupHeartbeat": lambda r: {
+        "GroupId": r.name("group"), "MemberId": "member", "MemberEpoch": 5,
+        "Topology": {"Subtopologies": [{"SubtopologyId": "0", "SourceTopics": [r.topic]}]}},
+    "StreamsGroupDescribe": lambda r: {"GroupIds": [r.name("group")]},
+    "StreamsGroupTopologyDescriptionUpdate": lambda r: {
+        "GroupId": r.name("group"), "MemberId": "member", "TopologyDescription": {}},
     "ShareGroupHeartbeat": lambda r: {
         "GroupId": r.name("group"), "MemberId": "member", "MemberEpoch": 5,
         "SubscribedTopicNames": [r.topic]},
