@@ -7,7 +7,7 @@ from driver.cluster import TIMEOUT_S, eventually
 from driver.nodes import NODE_IDS, Nodes
 from driver.records import check_equal
 from maven_apps import kills
-from maven_apps.jvm import Jvm
+from maven_apps.jvm import STREAMS_JARS, Jvm
 from maven_apps.streams import APPLICATION, PARTITION_COUNT, WORDS, WORDS_PER_LINE
 from replication import ledger
 
@@ -24,6 +24,9 @@ class ExactCount(kills.Application):
         self.outputs = [("counts", index) for index in range(PARTITION_COUNT)]
         self.processes = [self.instance(name) for name in ("first", "second")]
 
+    def group_properties(self) -> dict[str, object]:
+        return {"session.timeout.ms": 6000, "heartbeat.interval.ms": 1000}
+
     def instance(self, name: str) -> Jvm:
         stem = self.nodes.directory / f"streams-{name}"
         return Jvm("WordCount", stem, {
@@ -32,8 +35,8 @@ class ExactCount(kills.Application):
             "state.dir": stem, "repartition.purge.interval.ms": 500,
             # Without a cache, every update of a count is an output record.
             "statestore.cache.max.bytes": 0,
-            "session.timeout.ms": 6000, "heartbeat.interval.ms": 1000,
-        })
+            **self.group_properties(),
+        }, STREAMS_JARS)
 
     def feed(self) -> None:
         for process in self.processes:

@@ -7,6 +7,7 @@ from driver.clients import TOOLS
 
 STOP_TIMEOUT_S = 120
 JARS = TOOLS / "applications"
+STREAMS_JARS = TOOLS / "streams"
 
 
 class JavaProcess:
@@ -43,9 +44,11 @@ class JavaProcess:
 
 
 class Jvm(JavaProcess):
-    """An application from target/compat/applications that takes a properties file."""
+    """An application that takes a properties file."""
 
-    def __init__(self, main: str, stem: Path, properties: dict[str, object]) -> None:
+    def __init__(
+        self, main: str, stem: Path, properties: dict[str, object], jars: Path = JARS
+    ) -> None:
         file = stem.with_suffix(".properties")
         file.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
-        super().__init__(f"{JARS}/*:{JARS}", main, stem, [file])
+        super().__init__(f"{jars}/*:{jars}", main, stem, [file])

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka Streams, Kafka Connect and MirrorMaker 2, for applications and exactly_once. -->
+<!-- Kafka Connect and MirrorMaker 2, for applications and exactly_once. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>ringlog.compat</groupId>
@@ -10,11 +10,6 @@
     <kafka.version>4.1.1</kafka.version>
   </properties>
   <dependencies>
-    <dependency>
-      <groupId>org.apache.kafka</groupId>
-      <artifactId>kafka-streams</artifactId>
-      <version>${kafka.version}</version>
-    </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-runtime</artifactId>

@@ -10,7 +10,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 from driver import wire
 from driver.cluster import TIMEOUT_S, Cluster, eventually
 from driver.records import check, check_equal
-from maven_apps.jvm import Jvm
+from maven_apps.jvm import STREAMS_JARS, Jvm
 
 APPLICATION = "word-count"
 CHANGELOG = f"{APPLICATION}-counts-changelog"
@@ -44,7 +44,7 @@ class WordCount:
             "state.dir": self.state / name, "commit.interval.ms": 500,
             "repartition.purge.interval.ms": 500, "statestore.cache.max.bytes": 0,
             "session.timeout.ms": 10_000, "heartbeat.interval.ms": 1000,
-        })
+        }, STREAMS_JARS)
 
     def count(self, line_count: int) -> None:
         """Sends lines, and waits for the exact counts and for the commit of all input."""
