@@ -80,7 +80,10 @@ impl Membership {
         let group = match self {
             Membership::Classic(group) => return group.leave(context, request),
             Membership::Consumer(group) => group,
-            Membership::Share(_) | Membership::Streams(_) => {
+            Membership::Streams(_) => {
+                return classic::leave_response(request, |_| Err(UnknownMemberId));
+            }
+            Membership::Share(_) => {
                 return LeaveGroupResponse::default().with_error_code(UnknownMemberId.code());
             }
         };

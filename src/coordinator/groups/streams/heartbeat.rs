@@ -55,7 +55,8 @@ impl Membership {
                 classic.write_tombstone(context);
                 context.write(record::topology(context.group_id, &group.topology));
                 let mut heartbeat = group.apply(context, client, request, update);
-                // As in Kafka, the first member gets the endpoints again in its next response.
+                // As in Kafka, the first member's endpoint is part of epoch 0.
+                group.endpoint_epoch = 0;
                 heartbeat.response.endpoint_information_epoch = 0;
                 *self = Membership::Streams(group);
                 Ok(heartbeat)
