@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use super::client_properties::WithProperties;
 use super::output::Output;
 use super::session::{self, ServerArgs, Session};
+use super::time_options::setting_value;
+use super::topic_suggestion::with_suggestion;
 use crate::client::{Admin, AnyTarget, ClientRole, ConfigEdit, ConfigEntry, ConfigTarget};
 use crate::config::ConfigSource;
 
@@ -69,7 +71,7 @@ struct AlterArgs {
 /// What is changed.
 #[derive(Args, Clone, Debug)]
 pub(super) struct EditArgs {
-    /// Set a key (repeatable)
+    /// Set a key; a time may have a unit, such as retention.ms=7d (repeatable)
     #[arg(
         short,
         long = "set",
@@ -120,7 +122,14 @@ pub(super) fn run(command: &ConfigCommand) -> Result<()> {
     let action = command.action.action.clone();
     session::run(&properties, ClientRole::Admin, move |session| {
         let action = action.clone();
-        async move { act(&session, &action).await }
+        async move {
+            let result = act(&session, &action).await;
+            let topic = match &action {
+                Action::Describe(args) => &args.target.topic,
+                Action::Alter(args) => &args.target.topic,
+            };
+            with_suggestion(&Admin::new(&session.client), topic.as_slice(), result).await
+        }
     })
 }
 
@@ -248,7 +257,8 @@ impl EditArgs {
                 let Some((key, value)) = setting.split_once('=') else {
                     bail!("invalid change `{setting}`; expected KEY=VALUE");
                 };
-                edits.push((key.trim().to_owned(), edit(value.trim().to_owned())));
+                let value = setting_value(key, value.trim())?;
+                edits.push((key.trim().to_owned(), edit(value)));
             }
         }
         let deleted = self.delete.iter();

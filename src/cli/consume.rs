@@ -22,22 +22,24 @@ use super::output::Output;
 use super::record_format::RecordFormat;
 use super::session::{self, ServerArgs, Session};
 use super::time_options::PointInTime;
+use super::topic_suggestion::with_suggestion;
 use crate::batch::Decompressor;
 use crate::client::{
     Admin, ClientError, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher,
     OffsetReset, OffsetSpec, StartOffset,
 };
-use crate::types::{Offset, PartitionIndex};
+use crate::types::{Offset, PartitionIndex, TopicPartition};
 
 /// The arguments of `ringlog consume`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ConsumeArgs {
     #[command(flatten)]
     server: ServerArgs,
-    /// Topic to read
-    #[arg(short, long)]
-    topic: String,
-    /// Partition to read (repeatable) [default: all]
+    /// Topics to read, separated by commas (repeatable)
+    #[arg(short, long = "topic", value_name = "TOPIC")]
+    #[arg(required = true, value_delimiter = ',')]
+    topics: Vec<String>,
+    /// Partition to read in each topic (repeatable) [default: all]
     #[arg(short, long = "partition", value_name = "PARTITION")]
     partitions: Vec<PartitionIndex>,
     /// Where to start: beginning, end, an offset, -N (the last N records of each partition), or
@@ -46,8 +48,11 @@ pub(super) struct ConsumeArgs {
     /// [default: beginning]
     #[arg(short, long, allow_hyphen_values = true)]
     offset: Option<Start>,
+    /// The same as --offset beginning
+    #[arg(long, conflicts_with = "offset")]
+    from_beginning: bool,
     /// Exit after this many records
-    #[arg(short, long)]
+    #[arg(short, long, alias = "max-messages")]
     count: Option<u64>,
     /// Exit after reaching the end of every partition
     #[arg(short = 'e', long)]
@@ -56,6 +61,11 @@ pub(super) struct ConsumeArgs {
     /// %s value, %S value size, %R value size as four bytes, %h headers; escapes \n \t \xHH
     #[arg(short, long, conflicts_with_all = ["delimiter", "key_delimiter"])]
     format: Option<String>,
+    /// Print one JSON object per record, with its topic, partition, offset, timestamp, key, value
+    /// and headers
+    #[arg(short = 'J', long)]
+    #[arg(conflicts_with_all = ["format", "delimiter", "key_delimiter", "null"])]
+    json: bool,
     /// Delimiter to print after each record
     #[arg(short = 'D', long, default_value = r"\n")]
     delimiter: String,
@@ -72,7 +82,7 @@ pub(super) struct ConsumeArgs {
     #[arg(long, value_name = "LEVEL", conflicts_with = "read_committed")]
     #[arg(value_parser = ["read_committed", "read_uncommitted"], hide_possible_values = true)]
     isolation_level: Option<String>,
-    /// Share the topic's partitions with this consumer group, resume from its offsets, and commit
+    /// Share the topics' partitions with this consumer group, resume from its offsets, and commit
     /// the printed records. --offset then applies only to partitions without a committed offset
     #[arg(short = 'G', long, conflicts_with = "partitions")]
     group: Option<String>,
@@ -95,6 +105,26 @@ impl ConsumeArgs {
     /// Whether the command ends by itself. What ends it before that is an error then.
     fn has_end(&self) -> bool {
         self.exit_at_end || self.count.is_some()
+    }
+
+    fn topic_names(&self) -> Vec<&str> {
+        self.topics.iter().map(String::as_str).collect()
+    }
+
+    /// Returns the selected partitions. Fails if a topic does not exist.
+    async fn find_partitions(&self, session: &Session) -> Result<BTreeSet<TopicPartition>> {
+        let admin = Admin::new(&session.client);
+        let mut found = BTreeSet::new();
+        for topic in self.topic_names() {
+            let view = session.client.topic(topic).await.map_err(Into::into);
+            let view = with_suggestion(&admin, &[topic], view).await?;
+            let mut indexes = self.partitions.clone();
+            if indexes.is_empty() {
+                indexes.extend(view.partitions.iter().map(|it| it.partition));
+            }
+            found.extend(indexes.into_iter().map(|it| TopicPartition::new(topic, it)));
+        }
+        Ok(found)
     }
 }
 
@@ -132,6 +162,13 @@ impl FromStr for Start {
 }
 
 pub(super) fn run(args: &ConsumeArgs) -> Result<()> {
+    let beginning = args
+        .from_beginning
+        .then_some(Start::At(StartOffset::Earliest));
+    let args = &ConsumeArgs {
+        offset: args.offset.or(beginning),
+        ..args.clone()
+    };
     let format = record_format(args)?;
     let isolation = args.read_committed.then_some("read_committed");
     let isolation = isolation.or(args.isolation_level.as_deref());
@@ -160,6 +197,9 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<()> {
 }
 
 fn record_format(args: &ConsumeArgs) -> Result<RecordFormat> {
+    if args.json {
+        return Ok(RecordFormat::json());
+    }
     let null = if args.null { "NULL" } else { "" };
     if let Some(format) = &args.format {
         return RecordFormat::parse(format, null);
@@ -181,11 +221,7 @@ async fn consume(
     if args.count == Some(0) {
         return Ok(());
     }
-    let view = session.client.topic(&args.topic).await?;
-    let mut partitions: BTreeSet<PartitionIndex> = args.partitions.iter().copied().collect();
-    if partitions.is_empty() {
-        partitions.extend(view.partitions.iter().map(|view| view.partition));
-    }
+    let partitions = args.find_partitions(session).await?;
     let now = session.reactor.wall_clock();
     let start = args.offset.or(properties.start_offset(now).map(Start::At));
     let start = start.unwrap_or(Start::At(StartOffset::Earliest));
@@ -207,20 +243,17 @@ async fn consume(
         count: 0,
         partition_count: partitions.len(),
     };
-    let assign = async |partition| {
+    let assign = async |key: TopicPartition| {
+        let (topic, partition) = (&*key.topic, key.partition);
         let start = match start {
             Start::At(start) => start,
             Start::Time(time) => StartOffset::Timestamp(time.timestamp(now)),
-            Start::Last(count) => {
-                last(session, &args.topic, partition, count, isolation.end()).await?
-            }
+            Start::Last(count) => last(session, topic, partition, count, isolation.end()).await?,
         };
-        anyhow::Ok(fetcher.assign(&args.topic, partition, start).await?)
+        anyhow::Ok(fetcher.assign(topic, partition, start).await?)
     };
     // One that is offline holds up no other.
-    let assigning = partitions
-        .iter()
-        .map(|&partition| Box::pin(assign(partition)));
+    let assigning = partitions.into_iter().map(|key| Box::pin(assign(key)));
     let assigning = assigning.collect();
     let printing = print_all(session, args, &fetcher, assigning, format, &mut failures);
     let printed = or(printing, outlast_outages(session, args)).await;
@@ -325,19 +358,19 @@ async fn print_all(
                 Ok(ControlFlow::Break(())) => return Ok(()),
                 Ok(ControlFlow::Continue(())) => {
                     if fetched.is_end() && args.exit_at_end {
-                        ends.insert(fetched.partition);
+                        ends.insert(TopicPartition::new(&*fetched.topic, fetched.partition));
                     }
                     continue;
                 }
                 Err(error) => {
-                    fetcher.unassign(&args.topic, fetched.partition);
+                    fetcher.unassign(&fetched.topic, fetched.partition);
                     error
                 }
             },
         };
         failures.add(error)?;
         // It may have ended before, and counts once.
-        ends.retain(|&partition| fetcher.position(&args.topic, partition).is_some());
+        ends.retain(|key| fetcher.position(&key.topic, key.partition).is_some());
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::types::Offset;
 pub(super) struct DeleteRecordsArgs {
     /// Name of the topic
     #[arg(long)]
-    topic: String,
+    pub(super) topic: String,
     /// Partition number
     #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: i32,

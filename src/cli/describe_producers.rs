@@ -13,7 +13,7 @@ use crate::client::{Admin, ProducerView};
 pub(super) struct DescribeProducersArgs {
     /// Name of the topic
     #[arg(long)]
-    topic: String,
+    pub(super) topic: String,
     /// Partition number
     #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: i32,

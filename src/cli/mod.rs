@@ -50,7 +50,9 @@ mod text;
 mod time_options;
 mod top;
 mod topic;
+mod topic_offsets;
 mod topic_sizes;
+mod topic_suggestion;
 mod topic_text;
 mod transaction;
 mod tune;
@@ -67,5 +69,5 @@ pub use {
     escapes::escape_control,
     man::ManArgs,
     profile::{draw_flame_graph, wait_for_stacks},
-    time_options::{parse_milliseconds, parse_seconds},
+    time_options::{convert_durations, parse_milliseconds, parse_seconds},
 };

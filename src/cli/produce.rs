@@ -16,10 +16,11 @@ use super::escapes::unescape;
 use super::session::{self, ServerArgs, Session};
 use super::signals::SECOND_SIGNAL_AFTER;
 use super::time_options::parse_milliseconds;
+use super::topic_suggestion::with_suggestion;
 use crate::batch::Header;
 use crate::client::TransactionErrorKind::OutcomeUnknown;
 use crate::client::{
-    BatchReport, ClientError, ClientProperties, ClientRole, Producer, ProducerOptions,
+    Admin, BatchReport, ClientError, ClientProperties, ClientRole, Producer, ProducerOptions,
     ProducerRecord, TopicProducer,
 };
 use crate::types::PartitionIndex;
@@ -130,7 +131,8 @@ async fn produce(
     let delivery_timeout = builder.options().delivery_timeout;
     let record_size_max = builder.options().request_size_max;
     let producer = builder.build(&session.client)?;
-    let topic = producer.topic(topic).await?;
+    let found = producer.topic(topic).await.map_err(Into::into);
+    let topic = with_suggestion(&Admin::new(&session.client), &[topic], found).await?;
     let is_transactional = producer.transactional_id().is_some();
     if is_transactional {
         producer.init_transactions().await?;

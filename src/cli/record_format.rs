@@ -3,8 +3,11 @@
 use std::io::{Result as IoResult, Write};
 
 use anyhow::{Result, bail};
+use serde_json::{Value, json};
 
 use super::escapes::unescape;
+use super::log::bytes_value;
+use super::text::write_json;
 use crate::batch::Record;
 use crate::types::PartitionIndex;
 
@@ -30,6 +33,8 @@ enum Piece {
     /// The size of the value as a big-endian `int32`, -1 for null.
     ValueSizeBinary,
     Headers,
+    /// The whole record as a line of JSON.
+    Json,
 }
 
 impl RecordFormat {
@@ -93,6 +98,14 @@ impl RecordFormat {
         RecordFormat { pieces, null }
     }
 
+    /// Returns the format that prints one JSON object per line.
+    pub(super) fn json() -> RecordFormat {
+        RecordFormat {
+            pieces: vec![Piece::Json],
+            null: "",
+        }
+    }
+
     pub(super) fn print(
         &self,
         out: &mut impl Write,
@@ -115,10 +128,26 @@ impl RecordFormat {
                 Piece::ValueSize => write!(out, "{}", size(record.value))?,
                 Piece::ValueSizeBinary => out.write_all(&size(record.value).to_be_bytes())?,
                 Piece::Headers => print_headers(out, record)?,
+                Piece::Json => write_json(out, &record_json(topic, partition, record))?,
             }
         }
         Ok(())
     }
+}
+
+fn record_json(topic: &str, partition: PartitionIndex, record: &Record<'_>) -> Value {
+    let headers = record.headers.map(
+        |header| json!({ "key": bytes_value(header.key), "value": header.value.map(bytes_value) }),
+    );
+    json!({
+        "topic": topic,
+        "partition": partition,
+        "offset": record.offset,
+        "timestamp": record.timestamp,
+        "key": record.key.map(bytes_value),
+        "value": record.value.map(bytes_value),
+        "headers": headers.collect::<Vec<_>>(),
+    })
 }
 
 /// `name=value,name=value`; a null value is `NULL`.

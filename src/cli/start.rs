@@ -10,6 +10,7 @@ use nix::libc::c_int;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
 use super::signals::FirstSignal;
+use super::time_options::convert_durations;
 use super::{start_directories, start_security};
 use crate::config::{BrokerConfig, Inputs, decode_properties};
 use crate::io::StopSignal;
@@ -45,11 +46,12 @@ impl ConfigArgs {
 
     /// Loads the configuration with this name and text in place of the file, without logging.
     pub(super) fn load_with(&self, file: Option<(String, String)>) -> Result<BrokerConfig> {
+        let overrides = convert_durations(&self.overrides)?;
         Ok(machine::with_host(self.env, |host| {
             BrokerConfig::from_inputs(Inputs {
                 file: file.as_ref().map(|(name, text)| (&**name, &**text)),
                 host: Some(host),
-                overrides: &self.overrides,
+                overrides: &overrides,
             })
         })?)
     }

@@ -25,6 +25,40 @@ pub fn parse_seconds(text: &str) -> Result<f64, String> {
     seconds.ok_or_else(|| "expected seconds, or a duration such as 90s, 5m or PT5M".to_owned())
 }
 
+/// Converts a duration such as `7d` to the unit that ends the name of `key`, because brokers take
+/// only numbers. Returns any other value unchanged.
+pub(super) fn setting_value(key: &str, value: &str) -> anyhow::Result<String> {
+    let (unit, name) = match key.trim().rsplit('.').next() {
+        Some("us") => (Duration::from_micros(1), "microseconds"),
+        Some("ms") => (Duration::from_millis(1), "milliseconds"),
+        Some("seconds" | "secs") => (Duration::from_secs(1), "seconds"),
+        Some("minutes") => (Duration::from_mins(1), "minutes"),
+        Some("hours") => (Duration::from_hours(1), "hours"),
+        _ => return Ok(value.to_owned()),
+    };
+    let Some(duration) = parse_duration(value) else {
+        return Ok(value.to_owned());
+    };
+    // Fractions such as 365.1d are parsed in floating point, and can be off by nanoseconds.
+    let count = duration.div_duration_f64(unit);
+    anyhow::ensure!(
+        (count - count.round()).abs() <= count * 1e-14,
+        "{key}={value}: expected a whole number of {name}"
+    );
+    Ok(format!("{count:.0}"))
+}
+
+/// Applies [`setting_value`] to each `KEY=VALUE`.
+pub fn convert_durations(settings: &[String]) -> anyhow::Result<Vec<String>> {
+    let converted = settings
+        .iter()
+        .map(|setting| match setting.split_once('=') {
+            Some((key, value)) => setting_value(key, value).map(|value| format!("{key}={value}")),
+            None => Ok(setting.clone()),
+        });
+    converted.collect()
+}
+
 /// A point in time as the user typed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PointInTime {

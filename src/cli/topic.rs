@@ -13,8 +13,12 @@ use super::delete_records::{self, DeleteRecordsArgs};
 use super::describe_producers::{self, DescribeProducersArgs};
 use super::output::Output;
 use super::session::{self, ServerArgs, Session};
+use super::text::write_table;
+use super::time_options::setting_value;
+use super::topic_offsets::Offsets;
 use super::topic_sizes::Sizes;
-use super::topic_text;
+use super::topic_suggestion::with_suggestion;
+use super::topic_text::{self, Details};
 use crate::client::{
     Admin, AnyTarget, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult,
 };
@@ -38,6 +42,9 @@ enum Action {
         /// Print one JSON object per line
         #[arg(long)]
         json: bool,
+        /// Print a table with the partition counts, replication factors and health
+        #[arg(short = 'l', long, conflicts_with = "json")]
+        table: bool,
     },
     /// Show the ID, partitions, leaders and replicas of topics
     Describe(DescribeArgs),
@@ -53,6 +60,23 @@ enum Action {
     DescribeProducers(DescribeProducersArgs),
 }
 
+impl Action {
+    /// Returns the named topics that must exist.
+    fn existing_topics(&self) -> &[String] {
+        match self {
+            Action::Create(_) | Action::List { .. } => &[],
+            Action::Describe(args) => &args.topics,
+            Action::AddPartitions(args) => &args.topics,
+            // The other topics are gone by the time of the error, so they would seem misspelled.
+            Action::Delete(args) if args.topics.len() + args.ids.len() > 1 => &[],
+            Action::Delete(args) => &args.topics,
+            Action::Alter(args) => std::slice::from_ref(&args.topic),
+            Action::DeleteRecords(args) => std::slice::from_ref(&args.topic),
+            Action::DescribeProducers(args) => std::slice::from_ref(&args.topic),
+        }
+    }
+}
+
 #[derive(Args, Clone, Debug)]
 struct CreateArgs {
     /// Names of the topics to create
@@ -64,7 +88,7 @@ struct CreateArgs {
     /// Number of replicas [default: the broker's default.replication.factor]
     #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// Topic configuration, with Kafka's key (repeatable)
+    /// Topic configuration, with Kafka's key; a time may have a unit, such as 7d (repeatable)
     #[arg(short, long = "config", value_name = "KEY=VALUE")]
     configs: Vec<String>,
     /// Succeed if the topic already exists
@@ -79,6 +103,12 @@ struct DescribeArgs {
     /// Also show the size of each replica in bytes, in the order of the replica list
     #[arg(long)]
     sizes: bool,
+    /// Also show the log start offset and the high watermark of each partition
+    #[arg(long)]
+    offsets: bool,
+    /// Print a table of the partitions, with their offsets and sizes
+    #[arg(short = 'l', long, conflicts_with = "json")]
+    table: bool,
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
@@ -126,7 +156,11 @@ pub(super) fn run(args: &TopicArgs) -> Result<()> {
     let action = args.action.action.clone();
     session::run(&properties, ClientRole::Admin, move |session| {
         let action = action.clone();
-        async move { act(&session, &action).await }
+        async move {
+            let result = act(&session, &action).await;
+            let admin = Admin::new(&session.client);
+            with_suggestion(&admin, action.existing_topics(), result).await
+        }
     })
 }
 
@@ -135,7 +169,10 @@ async fn act(session: &Session, action: &Action) -> Result<()> {
     let mut out = Output::new();
     match action {
         Action::Create(args) => create(&admin, args).await?,
-        Action::List { json } => {
+        Action::List { table: true, .. } => {
+            topic_text::list_table(&mut out, &admin.describe_topics(None).await?)?;
+        }
+        Action::List { json, .. } => {
             for topic in admin.describe_topics(None).await? {
                 topic_text::list_line(&mut out, &topic, *json)?;
             }
@@ -168,7 +205,7 @@ async fn create(admin: &Admin, args: &CreateArgs) -> Result<()> {
         let (key, value) = setting
             .split_once('=')
             .with_context(|| format!("invalid --config `{setting}`; expected KEY=VALUE"))?;
-        Ok((key.trim().to_owned(), value.trim().to_owned()))
+        Ok((key.trim().to_owned(), setting_value(key, value.trim())?))
     });
     let configs = configs.collect::<Result<BTreeMap<_, _>>>()?;
     let topics: Vec<NewTopic> = args
@@ -189,12 +226,27 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
     let names: Vec<&str> = args.topics.iter().map(String::as_str).collect();
     let names = (!names.is_empty()).then_some(&names[..]);
     let described = admin.describe_topics(names).await?;
-    let sizes = match args.sizes {
+    let sizes = match args.sizes || args.table {
         true => Some(Sizes::ask(admin).await?),
         false => None,
     };
+    let mut rows = Vec::new();
     for topic in &described {
-        topic_text::describe(out, topic, sizes.as_ref(), args.json)?;
+        let mut details = Details {
+            sizes: sizes.as_ref(),
+            offsets: None,
+        };
+        if args.offsets || args.table {
+            details.offsets = Some(Offsets::list(admin, topic).await?);
+        }
+        if args.table {
+            rows.extend(topic_text::partition_rows(topic, &details));
+        } else {
+            topic_text::describe(out, topic, &details, args.json)?;
+        }
+    }
+    if !rows.is_empty() {
+        write_table(out, topic_text::PARTITION_TITLES, rows.into_iter())?;
     }
     out.flush()?;
     match described.iter().find(|topic| topic.error.is_error()) {

@@ -1,12 +1,76 @@
-//! How topics are printed: as Kafka's topic tool does, or as JSON, an object a line.
+//! How topics are printed: as Kafka's topic tool does, as a table, or as lines of JSON.
 
 use std::io::{Result, Write};
 
 use serde_json::{Value, json};
 
+use super::text::{or_dash, write_table};
+use super::topic_offsets::Offsets;
 use super::topic_sizes::Sizes;
 use crate::client::{PartitionView, TopicView};
 use crate::types::{NodeId, TopicPartition};
+
+pub(super) const PARTITION_TITLES: [&str; 8] = [
+    "TOPIC",
+    "PARTITION",
+    "LEADER",
+    "REPLICAS",
+    "ISR",
+    "LOG-START-OFFSET",
+    "HIGH-WATERMARK",
+    "BYTES",
+];
+
+/// The optional parts of a topic's description.
+pub(super) struct Details<'a> {
+    pub(super) sizes: Option<&'a Sizes>,
+    pub(super) offsets: Option<Offsets>,
+}
+
+pub(super) fn list_table(out: &mut impl Write, topics: &[TopicView]) -> Result<()> {
+    let titles = [
+        "TOPIC",
+        "PARTITIONS",
+        "REPLICAS",
+        "UNDER-REPLICATED",
+        "OFFLINE",
+    ];
+    let rows = topics.iter().map(|topic| {
+        let partitions = || topic.partitions.iter();
+        let under_replicated = partitions().filter(|it| it.isr.len() < it.replicas.len());
+        let offline = partitions().filter(|it| it.leader.is_none());
+        [
+            topic.name.to_string(),
+            topic.partitions.len().to_string(),
+            replication_factor(topic).to_string(),
+            under_replicated.count().to_string(),
+            offline.count().to_string(),
+        ]
+    });
+    write_table(out, titles, rows)
+}
+
+/// Returns the cells under [`PARTITION_TITLES`].
+pub(super) fn partition_rows(topic: &TopicView, details: &Details<'_>) -> Vec<[String; 8]> {
+    let rows = topic.partitions.iter().map(|partition| {
+        let range = details
+            .offsets
+            .as_ref()
+            .map(|it| it.of(partition.partition));
+        let range = range.unwrap_or_default();
+        [
+            topic.name.to_string(),
+            partition.partition.to_string(),
+            or_dash(partition.leader),
+            nodes(&partition.replicas),
+            or_dash(Some(nodes(&partition.isr)).filter(|it| !it.is_empty())),
+            or_dash(range.log_start_offset),
+            or_dash(range.high_watermark),
+            or_dash(details.sizes.map(|it| sizes_text(topic, partition, it))),
+        ]
+    });
+    rows.collect()
+}
 
 /// One topic of a list.
 pub(super) fn list_line(out: &mut impl Write, topic: &TopicView, is_json: bool) -> Result<()> {
@@ -20,11 +84,11 @@ pub(super) fn list_line(out: &mut impl Write, topic: &TopicView, is_json: bool) 
 pub(super) fn describe(
     out: &mut impl Write,
     topic: &TopicView,
-    sizes: Option<&Sizes>,
+    details: &Details<'_>,
     is_json: bool,
 ) -> Result<()> {
     if is_json {
-        return writeln!(out, "{}", whole(topic, sizes));
+        return writeln!(out, "{}", whole(topic, details));
     }
     if topic.error.is_error() {
         return Ok(());
@@ -37,7 +101,7 @@ pub(super) fn describe(
         topic.partitions.len(),
         replication_factor(topic),
     )?;
-    if let Some(sizes) = sizes {
+    if let Some(sizes) = details.sizes {
         write!(out, "\tSize: {}", topic_size(topic, sizes))?;
     }
     writeln!(out)?;
@@ -51,8 +115,16 @@ pub(super) fn describe(
             nodes(&partition.replicas),
             nodes(&partition.isr),
         )?;
-        if let Some(sizes) = sizes {
+        if let Some(sizes) = details.sizes {
             write!(out, "\tSize: {}", sizes_text(topic, partition, sizes))?;
+        }
+        if let Some(offsets) = &details.offsets {
+            let range = offsets.of(partition.partition);
+            let (start, end) = (
+                or_dash(range.log_start_offset),
+                or_dash(range.high_watermark),
+            );
+            write!(out, "\tLogStartOffset: {start}\tHighWatermark: {end}")?;
         }
         writeln!(out)?;
     }
@@ -72,12 +144,12 @@ fn head(topic: &TopicView) -> Value {
     })
 }
 
-fn whole(topic: &TopicView, sizes: Option<&Sizes>) -> Value {
+fn whole(topic: &TopicView, details: &Details<'_>) -> Value {
     let mut object = head(topic);
     if topic.error.is_error() {
         return object;
     }
-    if let Some(sizes) = sizes {
+    if let Some(sizes) = details.sizes {
         object["size_bytes"] = json!(topic_size(topic, sizes));
     }
     let partitions = topic.partitions.iter().map(|partition| {
@@ -91,8 +163,13 @@ fn whole(topic: &TopicView, sizes: Option<&Sizes>) -> Value {
         if partition.error.is_error() {
             described["error"] = json!(partition.error.to_string());
         }
-        if let Some(sizes) = sizes {
+        if let Some(sizes) = details.sizes {
             described["sizes"] = sizes_json(topic, partition, sizes);
+        }
+        if let Some(offsets) = &details.offsets {
+            let range = offsets.of(partition.partition);
+            described["log_start_offset"] = json!(range.log_start_offset);
+            described["high_watermark"] = json!(range.high_watermark);
         }
         described
     });

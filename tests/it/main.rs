@@ -62,6 +62,7 @@ mod cluster_format;
 mod cluster_local;
 mod cluster_metrics;
 mod cluster_start;
+mod command_line;
 mod compaction;
 mod config_changes;
 mod config_commands;

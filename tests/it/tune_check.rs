@@ -39,6 +39,7 @@ fn a_two_socket_server_is_checked_down_to_its_nvme_queues() {
     );
     let text = host.tune("check");
     assert!(text.contains("[fixable] cpu.governor: CPUs 0-63\n    current:     powersave\n"));
+    assert!(text.rfind("[fixable]") < text.find("[ok]"), "{text}");
     assert!(text.lines().all(|line| line.len() <= 80), "{text}");
     assert!(host.tune_fails("check --strict").contains("in 9 of"));
     assert_eq!(host.values(), before);

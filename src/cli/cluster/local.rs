@@ -13,6 +13,7 @@ use crate::cli::client_properties::FILE_VARIABLE;
 use crate::cli::escapes::escape_control;
 use crate::cli::signals::FirstSignal;
 use crate::cli::start::stop_signals;
+use crate::cli::time_options::convert_durations;
 use crate::io::StopSignal;
 use crate::types::NodeId;
 
@@ -52,7 +53,7 @@ pub(super) fn run(args: &LocalArgs) -> Result<()> {
         node_count: args.nodes,
         node_ids: args.ids.clone(),
         first_port: args.port,
-        overrides: args.overrides.clone(),
+        overrides: convert_durations(&args.overrides)?,
         is_secure: args.secure,
     };
     let mut cluster = match LocalCluster::start(&options, || stop.is_set()) {

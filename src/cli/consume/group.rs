@@ -84,7 +84,7 @@ async fn consume(
     if args.count == Some(0) {
         return Ok(());
     }
-    session.client.topic(&args.topic).await?;
+    args.find_partitions(session).await?;
     if let Some(Start::Time(time)) = args.offset {
         let timestamp = time.timestamp(session.reactor.wall_clock());
         options.auto_offset_reset = AutoOffsetReset::AtTimestamp(timestamp);
@@ -100,7 +100,7 @@ async fn consume(
     };
     let consumer = Consumer::new(&session.client, options)?;
     consumer.set_listener(reporter.clone());
-    consumer.subscribe(&[&args.topic])?;
+    consumer.subscribe(&args.topic_names())?;
     let mut output = RecordOutput::default();
     let printing = print_all(session, args, &consumer, &reporter, &mut output, format);
     let printed = or(printing, outlast_outages(session, args)).await;

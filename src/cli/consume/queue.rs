@@ -60,7 +60,7 @@ async fn consume(
     if args.count == Some(0) {
         return Ok(());
     }
-    session.client.topic(&args.topic).await?;
+    args.find_partitions(session).await?;
     if let Some(reset) = reset {
         let edits = [(OFFSET_RESET.to_owned(), ConfigEdit::Set(reset.to_owned()))];
         let admin = Admin::new(&session.client);
@@ -69,7 +69,7 @@ async fn consume(
         altered.await.with_context(context)?;
     }
     let consumer = ShareConsumer::new(&session.client, options)?;
-    consumer.subscribe(&[args.topic.as_str()])?;
+    consumer.subscribe(&args.topic_names())?;
     let printing = print_all(session, args, &consumer, format);
     let printed = or(printing, outlast_outages(session, args)).await;
     // Closing sends the remaining acceptances, and releases the records that were not written.

@@ -13,7 +13,7 @@ use crate::cli::client_properties::WithProperties;
 use crate::cli::escapes::escape_control;
 use crate::cli::output::Output;
 use crate::cli::session::{self, ServerArgs, Session};
-use crate::cli::text::{Failures, write_json};
+use crate::cli::text::{Failures, or_dash, write_json, write_table};
 use crate::client::{Admin, ClientRole};
 
 const STATES: [&str; 7] = [
@@ -61,6 +61,9 @@ struct ListArgs {
     /// Print one JSON object per line, with the state and type
     #[arg(long)]
     json: bool,
+    /// Print a table with the type, state, protocol and coordinator
+    #[arg(short = 'l', long, conflicts_with = "json")]
+    table: bool,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -117,12 +120,23 @@ async fn list(admin: &Admin, args: &ListArgs, out: &mut Output) -> Result<()> {
         let matches = |it: &String| actual.is_some_and(|actual| it.eq_ignore_ascii_case(actual));
         wanted.is_empty() || wanted.iter().any(matches)
     };
+    let mut rows = Vec::new();
     for group in admin.list_groups().await? {
         // Brokers that report no type have only classic groups.
         let group_type = group.group_type.as_deref().unwrap_or("classic");
         if !is_wanted(&args.state, group.state.as_deref())
             || !is_wanted(args.group_type.as_slice(), Some(group_type))
         {
+            continue;
+        }
+        if args.table {
+            rows.push([
+                group.group_id,
+                group_type.to_owned(),
+                or_dash(group.state),
+                or_dash(group.protocol_type),
+                group.coordinator.to_string(),
+            ]);
             continue;
         }
         if !args.json {
@@ -136,6 +150,10 @@ async fn list(admin: &Admin, args: &ListArgs, out: &mut Output) -> Result<()> {
             "protocol_type": group.protocol_type,
         });
         write_json(out, &object)?;
+    }
+    if args.table {
+        let titles = ["GROUP", "TYPE", "STATE", "PROTOCOL", "COORDINATOR"];
+        write_table(out, titles, rows.into_iter())?;
     }
     Ok(())
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 
+use crate::cli::topic_suggestion::with_suggestion;
 use crate::client::{Admin, ClientError};
 use crate::types::{PartitionIndex, TopicPartition};
 
@@ -48,7 +49,8 @@ pub(super) async fn resolve(
             bail!("the broker's response omits topic `{topic}`");
         };
         if view.error.is_error() {
-            bail!("topic `{topic}`: {}", view.error);
+            let error = anyhow!("topic `{topic}`: {}", view.error);
+            return with_suggestion(admin, &[topic], Err(error)).await;
         }
         let count = view.partitions.len();
         let all = || (0..).take(count).collect();

@@ -71,7 +71,7 @@ fn text_of(value: &Value) -> String {
 
 /// A key or value: text where it is UTF-8 without control characters other than white space,
 /// otherwise an object with its bytes in hexadecimal.
-pub(super) fn bytes_value(bytes: &[u8]) -> Value {
+pub(in crate::cli) fn bytes_value(bytes: &[u8]) -> Value {
     let is_plain = |text: &str| text.chars().all(|c| !c.is_control() || c.is_whitespace());
     match std::str::from_utf8(bytes) {
         Ok(text) if is_plain(text) => Value::from(text),

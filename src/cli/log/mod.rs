@@ -9,3 +9,4 @@ mod small_files;
 mod verify;
 
 pub(super) use args::{LogArgs, run};
+pub(super) use line::bytes_value;

@@ -111,8 +111,17 @@ impl Advice {
     }
 }
 
+/// Writes the findings, problems first.
 pub(super) fn write_report(out: &mut impl Write, findings: &[Finding]) -> io::Result<()> {
-    for finding in findings {
+    let mut sorted: Vec<&Finding> = findings.iter().collect();
+    sorted.sort_by_key(|finding| match finding.status {
+        Status::Manual => 0,
+        Status::Fixable => 1,
+        Status::Unknown => 2,
+        Status::Ok => 3,
+        Status::NotApplicable => 4,
+    });
+    for finding in sorted {
         let (status, subject) = (finding.status.label(), escape_control(&finding.subject));
         writeln!(out, "[{status}] {}: {subject}", finding.check)?;
         write_field(out, "current:", &finding.current)?;
