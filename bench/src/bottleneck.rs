@@ -69,12 +69,23 @@ fn find(report: &ProduceReport) -> (Side, String) {
     if report.settings.rate.is_some() && report.shortfall_warning().is_none() {
         return (Side::Rate, "the offered rate".to_owned());
     }
+    for agent in &report.agents {
+        let percent = 100.0 * agent.busy_cores / agent.cpu_count as f64;
+        if percent >= 100.0 * SATURATED_SHARE {
+            let text = format!(
+                "agent {}, whose cores were {percent:.0} % busy",
+                agent.address
+            );
+            return (Side::Client, text);
+        }
+    }
     let (cpu, sizing) = (&report.cpu, &report.sizing);
     let share_of = |cores: f64, count: usize| (count > 0).then(|| cores / count as f64);
     let total = cpu.client_cores + cpu.broker_cores.unwrap_or(0.0);
     // Time that the host gave to other guests was not available.
     let total = total / (1.0 - cpu.steal_percent / 100.0).max(0.5);
-    let shared = share_of(total, sizing.cpu_count).filter(|_| sizing.client_cpus.is_empty());
+    let is_shared = sizing.client_cpus.is_empty() && report.agents.is_empty();
+    let shared = share_of(total, sizing.cpu_count).filter(|_| is_shared);
     let candidates = [
         (
             Side::Client,

@@ -16,7 +16,7 @@ pub(crate) struct Written {
 }
 
 /// What was wrong with the records that were read.
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Faults {
     /// Written, and not there.
     pub(crate) lost: u64,
@@ -57,7 +57,7 @@ impl Faults {
 }
 
 /// The records of one producer in one partition.
-#[derive(Default)]
+#[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Sequence {
     /// Behind the highest that was seen.
     next: u64,
@@ -93,10 +93,45 @@ impl Sequence {
         }
         Seen::Late
     }
+
+    fn seen_count(&self) -> u64 {
+        self.next
+            - self
+                .gaps
+                .iter()
+                .map(|(first, end)| end - first)
+                .sum::<u64>()
+    }
+
+    /// Adds the records that `other` has seen. Returns how many both have seen.
+    fn merge(&mut self, mut other: Sequence) -> u64 {
+        let (sum, next) = (
+            self.seen_count() + other.seen_count(),
+            self.next.max(other.next),
+        );
+        for sequence in [&mut *self, &mut other] {
+            if sequence.next < next {
+                sequence.gaps.insert(sequence.next, next);
+            }
+        }
+        self.next = next;
+        for (first, end) in std::mem::take(&mut self.gaps) {
+            let overlapping = other
+                .gaps
+                .range(..end)
+                .rev()
+                .take_while(|gap| *gap.1 > first);
+            self.gaps
+                .extend(overlapping.map(|gap| (first.max(*gap.0), end.min(*gap.1))));
+        }
+        sum - self.seen_count()
+    }
 }
 
 /// Which records these are.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize,
+)]
 struct Source {
     partition: u32,
     run: u32,
@@ -111,7 +146,35 @@ pub(crate) struct Checker {
     is_unordered: bool,
 }
 
+/// What a checker on an agent has seen.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct CheckerPart {
+    sequences: Vec<(Source, Sequence)>,
+    faults: Faults,
+}
+
 impl Checker {
+    pub(crate) fn into_part(self) -> CheckerPart {
+        CheckerPart {
+            sequences: self.sequences.into_iter().collect(),
+            faults: self.faults,
+        }
+    }
+
+    /// Adds what another member of the same group has read.
+    pub(crate) fn add_part(&mut self, part: CheckerPart) {
+        self.faults.merge(part.faults);
+        for (source, sequence) in part.sequences {
+            let count = self.sequences.entry(source).or_default().merge(sequence);
+            self.faults.doubled += count;
+            if count > 0 {
+                let partition = source.partition;
+                let text = || format!("partition {partition}: two agents read {count} records");
+                self.faults.describe(text);
+            }
+        }
+    }
+
     /// Returns a checker for a share group, which delivers records in any order.
     pub(crate) fn unordered() -> Checker {
         Checker {

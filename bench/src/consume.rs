@@ -142,6 +142,7 @@ pub(crate) fn read_back(
         warmup: Duration::ZERO,
         duration: None,
         bytes_expected: None,
+        backlog: None,
     };
     let mut profiler = Profiler::new(target);
     let watched = watch(&state, load, &mut meter, &mut profiler, interrupt);

@@ -1,10 +1,10 @@
 //! The consumer groups of `bench e2e`, which read and verify records while they are produced.
 //!
-//! Each value carries the time at which it was due, on the clock that all client threads share. A
+//! Each value carries the time at which it was due, on the clock that all clients share. A
 //! producer that falls behind its schedule therefore adds to the latency instead of hiding it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -12,11 +12,12 @@ use ringlog::client::{Client, ClientRole, Consumer, ConsumerRecord};
 use ringlog::io::Reactor;
 use ringlog::types::Monotonic;
 
-use crate::checker::{Checker, Faults, Written};
+use crate::checker::{Checker, CheckerPart, Faults, Written};
 use crate::group_consume::{self, Membership, POLL_TIMEOUT, lock};
 use crate::html::units::{duration, thousands};
 use crate::latency_log::{LatencyLog, LatencySummary};
-use crate::producer::{ProducePlan, Produced};
+use crate::load::ConsumersEnd;
+use crate::producer::ProducePlan;
 use crate::report::{ConsumeReport, ProduceReport, RateReport};
 use crate::timeline::{self, TimelinePoint};
 use crate::{clients, consume, payload};
@@ -77,6 +78,15 @@ pub(crate) struct Group {
     tally: Mutex<Tally>,
 }
 
+/// What the members of a group on one agent have read.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct GroupPart {
+    checkers: Vec<CheckerPart>,
+    consumed_count: u64,
+    /// `None` if they have read nothing.
+    tally: Option<Tally>,
+}
+
 /// The state when the last producer finished.
 struct Ending {
     written: Written,
@@ -85,7 +95,7 @@ struct Ending {
 }
 
 /// The records that were consumed after the warm-up.
-#[derive(Clone)]
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 struct Tally {
     latencies: LatencyLog,
     /// From the end of the warm-up to the last record.
@@ -123,19 +133,22 @@ impl Tally {
 }
 
 impl Group {
+    pub(crate) fn all(plan: &ProducePlan) -> Arc<[Group]> {
+        (0..plan.group_count)
+            .map(|index| Group::new(plan, index))
+            .collect()
+    }
+
     /// Group `index` reads the topic of the producer with that index.
-    pub(crate) fn new(
-        plan: &ProducePlan,
-        index: usize,
-        partition_count: usize,
-        member_count: usize,
-    ) -> Group {
+    fn new(plan: &ProducePlan, index: usize) -> Group {
         Group {
-            id: format!("{}-{index}", group_consume::new_name()),
+            id: format!("{}-{index}", plan.group_prefix),
             topic: plan.topic_of(index).to_owned(),
             run: plan.run,
-            member_count,
-            checkers: (0..partition_count).map(|_| Mutex::default()).collect(),
+            member_count: plan.member_count,
+            checkers: (0..plan.partition_count)
+                .map(|_| Mutex::default())
+                .collect(),
             consumed_count: AtomicU64::new(0),
             produced: Mutex::new(vec![None; plan.producers_per_topic()]),
             ending: OnceLock::new(),
@@ -144,21 +157,38 @@ impl Group {
         }
     }
 
-    /// Takes the result of any producer of the run; `None` if it failed.
-    pub(crate) fn end_producer(
-        &self,
-        plan: &ProducePlan,
-        index: usize,
-        produced: Option<&Produced>,
-    ) {
-        let Some(produced) = produced else {
+    pub(crate) fn take_part(&self) -> GroupPart {
+        let checkers = self
+            .checkers
+            .iter()
+            .map(|it| std::mem::take(&mut *lock(it)));
+        GroupPart {
+            checkers: checkers.map(Checker::into_part).collect(),
+            consumed_count: self.consumed_count(),
+            tally: (self.consumed_count() > 0).then(|| lock(&self.tally).clone()),
+        }
+    }
+
+    pub(crate) fn add_part(&self, part: GroupPart) {
+        for (checker, part) in self.checkers.iter().zip(part.checkers) {
+            lock(checker).add_part(part);
+        }
+        (self.consumed_count).fetch_add(part.consumed_count, Ordering::AcqRel);
+        if let Some(tally) = &part.tally {
+            lock(&self.tally).merge(tally);
+        }
+    }
+
+    /// Takes the record counts of any producer of the run; `None` if it failed.
+    pub(crate) fn end_producer(&self, plan: &ProducePlan, index: usize, counts: Option<&[u64]>) {
+        let Some(counts) = counts else {
             return self.is_aborted.store(true, Ordering::Release);
         };
         if plan.topic_of(index) != self.topic {
             return;
         }
         let mut all = lock(&self.produced);
-        all[plan.number_in_topic(index)] = Some(produced.counts.clone());
+        all[plan.number_in_topic(index)] = Some(counts.to_vec());
         if all.iter().all(Option::is_some) {
             let counts: Vec<Vec<u64>> = all.iter().flatten().cloned().collect();
             let record_count: u64 = counts.iter().flatten().sum();
@@ -218,7 +248,7 @@ pub(crate) async fn run_member(reactor: &Reactor, plan: &ProducePlan, group: &Gr
     let mut member = None;
     let result = async {
         let mut properties = plan.properties.clone();
-        if plan.args.transaction_size().is_some() {
+        if plan.transaction_size.is_some() {
             properties.set("bench e2e", "isolation.level", "read_committed");
         }
         let client = clients::connect(reactor, &properties, ClientRole::Consumer).await?;
@@ -233,6 +263,7 @@ pub(crate) async fn run_member(reactor: &Reactor, plan: &ProducePlan, group: &Gr
         read(&client, consumer, plan, group).await
     };
     let result = result.await.context("a consumer failed");
+    plan.state.record_failure(&result);
     if result.is_err() {
         group.is_aborted.store(true, Ordering::Release);
     }
@@ -254,21 +285,35 @@ async fn read(
     group: &Group,
 ) -> Result<()> {
     let (reactor, timeout) = (client.reactor(), client.options().api_timeout);
-    let measured_from = plan.state.started(reactor) + plan.warmup;
+    let measured_from = Monotonic(0) + plan.warmup;
     let mut tally = Tally::new();
     let mut progress = (0, reactor.now());
+    let mut is_paused = false;
     while !group.is_aborted.load(Ordering::Acquire) {
+        if plan.state.is_paused() && group.ending.get().is_none() {
+            consumer.pause(&consumer.assignment())?;
+            is_paused = true;
+        } else if std::mem::take(&mut is_paused) {
+            consumer.resume(&consumer.paused())?;
+        }
         let records = consumer.poll(POLL_TIMEOUT).await?;
         let now = reactor.now();
         (group.consumed_count).fetch_add(records.len() as u64, Ordering::AcqRel);
-        tally.add(&records, now, measured_from);
+        plan.state.add_consumed(records.len() as u64);
+        tally.add(
+            &records,
+            plan.state.common_time(reactor, now),
+            measured_from,
+        );
         group.check(&records)?;
         let (ending, count) = (group.ending.get(), group.consumed_count());
-        if ending.is_some_and(|ending| group.has_all(ending)) {
-            break;
-        } else if ending.is_none() || count != progress.0 {
+        if ending.is_none() || count != progress.0 {
             progress = (count, now);
-        } else if now - progress.1 >= timeout {
+        }
+        let ordered = plan.state.consumers_end();
+        if ordered == Some(ConsumersEnd::Complete) || ending.is_some_and(|it| group.has_all(it)) {
+            break;
+        } else if ordered == Some(ConsumersEnd::Stalled) || now - progress.1 > timeout {
             ensure_at_end(client, consumer, &group.topic).await?;
             break;
         }
@@ -299,7 +344,7 @@ pub(crate) struct Consumed {
     member_count: usize,
     /// Including the warm-up.
     record_count: u64,
-    lag: u64,
+    pub(crate) lag: u64,
     tally: Tally,
     faults: Faults,
 }
@@ -321,6 +366,13 @@ impl Consumed {
         let rate = |count: u64, seconds| RateReport::new(count, count * size as u64, seconds, &[]);
         let end_to_end_us = latencies.summary();
         report.latencies.add("end_to_end", latencies, *elapsed);
+        if report.agents.len() > 1 {
+            let warnings = report
+                .agents
+                .iter()
+                .filter_map(|it| it.clock_warning(&end_to_end_us));
+            report.warnings.extend(warnings);
+        }
         report.end_to_end = Some(EndToEndReport {
             consumers: self.member_count,
             groups: self.group_count,

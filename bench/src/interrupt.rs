@@ -10,7 +10,8 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 /// Exit code after the second signal: 128 and SIGINT, as shells have it.
 const QUIT_CODE: i32 = 130;
 
-#[derive(Clone)]
+/// The default is never set, and leaves the signals alone.
+#[derive(Clone, Default)]
 pub(crate) struct Interrupt {
     flag: Arc<AtomicBool>,
 }

@@ -21,11 +21,48 @@ const P9999_COUNT_MIN: u64 = 10_000;
 type Counts = BTreeMap<u64, u64>;
 
 /// Durations, kept in nanoseconds, in total and by interval.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+#[serde(from = "SparseLog", into = "SparseLog")]
 pub(crate) struct LatencyLog {
     histogram: Histogram<u64>,
     interval: Duration,
     intervals: Vec<Counts>,
+}
+
+/// A [`LatencyLog`] as an agent sends it.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct SparseLog {
+    total: Counts,
+    interval: Duration,
+    intervals: Vec<Counts>,
+}
+
+impl From<LatencyLog> for SparseLog {
+    fn from(log: LatencyLog) -> SparseLog {
+        let buckets = log.histogram.iter_recorded().map(|bucket| {
+            let lowest = log.histogram.lowest_equivalent(bucket.value_iterated_to());
+            (lowest, bucket.count_at_value())
+        });
+        SparseLog {
+            total: buckets.collect(),
+            interval: log.interval,
+            intervals: log.intervals,
+        }
+    }
+}
+
+impl From<SparseLog> for LatencyLog {
+    fn from(sparse: SparseLog) -> LatencyLog {
+        let mut log = LatencyLog {
+            interval: sparse.interval,
+            intervals: sparse.intervals,
+            ..LatencyLog::new()
+        };
+        for (ns, count) in sparse.total {
+            log.histogram.saturating_record_n(ns, count);
+        }
+        log
+    }
 }
 
 /// The durations that ended in one part of a run.
@@ -244,6 +281,8 @@ mod tests {
             long.record_at(index * second, ms, 1);
         }
         short.merge(&long);
+        let sent = serde_json::to_vec(&short).unwrap();
+        assert!(serde_json::from_slice::<LatencyLog>(&sent).unwrap() == short);
         let intervals: Vec<Interval> = short.intervals(1000 * second + ms).collect();
         assert_eq!((intervals.len(), intervals[0].length), (500, 2 * second));
         let counts: Vec<u64> = intervals.iter().map(|it| it.histogram.len()).collect();

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use ringlog::io::Reactor;
 use ringlog::types::Monotonic;
 
+use crate::backlog::Backlog;
 use crate::host::{CpuMeter, CpuTimes, StealClock, thread_name};
 use crate::interrupt::Interrupt;
 use crate::profiler::Profiler;
@@ -26,14 +27,128 @@ const WINDOW: Duration = Duration::from_secs(1);
 pub(crate) struct LoadState {
     ready_count: AtomicUsize,
     is_started: AtomicBool,
-    /// When the first thread saw the start, on the threads' clock and since the Unix epoch.
-    origin: OnceLock<(Monotonic, Duration)>,
+    /// The start on the threads' clock, and since the Unix epoch.
+    origin: OnceLock<Monotonic>,
+    origin_unix: OnceLock<Duration>,
     must_stop: AtomicBool,
     finished_count: AtomicUsize,
     is_released: AtomicBool,
     /// Acknowledged or read.
     records: AtomicU64,
     bytes: AtomicU64,
+    /// By the groups of `e2e`.
+    consumed: AtomicU64,
+    is_paused: AtomicBool,
+    /// Whether the load spans machines. Only such a load needs the remaining fields.
+    is_remote: bool,
+    scheduled_start: OnceLock<Instant>,
+    /// What this machine's clock has gained on the driver's since the start.
+    drift_ns: AtomicI64,
+    ended_producer_count: AtomicUsize,
+    consumers_end: OnceLock<ConsumersEnd>,
+    failure: OnceLock<String>,
+    is_cancelled: AtomicBool,
+}
+
+/// Why the driver ends the consumers of its agents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) enum ConsumersEnd {
+    Complete,
+    /// Records are missing, and none has arrived for the API timeout.
+    Stalled,
+}
+
+/// The counters of a load, including its warm-up.
+#[derive(Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) ready_count: usize,
+    pub(crate) ended_producer_count: usize,
+    pub(crate) records: u64,
+    pub(crate) consumed: u64,
+}
+
+/// For a load that spans machines.
+impl LoadState {
+    /// Returns a state that starts only at the time given to [`LoadState::schedule_start`].
+    pub(crate) fn remote() -> LoadState {
+        LoadState {
+            is_remote: true,
+            ..LoadState::default()
+        }
+    }
+
+    pub(crate) fn is_remote(&self) -> bool {
+        self.is_remote
+    }
+
+    pub(crate) fn schedule_start(&self, start: Instant) {
+        self.scheduled_start.get_or_init(|| start);
+    }
+
+    pub(crate) fn set_drift(&self, drift_ns: i64) {
+        self.drift_ns.store(drift_ns, Ordering::Relaxed);
+    }
+
+    /// Converts a time to the clock of all machines: the driver's, counted from the start.
+    pub(crate) fn common_time(&self, reactor: &Reactor, time: Monotonic) -> Monotonic {
+        let since_start = time.0.saturating_sub(self.started(reactor).0);
+        Monotonic(since_start.saturating_sub_signed(self.drift_ns.load(Ordering::Relaxed)))
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        Progress {
+            ready_count: self.ready_count.load(Ordering::Acquire),
+            // Read before `records`, which then includes all records of these producers.
+            ended_producer_count: self.ended_producer_count.load(Ordering::Acquire),
+            records: self.records(),
+            consumed: self.consumed.load(Ordering::Relaxed),
+        }
+    }
+
+    pub(crate) fn end_producer(&self) {
+        self.ended_producer_count.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(crate) fn end_consumers(&self, end: ConsumersEnd) {
+        self.consumers_end.get_or_init(|| end);
+    }
+
+    pub(crate) fn consumers_end(&self) -> Option<ConsumersEnd> {
+        self.consumers_end.get().copied()
+    }
+
+    /// Keeps the first error of a client, so that the driver learns of it at once.
+    pub(crate) fn record_failure<T>(&self, result: &anyhow::Result<T>) {
+        if let Err(error) = result {
+            self.failure.get_or_init(|| format!("{error:#}"));
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.get().cloned()
+    }
+
+    /// Ends the load without waiting for its clients.
+    pub(crate) fn cancel(&self) {
+        self.is_cancelled.store(true, Ordering::Release);
+        self.stop();
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.is_cancelled.load(Ordering::Acquire)
+    }
+}
+
+/// Converts a past instant to the reactor's clock. Takes the best of three readings, because
+/// preemption between the two clocks makes a reading too early.
+fn on_reactor_clock(reactor: &Reactor, instant: Instant) -> Monotonic {
+    let read = |_| {
+        reactor
+            .now()
+            .0
+            .saturating_sub(instant.elapsed().as_nanos() as u64)
+    };
+    Monotonic((0..3).map(read).fold(0, u64::max))
 }
 
 impl LoadState {
@@ -55,24 +170,37 @@ impl LoadState {
 
     /// Returns the start of the load, which is the same for all threads. Call it after the start.
     pub(crate) fn started(&self, reactor: &Reactor) -> Monotonic {
-        let unix_time = || SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        self.origin.get_or_init(|| (reactor.now(), unix_time())).0
+        *self
+            .origin
+            .get_or_init(|| match self.scheduled_start.get() {
+                Some(start) => on_reactor_clock(reactor, *start),
+                None => reactor.now(),
+            })
     }
 
     /// Returns [`LoadState::started`] as the time since the Unix epoch.
     pub(crate) fn started_unix(&self) -> Duration {
-        self.origin.get().map_or(Duration::ZERO, |origin| origin.1)
+        self.origin_unix.get().copied().unwrap_or_default()
     }
 
     /// Starts the threads when `thread_count` are ready, after calling `prepare`.
     pub(crate) fn start(&self, thread_count: usize, interrupt: &Interrupt, prepare: impl FnOnce()) {
-        while self.ready_count.load(Ordering::Acquire) < thread_count && !self.must_stop() {
+        let is_ready = || {
+            self.ready_count.load(Ordering::Acquire) >= thread_count
+                && (!self.is_remote || self.scheduled_start.get().is_some())
+        };
+        while !is_ready() && !self.must_stop() {
             std::thread::sleep(WATCH_INTERVAL / 10);
             if interrupt.is_set() {
                 self.stop();
             }
         }
+        if let Some(start) = self.scheduled_start.get() {
+            std::thread::sleep(start.saturating_duration_since(Instant::now()));
+        }
         prepare();
+        self.origin_unix
+            .get_or_init(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
         self.is_started.store(true, Ordering::Release);
     }
 
@@ -90,10 +218,32 @@ impl LoadState {
         if has_failed {
             self.stop();
         }
-        self.finished_count.fetch_add(1, Ordering::AcqRel);
-        while !self.is_released.load(Ordering::Acquire) {
-            reactor.sleep(POLL_INTERVAL).await;
+        self.set_finished();
+        while !self.is_released() {
+            reactor.sleep(WATCH_INTERVAL / 5).await;
         }
+    }
+
+    pub(crate) fn set_finished(&self) {
+        self.finished_count.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns whether the last CPU sample has been taken.
+    pub(crate) fn is_released(&self) -> bool {
+        self.is_released.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Ordering::Relaxed);
+    }
+
+    /// Returns whether the consumers must let a backlog build up.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.is_paused.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add_consumed(&self, records: u64) {
+        self.consumed.fetch_add(records, Ordering::Relaxed);
     }
 
     pub(crate) fn add(&self, records: u64, bytes: u64) {
@@ -121,6 +271,39 @@ pub(crate) struct LoadPlan {
     pub(crate) duration: Option<Duration>,
     /// Bytes at which the work is done, for the progress bar.
     pub(crate) bytes_expected: Option<u64>,
+    pub(crate) backlog: Option<Backlog>,
+}
+
+impl LoadPlan {
+    /// Returns the length of the measurement with its backlog, as far as it is known.
+    fn length(&self) -> Option<Duration> {
+        Some(
+            self.duration?
+                + self
+                    .backlog
+                    .map_or(Some(Duration::ZERO), |it| it.extension())?,
+        )
+    }
+
+    /// Pauses, resumes or stops the load, `elapsed` after its start.
+    fn steer(&mut self, state: &LoadState, elapsed: Duration) {
+        let Some(measured) = elapsed.checked_sub(self.warmup) else {
+            return;
+        };
+        let progress = state.progress();
+        // A backlog that drains after the producers have ended says nothing about the broker.
+        if let Some(backlog) = self
+            .backlog
+            .as_mut()
+            .filter(|_| progress.ended_producer_count == 0)
+        {
+            backlog.update(measured, progress.records, progress.consumed);
+            state.set_paused(backlog.is_building());
+        }
+        if self.length().is_some_and(|length| measured >= length) {
+            state.stop();
+        }
+    }
 }
 
 /// What the main thread saw from the end of the warm-up to the end of the last thread's work.
@@ -137,6 +320,7 @@ pub(crate) struct Watched {
     pub(crate) windows: Vec<f64>,
     pub(crate) timeline: Vec<TimelinePoint>,
     pub(crate) is_interrupted: bool,
+    pub(crate) backlog: Option<Backlog>,
 }
 
 struct Mark {
@@ -178,19 +362,40 @@ pub(crate) fn watch(
     profiler: &mut Profiler<'_>,
     interrupt: &Interrupt,
 ) -> Watched {
+    watch_with(
+        state,
+        plan,
+        meter,
+        || profiler.begin(plan.length()),
+        interrupt,
+    )
+}
+
+/// As [`watch`], but calls `on_warm` at the end of the warm-up.
+pub(crate) fn watch_with(
+    state: &LoadState,
+    mut plan: LoadPlan,
+    meter: &mut CpuMeter,
+    mut on_warm: impl FnMut(),
+    interrupt: &Interrupt,
+) -> Watched {
     let mut watched = Watched::default();
     let bar = LoadBar::start(plan.what);
     let mut warm = None;
     state.start(plan.thread_count, interrupt, || {
         if plan.warmup.is_zero() {
-            profiler.begin(plan.duration);
+            on_warm();
             warm = Some(Mark::now(state, meter));
         }
     });
-    let started = Instant::now();
+    let started = state
+        .scheduled_start
+        .get()
+        .map_or_else(Instant::now, |it| *it);
     let mut window = (started, 0);
     let mut sampler = Sampler::default();
-    while state.finished_count.load(Ordering::Acquire) < plan.thread_count {
+    while state.finished_count.load(Ordering::Acquire) < plan.thread_count && !state.is_cancelled()
+    {
         std::thread::sleep(match warm {
             None => WATCH_INTERVAL.min(plan.warmup.saturating_sub(started.elapsed())),
             Some(_) => WATCH_INTERVAL,
@@ -202,16 +407,11 @@ pub(crate) fn watch(
         }
         let elapsed = started.elapsed();
         if warm.is_none() && elapsed >= plan.warmup {
-            profiler.begin(plan.duration);
+            on_warm();
             warm = Some(Mark::now(state, meter));
             window = (Instant::now(), state.bytes());
         }
-        if plan
-            .duration
-            .is_some_and(|duration| elapsed >= plan.warmup + duration)
-        {
-            state.stop();
-        }
+        plan.steer(state, elapsed);
         show(&bar, state, &plan, elapsed);
         if let Some(warm) = &warm {
             let (records, bytes) = (state.records() - warm.records, state.bytes() - warm.bytes);
@@ -225,6 +425,7 @@ pub(crate) fn watch(
         }
     }
     let last = Mark::now(state, meter);
+    watched.backlog = plan.backlog;
     watched.timeline = sampler.points();
     if let Some(warm) = warm {
         watched.elapsed = last.at - warm.at;
@@ -240,7 +441,7 @@ pub(crate) fn watch(
 
 fn show(bar: &LoadBar, state: &LoadState, plan: &LoadPlan, elapsed: Duration) {
     let seconds = elapsed.as_secs_f64().max(1e-3);
-    let by_time = plan.duration.map(|duration| {
+    let by_time = plan.length().map(|duration| {
         let whole = (plan.warmup + duration).as_secs_f64().max(1e-3);
         seconds / whole
     });

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use ringlog::cli::{LocalCluster, LocalOptions};
+use ringlog::cli::{LocalCluster, LocalOptions, convert_durations};
 use ringlog::client::ClientProperties;
 
 use crate::interrupt::Interrupt;
@@ -53,7 +53,7 @@ impl Cluster {
             directory: directory.to_owned(),
             node_count: Some(broker_count),
             first_port: Some(0),
-            overrides,
+            overrides: convert_durations(&overrides)?,
             ..LocalOptions::default()
         };
         let nodes = LocalCluster::start(&options, || interrupt.is_set());

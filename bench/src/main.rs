@@ -6,8 +6,9 @@
 //! | `options`, `quantity`, `input_file` | the command line, its numbers and the files it names |
 //! | `workload` | OpenMessaging Benchmark workload files |
 //! | `machine`, `sizing` | the cores, and the load that is derived from them |
-//! | `produce`, `producer`, `load` | writing: the run, one client thread, what they share |
-//! | `end_to_end` | the consumers of `e2e` |
+//! | `produce`, `producer`, `load` | writing: the run, one producer, what they share |
+//! | `client_threads`, `agents` | the clients of a load on this machine, and on several |
+//! | `end_to_end`, `backlog` | the consumers of `e2e`, and their pause |
 //! | `sweep` | the search for the highest rate under a latency bound |
 //! | `transactions` | the commits of a transactional producer |
 //! | `consume`, `checker`, `payload` | reading back, and checking every record |
@@ -33,10 +34,13 @@
     reason = "a program of its own, outside the determinism fence"
 )]
 
+mod agents;
 mod appends;
+mod backlog;
 mod baseline;
 mod bottleneck;
 mod checker;
+mod client_threads;
 mod clients;
 mod compare;
 mod console;
@@ -116,6 +120,7 @@ fn main() -> ExitCode {
         Command::Compare(args) => compare::run(&args),
         Command::Client(args) => compare::run_client(&args),
         Command::Groups(args) => groups::run(&args),
+        Command::Agent(args) => agents::run(&args),
         Command::Man(args) => args.write_pages(<Cli as clap::CommandFactory>::command()),
     };
     match outcome {

@@ -10,6 +10,8 @@ use ringlog::batch::Codec;
 use ringlog::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_seconds};
 use ringlog::client::ClientProperties;
 
+use crate::agents::{AgentArgs, DriverArgs};
+use crate::backlog::Backlog;
 use crate::baseline::BaselineArgs;
 use crate::disk_bytes::DiskArgs;
 use crate::groups::GroupsArgs;
@@ -49,11 +51,15 @@ pub(crate) enum Command {
     Compare(Box<crate::compare::CompareArgs>),
     /// Produce to an external broker with Kafka's Java client or librdkafka, and report as JSON
     Client(Box<crate::compare::ClientArgs>),
+    /// Generate load for a `produce`, `e2e` or `sweep` that names this machine in --agents
+    Agent(AgentArgs),
     /// Write the man pages to a directory
     Man(ringlog::cli::ManArgs),
 }
 
 /// The most producers of a run, and the most consumers.
+pub(crate) const CLIENT_COUNT_MAX: usize = 4096;
+/// The most threads for each of the two on one machine.
 pub(crate) const THREAD_COUNT_MAX: usize = 256;
 
 /// The options that can name an external cluster.
@@ -181,8 +187,12 @@ pub(crate) struct EndToEndCommand {
     /// other consumer properties with -X [default: derived like --producers]
     #[arg(long, value_name = "N", value_parser = thread_count())]
     pub(crate) consumers: Option<usize>,
-    /// Run a workload file of the OpenMessaging Benchmark. --rate, --seconds and --warmup-seconds
-    /// override it
+    /// Pause the consumers after the warm-up until they lag by this many bytes. --seconds then
+    /// counts from when they have caught up
+    #[arg(long, value_name = "BYTES", value_parser = quantity::parse::<u64>)]
+    pub(crate) backlog: Option<u64>,
+    /// Run a workload file of the OpenMessaging Benchmark. --rate, --seconds, --warmup-seconds and
+    /// --backlog override it
     #[arg(long, value_name = "FILE", conflicts_with_all = WORKLOAD_CONFLICTS)]
     pub(crate) workload: Option<PathBuf>,
 }
@@ -213,6 +223,8 @@ pub(crate) struct LoadArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
     #[arg(conflicts_with_all = ["bootstrap_server", "broker_pid", "metrics_url"])]
     pub(crate) brokers: Option<u8>,
+    #[command(flatten)]
+    pub(crate) driver: DriverArgs,
     /// Acknowledgements required for each batch [default: all]
     #[arg(long, value_parser = ACKS, allow_hyphen_values = true)]
     acks: Option<String>,
@@ -338,6 +350,9 @@ pub(crate) struct ProduceArgs {
     pub(crate) baseline: BaselineArgs,
     #[arg(skip)]
     pub(crate) workload: Option<WorkloadFile>,
+    /// In bytes; 0 is no backlog.
+    #[arg(skip)]
+    pub(crate) backlog_size: Option<u64>,
 }
 
 impl ProduceArgs {
@@ -352,6 +367,16 @@ impl ProduceArgs {
     /// Returns the number of consumer groups on each topic, if the run has consumers.
     pub(crate) fn group_count(&self) -> usize {
         self.workload.as_ref().map_or(1, |it| it.group_count)
+    }
+
+    pub(crate) fn backlog(&self) -> Option<Backlog> {
+        let size = self.backlog_size.filter(|size| *size > 0)?;
+        let share = self.workload.as_ref().map_or(1.0, |it| it.drain_share);
+        Some(Backlog::new(
+            size.div_ceil(self.record_size as u64),
+            share,
+            self.group_count() as u64,
+        ))
     }
 
     pub(crate) fn has_random_keys(&self) -> bool {

@@ -90,14 +90,26 @@ impl PayloadPool {
                 (random_values(count, value_size, random_size), description)
             }
         };
+        Ok(PayloadPool {
+            description,
+            ..PayloadPool::of_bytes(bytes, value_size, is_stamped)
+        })
+    }
+
+    /// Cuts `bytes` into values. The pool has no description.
+    pub(crate) fn of_bytes(bytes: Vec<u8>, value_size: usize, is_stamped: bool) -> PayloadPool {
         let values = bytes.chunks_exact(value_size);
         let crcs = values.map(|value| crc32c::crc32c(&value[head_size(is_stamped)..]));
-        Ok(PayloadPool {
+        PayloadPool {
             crcs: crcs.collect(),
             bytes,
             value_size,
-            description,
-        })
+            description: String::new(),
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
     }
 
     pub(crate) fn value_count(&self) -> usize {

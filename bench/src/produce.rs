@@ -6,26 +6,26 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
 use ringlog::client::{Acks, ClientProperties, ClientRole};
-use ringlog::io::Reactor;
 use ringlog::protocol::ApiKey;
 
+use crate::agents::{AgentReport, Remote};
 use crate::appends::AppendPlan;
 use crate::baseline::{self, Baseline};
 use crate::bottleneck::{Bottleneck, Busiest};
 use crate::checker::Written;
+use crate::client_threads::{ClientThreads, Results};
 use crate::clients;
 use crate::console;
 use crate::consume::{self, Reading};
 use crate::disk_baselines::DiskBaselines;
 use crate::disk_bytes::DiskReport;
-use crate::end_to_end::{self, Consumed, Group};
+use crate::end_to_end::{Consumed, Group};
 use crate::explanation::{ClientTail, Explanation};
 use crate::group_consume;
 use crate::host::{self, CpuMeter};
 use crate::html::units::binary_size;
 use crate::interrupt::Interrupt;
 use crate::latencies::Latencies;
-use crate::latency_log::LatencyLog;
 use crate::load::{LoadPlan, LoadState, Watched, watch};
 use crate::local_cluster::{self, Cluster};
 use crate::machine::{Machine, on_cpus};
@@ -40,6 +40,7 @@ use crate::raw;
 use crate::report::{self, CpuReport, ProduceReport, ProduceSettings, RateReport};
 use crate::sizing::{LocalBroker, Request, Sizing};
 use crate::stages::{self, StageReport};
+use crate::sweep::sustainable_rate;
 use crate::target::{Target, inspect_host};
 use crate::timeline;
 use crate::transactions::Commits;
@@ -79,6 +80,7 @@ impl ReadBack {
 }
 
 pub(crate) fn run_end_to_end(mut command: EndToEndCommand) -> Result<()> {
+    command.run.backlog_size = command.backlog;
     let read_back = match &command.workload {
         Some(path) => workload::apply(path, &mut command.run)?,
         None => ReadBack::Concurrently(command.consumers),
@@ -92,7 +94,11 @@ pub(crate) fn run(args: &ProduceArgs, read_back: ReadBack) -> Result<()> {
     let saved = Baseline::load(&args.baseline)?;
     let outputs = Outputs::open(&args.report.format, args.hdr_log.as_deref())?;
     let outputs = outputs.with_flame(args.flame.as_deref())?;
-    let mut report = measure(args, read_back, &properties, &Interrupt::install()?)?;
+    let (mut args, interrupt) = (args.clone(), Interrupt::install()?);
+    if args.workload.as_ref().is_some_and(|it| it.is_rate_searched) {
+        args.rate = Some(sustainable_rate(&args, read_back, &properties, &interrupt)?);
+    }
+    let mut report = measure(&args, read_back, &properties, &interrupt)?;
     let compared = saved.compare(&report).map(|it| report.baseline = it);
     outputs.write(&report)?;
     report.verified.as_ref().map_or(Ok(()), consume::verdict)?;
@@ -112,6 +118,9 @@ pub(crate) fn measure(
         Some(target) => {
             let run = Run::new(args, read_back, target.properties(), &machine, None)?;
             run_external(&run, &target, interrupt)?
+        }
+        None if !args.load.driver.agents.is_empty() => {
+            bail!("--agents needs a cluster that they can reach; specify --bootstrap-server")
         }
         None => run_embedded(args, read_back, properties, &machine, interrupt)?,
     };
@@ -136,7 +145,9 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
     };
     let mut report = run.report(target, loaded);
     report.verified = report.verified.or(verified);
-    report.raw.loopback_mb_per_s = run.loopback_rate()?;
+    if report.agents.is_empty() {
+        report.raw.loopback_mb_per_s = run.loopback_rate()?;
+    }
     report.host = host::facts(None);
     report.kept = args.keep.then(|| format!("topic {topic}"));
     if run.read_back == ReadBack::Afterwards(Verify::Cold) {
@@ -253,15 +264,9 @@ struct Run<'a> {
 struct Loaded {
     watched: Watched,
     written: Written,
-    batches: u64,
-    records: u64,
-    bytes: u64,
-    batch_bytes: u64,
-    elapsed: Duration,
-    batch: LatencyLog,
-    record: LatencyLog,
-    is_full: bool,
-    commits: Option<Commits>,
+    produced: Produced,
+    busiest: Busiest,
+    agents: Vec<AgentReport>,
     stages: Vec<StageReport>,
     /// The end of the warm-up, since the Unix epoch.
     measured_from: Duration,
@@ -270,26 +275,52 @@ struct Loaded {
     disk: Option<DiskReport>,
 }
 
-/// Runs a producer or, on the threads after the producers', a member of one of `groups`. All
-/// threads are started together, so that they have one clock.
-async fn run_client(
-    reactor: Reactor,
-    plan: ProducePlan,
-    groups: Arc<[Group]>,
-) -> Result<Option<Produced>> {
-    let index = reactor.shard().index();
-    if let Some(member) = index.checked_sub(plan.producer_count) {
-        let group = &groups[member % groups.len()];
-        return end_to_end::run_member(&reactor, &plan, group)
-            .await
-            .map(|()| None);
+impl Loaded {
+    fn new(run: u32, watched: Watched, results: Results, groups: &[Group]) -> Loaded {
+        Loaded {
+            watched,
+            written: Written {
+                run,
+                counts: results.counts.into_values().collect(),
+            },
+            produced: results.produced,
+            busiest: Busiest::default(),
+            agents: Vec::new(),
+            stages: Vec::new(),
+            measured_from: Duration::ZERO,
+            profiled: Profiled::default(),
+            consumed: groups.iter().map(Group::finish).reduce(Consumed::merge),
+            disk: None,
+        }
     }
-    let produced = producer::produce(&reactor, &plan).await;
-    for group in groups.iter() {
-        group.end_producer(&plan, index, produced.as_ref().ok());
+}
+
+/// The running clients of a load.
+enum Clients {
+    Local(ClientThreads),
+    Remote(Remote),
+}
+
+impl Clients {
+    fn join(self, run: u32, mut watched: Watched, groups: &[Group]) -> Result<Loaded> {
+        match self {
+            Clients::Local(threads) => Ok(Loaded {
+                busiest: Busiest::of(&watched, threads.producer_thread_count),
+                ..Loaded::new(run, watched, threads.join()?, groups)
+            }),
+            Clients::Remote(remote) => {
+                let merged = remote.join(groups, &mut watched)?;
+                let mut loaded = Loaded::new(run, watched, merged.results, groups);
+                let shares = merged.agents.iter().map(|it| it.producer_share);
+                loaded.busiest.producer_share = shares.fold(0.0, f64::max);
+                loaded.agents = merged.agents;
+                if let Some((consumed, lag)) = loaded.consumed.as_mut().zip(merged.lag) {
+                    consumed.lag = lag;
+                }
+                Ok(loaded)
+            }
+        }
     }
-    plan.state.finish(&reactor, produced.is_err()).await;
-    produced.map(Some)
 }
 
 impl<'a> Run<'a> {
@@ -300,7 +331,7 @@ impl<'a> Run<'a> {
         machine: &Machine,
         local: Option<LocalBroker>,
     ) -> Result<Self> {
-        let request = Request {
+        let mut request = Request {
             producers: args.producers,
             consumers: match read_back {
                 ReadBack::Concurrently(count) => count,
@@ -313,6 +344,10 @@ impl<'a> Run<'a> {
             is_workload: args.workload.is_some(),
             local,
         };
+        let driver = &args.load.driver;
+        if !driver.agents.is_empty() {
+            request.for_agents(driver.agents.len(), driver.check()?);
+        }
         let sizing = Sizing::derive(machine, &request);
         let content = args.workload.as_ref().map(|it| it.content.clone());
         let content = content.or(args.load.payload.content());
@@ -347,7 +382,8 @@ impl<'a> Run<'a> {
     fn note_early_end(&self) {
         let args = self.args;
         let records = args.rate.unwrap_or(0) as f64 * (args.seconds() + args.load.warmup_seconds());
-        let size = (records * args.record_size as f64) as u64;
+        let backlog_size = args.backlog_size.unwrap_or(0) / args.group_count().max(1) as u64;
+        let size = backlog_size.saturating_add((records * args.record_size as f64) as u64);
         if args.workload.is_some() && args.records.is_none() && size > self.bytes_max() {
             let [size, limit] = [size, self.bytes_max()].map(binary_size);
             console::note(format!(
@@ -429,17 +465,30 @@ impl<'a> Run<'a> {
     fn plan(&self, target: &Target) -> ProducePlan {
         let args = self.args;
         ProducePlan {
-            args: Arc::new(args.clone()),
             properties: target.properties().clone(),
             batch_size: self.settings.batch_size,
             topics: self.topics.clone(),
             producer_count: self.sizing.producers,
+            partition_count: self.settings.partitions,
+            group_count: self.group_count(),
+            group_prefix: group_consume::new_name(),
+            member_count: self.sizing.consumers,
+            record_size: args.record_size,
+            rate: args.rate,
+            records: args.records,
+            keys: args.load.keys,
+            has_random_keys: args.has_random_keys(),
+            is_spread: args.load.spread,
+            transaction_size: args.transaction_size(),
             pool: self.pool.clone(),
             run: self.number,
             warmup: Duration::from_secs_f64(args.load.warmup_seconds()),
             bytes_max: self.bytes_max() / self.sizing.producers as u64,
-            is_stamped: self.read_back.is_concurrent(),
-            state: Arc::new(LoadState::default()),
+            state: Arc::new(if args.load.driver.agents.is_empty() {
+                LoadState::default()
+            } else {
+                LoadState::remote()
+            }),
         }
     }
 
@@ -447,39 +496,39 @@ impl<'a> Run<'a> {
         let args = self.args;
         let disk = args.disk.start()?;
         let mut meter = CpuMeter::new(target.cpu());
-        let plan = self.plan(target);
+        let plan = Arc::new(self.plan(target));
         let state = Arc::clone(&plan.state);
-        let (partitions, members) = (self.settings.partitions, self.sizing.consumers);
-        let group = |index| Group::new(&plan, index, partitions, members);
-        let groups: Arc<[Group]> = (0..self.group_count()).map(group).collect();
+        let (groups, members) = (Group::all(&plan), plan.member_count);
+        let before = target.snapshot();
+        // Preparing the profiler can take seconds, and agents do not wait once they are ready.
+        let mut profiler = Profiler::new(target).sampling(args.flame.is_some());
+        let (clients, thread_count) = if state.is_remote() {
+            let remote = Remote::start(&args.load.driver, &plan)?;
+            (Clients::Remote(remote), args.load.driver.agents.len())
+        } else {
+            let all = Vec::from_iter(0..plan.client_count());
+            let start = || ClientThreads::start(&plan, &groups, &all);
+            let threads = on_cpus(&self.sizing.client_cpus, start)?;
+            (Clients::Local(threads), all.len())
+        };
         let load = LoadPlan {
             what: "producing",
-            thread_count: self.thread_count(),
+            thread_count,
+            backlog: args.backlog(),
             warmup: plan.warmup,
             duration: Some(Duration::from_secs_f64(args.seconds())),
             bytes_expected: args
                 .records
                 .map(|count| count.saturating_mul(args.record_size as u64)),
         };
-        let shared = Arc::clone(&groups);
-        let client = move |reactor| run_client(reactor, plan.clone(), Arc::clone(&shared));
-        let start = || clients::start(self.thread_count(), client);
-        let shards = on_cpus(&self.sizing.client_cpus, start)?;
-        let before = target.snapshot();
-        let mut profiler = Profiler::new(target).sampling(args.flame.is_some());
         let watched = watch(&state, load, &mut meter, &mut profiler, interrupt);
         let profiled = profiler.finish(&[ApiKey::Produce, ApiKey::Fetch][..1 + members.min(1)]);
-        let mut all = Vec::with_capacity(self.sizing.producers);
-        for result in shards.join() {
-            all.extend(result??);
-        }
         let mut loaded = Loaded {
             measured_from: state.started_unix() + load.warmup,
             profiled,
-            consumed: groups.iter().map(Group::finish).reduce(Consumed::merge),
-            ..self.sum(watched, all)
+            ..clients.join(self.number, watched, &groups)?
         };
-        if loaded.records == 0 && loaded.is_full {
+        if loaded.produced.records == 0 && loaded.produced.is_full {
             bail!(
                 "nothing was measured, because all records were written during the {} s warm-up; \
                  increase --records or --max-bytes, or use --warmup-seconds 0",
@@ -492,43 +541,6 @@ impl<'a> Run<'a> {
         let bytes = state.bytes();
         loaded.disk = disk.map(|it| it.finish(bytes, interrupt)).transpose()?;
         Ok(loaded)
-    }
-
-    fn sum(&self, watched: Watched, mut all: Vec<Produced>) -> Loaded {
-        let commits = all.iter_mut().filter_map(|it| it.commits.take());
-        let mut loaded = Loaded {
-            watched,
-            written: Written {
-                run: self.number,
-                counts: Vec::new(),
-            },
-            batches: 0,
-            records: 0,
-            bytes: 0,
-            batch_bytes: 0,
-            elapsed: Duration::ZERO,
-            batch: LatencyLog::new(),
-            record: LatencyLog::new(),
-            is_full: false,
-            commits: commits.reduce(Commits::merge),
-            stages: Vec::new(),
-            measured_from: Duration::ZERO,
-            profiled: Profiled::default(),
-            consumed: None,
-            disk: None,
-        };
-        for produced in all {
-            loaded.written.counts.push(produced.counts);
-            loaded.batches += produced.batches;
-            loaded.records += produced.records;
-            loaded.bytes += produced.bytes;
-            loaded.batch_bytes += produced.batch_bytes;
-            loaded.elapsed = loaded.elapsed.max(produced.elapsed);
-            loaded.batch.merge(&produced.acknowledgement);
-            loaded.record.merge(&produced.record);
-            loaded.is_full |= produced.is_full;
-        }
-        loaded
     }
 
     /// Reads back what was written, if that is to be done after the load.
@@ -556,25 +568,29 @@ impl<'a> Run<'a> {
     }
 
     fn report(&self, target: &Target, loaded: Loaded) -> ProduceReport {
-        let watched = &loaded.watched;
-        let elapsed_s = loaded.elapsed.as_secs_f64();
-        let (records, bytes) = (loaded.records, loaded.bytes);
+        let (watched, produced) = (&loaded.watched, &loaded.produced);
+        let elapsed_s = produced.elapsed.as_secs_f64();
+        let (records, bytes) = (produced.records, produced.bytes);
         let watched_s = watched.elapsed.as_secs_f64();
         let ended_by = if watched.is_interrupted {
             Some("Ctrl-C".to_owned())
-        } else if loaded.is_full && self.args.records.is_none() {
+        } else if produced.is_full && self.args.records.is_none() {
             Some(format!("--max-bytes {}", self.bytes_max()))
         } else {
             None
         };
         let mut latencies = Latencies::new(loaded.measured_from);
-        latencies.add("batch", &loaded.batch, loaded.elapsed);
-        latencies.add("record", &loaded.record, loaded.elapsed);
+        latencies.add("batch", &produced.acknowledgement, produced.elapsed);
+        latencies.add("record", &produced.record, produced.elapsed);
         // Later windows cover only the time in which the consumers caught up.
         let windows = &watched.windows[..watched.windows.len().min(elapsed_s as usize)];
         let mut report = ProduceReport {
             latencies,
-            timeline: timeline::of_records(&loaded.record, loaded.elapsed, self.args.record_size),
+            timeline: timeline::of_records(
+                &produced.record,
+                produced.elapsed,
+                self.args.record_size,
+            ),
             broker_profiles: loaded.profiled.profiles,
             warnings: loaded.profiled.failures,
             broker: target.describe(),
@@ -584,14 +600,16 @@ impl<'a> Run<'a> {
             sizing: self.sizing.clone(),
             workload: self.args.workload.clone(),
             stacks: loaded.profiled.stacks,
-            busiest_threads: Busiest::of(watched, self.sizing.producers),
-            compression_ratio: (self.settings.compression != "none" && loaded.batch_bytes > 0)
-                .then(|| bytes as f64 / loaded.batch_bytes as f64),
+            busiest_threads: loaded.busiest,
+            agents: loaded.agents,
+            backlog: watched.backlog,
+            compression_ratio: (self.settings.compression != "none" && produced.batch_bytes > 0)
+                .then(|| bytes as f64 / produced.batch_bytes as f64),
             rate: RateReport::new(records, bytes, elapsed_s, windows),
-            batch_us: loaded.batch.summary(),
-            record_us: loaded.record.summary(),
-            records_per_batch: records as f64 / loaded.batches.max(1) as f64,
-            transactions: loaded.commits.as_ref().map(Commits::report),
+            batch_us: produced.acknowledgement.summary(),
+            record_us: produced.record.summary(),
+            records_per_batch: records as f64 / produced.batches.max(1) as f64,
+            transactions: produced.commits.as_ref().map(Commits::report),
             // The bytes of the same interval as the CPU time.
             cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent),
             disk: loaded.disk,
@@ -603,6 +621,9 @@ impl<'a> Run<'a> {
             consumed.add_to(&mut report, &self.topics[0]);
         }
         report.warnings.extend(report.shortfall_warning());
+        report
+            .warnings
+            .extend(watched.backlog.and_then(|it| it.warning()));
         report.explanation = Explanation::new(ClientTail::of(&report), &report.broker_profiles);
         report
     }
@@ -634,6 +655,7 @@ fn settings(
         spread: args.load.spread,
         transaction_ms: args.transaction_ms,
         transaction_records: args.transaction_records,
+        backlog_bytes: args.backlog_size.filter(|size| *size > 0),
         warmup_s: args.load.warmup_seconds(),
     })
 }

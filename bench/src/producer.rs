@@ -1,4 +1,4 @@
-//! One client thread of a writing load.
+//! One producer of a writing load.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -15,13 +15,14 @@ use ringlog::client::{
 use ringlog::io::Reactor;
 use ringlog::types::{Monotonic, Timestamp};
 
+use crate::client_threads::Results;
 use crate::clients::{self, failed};
 use crate::latency_log::LatencyLog;
 use crate::load::LoadState;
-use crate::options::ProduceArgs;
+use crate::options::THREAD_COUNT_MAX;
 use crate::payload::{PayloadWriter, next_random};
 use crate::payload_pool::PayloadPool;
-use crate::transactions::{Commits, Committer};
+use crate::transactions::{Commits, Committer, TransactionSize};
 
 const DEFAULT_BATCH_SIZE: usize = 128 << 10;
 /// Records between two looks at the clock and at the shared state.
@@ -29,13 +30,15 @@ const LOOK_AFTER: u64 = 32;
 /// With a fixed rate, records are due in bursts at these intervals: waiting for each record on its
 /// own would cost more than sending it.
 const BURST_INTERVAL: Duration = Duration::from_micros(250);
+/// The most bursts that a producer without a due record sleeps through.
+const SKIPPED_BURSTS_MAX: u64 = 200;
 /// Bytes of a record in a batch besides key and value, about.
 const RECORD_OVERHEAD: usize = 8;
 
-/// What every thread of a run is told.
-#[derive(Clone)]
+/// The load of a run. An agent receives it, and fills in the skipped fields.
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub(crate) struct ProducePlan {
-    pub(crate) args: Arc<ProduceArgs>,
+    #[serde(skip)]
     pub(crate) properties: ClientProperties,
     /// The producers' `batch.size`.
     pub(crate) batch_size: usize,
@@ -43,17 +46,41 @@ pub(crate) struct ProducePlan {
     pub(crate) topics: Vec<String>,
     /// Of all topics together.
     pub(crate) producer_count: usize,
+    /// Of each topic.
+    pub(crate) partition_count: usize,
+    /// Of all topics together; 0 without concurrent consumers.
+    pub(crate) group_count: usize,
+    pub(crate) group_prefix: String,
+    /// Of each group.
+    pub(crate) member_count: usize,
+    pub(crate) record_size: usize,
+    /// Both are totals of all producers.
+    pub(crate) rate: Option<u64>,
+    pub(crate) records: Option<u64>,
+    pub(crate) keys: Option<u32>,
+    pub(crate) has_random_keys: bool,
+    pub(crate) is_spread: bool,
+    pub(crate) transaction_size: Option<TransactionSize>,
+    #[serde(skip)]
     pub(crate) pool: Option<Arc<PayloadPool>>,
     pub(crate) run: u32,
     pub(crate) warmup: Duration,
-    /// Of this thread.
+    /// Of each producer.
     pub(crate) bytes_max: u64,
-    /// Whether each value carries the time at which it was due.
-    pub(crate) is_stamped: bool,
+    #[serde(skip)]
     pub(crate) state: Arc<LoadState>,
 }
 
 impl ProducePlan {
+    /// Returns whether each value carries the time at which it was due.
+    pub(crate) fn is_stamped(&self) -> bool {
+        self.group_count > 0
+    }
+
+    pub(crate) fn client_count(&self) -> usize {
+        self.producer_count + self.group_count * self.member_count
+    }
+
     pub(crate) fn topic_of(&self, producer: usize) -> &str {
         &self.topics[producer % self.topics.len()]
     }
@@ -71,14 +98,13 @@ impl ProducePlan {
     fn records_max(&self, producer: usize) -> u64 {
         let count = self.producer_count as u64;
         let share = |total: u64| total / count + u64::from((producer as u64) < total % count);
-        self.args.records.map_or(u64::MAX, share)
+        self.records.map_or(u64::MAX, share)
     }
 }
 
-/// What a thread has done.
+/// What one or several producers have measured.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(crate) struct Produced {
-    /// Acknowledged records, by partition.
-    pub(crate) counts: Vec<u64>,
     /// After the warm-up.
     pub(crate) batches: u64,
     pub(crate) records: u64,
@@ -101,6 +127,8 @@ pub(crate) struct Produced {
 struct Tally {
     measured_from: Monotonic,
     last: Monotonic,
+    /// Acknowledged records, by partition.
+    counts: Vec<u64>,
     produced: Produced,
     /// With a fixed rate: when the records of each partition were due, and how many.
     due: Option<Vec<VecDeque<(Monotonic, u64)>>>,
@@ -119,7 +147,7 @@ impl Tally {
             self.state.stop();
             return;
         }
-        self.produced.counts[partition] += count;
+        self.counts[partition] += count;
         self.state.add(count, count * self.value_size);
         let is_measured = report.settled >= self.measured_from;
         let at = report.settled - self.measured_from;
@@ -184,9 +212,13 @@ pub(crate) fn options(properties: &ClientProperties) -> Result<ProducerOptions> 
 }
 
 /// Runs one producer until the load is over and all its records are acknowledged.
-pub(crate) async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Produced> {
+pub(crate) async fn produce(
+    reactor: &Reactor,
+    plan: &ProducePlan,
+    index: usize,
+) -> Result<Results> {
     let client = clients::connect(reactor, &plan.properties, ClientRole::Producer).await?;
-    let name = plan.topic_of(reactor.shard().index());
+    let name = plan.topic_of(index);
     let partition_count = client.created_topic(name).await?.partitions.len();
     let tally = Rc::new(RefCell::new(new_tally(plan, partition_count)));
     let noting = Rc::clone(&tally);
@@ -195,10 +227,10 @@ pub(crate) async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Pro
         ..options(&plan.properties)?
     };
     let mut builder = plan.properties.producer_builder(options)?;
-    let transaction_size = plan.args.transaction_size();
+    let transaction_size = plan.transaction_size;
     if transaction_size.is_some() {
         let prefix = plan.properties.transactional_id().unwrap_or(name);
-        builder = builder.transactional_id(format!("{prefix}-{}", reactor.shard().index()));
+        builder = builder.transactional_id(format!("{prefix}-{index}"));
     }
     let producer = builder.build(&client).map_err(failed)?;
     if transaction_size.is_some() {
@@ -209,7 +241,7 @@ pub(crate) async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Pro
     plan.state.wait_for_start(reactor).await;
     let started = plan.state.started(reactor);
     tally.borrow_mut().measured_from = started + plan.warmup;
-    let mut generator = Generator::new(reactor, plan, topic, partition_count);
+    let mut generator = Generator::new(reactor, plan, index, topic, partition_count);
     generator.committer = transaction_size
         .map(|size| Committer::new(reactor, &producer, size, started + plan.warmup));
     let generated = generator.generate(&tally, started).await;
@@ -225,28 +257,44 @@ pub(crate) async fn produce(reactor: &Reactor, plan: &ProducePlan) -> Result<Pro
         return Err(anyhow!("a batch was not delivered: {fault}"));
     }
     let elapsed = tally.last - tally.measured_from;
-    let empty = empty(0);
-    let produced = std::mem::replace(&mut tally.produced, empty);
-    Ok(Produced {
-        elapsed,
-        is_full,
-        commits,
-        ..produced
+    let produced = std::mem::replace(&mut tally.produced, Produced::new());
+    Ok(Results {
+        counts: [(index, std::mem::take(&mut tally.counts))].into(),
+        produced: Produced {
+            elapsed,
+            is_full,
+            commits,
+            ..produced
+        },
     })
 }
 
-fn empty(partition_count: usize) -> Produced {
-    Produced {
-        counts: vec![0; partition_count],
-        batches: 0,
-        records: 0,
-        bytes: 0,
-        batch_bytes: 0,
-        acknowledgement: LatencyLog::new(),
-        record: LatencyLog::new(),
-        elapsed: Duration::ZERO,
-        is_full: false,
-        commits: None,
+impl Produced {
+    pub(crate) fn new() -> Produced {
+        Produced {
+            batches: 0,
+            records: 0,
+            bytes: 0,
+            batch_bytes: 0,
+            acknowledgement: LatencyLog::new(),
+            record: LatencyLog::new(),
+            elapsed: Duration::ZERO,
+            is_full: false,
+            commits: None,
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: Produced) {
+        self.batches += other.batches;
+        self.records += other.records;
+        self.bytes += other.bytes;
+        self.batch_bytes += other.batch_bytes;
+        self.acknowledgement.merge(&other.acknowledgement);
+        self.record.merge(&other.record);
+        self.elapsed = self.elapsed.max(other.elapsed);
+        self.is_full |= other.is_full;
+        let commits = self.commits.take().into_iter().chain(other.commits);
+        self.commits = commits.reduce(Commits::merge);
     }
 }
 
@@ -254,12 +302,10 @@ fn new_tally(plan: &ProducePlan, partition_count: usize) -> Tally {
     Tally {
         measured_from: Monotonic::default(),
         last: Monotonic::default(),
-        produced: empty(partition_count),
-        due: plan
-            .args
-            .rate
-            .map(|_| vec![VecDeque::new(); partition_count]),
-        value_size: plan.args.record_size as u64,
+        counts: vec![0; partition_count],
+        produced: Produced::new(),
+        due: plan.rate.map(|_| vec![VecDeque::new(); partition_count]),
+        value_size: plan.record_size as u64,
         fault: None,
         state: Arc::clone(&plan.state),
     }
@@ -269,6 +315,7 @@ fn new_tally(plan: &ProducePlan, partition_count: usize) -> Tally {
 struct Generator<'a> {
     reactor: &'a Reactor,
     plan: &'a ProducePlan,
+    index: usize,
     topic: TopicProducer,
     payload: PayloadWriter,
     partitions: Partitions,
@@ -282,16 +329,18 @@ impl Generator<'_> {
     fn new<'a>(
         reactor: &'a Reactor,
         plan: &'a ProducePlan,
+        index: usize,
         topic: TopicProducer,
         partition_count: usize,
     ) -> Generator<'a> {
-        let producer = plan.number_in_topic(reactor.shard().index()) as u32;
-        let stamp = plan.is_stamped.then_some(0);
+        let producer = plan.number_in_topic(index) as u32;
+        let stamp = plan.is_stamped().then_some(0);
         Generator {
             reactor,
             plan,
+            index,
             topic,
-            payload: PayloadWriter::with_stamp(plan.run, producer, plan.args.record_size, stamp)
+            payload: PayloadWriter::with_stamp(plan.run, producer, plan.record_size, stamp)
                 .with_pool(plan.pool.clone()),
             partitions: Partitions::new(plan, partition_count, producer),
             sequences: vec![0; partition_count],
@@ -303,11 +352,10 @@ impl Generator<'_> {
     /// Sends until the load is over, or a bound is reached: then it returns `true`.
     async fn generate(&mut self, tally: &RefCell<Tally>, started: Monotonic) -> Result<bool> {
         let plan = self.plan;
-        let record_size = (plan.args.record_size + RECORD_OVERHEAD) as u64;
-        let records_max = plan.records_max(self.reactor.shard().index());
+        let record_size = (plan.record_size + RECORD_OVERHEAD) as u64;
+        let records_max = plan.records_max(self.index);
         let count_max = records_max.min(plan.bytes_max / record_size);
         let share = plan
-            .args
             .rate
             .map(|rate| rate as f64 / plan.producer_count as f64);
         let mut count = 0;
@@ -316,17 +364,18 @@ impl Generator<'_> {
             if plan.state.must_stop() && (count > 0 || share.is_some()) {
                 return Ok(false);
             }
-            self.timestamp = self.reactor.wall_clock();
             let (until, due) = match share {
                 None => (count + LOOK_AFTER, None),
                 Some(rate) => {
-                    let due = self.next_burst(started).await;
-                    let target = (due - started).as_secs_f64() * rate;
-                    (target as u64, Some(due))
+                    let (until, due) = self.next_burst(started, rate, count).await;
+                    (until, Some(due))
                 }
             };
-            self.payload
-                .set_stamp(|| due.unwrap_or_else(|| self.reactor.now()).0);
+            self.timestamp = self.reactor.wall_clock();
+            self.payload.set_stamp(|| {
+                let due = due.unwrap_or_else(|| self.reactor.now());
+                plan.state.common_time(self.reactor, due).0
+            });
             // At a low rate, a transaction can become due between records.
             if let Some(committer) = self.committer.as_mut().filter(|it| it.is_due()) {
                 committer.commit().await?;
@@ -345,14 +394,30 @@ impl Generator<'_> {
         Ok(true)
     }
 
-    /// Waits for the next burst and returns when it was due: without a pause when that is past.
-    async fn next_burst(&mut self, started: Monotonic) -> Monotonic {
+    /// Waits for the next burst, unless it is past. Returns the number of records that are due by
+    /// then, and its time.
+    async fn next_burst(
+        &mut self,
+        started: Monotonic,
+        rate: f64,
+        sent_count: u64,
+    ) -> (u64, Monotonic) {
+        let (plan, mut head_start) = (self.plan, 0.0);
+        // Many slow producers must neither send all at once nor wake up for empty bursts.
+        if plan.producer_count > THREAD_COUNT_MAX && self.committer.is_none() {
+            head_start = self.index as f64 / plan.producer_count as f64;
+            let next_s = ((sent_count + 1) as f64 - head_start) / rate;
+            let empty_count = ((next_s / BURST_INTERVAL.as_secs_f64()).ceil() - 1.0) as u64;
+            let burst = &mut self.partitions.burst;
+            *burst = empty_count.clamp(*burst, *burst + SKIPPED_BURSTS_MAX);
+        }
         let due = self.partitions.next_burst(started);
         let now = self.reactor.now();
         if now < due {
             self.reactor.sleep(due - now).await;
         }
-        due
+        let due_count = (due - started).as_secs_f64() * rate + head_start;
+        (due_count as u64, due)
     }
 
     async fn send(&mut self, tally: &RefCell<Tally>, due: Option<Monotonic>) -> Result<()> {
@@ -399,10 +464,9 @@ struct Partitions {
 
 impl Partitions {
     fn new(plan: &ProducePlan, count: usize, producer: u32) -> Partitions {
-        let args = &plan.args;
-        let record_size = args.record_size + RECORD_OVERHEAD;
+        let record_size = plan.record_size + RECORD_OVERHEAD;
         let of_batch = plan.batch_size.saturating_sub(HEADER_SIZE) / record_size;
-        let records_per_turn = if args.load.spread {
+        let records_per_turn = if plan.is_spread {
             1
         } else {
             of_batch.max(1) as u64
@@ -413,10 +477,10 @@ impl Partitions {
             current: (producer as usize * count / plan.producers_per_topic()) % count,
             records_per_turn,
             left_of_turn: records_per_turn,
-            keys: args.load.keys.filter(|&keys| keys > 0),
+            keys: plan.keys.filter(|&keys| keys > 0),
             next_key: 0,
-            random: args
-                .has_random_keys()
+            random: plan
+                .has_random_keys
                 .then_some(u64::from(producer) << 32 | 1),
             burst: 0,
         }

@@ -8,7 +8,9 @@ use std::fmt::{self, Display, Formatter, Write as _};
 use anyhow::Result;
 use ringlog::cli::escape_control;
 
+use crate::agents::AgentReport;
 use crate::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
+use crate::backlog::Backlog;
 use crate::baseline::Change;
 use crate::bottleneck::{Bottleneck, Busiest};
 use crate::checker::Faults;
@@ -99,6 +101,10 @@ pub(crate) struct ProduceReport {
     pub(crate) mode: Option<&'static str>,
     pub(crate) settings: ProduceSettings,
     pub(crate) sizing: Sizing,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) agents: Vec<AgentReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backlog: Option<Backlog>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) workload: Option<WorkloadFile>,
     /// Set with `--brokers`. The shares of the disk and of loopback count every copy.
@@ -176,6 +182,8 @@ pub(crate) struct ProduceSettings {
     pub(crate) transaction_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) transaction_records: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backlog_bytes: Option<u64>,
     pub(crate) warmup_s: f64,
 }
 
@@ -326,6 +334,9 @@ impl Display for ProduceReport {
             line(f, "compression", text)?;
         }
         line(f, "CPU", self.cpu)?;
+        for agent in &self.agents {
+            wrapped_lines(f, "agent", &agent.to_string())?;
+        }
         writeln!(f)?;
         stages::lines(f, &self.broker_stages)?;
         explanation_lines(f, &self.explanation, &self.broker_profiles)?;
@@ -407,6 +418,9 @@ impl ProduceReport {
         if let Some(read) = &self.end_to_end {
             line(f, "consumed", &read.consumed)?;
             line(f, "lag", read.lag_text())?;
+        }
+        if let Some(backlog) = self.backlog {
+            line(f, "backlog", backlog)?;
         }
         if let Some(transactions) = &self.transactions {
             line(f, "transactions", transactions)?;

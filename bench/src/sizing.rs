@@ -10,7 +10,7 @@ use std::fmt::{self, Display, Formatter};
 
 use crate::html::units::binary_size;
 use crate::machine::{Machine, cpu_list};
-use crate::options::THREAD_COUNT_MAX;
+use crate::options::{CLIENT_COUNT_MAX, THREAD_COUNT_MAX};
 
 pub(crate) const PARTITIONS_PER_CPU: usize = 8;
 /// One in this many CPUs runs a producer, and another one a consumer.
@@ -40,6 +40,19 @@ pub(crate) struct Request {
     pub(crate) is_workload: bool,
     /// `None` for an external broker.
     pub(crate) local: Option<LocalBroker>,
+}
+
+impl Request {
+    /// Fills in the defaults of a load on `count` agents, each with at least `cpu_count` CPUs.
+    pub(crate) fn for_agents(&mut self, count: usize, cpu_count: usize) {
+        let clients = (count * (cpu_count / CPUS_PER_PRODUCER).max(1)).min(CLIENT_COUNT_MAX);
+        let producers = *self.producers.get_or_insert(clients);
+        let partitions = *self.partitions.get_or_insert(PARTITIONS_PER_CPU * clients);
+        self.consumers.get_or_insert(clients.min(partitions));
+        if !self.is_workload {
+            self.max_bytes.get_or_insert(BYTES_MAX * producers as u64);
+        }
+    }
 }
 
 /// A broker or cluster that `bench` starts.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use ringlog::cli::escape_control;
+use ringlog::cli::{convert_durations, escape_control};
 use ringlog::client::ClientProperties;
 use ringlog::config::{self, BrokerConfig};
 use ringlog::io::{StopSignal, available_cpus};
@@ -234,7 +234,7 @@ pub(crate) fn inspect_host(
 }
 
 pub(crate) fn load_config(overrides: &[String]) -> Result<BrokerConfig> {
-    BrokerConfig::load(None, overrides).map_err(|errors| {
+    BrokerConfig::load(None, &convert_durations(overrides)?).map_err(|errors| {
         let errors: Vec<String> = errors.0.iter().map(ToString::to_string).collect();
         anyhow!(
             "invalid configuration for the embedded broker: {}",

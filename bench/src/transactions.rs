@@ -10,7 +10,7 @@ use ringlog::types::Monotonic;
 use crate::latency_log::{LatencyLog, LatencySummary};
 
 /// When a transaction is committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum TransactionSize {
     /// This long after its first record.
     Time(Duration),
@@ -18,6 +18,7 @@ pub(crate) enum TransactionSize {
 }
 
 /// The transactions that were committed after the warm-up.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(crate) struct Commits {
     commit: LatencyLog,
     transaction: LatencyLog,

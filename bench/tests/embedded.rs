@@ -2,6 +2,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "it runs the binary")]
 
+#[path = "embedded/agents.rs"]
+mod agents;
 #[path = "embedded/options.rs"]
 mod options;
 #[path = "embedded/reports.rs"]

@@ -149,6 +149,18 @@ impl ClientProperties {
         self.entries.get(key).map(|entry| entry.value.as_str())
     }
 
+    /// Returns the properties that neither hold credentials nor name local files, which `bench`
+    /// sends to its agents. Not a stable API.
+    #[doc(hidden)]
+    pub fn shareable(&self) -> Vec<(String, String)> {
+        let entries = self.entries.iter().filter(|(key, _)| {
+            *key == PROTOCOL_KEY || (names::is_supported(key) && !ClientSecurity::is_property(key))
+        });
+        entries
+            .map(|(key, entry)| (key.clone(), entry.value.clone()))
+            .collect()
+    }
+
     /// Validates all properties and returns warnings about those that have no effect.
     ///
     /// # Errors

@@ -1,5 +1,5 @@
 use super::*;
-use crate::payload::PayloadWriter;
+use crate::payload::{PayloadWriter, next_random};
 
 /// Checks a partition 4 that holds these records of producer 0, of which `written` were sent.
 fn check(sequences: &[u64], written: Option<u64>) -> Faults {
@@ -110,4 +110,26 @@ fn a_partition_is_complete_only_without_gaps_and_with_its_last_record() {
         checker.record(1, offset, Some(writer.value(1, sequence)));
     }
     assert!(checker.has_all(1, &written));
+}
+
+#[test]
+fn merged_parts_find_the_same_faults_as_one_checker() {
+    let (mut writer, mut random) = (PayloadWriter::new(9, 0, 64), 1);
+    for _ in 0..200 {
+        let (mut merged, mut all) = (Checker::default(), Vec::new());
+        for _ in 0..3 {
+            let mut checker = Checker::default();
+            for sequence in (0..12).filter(|_| next_random(&mut random).is_multiple_of(3)) {
+                checker.record(4, 0, Some(writer.value(4, sequence)));
+                all.push(sequence);
+            }
+            merged.add_part(checker.into_part());
+        }
+        all.sort_unstable();
+        assert_eq!(
+            counts(&merged.finish(&[4], None)),
+            counts(&check(&all, None)),
+            "{all:?}"
+        );
+    }
 }

@@ -4,6 +4,7 @@ use anyhow::Result;
 
 use super::sections::{self, Facts, LatencyRow, mb_per_s_points};
 use super::{ConsumeReport, CpuReport, LatencyReport, ProduceReport, RateReport, mode_text};
+use crate::agents;
 use crate::html::units::{duration, number, thousands};
 use crate::html::{self, Figure, LineChart, Page, Scale, Series};
 use crate::latencies::Latencies;
@@ -69,6 +70,7 @@ impl Report for ProduceReport {
         sections::baseline(&mut page, &self.baseline);
         self.throughput_section(&mut page)?;
         sections::latency(&mut page, &self.latency_rows(), &self.latencies)?;
+        agents::section(&mut page, &self.agents);
         page.heading("Explanation of p99.9");
         page.paragraph(&self.explanation.text);
         sections::broker_time(&mut page, &self.broker_profiles, &self.broker_stages)?;
@@ -145,6 +147,7 @@ impl ProduceReport {
                 .map(|it| ("Transactions", it.to_string())),
         );
         facts.extend(read.map(|it| ("Lag", it.lag_text())));
+        facts.extend(self.backlog.map(|it| ("Backlog", it.to_string())));
         facts.extend(
             self.verified
                 .as_ref()

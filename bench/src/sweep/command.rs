@@ -217,6 +217,7 @@ impl Sweep<'_> {
             flame: None,
             baseline: BaselineArgs::default(),
             workload: None,
+            backlog_size: None,
         };
         let read_back = self.args.read_back();
         let mut run = produce::measure(&args, read_back, &self.properties, &self.interrupt)?;

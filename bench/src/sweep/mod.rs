@@ -4,14 +4,17 @@
 //! |---|---|
 //! | `command` | the options, and the runs |
 //! | `search` | which rate to try next |
+//! | `sustainable` | the same search without a latency bound, for workload files |
 //! | `report`, `page` | the result as text and JSON, and as HTML |
 
 mod command;
 mod page;
 mod report;
 mod search;
+mod sustainable;
 
 pub(crate) use command::{SweepArgs, run};
+pub(crate) use sustainable::sustainable_rate;
 
 #[cfg(test)]
 mod tests;

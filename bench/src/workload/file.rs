@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::fields::{Fields, boolean, integer};
 use crate::input_file;
-use crate::options::{ProduceArgs, THREAD_COUNT_MAX};
+use crate::options::{CLIENT_COUNT_MAX, ProduceArgs};
 use crate::payload::STAMPED_SIZE_MIN;
 use crate::payload_pool::{Content, POOL_SIZE_MAX, share};
 use crate::produce::ReadBack;
@@ -45,6 +45,11 @@ pub(crate) struct WorkloadFile {
     pub(crate) name: String,
     /// The options that replaced a value of the file.
     pub(crate) overridden_by: Vec<&'static str>,
+    /// Whether the rate is the highest that short trials sustained.
+    pub(crate) is_rate_searched: bool,
+    /// The share of a backlog that must be consumed.
+    #[serde(skip)]
+    pub(crate) drain_share: f64,
     #[serde(skip)]
     pub(crate) topic_count: usize,
     /// Of each topic.
@@ -65,13 +70,7 @@ pub(crate) fn apply(path: &Path, args: &mut ProduceArgs) -> Result<ReadBack> {
 }
 
 fn translate(fields: &Fields, path: &Path, args: &mut ProduceArgs) -> Result<ReadBack> {
-    fields.get("consumerBacklogSizeGB", |text| {
-        let unsupported = |_| "a backlog is not supported, so only 0 is allowed".to_owned();
-        integer(0..=0)(text).map_err(unsupported)
-    })?;
-    // It has no effect without a backlog.
-    fields.get("backlogDrainRatio", share)?;
-    let count = |name, min| fields.require(name, integer(min..=THREAD_COUNT_MAX));
+    let count = |name, min| fields.require(name, integer(min..=CLIENT_COUNT_MAX));
     let topic_count = count("topics", 1)?;
     let producers = topic_count * count("producersPerTopic", 1)?;
     let group_count = count("subscriptionsPerTopic", 0)?;
@@ -82,8 +81,8 @@ fn translate(fields: &Fields, path: &Path, args: &mut ProduceArgs) -> Result<Rea
         (consumers, "subscriptionsPerTopic * consumerPerSubscription"),
     ] {
         ensure!(
-            count <= THREAD_COUNT_MAX,
-            "topics * {product} is {count}, but at most {THREAD_COUNT_MAX} are supported"
+            count <= CLIENT_COUNT_MAX,
+            "topics * {product} is {count}, but at most {CLIENT_COUNT_MAX} are supported"
         );
     }
     args.producers = Some(producers);
@@ -101,34 +100,40 @@ fn translate(fields: &Fields, path: &Path, args: &mut ProduceArgs) -> Result<Rea
     args.workload = Some(WorkloadFile {
         name: name.unwrap_or_else(stem),
         overridden_by: apply_schedule(fields, args)?,
+        is_rate_searched: args.rate.is_none(),
+        drain_share: fields.get("backlogDrainRatio", share)?.unwrap_or(1.0),
         topic_count,
         group_count,
         has_random_keys: has_random_keys == Some(Some(true)),
         content: content(fields, path, args.record_size)?,
     });
+    ensure!(
+        consumers > 0 || args.backlog().is_none(),
+        "a backlog (consumerBacklogSizeGB) needs consumers"
+    );
     Ok(match consumers {
         0 => ReadBack::Never,
         _ => ReadBack::Concurrently(Some(members)),
     })
 }
 
-/// Sets the rate and the durations, unless options do. Returns those options.
+/// Sets the rate, the durations and the backlog, unless options do. Returns those options.
 fn apply_schedule(fields: &Fields, args: &mut ProduceArgs) -> Result<Vec<&'static str>> {
     let options = [
         args.rate.map(|_| "--rate"),
         args.seconds.map(|_| "--seconds"),
         args.load.warmup_seconds.map(|_| "--warmup-seconds"),
         args.records.map(|_| "--records"),
+        args.backlog_size.map(|_| "--backlog"),
     ];
     let rate = fields.require("producerRate", integer(0..=JAVA_INT_MAX))?;
-    ensure!(
-        rate > 0 || args.rate.is_some(),
-        "`producerRate: 0` searches for the highest sustainable rate, which is not supported; \
-         add --rate, or use `bench sweep --consumers N`"
-    );
+    let backlog_gib = fields.get("consumerBacklogSizeGB", integer(0..=JAVA_INT_MAX))?;
     let minutes = fields.require("testDurationMinutes", integer(1..=MINUTES_MAX))?;
     let warmup_minutes = fields.get("warmupDurationMinutes", integer(0..=MINUTES_MAX))?;
-    args.rate.get_or_insert(rate as u64);
+    args.rate = args.rate.or((rate > 0).then_some(rate as u64));
+    args.backlog_size = args
+        .backlog_size
+        .or(backlog_gib.map(|it| (it as u64) << 30));
     args.seconds.get_or_insert(60.0 * minutes as f64);
     (args.load.warmup_seconds).get_or_insert(60.0 * warmup_minutes.unwrap_or(1) as f64);
     Ok(options.into_iter().flatten().collect())
@@ -165,6 +170,9 @@ fn find_payload(name: &str, workload: &Path, size: usize) -> Result<PathBuf, Str
 impl Display for WorkloadFile {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
+        if self.is_rate_searched {
+            f.write_str(", at the highest rate that trials sustained")?;
+        }
         if !self.overridden_by.is_empty() {
             write!(f, " (changed by {})", self.overridden_by.join(", "))?;
         }

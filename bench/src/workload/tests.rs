@@ -6,6 +6,7 @@ use clap::Parser;
 use super::apply;
 use super::fields::Fields;
 use super::file::FIELDS;
+use crate::backlog::Backlog;
 use crate::options::{Cli, Command, ProduceArgs};
 use crate::payload_pool::Content;
 use crate::produce::ReadBack;
@@ -88,15 +89,26 @@ fn options_replace_the_schedule_and_are_reported() {
 }
 
 #[test]
+fn a_backlog_and_a_rate_search_follow_the_file() {
+    let (args, _) = load(
+        &with("consumerBacklogSizeGB: 2\nbacklogDrainRatio: 0.5"),
+        "",
+    )
+    .unwrap();
+    assert_eq!(args.backlog(), Some(Backlog::new(1 << 25, 0.5, 2)));
+    let (args, _) = load(&with("producerRate: 0"), "").unwrap();
+    assert!(args.rate.is_none() && args.workload.unwrap().is_rate_searched);
+}
+
+#[test]
 fn errors_name_the_field() {
     for (line, words) in [
         ("delayMs: [1]", "line 12: the field `delayMs` is not"),
-        ("consumerBacklogSizeGB: 5", "GB: 5`: a backlog is not"),
-        ("producerRate: 0", "`producerRate: 0` searches"),
+        ("consumerBacklogSizeGB: -5", "GB: -5`: expected a"),
         ("producerRate:", "`producerRate` is missing"),
         ("topics: 010", "line 11: `topics: 010`: expected a"),
-        ("topics: 200", "topics * producersPerTopic is 400"),
-        ("topics: 40", "consumerPerSubscription is 320"),
+        ("topics: 3000", "topics * producersPerTopic is 6000"),
+        ("topics: 600", "consumerPerSubscription is 4800"),
         ("topics: {a: 1}", "`topics` must be a single value"),
         ("topics: 1\ntopics: 2", "`topics` appears twice"),
         ("messageSize: 35", "`messageSize: 35`: expected"),

@@ -104,3 +104,30 @@ fn a_regression_has_its_own_exit_status() {
         assert_eq!(text.contains("REGRESSION"), code == 3, "{text}");
     }
 }
+
+#[test]
+fn consumers_wait_for_a_backlog_and_then_read_every_record() {
+    let arguments = "e2e --backlog 150k --record-size 100 --rate 5k --seconds 0.1 --partitions 2 \
+                     --warmup-seconds 0 --shards 1 --raw-seconds 0 --max-bytes 10M \
+                     -o group.initial.rebalance.delay.ms=0 -o offsets.topic.num.partitions=1";
+    let report = report(&mut bench(directory().path(), arguments));
+    assert_eq!(report["backlog"]["records"], 1500);
+    assert!(report["backlog"]["built_at_s"].is_f64());
+    assert_eq!(
+        report["verified"]["rate"]["records"],
+        report["rate"]["records"]
+    );
+}
+
+#[test]
+fn a_workload_can_have_more_producers_than_threads() {
+    let directory = directory();
+    let workload = WORKLOAD.replace("producersPerTopic: 2", "producersPerTopic: 130");
+    fs::write(directory.path().join("w.yaml"), workload).unwrap();
+    let arguments = "e2e --workload w.yaml --records 520 --shards 1 --raw-seconds 0 \
+                     --max-bytes 10M -o group.initial.rebalance.delay.ms=0 \
+                     -o offsets.topic.num.partitions=1";
+    let report = report(&mut bench(directory.path(), arguments));
+    assert_eq!(report["settings"]["producers"], 260);
+    assert_eq!(report["verified"]["rate"]["records"], 1040);
+}
