@@ -97,11 +97,11 @@ const ABSENT: &[Absent] = &[
 ];
 
 /// Keys that Kafka had and 4.4 has not: LeaderAndIsr, StopReplica, UpdateMetadata,
-/// ControlledShutdown; and those of streams groups, which 4.4 knows and does not advertise.
-const GONE_OR_UNSTABLE: &[i16] = &[4, 5, 6, 7, 88, 89];
+/// ControlledShutdown.
+const GONE: &[i16] = &[4, 5, 6, 7];
 
 /// The last key of Kafka 4.4.
-const LAST_KEY: i16 = 92;
+const LAST_KEY: i16 = 94;
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -223,7 +223,7 @@ fn every_api_of_kafka_is_built_or_has_a_reason() {
     let built = APIS.iter().map(|row| row.key.code());
     let explained = ABSENT.iter().map(|absent| absent.key);
     let known: BTreeSet<i16> = built.chain(explained).collect();
-    let gone = |key: &i16| GONE_OR_UNSTABLE.contains(key);
+    let gone = |key: &i16| GONE.contains(key);
     let expected: BTreeSet<i16> = (0..=LAST_KEY).filter(|key| !gone(key)).collect();
     assert_eq!(known, expected);
     assert_eq!(APIS.len() + ABSENT.len(), known.len(), "one is both");

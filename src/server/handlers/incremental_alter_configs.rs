@@ -14,7 +14,7 @@
 //!
 //! A node changes the levels of its own loggers, until it restarts (KIP-412).
 //!
-//! Not supported: the keys of streams groups, and client metrics.
+//! Not supported: client metrics.
 
 use crate::controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
