@@ -7,11 +7,12 @@ use super::member::{Current, MemberState, Role, Tasks};
 use crate::coordinator::groups::context::Context;
 use crate::protocol::StrBytes;
 
-/// Whether a member may still run one of `tasks`. `owned` is what it reported, if anything.
-fn still_owns(owned: Option<&Tasks>, tasks: &Tasks) -> bool {
-    tasks
-        .iter()
-        .any(|(task, role)| owned.is_none_or(|it| it.get(task) == Some(role)))
+/// Whether a member may still run a task that it must revoke. `owned` is what it reported, if
+/// anything. After a lost response, it can have the task in an earlier role.
+fn must_revoke(current: &Current, owned: Option<&Tasks>) -> bool {
+    current.revoking.keys().any(|task| {
+        owned.is_none_or(|it| it.contains_key(task) && it.get(task) != current.assigned.get(task))
+    })
 }
 
 impl StreamsGroup {
@@ -23,7 +24,7 @@ impl StreamsGroup {
     ) {
         let member = &self.members[id];
         let current = &member.current;
-        if current.is_reconciled_to(self.target_epoch) || still_owns(owned, &current.revoking) {
+        if current.is_reconciled_to(self.target_epoch) || must_revoke(current, owned) {
             return;
         }
         let available = self.available_tasks(id);
@@ -42,7 +43,7 @@ impl StreamsGroup {
                 next.revoking.insert(task.clone(), role);
             }
         }
-        if still_owns(owned, &next.revoking) {
+        if must_revoke(&next, owned) {
             let has_revoked = current.state == MemberState::Revoking;
             next.epoch = current
                 .epoch
