@@ -42,6 +42,7 @@ impl App {
     /// Migrates the database, creates the first user and loads the alerts.
     async fn prepare_database(&self) -> Result<(), StoreError> {
         self.store.migrate().await?;
+        alerts::add_default_rules(&self.config, &self.store).await?;
         auth::create_first_user(self).await?;
         self.alerts.load(&self.store).await
     }
@@ -91,7 +92,7 @@ impl Monitor {
         let app = Arc::new(App {
             clusters: config.clusters.iter().map(start).collect::<Result<_>>()?,
             store,
-            auth: Auth::default(),
+            auth: Auth::new(&config),
             alerts: Alerts::default(),
             histories: (config.clusters.iter())
                 .map(|it| (it.name.clone(), History::new(&config, it)))

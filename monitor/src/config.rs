@@ -4,14 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use ringlog::cli::escape_control;
 use ringlog::client::{BrokerAddress, ClientOptions};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use url::Url;
 
+use crate::access::{self, MaskRule, Permission};
+use crate::auth::OidcSettings;
 use crate::eagle::EagleFile;
 
 const FILE_SIZE_MAX: u64 = 1 << 20;
@@ -45,7 +49,13 @@ pub struct Config {
     pub history_days: u32,
     /// How long the audit log is kept.
     pub audit_days: u32,
+    /// Whether a new cluster that no rule covers gets the default alert rules.
+    pub default_alert_rules: bool,
     pub clusters: Vec<ClusterConfig>,
+    pub(crate) oidc: Option<OidcSettings>,
+    /// Without any, every user's role applies to all clusters and topics.
+    pub(crate) permissions: Vec<Arc<Permission>>,
+    pub(crate) masks: Vec<Arc<MaskRule>>,
     /// The password that `admin` gets in an empty database. Without it, a random one is printed.
     #[serde(skip)]
     pub admin_password: Option<String>,
@@ -88,7 +98,11 @@ impl Default for Config {
             search_seconds: 3.0,
             history_days: 15,
             audit_days: 365,
+            default_alert_rules: true,
             clusters: Vec::new(),
+            oidc: None,
+            permissions: Vec::new(),
+            masks: Vec::new(),
             admin_password: None,
         }
     }
@@ -190,7 +204,14 @@ impl Config {
             ensure!(names.insert(name), "two clusters are named {name:?}");
             (cluster.check()).with_context(|| format!("cluster {name:?}"))?;
         }
-        Ok(())
+        if let Some(oidc) = &self.oidc {
+            oidc.check()?;
+            ensure!(
+                self.public_url.is_some(),
+                "[oidc] needs public_url, to which the provider sends users back"
+            );
+        }
+        access::check(self)
     }
 }
 
@@ -266,7 +287,7 @@ fn split(text: &str) -> impl Iterator<Item = String> {
 }
 
 /// Accepts an array, or one string with commas or white space as in Kafka's properties.
-fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+pub(crate) fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "expected a string or an array of strings")]
     enum List {
@@ -279,8 +300,22 @@ fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Er
     })
 }
 
+/// Accepts an array or one item. It splits nothing, because group names can hold commas.
+pub(crate) fn one_or_many<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+    deserializer: D,
+) -> Result<Vec<T>, D::Error> {
+    let items = match toml::Value::deserialize(deserializer)? {
+        toml::Value::Array(items) => items,
+        item => vec![item],
+    };
+    let items: Result<Vec<T>, _> = items.into_iter().map(T::deserialize).collect();
+    items.map_err(|error| serde::de::Error::custom(error.message()))
+}
+
 /// Replaces the error for a value of another type, which would quote the value.
-fn password<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+pub(crate) fn password<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<String>, D::Error> {
     let not_text = |_| serde::de::Error::custom("the password must be in quotes");
     String::deserialize(deserializer)
         .map(Some)

@@ -6,7 +6,8 @@
 //! | `records` | Searches of a topic, and the text and export formats of records |
 //! | `sql` | Read-only SQL over topics |
 //! | `store` | The monitor's database: SQLite, MySQL or PostgreSQL |
-//! | `auth` | Passwords, sessions and the login rate limit |
+//! | `auth` | Passwords, single sign-on, sessions and the login rate limit |
+//! | `access` | Permissions by cluster and topic, and masks of fields |
 //! | `history` | Samples from snapshots and broker metrics, and charts of them |
 //! | `alerts` | Rule evaluation and notifications |
 //! | `web` | The HTTP server, the access checks and the components of pages |
@@ -15,6 +16,7 @@
 //! Pages are rendered on the server from `templates/`, with the text in `locales/`. Every route is
 //! also served under `/api/`, where it returns the page's data as JSON.
 
+mod access;
 mod alerts;
 mod app;
 mod auth;
@@ -26,6 +28,7 @@ mod eagle;
 mod history;
 mod outbound;
 mod pages;
+mod pattern;
 mod records;
 mod sql;
 mod store;

@@ -174,6 +174,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
     if let Some(demo) = &demo {
         config.clusters = vec![demo.cluster()];
         config.database = demo.database();
+        config.default_alert_rules = false;
         config.interval_seconds = arguments.interval.unwrap_or(2.0);
         let servers = config.clusters[0].bootstrap_servers.join(",");
         let _ = writeln!(std::io::stdout(), "The demo cluster is at {servers}");

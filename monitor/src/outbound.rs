@@ -8,6 +8,14 @@ use url::{Host, Url};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
+pub(crate) fn is_loopback(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        other => other == Some(Host::Domain("localhost")),
+    }
+}
+
 /// Returns a client for one URL. It does not follow redirects, so a request reaches only the
 /// configured target. With `may_use_proxy`, it honours `HTTPS_PROXY` and the like.
 pub(crate) fn client(url: &Url, may_use_proxy: bool) -> Result<Client> {
@@ -15,12 +23,7 @@ pub(crate) fn client(url: &Url, may_use_proxy: bool) -> Result<Client> {
         .user_agent(concat!("ringlog-monitor/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
         .timeout(TIMEOUT);
-    let is_loopback = match url.host() {
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        other => other == Some(Host::Domain("localhost")),
-    };
-    if is_loopback || !may_use_proxy {
+    if is_loopback(url) || !may_use_proxy {
         builder = builder.no_proxy();
     }
     if url.scheme() == "http" {

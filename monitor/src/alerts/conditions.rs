@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use ringlog::types::NodeId;
 
-use super::pattern::Pattern;
 use super::{Rule, RuleKind};
 use crate::cluster::{Snapshot, Topic};
+use crate::pattern::Pattern;
 
 /// The subject of a `BrokerDown` alert when no broker has ever responded.
 pub(super) const ALL_BROKERS: &str = "all";

@@ -5,8 +5,8 @@
 
 mod channels;
 mod conditions;
+mod defaults;
 mod mail;
-mod pattern;
 mod service;
 mod settings;
 mod state;
@@ -14,9 +14,9 @@ mod state;
 mod tests;
 
 pub(crate) use channels::{Failure, Notification, send};
-pub(crate) use pattern::escape_pattern;
+pub(crate) use defaults::add_default_rules;
 pub(crate) use service::{Alerts, spawn_tasks};
 pub(crate) use settings::{
-    Channel, ChannelKind, Rule, RuleKind, Security, Setting, Settings, Silence,
+    Channel, ChannelKind, Rule, RuleKind, SETTING_COUNT_MAX, Security, Setting, Settings, Silence,
 };
 pub(crate) use state::{Alert, Delivery, Event, OPEN_ALERTS_MAX, Progress};

@@ -67,24 +67,18 @@ impl Alerts {
         Ok(())
     }
 
-    pub(crate) fn firing(&self) -> Vec<Alert> {
-        let state = self.state();
-        let firing = state.open.values().filter(|it| it.resolved_ms.is_none());
-        firing.cloned().collect()
-    }
-
-    pub(crate) fn firing_count(&self) -> usize {
-        let state = self.state();
-        state
+    pub(crate) fn firing(&self, is_selected: impl Fn(&Alert) -> bool) -> Vec<Alert> {
+        let is_firing = |it: &&Alert| it.resolved_ms.is_none() && is_selected(it);
+        self.state()
             .open
             .values()
-            .filter(|it| it.resolved_ms.is_none())
-            .count()
+            .filter(is_firing)
+            .cloned()
+            .collect()
     }
 
-    /// Returns the number of a cluster's firing alerts.
-    pub(crate) fn firing_in(&self, cluster: &str) -> usize {
-        let is_firing = |it: &&Alert| it.resolved_ms.is_none() && it.cluster == cluster;
+    pub(crate) fn firing_count(&self, is_selected: impl Fn(&Alert) -> bool) -> usize {
+        let is_firing = |it: &&Alert| it.resolved_ms.is_none() && is_selected(it);
         self.state().open.values().filter(is_firing).count()
     }
 

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Alert;
-use super::pattern::Pattern;
+use crate::pattern::Pattern;
 use crate::web::{Language, format};
+
+/// For each of rules, channels and silences.
+pub(crate) const SETTING_COUNT_MAX: usize = 200;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

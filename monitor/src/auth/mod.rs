@@ -1,9 +1,13 @@
-//! Authentication: passwords, sessions and the limit on login attempts.
+//! Authentication: passwords, single sign-on, sessions and the limit on login attempts.
 
 mod attempts;
+mod oidc;
+mod oidc_settings;
 mod passwords;
 mod sessions;
 
+pub(crate) use oidc::{LoginSecret, Provider};
+pub(crate) use oidc_settings::OidcSettings;
 pub use passwords::reset_password;
 pub(crate) use passwords::verify_password;
 pub(crate) use passwords::{create_first_user, hash_password, is_acceptable_password};

@@ -66,6 +66,7 @@ pub(crate) async fn create_first_user(app: &App) -> Result<(), StoreError> {
         password_hash: hash_password(&password).await,
         created_ms: now_ms(),
         last_login_ms: 0,
+        identity: None,
     };
     app.store.add_user(&user).await?;
     if given.is_none() {
@@ -80,8 +81,12 @@ pub async fn reset_password(database: &str, name: &str) -> anyhow::Result<String
     let store = Store::open(database)?;
     let description = store.description().to_owned();
     store.migrate().await.context(description.clone())?;
-    let exists = store.user(name).await?.is_some();
-    ensure!(exists, "{description} has no user {name:?}");
+    let user = store.user(name).await?;
+    let user = user.with_context(|| format!("{description} has no user {name:?}"))?;
+    ensure!(
+        user.identity.is_none(),
+        "{name:?} logs in by single sign-on and has no password"
+    );
     let password = random_text::<15>();
     let entry = AuditEntry {
         id: new_id(),

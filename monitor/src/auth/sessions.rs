@@ -7,9 +7,11 @@ use std::sync::Mutex;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::digest::{SHA256, digest};
 
+use super::Provider;
 use super::attempts::Attempts;
 use super::passwords::random_text;
 use crate::clock::now_ms;
+use crate::config::Config;
 use crate::store::{Role, Store, StoreError, User};
 
 pub(crate) const SESSION_LIFETIME_MS: i64 = 7 * 24 * 3600 * 1000;
@@ -19,6 +21,8 @@ const CACHED_SESSIONS_MAX: usize = 10_000;
 pub(crate) struct Session {
     pub(crate) user: String,
     pub(crate) role: Role,
+    /// From the identity provider. `None` for a local account.
+    pub(crate) groups: Option<Vec<String>>,
     /// Forms must send it back. It is derived from the token, which other sites cannot read.
     pub(crate) csrf: String,
     token_hash: String,
@@ -40,6 +44,7 @@ struct Cached {
 
 #[derive(Default)]
 pub(crate) struct Auth {
+    pub(crate) provider: Option<Provider>,
     /// The sessions as last read, by token hash. They keep pages readable during a database outage.
     cache: Mutex<BTreeMap<String, Cached>>,
     attempts: Mutex<Attempts>,
@@ -47,11 +52,32 @@ pub(crate) struct Auth {
     pub(crate) user_changes: tokio::sync::Mutex<()>,
 }
 
-fn hash(purpose: &str, token: &str) -> String {
+pub(super) fn hash(purpose: &str, token: &str) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, format!("{purpose}:{token}").as_bytes()))
 }
 
 impl Auth {
+    pub(crate) fn new(config: &Config) -> Auth {
+        Auth {
+            provider: Provider::new(config),
+            ..Auth::default()
+        }
+    }
+
+    pub(crate) fn accepts_passwords(&self) -> bool {
+        self.provider
+            .as_ref()
+            .is_none_or(|it| it.settings.password_login)
+    }
+
+    /// Returns the user's role under the current settings, or `None` if they admit no such user.
+    fn role(&self, user: &User) -> Option<Role> {
+        match &user.identity {
+            Some(identity) => self.provider.as_ref()?.settings.role(&identity.groups),
+            None => self.accepts_passwords().then_some(user.role),
+        }
+    }
+
     /// Counts a password attempt. The error is the number of seconds to wait.
     pub(crate) fn begin_attempt(&self, name: &str, address: IpAddr) -> Result<(), i64> {
         self.attempts.lock().unwrap().begin(name, address, now_ms())
@@ -65,7 +91,10 @@ impl Auth {
     pub(crate) async fn log_in(&self, store: &Store, user: &User) -> Result<String, StoreError> {
         let (token, now) = (random_text::<32>(), now_ms());
         let token_hash = hash("session", &token);
-        (store.add_session(&token_hash, user, now, now + SESSION_LIFETIME_MS)).await?;
+        let provider = self.provider.as_ref().filter(|_| user.identity.is_some());
+        let lifetime_ms =
+            provider.map_or(SESSION_LIFETIME_MS, |it| it.settings.session_lifetime_ms());
+        (store.add_session(&token_hash, user, now, now + lifetime_ms)).await?;
         self.session(store, &token).await?;
         Ok(token)
     }
@@ -90,11 +119,13 @@ impl Auth {
     ) -> Result<Option<Session>, StoreError> {
         let token_hash = hash("session", token);
         let stored = store.session(&token_hash).await;
+        let stored = stored.map(|found| found.and_then(|it| Some((self.role(&it.0)?, it))));
         let (mut cache, now) = (self.cache.lock().unwrap(), now_ms());
         let session = match stored {
-            Ok(Some((user, expires_ms))) => Session {
+            Ok(Some((role, (user, expires_ms)))) => Session {
                 user: user.name,
-                role: user.role,
+                role,
+                groups: user.identity.map(|it| it.groups),
                 csrf: hash("csrf", token),
                 token_hash: token_hash.clone(),
                 expires_ms,

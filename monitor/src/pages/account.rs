@@ -1,5 +1,7 @@
 //! Login, logout, the user's own password, and display preferences.
 
+use std::sync::Arc;
+
 use askama::Template;
 use axum::Json;
 use axum::http::StatusCode;
@@ -8,11 +10,12 @@ use axum::routing::{get, post};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::access::{Level, Permission};
 use crate::auth::{SESSION_LIFETIME_MS, hash_password, is_acceptable_password, verify_password};
 use crate::store::{Outcome, Role, User};
-use crate::web::{Context, Error, Input, Result, Routes};
+use crate::web::{Context, Error, Input, Result, Routes, encode};
 
-const COOKIE: &str = "ringlog_session";
+pub(super) const SESSION_COOKIE: &str = "ringlog_session";
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -25,15 +28,19 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn home(cx: Context) -> Response {
+    let clusters = cx.clusters();
+    if !cx.is_api && clusters.is_empty() {
+        return Redirect::to("/account").into_response();
+    }
     if !cx.is_api {
         return Redirect::to(&cx.link("")).into_response();
     }
-    let names: Vec<&str> = cx.app.clusters.iter().map(|it| it.name()).collect();
+    let names: Vec<&str> = clusters.iter().map(|it| it.name()).collect();
     Json(json!({ "version": env!("CARGO_PKG_VERSION"), "clusters": names })).into_response()
 }
 
 /// Returns `url` if it is a path on this site, and otherwise the home page.
-fn local_url(url: &str) -> &str {
+pub(super) fn local_url(url: &str) -> &str {
     let is_plain = url.bytes().all(|b| b.is_ascii_graphic() && b != b'\\');
     match is_plain && url.starts_with('/') && !url.starts_with("//") {
         true => url,
@@ -46,10 +53,17 @@ fn local_url(url: &str) -> &str {
 struct LoginPage<'a> {
     #[serde(skip)]
     cx: &'a Context,
+    sso_url: Option<String>,
+    password_login: bool,
 }
 
 async fn login_page(cx: Context) -> Result<Response> {
-    cx.render(&LoginPage { cx: &cx })
+    let (auth, next) = (&cx.app.auth, encode(cx.param("next")));
+    cx.render(&LoginPage {
+        cx: &cx,
+        sso_url: (auth.provider.as_ref()).map(|it| format!("{}?next={next}", it.login_url)),
+        password_login: auth.accepts_passwords(),
+    })
 }
 
 #[derive(Deserialize)]
@@ -60,15 +74,27 @@ struct Login {
     next: String,
 }
 
+/// Counts an attempt against the login limit.
+pub(super) fn begin_attempt(cx: &Context, name: &str) -> Result<()> {
+    let error = Error::new(StatusCode::TOO_MANY_REQUESTS, "users.too_many_attempts");
+    (cx.app.auth.begin_attempt(name, cx.address)).map_err(|wait| error.with(wait))
+}
+
+/// Audits a login, and returns the session's token.
+pub(super) async fn start_session(cx: &Context, user: &User, detail: &str) -> Result<String> {
+    let mut entry = cx.audit_entry("login", &user.name, detail, Outcome::Succeeded);
+    entry.user = user.name.clone();
+    cx.app.store.add_audit_entry(&entry).await?;
+    Ok(cx.app.auth.log_in(&cx.app.store, user).await?)
+}
+
 /// Returns the user if the password is right and the rate limit allows the attempt.
 async fn authenticate(cx: &Context, name: &str, password: &str) -> Result<Option<User>> {
+    if !cx.app.auth.accepts_passwords() {
+        return Err(Error::new(StatusCode::FORBIDDEN, "users.sso_only"));
+    }
     let user = cx.app.store.user(name).await?;
-    cx.app
-        .auth
-        .begin_attempt(name, cx.address)
-        .map_err(|wait| {
-            Error::new(StatusCode::TOO_MANY_REQUESTS, "users.too_many_attempts").with(wait)
-        })?;
+    begin_attempt(cx, name)?;
     if !verify_password(user.as_ref(), password).await {
         // An unknown name is not recorded, because it may be a password in the wrong field.
         let name = user.map(|user| user.name).unwrap_or_default();
@@ -83,15 +109,17 @@ async fn authenticate(cx: &Context, name: &str, password: &str) -> Result<Option
 async fn log_in(cx: Context, Input(login): Input<Login>) -> Result<Response> {
     let user = authenticate(&cx, &login.name.trim().to_lowercase(), &login.password).await?;
     let user = user.ok_or(Error::new(StatusCode::UNAUTHORIZED, "users.wrong_login"))?;
-    let mut entry = cx.audit_entry("login", &user.name, "", Outcome::Succeeded);
-    entry.user = user.name.clone();
-    cx.app.store.add_audit_entry(&entry).await?;
-    let token = cx.app.auth.log_in(&cx.app.store, &user).await?;
+    let token = start_session(&cx, &user, "").await?;
     if cx.is_api {
         return Ok(Json(json!({ "token": token, "role": user.role })).into_response());
     }
     let mut response = cx.done(local_url(&login.next), String::new())?;
-    cx.set_cookie(&mut response, COOKIE, &token, SESSION_LIFETIME_MS / 1000);
+    cx.set_cookie(
+        &mut response,
+        SESSION_COOKIE,
+        &token,
+        SESSION_LIFETIME_MS / 1000,
+    );
     Ok(response)
 }
 
@@ -100,7 +128,7 @@ async fn log_out(cx: Context) -> Result<Response> {
         cx.app.auth.log_out(&cx.app.store, session).await?;
     }
     let mut response = cx.done("/login", String::new())?;
-    cx.set_cookie(&mut response, COOKIE, "", 0);
+    cx.set_cookie(&mut response, SESSION_COOKIE, "", 0);
     Ok(response)
 }
 
@@ -111,6 +139,20 @@ struct AccountPage<'a> {
     cx: &'a Context,
     name: &'a str,
     role: Role,
+    /// `None` for a local account.
+    groups: Option<&'a [String]>,
+    permissions: &'a [Arc<Permission>],
+}
+
+impl AccountPage<'_> {
+    /// Describes a permission as far as the user's role can use it.
+    fn allowed(&self, permission: &Permission) -> String {
+        let level = match self.role {
+            Role::Viewer => permission.allow.min(Level::Read),
+            Role::Operator | Role::Admin => permission.allow,
+        };
+        self.cx.t(&format!("users.allow_{}", level.name()))
+    }
 }
 
 async fn account_page(cx: Context) -> Result<Response> {
@@ -118,6 +160,8 @@ async fn account_page(cx: Context) -> Result<Response> {
         cx: &cx,
         name: cx.user(),
         role: cx.session.as_ref().map_or(Role::Viewer, |it| it.role),
+        groups: cx.session.as_ref().and_then(|it| it.groups.as_deref()),
+        permissions: &cx.rights.permissions,
     })
 }
 
@@ -147,7 +191,12 @@ async fn change_password(cx: Context, Input(change): Input<PasswordChange>) -> R
     let mut cx = cx.clone();
     cx.session = auth.session(store, &token).await?;
     let mut response = cx.done("/account", cx.t("users.password_changed"))?;
-    cx.set_cookie(&mut response, COOKIE, &token, SESSION_LIFETIME_MS / 1000);
+    cx.set_cookie(
+        &mut response,
+        SESSION_COOKIE,
+        &token,
+        SESSION_LIFETIME_MS / 1000,
+    );
     Ok(response)
 }
 

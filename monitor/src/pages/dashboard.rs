@@ -125,7 +125,7 @@ async fn overview<'a>(cx: &Context, snapshot: &'a Snapshot) -> Overview<'a> {
         taken_at: snapshot.taken_at,
         cluster_id: snapshot.cluster_id.as_deref(),
         problems,
-        firing_alerts: cx.app.alerts.firing_in(cx.cluster.name()),
+        firing_alerts: cx.app.alerts.firing_count(|it| cx.cluster.shows(it)),
         totals: &snapshot.totals,
         brokers: snapshot.brokers.values().collect(),
         busiest_topics: top(topics(), |topic| topic.records_per_second),

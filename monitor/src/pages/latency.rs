@@ -6,7 +6,7 @@ use axum::routing::get;
 use serde::Serialize;
 
 use super::metrics::LINES_MAX;
-use super::slow_requests::SlowRequests;
+use super::slow_requests::{self, SlowRequests};
 use crate::history::{Activity, CHARTED_APIS, Family, Line, Metric, Node, charts, subject};
 use crate::web::{Chart, Context, Error, Result, Routes, Series, format};
 
@@ -228,6 +228,7 @@ async fn page(cx: Context) -> Result<Response> {
     let brokers = nodes.iter().map(|node| node.0.clone()).collect();
     let broker = cx.param("broker");
     nodes.retain(|(id, node)| node.error.is_none() && ["", id].contains(&broker));
+    slow_requests::restrict(&cx.cluster, &mut nodes);
     let mut activity = Activity::default();
     nodes.iter().for_each(|node| activity.merge(&node.1.recent));
     let name = match cx.param("api") {

@@ -244,6 +244,7 @@ impl BrowsePage<'_> {
 
 fn choose(cx: &Context, snapshot: &Snapshot) -> Result<Response> {
     let topics = snapshot.topics.values().filter(|it| !it.is_internal);
+    let topics = topics.filter(|it| cx.cluster.rights.reads(&it.name));
     let topics: Vec<&Topic> = topics.collect();
     let topics = Table::new(cx, topics, "name", |it, column| match column {
         "records" => Key::number(it.records),

@@ -12,6 +12,7 @@ mod routes;
 mod security;
 mod settings;
 mod shared;
+mod sign_on;
 mod slow_requests;
 mod sql;
 mod topics;

@@ -13,6 +13,7 @@ pub(crate) fn routes() -> Routes {
         .merge(super::messages::routes())
         .merge(super::metrics::routes())
         .merge(super::security::routes())
+        .merge(super::sign_on::routes())
         .merge(super::sql::routes())
         .merge(super::topics::routes())
         .merge(super::users::routes())

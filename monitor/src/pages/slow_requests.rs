@@ -2,9 +2,11 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::Serialize;
 
+use crate::access::ClusterView;
 use crate::history::{Node, SlowRequest};
 use crate::web::{Language, format};
 
@@ -80,6 +82,22 @@ fn translate(cause: &str, language: Language) -> String {
     }
 }
 
+/// Keeps the requests for topics that the user sees. An explanation can name other clients' work.
+pub(super) fn restrict(cluster: &ClusterView, nodes: &mut [(String, Node)]) {
+    if cluster.rights.sees_all() {
+        return;
+    }
+    for (_, node) in nodes {
+        Arc::make_mut(&mut node.slow_requests).retain_mut(|request| {
+            request.explanation = None;
+            request
+                .topic
+                .as_ref()
+                .is_some_and(|it| cluster.rights.sees(it))
+        });
+    }
+}
+
 impl SlowRequests {
     /// Takes the brokers with their IDs.
     pub(super) fn new(nodes: &[(String, Node)], language: Language) -> SlowRequests {
@@ -128,8 +146,6 @@ impl Row {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use serde_json::json;
 
     use super::*;

@@ -183,7 +183,8 @@ async fn remember(cx: &Context, result: &Result<Outcome>) {
 
 async fn show(cx: Context) -> Result<Response> {
     let snapshot = cx.cluster.snapshot();
-    let topics = shared::topic_names(&snapshot);
+    let mut topics = shared::topic_names(&snapshot);
+    topics.retain(|name| cx.cluster.rights.reads(name));
     let chosen = topics.iter().find(|name| **name == cx.param("topic"));
     let topic = chosen.or(topics.first()).copied().unwrap_or("my-topic");
     let (mut query, mut result) = (example(EXAMPLES[0].1, topic), Ok(None));

@@ -67,8 +67,10 @@ async fn create(cx: Context, Input(new): Input<NewUser>) -> Result<Response> {
         password_hash: checked_hash(&new.password).await?,
         created_ms: now_ms(),
         last_login_ms: 0,
+        identity: None,
     };
-    if cx.app.store.users().await?.len() >= USER_COUNT_MAX {
+    let users = cx.app.store.users().await?;
+    if users.iter().filter(|it| it.identity.is_none()).count() >= USER_COUNT_MAX {
         return Err(Error::invalid("error.limit").with(USER_COUNT_MAX));
     }
     let add = async {
@@ -81,10 +83,12 @@ async fn create(cx: Context, Input(new): Input<NewUser>) -> Result<Response> {
     cx.done("/users", cx.t1("ui.created", &name))
 }
 
-/// Returns the user in the path. Fails if taking away the admin role would leave no admin.
+/// Returns the user in the path. Fails if taking away the admin role would leave no local admin,
+/// who is needed when the identity provider fails.
 async fn target(cx: &Context, loses_admin: bool) -> Result<User> {
     let (users, name) = (cx.app.store.users().await?, cx.path_param("user"));
-    let other_admins = (users.iter()).any(|it| it.role == Role::Admin && it.name != name);
+    let other_admins =
+        (users.iter()).any(|it| it.role == Role::Admin && it.identity.is_none() && it.name != name);
     let user = users.into_iter().find(|user| user.name == name);
     match user.ok_or(Error::not_found(name))? {
         _ if loses_admin && !other_admins => Err(Error::invalid("users.last_admin")),
@@ -106,6 +110,9 @@ async fn update(cx: Context, Input(change): Input<UserChange>) -> Result<Respons
     };
     let _exclusive = auth.user_changes.lock().await;
     let user = target(&cx, change.role.is_some_and(|role| role != Role::Admin)).await?;
+    if user.identity.is_some() {
+        return Err(Error::invalid("users.sso_managed"));
+    }
     let name = &user.name;
     if let Some(role) = change.role.filter(|&role| role != user.role) {
         let detail = format!("{} → {}", user.role.name(), role.name());

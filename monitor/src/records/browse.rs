@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::filter::Filter;
-use super::reader::{Ranges, Reader};
+use super::reader::{Ranges, Reader, Renderer};
 use crate::cluster::{Fetched, KafkaError, Record};
 
 /// A page starts no further fetch after this many bytes of matches.
@@ -118,6 +118,7 @@ struct Window {
 }
 
 struct Scan {
+    renderer: Renderer,
     search: Search,
     lanes: BTreeMap<PartitionIndex, Lane>,
     window_span_max: i64,
@@ -189,6 +190,7 @@ impl Scan {
             (index, lane)
         });
         Ok(Scan {
+            renderer: reader.renderer.clone(),
             lanes: lanes.collect(),
             search,
             window_span_max,
@@ -250,8 +252,8 @@ impl Scan {
                 return ControlFlow::Break(());
             }
             self.page.scanned += 1;
-            if self.search.filter.matches(record) {
-                let record = Record::copy(fetched.partition, record);
+            let record = self.renderer.render(fetched.partition, record);
+            if self.search.filter.matches(&record) {
                 self.kept_bytes += record.size();
                 match &mut lane.window {
                     None => lane.matches.push_back(record),

@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use regex_lite::{Regex, RegexBuilder};
-use ringlog::batch::Record;
 use serde::{Deserialize, Serialize};
+
+use crate::cluster::Record;
 
 const PATTERN_SIZE_MAX: usize = 1000;
 
@@ -60,16 +61,17 @@ impl Filter {
         Ok(Filter { pattern, field })
     }
 
-    pub(super) fn matches(&self, record: &Record<'_>) -> bool {
+    pub(super) fn matches(&self, record: &Record) -> bool {
         if matches!(self.pattern, Pattern::Everything) {
             return true;
         }
         let searches = |field| self.searches(field);
-        let mut headers = record.headers;
-        (searches(Field::Key) && self.is_in(record.key))
-            || (searches(Field::Value) && self.is_in(record.value))
+        let mut headers = record.headers.iter();
+        (searches(Field::Key) && self.is_in(record.key.as_deref()))
+            || (searches(Field::Value) && self.is_in(record.value.as_deref()))
             || (searches(Field::Headers)
-                && headers.any(|it| self.is_in(Some(it.key)) || self.is_in(it.value)))
+                && headers
+                    .any(|it| self.is_in(Some(it.0.as_slice())) || self.is_in(it.1.as_deref())))
     }
 
     /// Returns the bytes of the first match in the text of a field.

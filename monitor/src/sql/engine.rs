@@ -18,7 +18,8 @@ use tokio::sync::Semaphore;
 use super::bounds::comparable_time;
 use super::source::{Source, TopicSource};
 use super::table;
-use crate::cluster::{Cluster, KafkaError, Record};
+use crate::access::ClusterView;
+use crate::cluster::{KafkaError, Record};
 use crate::records::{Reader, parse_time};
 
 pub(crate) const QUERY_SIZE_MAX: usize = 8000;
@@ -186,14 +187,14 @@ impl Meter {
 
 /// Runs a query over the cluster's topics, and returns at most `rows` rows.
 pub(crate) async fn run(
-    cluster: &Arc<Cluster>,
+    cluster: &ClusterView,
     query: &str,
     rows: usize,
     is_committed_only: bool,
 ) -> Result<Outcome, SqlError> {
     let turn = tokio::time::timeout(SCAN_TIME_MAX, TURNS.acquire()).await;
     let turn = turn.map_err(|_| SqlError::Busy)?;
-    let (cluster, query, runtime) = (Arc::clone(cluster), query.to_owned(), Handle::current());
+    let (cluster, query, runtime) = (cluster.clone(), query.to_owned(), Handle::current());
     let limits = Limits {
         rows,
         scan_bytes: SCAN_BYTES_MAX,
@@ -205,8 +206,12 @@ pub(crate) async fn run(
             return Err(SqlError::Kafka(KafkaError::Unavailable(error.clone())));
         }
         execute(&query, limits, &|name| {
+            let topic = snapshot
+                .topics
+                .get(name)
+                .filter(|_| cluster.rights.reads(name))?;
             Some(Box::new(TopicSource {
-                reader: Reader::new(&cluster, snapshot.topics.get(name)?, is_committed_only),
+                reader: Reader::new(&cluster, topic, is_committed_only),
                 runtime: runtime.clone(),
                 known: Default::default(),
             }))

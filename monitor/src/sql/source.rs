@@ -71,7 +71,7 @@ impl Source for TopicSource {
                 if record.offset >= range.end || (size >= READ_BYTES_MAX && records.len() > count) {
                     return ControlFlow::Break(());
                 }
-                let record = Record::copy(fetched.partition, record);
+                let record = self.reader.renderer.render(fetched.partition, record);
                 size += record.size();
                 records.push(record);
                 ControlFlow::Continue(())

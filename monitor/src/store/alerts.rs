@@ -5,7 +5,10 @@ use serde::de::DeserializeOwned;
 
 use super::row::{Row, contains_pattern, sql};
 use super::{Store, StoreError};
-use crate::alerts::{Alert, Setting, Settings};
+use crate::alerts::{Alert, Rule, Setting, Settings};
+
+const INSERT_SETTING: &str =
+    "INSERT INTO monitor_alert_settings (id, kind, definition) VALUES (?, ?, ?)";
 
 fn encode(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("the value has no map with other keys than strings")
@@ -37,12 +40,34 @@ impl Store {
             Setting::Channel(it) => (it.id, "channel", encode(it)),
             Setting::Silence(it) => (it.id, "silence", encode(it)),
         };
-        let insert = "INSERT INTO monitor_alert_settings (id, kind, definition) VALUES (?, ?, ?)";
         self.execute_all(vec![
             sql!("DELETE FROM monitor_alert_settings WHERE id = ?", id),
-            sql!(insert, id, kind, &definition),
+            sql!(INSERT_SETTING, id, kind, &definition),
         ])
         .await
+    }
+
+    pub(crate) async fn known_clusters(&self) -> Result<Vec<String>, StoreError> {
+        let rows = self
+            .query(sql!("SELECT name FROM monitor_clusters"))
+            .await?;
+        rows.iter().map(|row| row.text(0)).collect()
+    }
+
+    /// Records new clusters and their default rules in one transaction.
+    pub(crate) async fn add_clusters(
+        &self,
+        names: &[&str],
+        rules: &[Rule],
+    ) -> Result<(), StoreError> {
+        let insert = "INSERT INTO monitor_clusters (name) VALUES (?)";
+        let mut statements: Vec<_> = names.iter().map(|name| sql!(insert, *name)).collect();
+        statements.extend(
+            rules
+                .iter()
+                .map(|it| sql!(INSERT_SETTING, it.id, "rule", &encode(it))),
+        );
+        self.execute_all(statements).await
     }
 
     pub(crate) async fn delete_alert_setting(&self, id: i64) -> Result<(), StoreError> {

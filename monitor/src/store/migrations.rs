@@ -5,7 +5,10 @@ use super::row::sql;
 use super::{Store, StoreError};
 
 /// Migration N, counted from 1, turns schema version N - 1 into N.
-const MIGRATIONS: &[&str] = &[include_str!("../../migrations/1.sql")];
+const MIGRATIONS: &[&str] = &[
+    include_str!("../../migrations/1.sql"),
+    include_str!("../../migrations/2.sql"),
+];
 
 impl Store {
     /// Brings the schema up to date, which also ends an outage.
@@ -43,7 +46,7 @@ impl Store {
     }
 }
 
-fn statements(script: &str, dialect: Dialect) -> Vec<String> {
+pub(super) fn statements(script: &str, dialect: Dialect) -> Vec<String> {
     let (text, options) = match dialect {
         Dialect::Sqlite => ("TEXT", "WITHOUT ROWID"),
         // The default collation ignores case and accents.

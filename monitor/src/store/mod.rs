@@ -17,4 +17,4 @@ pub(crate) use connection::{Store, StoreError, new_id};
 pub(crate) use location::Location;
 pub(crate) use queries::SavedQuery;
 pub(crate) use samples::{Summary, TIERS};
-pub(crate) use users::{Role, User};
+pub(crate) use users::{Identity, Role, User};

@@ -12,17 +12,23 @@ use crate::alerts::{Alert, Channel, Rule, Setting, Settings, Silence};
 const AWKWARD: &str = "Ä'\"\\ ?$1 %_! 中文 🦀; --";
 
 async fn open() -> (Store, TempDir, MutexGuard<'static, ()>) {
+    let opened = open_empty().await;
+    opened.0.migrate().await.unwrap();
+    opened
+}
+
+async fn open_empty() -> (Store, TempDir, MutexGuard<'static, ()>) {
     static DATABASE: Mutex<()> = Mutex::const_new(());
     let (exclusive, directory) = (DATABASE.lock().await, TempDir::new().unwrap());
     let file = format!("sqlite:{}/a b?%.db", directory.path().display());
     let url = std::env::var("RINGLOG_MONITOR_TEST_DATABASE").unwrap_or(file);
     let store = Store::open(&url).unwrap();
-    let tables = "schema users sessions audit queries samples alert_settings alerts";
+    let tables = "schema users sessions audit queries samples alert_settings alerts \
+                  identities clusters";
     for table in tables.split(' ') {
         let drop = sql!(format!("DROP TABLE IF EXISTS monitor_{table}"));
         store.query_unchecked(drop).await.unwrap();
     }
-    store.migrate().await.unwrap();
     (store, directory, exclusive)
 }
 
@@ -33,6 +39,7 @@ fn user(name: &str) -> User {
         password_hash: "hash".to_owned(),
         created_ms: 1 << 42,
         last_login_ms: 0,
+        identity: None,
     }
 }
 
@@ -54,6 +61,61 @@ async fn an_interrupted_migration_is_repeated_and_a_newer_schema_is_refused() {
         store.users().await,
         Err(StoreError::Unavailable(_))
     ));
+}
+
+#[tokio::test]
+async fn a_database_of_schema_1_keeps_its_users_sessions_and_rules() {
+    let (store, _directory, _lock) = open_empty().await;
+    let script = include_str!("../../migrations/1.sql").to_owned()
+        + r#"CREATE TABLE monitor_schema (version BIGINT PRIMARY KEY);
+        INSERT INTO monitor_schema VALUES (1);
+        INSERT INTO monitor_users VALUES ('ann', 'viewer', 'hash', 4398046511104, 0);
+        INSERT INTO monitor_sessions VALUES ('token', 'ann', 9);
+        INSERT INTO monitor_alert_settings VALUES (1, 'rule', '{"id":1,"name":"old"}')"#;
+    for statement in migrations::statements(&script, store.dialect) {
+        store.query_unchecked(sql!(statement)).await.unwrap();
+    }
+    store.migrate().await.unwrap();
+    assert_eq!(
+        store.session("token").await.unwrap(),
+        Some((user("ann"), 9))
+    );
+    store
+        .add_clusters(&["集群"], &[Rule::default()])
+        .await
+        .unwrap();
+    assert_eq!(store.known_clusters().await.unwrap(), ["集群"]);
+    let rules = store.alert_settings().await.unwrap().rules;
+    assert_eq!((rules.len(), rules[&1].name.as_str()), (2, "old"));
+}
+
+#[tokio::test]
+async fn an_identity_belongs_to_one_account_and_ends_with_it() {
+    let (store, _directory, _lock) = open().await;
+    let identity = |group: &str| Identity {
+        subject: "Id".to_owned(),
+        groups: vec![group.to_owned()],
+    };
+    let external = |name: &str, group: &str| User {
+        identity: Some(identity(group)),
+        ..user(name)
+    };
+    let ann = external("ann", "old");
+    store.add_user(&ann).await.unwrap();
+    store.add_session("token", &ann, 0, 9).await.unwrap();
+    let second = store.add_user(&external("bob", "old")).await;
+    assert!(matches!(second, Err(StoreError::Duplicate)));
+    assert_eq!(store.user_by_subject("id").await.unwrap(), None);
+    assert_eq!(store.user_by_subject("Id").await.unwrap(), Some(ann));
+    store
+        .set_claims("ann", Role::Viewer, &identity(AWKWARD))
+        .await
+        .unwrap();
+    let session = store.session("token").await.unwrap();
+    assert_eq!(session, Some((external("ann", AWKWARD), 9)));
+    store.delete_user("ann").await.unwrap();
+    assert_eq!(store.identity_count().await.unwrap(), 0);
+    assert_eq!(store.users().await.unwrap(), []);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use askama::Template;
 use axum::Json;
 use axum::extract::{ConnectInfo, FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
@@ -17,10 +17,10 @@ use serde_json::json;
 
 use super::input::Fields;
 use super::{Error, Language, Result, assets};
+use crate::access::{ClusterView, Rights, Scope};
 use crate::app::App;
 use crate::auth::Session;
 use crate::clock::now_ms;
-use crate::cluster::Cluster;
 use crate::store::{AuditEntry, Outcome, Role, new_id};
 
 const AUDIT_TEXT_MAX: usize = 2000;
@@ -30,7 +30,10 @@ const PREFERENCE_LIFETIME_S: i64 = 365 * 24 * 3600;
 pub(crate) struct Context {
     pub(crate) app: Arc<App>,
     /// The cluster in the path, or else the one that the user saw last.
-    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) cluster: ClusterView,
+    pub(crate) rights: Rights,
+    pub(super) scope: Scope,
+    pub(super) method: Method,
     /// Absent only on public paths and error pages.
     pub(crate) session: Option<Session>,
     pub(crate) language: Language,
@@ -60,7 +63,7 @@ pub(super) fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     value.unwrap_or_default()
 }
 
-pub(super) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     // Other applications on the same host can set cookies that are not ASCII.
     let lines = headers.get_all(header::COOKIE).into_iter();
     let pairs = lines.flat_map(|line| line.as_bytes().split(|&byte| byte == b';'));
@@ -109,7 +112,10 @@ impl Context {
         let language = cookie(headers, "ringlog_language");
         let language = language.unwrap_or(header_text(headers, "accept-language"));
         Context {
-            cluster: cluster.unwrap_or(&app.clusters[0]).clone(),
+            cluster: ClusterView::new(cluster.unwrap_or(&app.clusters[0]), &Rights::default()),
+            rights: Rights::default(),
+            scope: Scope::Account,
+            method: parts.method.clone(),
             session: None,
             language: Language::from_tags(language).unwrap_or_default(),
             theme: match cookie(headers, "ringlog_theme") {
@@ -127,6 +133,19 @@ impl Context {
             query: Fields::from_form(parts.uri.query().unwrap_or_default().as_bytes()),
             path_params,
             app,
+        }
+    }
+
+    /// Applies a user's rights, and moves to another cluster if they hide the current one.
+    pub(super) fn set_session(&mut self, session: Session) {
+        let groups = session.groups.as_deref();
+        self.rights = Rights::new(&self.app.config, &session.user, session.role, groups);
+        self.session = Some(session);
+        self.cluster = ClusterView::new(&self.cluster, &self.rights);
+        if !self.cluster.is_visible()
+            && let Some(first) = self.clusters().into_iter().next()
+        {
+            self.cluster = first;
         }
     }
 
@@ -160,11 +179,6 @@ impl Context {
 
     pub(crate) fn csrf(&self) -> &str {
         self.session.as_ref().map_or("", |session| &session.csrf)
-    }
-
-    /// Returns whether to offer changes. The guard enforces the role.
-    pub(crate) fn can_change(&self) -> bool {
-        (self.session.as_ref()).is_some_and(|session| session.role >= Role::Operator)
     }
 
     pub(crate) fn is_admin(&self) -> bool {
@@ -325,7 +339,10 @@ impl Context {
         detail: &str,
         outcome: Outcome,
     ) -> AuditEntry {
-        let cluster = self.is_cluster_page().then(|| self.cluster.name());
+        let cluster = self
+            .app
+            .cluster(self.path_param("cluster"))
+            .map(|it| it.name());
         AuditEntry {
             id: new_id(),
             time_ms: now_ms(),

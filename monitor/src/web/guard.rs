@@ -1,8 +1,7 @@
 //! The checks that every request passes before its handler runs.
 //!
-//! A request needs a session unless its path is public. Any method other than GET and HEAD is a
-//! change: it needs a CSRF token and, unless it concerns the user's own account, the operator
-//! role. A new route is therefore protected without any code of its own.
+//! A route's [`Scope`] decides which session, role and permission it needs. Any method other than
+//! GET and HEAD is a change, which also needs a CSRF token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use askama::Template;
 use axum::Json;
 use axum::body::{Body, to_bytes};
-use axum::extract::{FromRequestParts, RawPathParams, Request, State};
+use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
@@ -20,20 +19,13 @@ use serde_json::json;
 use super::context::{cookie, header_text};
 use super::input::Fields;
 use super::{Context, Error, Language, Result, encode};
+use crate::access::Scope;
 use crate::app::App;
 use crate::config::http_url;
-use crate::store::{Outcome, Role};
 
 const BODY_SIZE_MAX: usize = 4 << 20;
 const PUBLIC_BODY_SIZE_MAX: usize = 16 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-
-const PUBLIC_PATHS: &[&str] = &["/login", "/preferences"];
-const OWN_ACCOUNT_PATHS: &[&str] = &["/logout", "/account"];
-/// These paths, and those below them, need the admin role for every method.
-const ADMIN_PATHS: &[&str] = &["/users", "/audit", "/alerts/channels"];
-/// Changes in this section of a cluster need the admin role, because they grant access to it.
-const ADMIN_SECTION: &str = "security";
 
 const CONTENT_SECURITY_POLICY: &str = "default-src 'self'; object-src 'none'; base-uri 'none'; \
                                        form-action 'self'; frame-ancestors 'none'";
@@ -72,28 +64,35 @@ async fn admit(cx: &mut Context, parts: &mut Parts, body: Body) -> Result<()> {
     if is_change && is_cross_origin(&cx.app, parts) {
         return Err(Error::new(StatusCode::FORBIDDEN, "error.csrf"));
     }
-    if PUBLIC_PATHS.contains(&cx.path.as_str()) {
+    // Without a matched route, the handler only reports that the page does not exist.
+    if let Some(route) = parts
+        .extensions
+        .get::<MatchedPath>()
+        .map(MatchedPath::as_str)
+    {
+        let unlisted = || Error::internal(format!("{route} is not in access/routes.rs"));
+        cx.scope = Scope::of(route).ok_or_else(unlisted)?;
+    }
+    if cx.scope == Scope::Public {
         let fields = read_fields(parts, body, PUBLIC_BODY_SIZE_MAX).await?;
         parts.extensions.insert(fields);
         return Ok(());
     }
     let bearer = header_text(&parts.headers, "authorization").strip_prefix("Bearer ");
     let is_bearer = bearer.is_some();
-    if let Some(token) = bearer.or(cookie(&parts.headers, "ringlog_session")) {
-        cx.session = cx.app.auth.session(&cx.app.store, token).await?;
+    if let Some(token) = bearer.or(cookie(&parts.headers, "ringlog_session"))
+        && let Some(session) = cx.app.auth.session(&cx.app.store, token).await?
+    {
+        cx.set_session(session);
     }
     let Some(session) = &cx.session else {
         return Err(Error::new(StatusCode::UNAUTHORIZED, "error.login"));
     };
-    let needed = needed_role(cx, is_change);
+    let needed = cx.scope.needed_role(is_change);
     if session.role < needed {
-        if is_change {
-            let target = format!("{} {}", parts.method, cx.path);
-            let entry = cx.audit_entry("request", &target, "", Outcome::Denied);
-            let _ = cx.app.store.add_audit_entry(&entry).await;
-        }
         let role = cx.t(&format!("users.{}", needed.name()));
-        return Err(Error::new(StatusCode::FORBIDDEN, "error.role").with(role));
+        let error = Error::new(StatusCode::FORBIDDEN, "error.role").with(role);
+        return Err(cx.deny(error).await);
     }
     if is_change {
         let fields = read_fields(parts, body, BODY_SIZE_MAX).await?;
@@ -104,25 +103,7 @@ async fn admit(cx: &mut Context, parts: &mut Parts, body: Body) -> Result<()> {
         }
         parts.extensions.insert(fields);
     }
-    match cx.path_param("cluster") {
-        "" => Ok(()),
-        name => cx.app.cluster(name).map(drop).ok_or(Error::not_found(name)),
-    }
-}
-
-fn needed_role(cx: &Context, is_change: bool) -> Role {
-    let path = cx.path.as_str();
-    let is_below = |prefix: &&str| {
-        let rest = path.strip_prefix(prefix);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    if ADMIN_PATHS.iter().any(is_below) || (is_change && cx.section() == ADMIN_SECTION) {
-        Role::Admin
-    } else if is_change && !OWN_ACCOUNT_PATHS.contains(&path) {
-        Role::Operator
-    } else {
-        Role::Viewer
-    }
+    cx.check_scope().await
 }
 
 /// Returns whether a browser says that another site caused the request. This also protects the

@@ -8,12 +8,13 @@ pub(crate) mod format;
 mod guard;
 mod i18n;
 mod input;
+mod permissions;
 mod server;
 mod table;
 pub(crate) mod tls;
 
 pub(crate) use chart::{Chart, Series, Unit};
-pub(crate) use context::{Context, encode};
+pub(crate) use context::{Context, cookie, encode};
 pub(crate) use error::{Error, Result};
 pub(crate) use i18n::Language;
 pub(crate) use input::Input;

@@ -278,3 +278,42 @@ async fn slow_produce_requests_and_a_silent_topic_raise_alerts() {
         .json_when("/alerts/history?q=silent", |it| it["alerts"]["total"] != 0)
         .await;
 }
+
+#[tokio::test]
+async fn a_new_cluster_gets_default_rules_once() {
+    let mut site = Site::start_with(|config| config.default_alert_rules = true).await;
+    let admin = site.admin().await;
+    let rules = async || {
+        admin.json("/alerts/rules").await["rules"]
+            .as_array()
+            .unwrap()
+            .clone()
+    };
+    let add_cluster = async |site: &mut Site, name: &str| {
+        let mut cluster = site.config.clusters[0].clone();
+        cluster.name = name.to_owned();
+        site.config.clusters.push(cluster);
+        site.restart_monitor().await;
+    };
+    let first = rules().await;
+    let kinds: Vec<_> = first.iter().filter_map(|it| it["kind"].as_str()).collect();
+    assert_eq!(
+        kinds.join(" "),
+        "broker_down under_replicated disk lag_seconds"
+    );
+    add_cluster(&mut site, "covered").await;
+    assert_eq!(rules().await.len(), first.len());
+    for rule in &first {
+        let path = format!("/alerts/rules/{}/delete", rule["id"]);
+        admin
+            .change(&path, &[("confirm", rule["name"].as_str().unwrap())])
+            .await;
+    }
+    add_cluster(&mut site, "new").await;
+    let clusters: Vec<_> = rules()
+        .await
+        .iter()
+        .map(|it| it["cluster"].clone())
+        .collect();
+    assert_eq!(clusters, ["new"; 4]);
+}

@@ -153,9 +153,10 @@ async fn check_sample(file: &Path) {
 }
 
 #[tokio::test]
-async fn the_sample_of_schema_1_opens() {
+async fn the_sample_of_each_schema_opens() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     check_sample(&root.join("../tests/data/monitor-1.db")).await;
+    check_sample(&root.join("../tests/data/monitor-2.db")).await;
 }
 
 /// With `RINGLOG_SAMPLE=FILE`, this keeps the database as a sample.

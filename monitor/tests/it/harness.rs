@@ -80,6 +80,7 @@ impl Site {
         config.search_seconds = 60.0;
         config.admin_password = Some(PASSWORD.to_owned());
         config.clusters = vec![cluster];
+        config.default_alert_rules = false;
         adjust(&mut config);
         let monitor = Monitor::start(config.clone()).await.unwrap();
         config.listen = monitor.address().to_string();

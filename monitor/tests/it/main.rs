@@ -9,6 +9,7 @@ mod harness;
 mod https;
 mod lagging_broker;
 mod pages;
+mod permissions;
 mod receivers;
 mod security;
 mod share_groups;

@@ -86,25 +86,26 @@ class Monitor:
     """A monitor with one cluster named `default`, and an admin's session."""
 
     def __init__(
-        self, binary: Path, nodes: Nodes, *options: str | Path, certificate: Path | None = None
+        self, binary: Path, nodes: Nodes, *options: str | Path, certificate: Path | None = None,
+        port: int = 0,
     ) -> None:
-        """With `certificate`, it serves HTTPS, and `options` must name the cluster."""
-        address, scheme = f"127.0.0.1:{free_port()}", "https" if certificate else "http"
+        """With `certificate`, it serves HTTPS. With that or `port`, `options` must name the cluster."""
+        address, scheme = f"127.0.0.1:{port or free_port()}", "https" if certificate else "http"
         self.binary = binary
         self.url = f"{scheme}://{address}"
         self.password = secrets.token_urlsafe(16)
-        self.log = nodes.directory / f"monitor-{scheme}.log"
+        self.log = nodes.directory / f"monitor-{scheme}-{port}.log"
         self.opener = urllib.request.build_opener(
             urllib.request.ProxyHandler({}),
             urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=certificate)),
         )
         self.token = ""
-        database = nodes.directory / f"monitor-{scheme}.db"
+        database = nodes.directory / f"monitor-{scheme}-{port}.db"
         command = [binary, "--listen", address, "--database", f"sqlite:{database}", *options]
         if certificate:
             key = certificate.with_suffix(".key")
             command += ["--tls-certificate", certificate, "--tls-key", key]
-        else:
+        elif not port:
             command += ["--bootstrap-server", nodes.bootstrap]
             command += [f"--metrics-url={url}" for url in metrics_urls(nodes)]
         environment = os.environ | {"RINGLOG_MONITOR_ADMIN_PASSWORD": self.password}

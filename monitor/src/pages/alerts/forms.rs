@@ -6,12 +6,11 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
 
-use crate::alerts::Setting;
+use crate::access::Level;
+use crate::alerts::{SETTING_COUNT_MAX, Setting, Settings};
 use crate::store::new_id;
 use crate::web::{Context, Error, Result};
 
-/// For each of rules, channels and silences.
-const SETTING_COUNT_MAX: usize = 200;
 const NAME_LENGTH_MAX: usize = 100;
 const TEXT_LENGTH_MAX: usize = 2000;
 
@@ -64,8 +63,33 @@ pub(super) fn check_lengths(texts: &[&String]) -> Result<()> {
     }
 }
 
+/// Returns the settings without the rules and silences that could name something hidden.
+pub(super) fn visible_settings(cx: &Context) -> Settings {
+    let (mut settings, clusters) = (Settings::clone(&cx.app.alerts.settings()), cx.clusters());
+    let is_visible = |cluster: &str, pattern: &str| {
+        let concerns_user = clusters.iter().any(|it| ["", it.name()].contains(&cluster));
+        cx.rights.all_topics_of(cluster) > Level::Hidden || (concerns_user && pattern.is_empty())
+    };
+    settings
+        .rules
+        .retain(|_, it| is_visible(&it.cluster, &it.pattern));
+    settings.silences.retain(|_, it| {
+        let shows_rule = it.rule.is_none_or(|id| settings.rules.contains_key(&id));
+        is_visible(&it.cluster, &it.pattern)
+            && (shows_rule || cx.rights.all_topics_of(&it.cluster) > Level::Hidden)
+    });
+    settings
+}
+
+/// Checks a change to a rule or a silence, whose pattern can select anything in its cluster.
+pub(super) async fn require_change(cx: &Context, cluster: &str) -> Result<()> {
+    cx.require(Level::Change, cx.rights.all_topics_of(cluster), "")
+        .await
+}
+
 /// An empty name stands for all clusters.
-pub(super) fn check_cluster(cx: &Context, name: &str) -> Result<()> {
+pub(super) async fn check_cluster(cx: &Context, name: &str) -> Result<()> {
+    require_change(cx, name).await?;
     match name.is_empty() || cx.app.cluster(name).is_some() {
         true => Ok(()),
         false => Err(Error::invalid("error.not_found").with(name)),

@@ -6,9 +6,13 @@ use axum::routing::get;
 use serde::Serialize;
 
 use super::{channels, rules, silences};
-use crate::alerts::{Alert, Delivery, Event, OPEN_ALERTS_MAX, Progress, RuleKind, escape_pattern};
+use crate::alerts::{Alert, Delivery, Event, OPEN_ALERTS_MAX, Progress, RuleKind};
 use crate::clock::now_ms;
+use crate::pattern::escape_pattern;
 use crate::web::{Context, Key, Result, Routes, Table, encode, format};
+
+/// The latest matching alerts among which a restricted user's history is found.
+const FILTERED_ALERTS_MAX: usize = 5000;
 
 pub(in crate::pages) fn routes() -> Routes {
     Routes::new()
@@ -82,7 +86,7 @@ impl AlertsPage<'_> {
     }
 
     fn is_at_limit(&self) -> bool {
-        self.cx.app.alerts.firing_count() >= OPEN_ALERTS_MAX
+        self.cx.app.alerts.firing_count(|_| true) >= OPEN_ALERTS_MAX
     }
 
     /// Returns the text and the tone of a notification's badge.
@@ -103,7 +107,7 @@ impl AlertsPage<'_> {
 }
 
 async fn firing(cx: Context) -> Result<Response> {
-    let alerts = (cx.app.alerts.firing().into_iter())
+    let alerts = (cx.app.alerts.firing(cx.alert_filter()).into_iter())
         .map(|it| (format!("{}\n{}\n{}", it.rule, it.cluster, it.subject), it));
     let alerts = Table::new(
         &cx,
@@ -119,10 +123,17 @@ async fn firing(cx: Context) -> Result<Response> {
 
 async fn history(cx: Context) -> Result<Response> {
     let (offset, size) = Table::<Alert>::window(&cx);
-    let page = cx
-        .app
-        .store
-        .resolved_alerts(cx.param("q").trim(), offset, size);
-    let alerts = Table::from_page(&cx, page.await?);
+    let (store, needle) = (&cx.app.store, cx.param("q").trim());
+    let page = if cx.sees_everything() {
+        store.resolved_alerts(needle, offset, size).await?
+    } else {
+        let (mut alerts, _) = store
+            .resolved_alerts(needle, 0, FILTERED_ALERTS_MAX)
+            .await?;
+        alerts.retain(cx.alert_filter());
+        let total = alerts.len();
+        (alerts.into_iter().skip(offset).take(size).collect(), total)
+    };
+    let alerts = Table::from_page(&cx, page);
     cx.render(&AlertsPage::new(&cx, alerts, true))
 }

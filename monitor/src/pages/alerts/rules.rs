@@ -37,7 +37,10 @@ struct Row {
 }
 
 async fn list(cx: Context) -> Result<Response> {
-    let (settings, firing) = (cx.app.alerts.settings(), cx.app.alerts.firing());
+    let (settings, firing) = (
+        forms::visible_settings(&cx),
+        cx.app.alerts.firing(cx.alert_filter()),
+    );
     let row = |rule: &Rule| {
         let key = format!("alerts.condition_{}", rule.kind.name());
         let channels = rule
@@ -75,7 +78,7 @@ struct Choice {
 }
 
 async fn form(cx: Context) -> Result<Response> {
-    let settings = cx.app.alerts.settings();
+    let settings = forms::visible_settings(&cx);
     let rule = match cx.path_param("id") {
         "" => Rule {
             for_seconds: 60,
@@ -112,10 +115,13 @@ struct RuleForm {
 
 async fn save(cx: Context, Input(form): Input<RuleForm>) -> Result<Response> {
     let settings = cx.app.alerts.settings();
-    let (id, _) = forms::existing_or_new(&cx, &settings.rules)?;
+    let (id, old) = forms::existing_or_new(&cx, &settings.rules)?;
+    if old.id == id {
+        forms::require_change(&cx, &old.cluster).await?;
+    }
     let others = settings.rules.values().filter(|it| it.id != id);
     let name = forms::checked_name(&form.name, others.map(|it| &it.name))?;
-    forms::check_cluster(&cx, &form.cluster)?;
+    forms::check_cluster(&cx, &form.cluster).await?;
     forms::check_lengths(&[&form.pattern])?;
     let threshold = match (form.kind, form.threshold) {
         (kind, _) if !kind.has_threshold() => 0.0,
@@ -167,6 +173,7 @@ async fn save(cx: Context, Input(form): Input<RuleForm>) -> Result<Response> {
 
 async fn delete(cx: Context, Input(deletion): Input<Deletion>) -> Result<Response> {
     let rule = forms::existing(&cx, &cx.app.alerts.settings().rules)?;
+    forms::require_change(&cx, &rule.cluster).await?;
     cx.confirm(&deletion.confirm, &rule.name)?;
     forms::delete(&cx, "rule", rule.id, &rule.name).await
 }

@@ -47,7 +47,7 @@ fn rule_name(cx: &Context, silence: &Silence) -> String {
 }
 
 async fn list(cx: Context) -> Result<Response> {
-    let (settings, now) = (cx.app.alerts.settings(), now_ms());
+    let (settings, now) = (forms::visible_settings(&cx), now_ms());
     let active = settings.silences.values().filter(|it| it.until_ms > now);
     let rows = active.map(|silence| Row {
         silence: silence.clone(),
@@ -66,7 +66,7 @@ struct SilencePage<'a> {
 }
 
 async fn form(cx: Context) -> Result<Response> {
-    let rules = cx.app.alerts.settings().rules.values().cloned().collect();
+    let rules = forms::visible_settings(&cx).rules.into_values().collect();
     cx.render(&SilencePage { cx: &cx, rules })
 }
 
@@ -94,12 +94,13 @@ fn describe(cx: &Context, silence: &Silence) -> String {
 async fn create(cx: Context, Input(form): Input<SilenceForm>) -> Result<Response> {
     let settings = cx.app.alerts.settings();
     let (id, _) = forms::existing_or_new(&cx, &settings.silences)?;
-    forms::check_cluster(&cx, &form.cluster)?;
+    forms::check_cluster(&cx, &form.cluster).await?;
     forms::check_lengths(&[&form.pattern, &form.comment])?;
     if !(1..=MINUTES_MAX).contains(&form.minutes) {
         return Err(Error::invalid("alerts.minutes_rule"));
     }
-    if let Some(rule) = form.rule.filter(|id| !settings.rules.contains_key(id)) {
+    let rules = forms::visible_settings(&cx).rules;
+    if let Some(rule) = form.rule.filter(|id| !rules.contains_key(id)) {
         return Err(Error::invalid("error.not_found").with(rule));
     }
     let silence = Silence {
@@ -118,5 +119,6 @@ async fn create(cx: Context, Input(form): Input<SilenceForm>) -> Result<Response
 
 async fn delete(cx: Context) -> Result<Response> {
     let silence = forms::existing(&cx, &cx.app.alerts.settings().silences)?;
+    forms::require_change(&cx, &silence.cluster).await?;
     forms::delete(&cx, "silence", silence.id, &describe(&cx, &silence)).await
 }

@@ -31,11 +31,16 @@ impl TransactionsPage<'_> {
 }
 
 pub(super) async fn show(cx: Context) -> Result<Response> {
-    let (open, error) = match cx.cluster.open_transactions().await {
+    let (mut open, error) = match cx.cluster.open_transactions().await {
         Ok(open) => (open, None),
         Err(error) if cx.is_api => return Err(error.into()),
         Err(error) => (Vec::new(), Some(error.to_string())),
     };
+    let rights = &cx.cluster.rights;
+    open.retain_mut(|it| {
+        it.partitions.retain(|topic, _| rights.sees(topic));
+        rights.sees_all() || !it.partitions.is_empty()
+    });
     let transactions = Table::new(&cx, open, "started", |it, column| match column {
         "started" => Key::number(it.started_at),
         "state" => Key::Text(&it.state),

@@ -211,6 +211,7 @@ pub(super) async fn apply(cx: Context, Input(reset): Input<Reset>) -> Result<Res
     let offsets: Option<BTreeMap<_, _>> = offsets.collect();
     let offsets = offsets.ok_or(Error::invalid("consumers.offsets_rule"))?;
     for key in offsets.keys() {
+        cx.require_change(&key.topic).await?;
         let partition = snapshot.partition(&key.topic, key.partition);
         partition.ok_or_else(|| shared::missing(&snapshot, key))?;
     }

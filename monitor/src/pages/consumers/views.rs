@@ -134,10 +134,11 @@ async fn show(cx: Context) -> Result<Response> {
     let behind = line("consumers.oldest_record", Metric::LAG_SECONDS);
     let plan = [("consumers.lag", lag), ("consumers.behind", behind)];
     let charts = charts(&cx, &plan).await;
-    let deliveries = match group.is_share() {
+    let mut deliveries = match group.is_share() {
         true => deliveries(&cx, &group.id).await,
         false => Vec::new(),
     };
+    deliveries.retain(|it| cx.cluster.rights.sees(&it.topic));
     let rows: Vec<&GroupPartition> = group.partitions.iter().collect();
     let partitions = Table::new(&cx, rows, "topic", |it, column| match column {
         "lag" => Key::number(it.lag),

@@ -76,6 +76,7 @@ pub(super) async fn create(cx: Context, Input(input): Input<Creation>) -> Result
         configs.insert(key.trim().to_owned(), value.trim().to_owned());
     }
     let name = input.name.trim();
+    cx.require_change(name).await?;
     let topic = NewTopic {
         name: name.to_owned(),
         partition_count: input.partitions.map(check_count).transpose()?,

@@ -2,7 +2,8 @@
 //! makes the next character literal, and an empty pattern matches every name.
 
 /// Each alternative is the literal text between its stars.
-pub(super) struct Pattern(Vec<Vec<String>>);
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Pattern(Vec<Vec<String>>);
 
 /// Returns the pattern that matches only `name`.
 pub(crate) fn escape_pattern(name: &str) -> String {
@@ -18,7 +19,7 @@ pub(crate) fn escape_pattern(name: &str) -> String {
 }
 
 impl Pattern {
-    pub(super) fn new(text: &str) -> Pattern {
+    pub(crate) fn new(text: &str) -> Pattern {
         let (mut chars, mut tokens) = (text.chars(), Vec::new());
         while let Some(c) = chars.next() {
             tokens.push(match c {
@@ -30,7 +31,7 @@ impl Pattern {
         Pattern(alternatives.filter_map(literals).collect())
     }
 
-    pub(super) fn matches(&self, name: &str) -> bool {
+    pub(crate) fn matches(&self, name: &str) -> bool {
         self.0.is_empty() || self.0.iter().any(|it| find(it, name).is_some())
     }
 }

@@ -1,0 +1,19 @@
+//! Authorization: which clusters, topics and fields a user may see and change.
+//!
+//! Handlers do not have to remember these checks. The guard applies each route's [`Scope`], a
+//! request reaches its cluster through a [`ClusterView`] whose snapshots omit hidden topics, and
+//! a record passes its [`Mask`] before any filter, query or page sees it.
+
+mod mask;
+mod rights;
+mod routes;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod view;
+
+pub(crate) use mask::Mask;
+pub(crate) use rights::Rights;
+pub(crate) use routes::Scope;
+pub(crate) use settings::{Level, MaskRule, Permission, check};
+pub(crate) use view::ClusterView;
