@@ -21,6 +21,7 @@ use crate::log_state::{
     FormatError, LeaderEpochCache, LogState, ProducerState, RecoveryCheckpoint, SegmentManifest,
     decode_partition_metadata,
 };
+use crate::metadata::CLUSTER_METADATA_TOPIC;
 use crate::types::Offset;
 
 /// What is known of a partition beside its own directory.
@@ -319,7 +320,12 @@ impl Partition<'_> {
         report: &mut Report<'_>,
     ) -> Result<ScannedSegment> {
         let checkpoint = self.checkpoint.as_ref();
-        let is_settled = self.options.was_stopped_cleanly
+        // Kafka 4.4 does not trim the active indexes of its metadata log at shutdown.
+        let is_metadata = self
+            .directory
+            .ends_with(format!("{CLUSTER_METADATA_TOPIC}-0"));
+        let is_preallocated = is_metadata && is_last && !self.is_ours;
+        let is_settled = (self.options.was_stopped_cleanly && !is_preallocated)
             || checkpoint.is_some_and(|checkpoint| base_offset < checkpoint.segment_base_offset);
         let options = SegmentOptions {
             base_offset,

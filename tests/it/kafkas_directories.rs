@@ -1,7 +1,7 @@
 //! Log directories that Kafka wrote: one of a single node that was stopped cleanly is taken over,
 //! with all that is in it; what cannot be carried over is refused with nothing changed.
 //!
-//! `tests/data/kafka-4.1.1` was written by a real Kafka as [`fill`] asked it to.
+//! Each `tests/data/kafka-VERSION` was written by a real Kafka as [`fill`] asked it to.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -19,11 +19,12 @@ use serde_json::json;
 
 use crate::eventually;
 use crate::formats::{PRODUCER_IDS, SETTINGS, TIME, batch, contents, copy_of, topic};
+use crate::group_coordinator::committed;
 use crate::log_files::log;
 use crate::process::{BrokerProcess, start_in_vain};
 use crate::topics::{
-    Topic, end_offset, init_producer_id, list_offset_in, new_producer, new_topic, produce,
-    produce_in, read_from, topic_name, values, works,
+    FetchOptions, Topic, end_offset, fetch_in, init_producer_id, list_offset_in, new_producer,
+    new_topic, produce, produce_in, read_from, records_of, topic_name, values, works,
 };
 use crate::wire::Wire;
 
@@ -91,7 +92,7 @@ fn create(wire: &mut Wire, name: &str, partitions: i32, configs: &[(&str, &str)]
 /// Produces as soon as the partition is there.
 fn produce_at_last(wire: &mut Wire, topic: &Topic, partition: i32, records: &Bytes) {
     eventually("the partition takes records", || {
-        let answer = produce_in(wire, 12, -1, topic, partition, records);
+        let answer = produce_in(wire, 11, -1, topic, partition, records);
         (answer.error_code == 0).then_some(())
     });
 }
@@ -126,14 +127,15 @@ fn fill(wire: &mut Wire) {
         produce_at_last(wire, &compacted, 0, &keyed(index));
     }
     eventually("the cleaner comes by", || {
-        let left = read_from(wire, &compacted, 0, 0).len() as i64;
-        (left < COMPACTED_RECORDS / 2).then_some(())
+        // Kafka 3.9 lacks the newest version.
+        let data = fetch_in(wire, 17, &compacted, (0, 0), FetchOptions::default());
+        (records_of(&data).first()?.offset > COMPACTED_RECORDS / 2).then_some(())
     });
 }
 
 /// Makes the sample: `RINGLOG_SAMPLE_KAFKA=host:port`. `tests/data/README.md` has what comes then.
 #[test]
-#[ignore = "asks a Kafka to write what tests/data/kafka-4.1.1 has"]
+#[ignore = "asks a Kafka to write what tests/data/kafka-VERSION has"]
 fn fill_a_kafka() {
     let address = std::env::var(KAFKA_VARIABLE).expect("the address of a Kafka");
     let address: SocketAddr = address.parse().unwrap();
@@ -218,11 +220,28 @@ fn check_compacted(wire: &mut Wire, lives: i64) {
 }
 
 #[test]
-fn kafkas_directory_is_taken_over_with_all_that_is_in_it() {
-    let directory = copy_of(Path::new(SAMPLE));
+fn a_directory_of_kafka_3_9_is_imported() {
+    import(&Path::new(SAMPLE).with_file_name("kafka-3.9.1"));
+}
+
+#[test]
+fn a_directory_of_kafka_4_1_is_imported() {
+    import(Path::new(SAMPLE));
+}
+
+#[test]
+fn a_directory_of_kafka_4_4_is_imported() {
+    import(&Path::new(SAMPLE).with_file_name("kafka-4.4.0"));
+}
+
+fn import(sample: &Path) {
+    let directory = copy_of(sample);
     let path = directory.path();
+    let ran = log("verify", &["--deep"], path);
+    assert_eq!(ran.code, Some(0), "{}", ran.stdout);
     let mut broker = BrokerProcess::start(path, &SETTINGS);
     check(&mut broker.connect(), 0);
+    assert!(committed(&mut broker.connect(), "readers").is_some());
     broker.kill();
     let mut broker = BrokerProcess::start(path, &SETTINGS);
     check(&mut broker.connect(), 1);
@@ -242,7 +261,7 @@ fn kafkas_directory_is_taken_over_with_all_that_is_in_it() {
     ] {
         let kept = name.replacen("meta.properties", "meta.properties.kafka", 1);
         let kept = kept.replacen("metadata-0/", "metadata-0.kafka/", 1);
-        let before = std::fs::read(Path::new(SAMPLE).join(name)).unwrap();
+        let before = std::fs::read(sample.join(name)).unwrap();
         assert!(std::fs::read(path.join(&kept)).unwrap() == before, "{kept}");
     }
 }
@@ -418,6 +437,17 @@ fn what_cannot_be_carried_over_is_refused_with_nothing_changed() {
         spoil(directory.path());
         check_refusal(directory.path(), &SETTINGS, told);
     }
+}
+
+/// Kafka 4.4 writes no `bootstrap.checkpoint`, so a controller has nothing beside its metadata.
+#[test]
+fn a_directory_of_a_kafka_controller_is_refused_with_nothing_changed() {
+    let sample = Path::new(SAMPLE).with_file_name("kafka-4.4.0");
+    let directory = crate::broker::directory();
+    let (path, metadata) = (directory.path(), "__cluster_metadata-0");
+    crate::formats::copy(&sample.join(metadata), &path.join(metadata));
+    std::fs::copy(sample.join("meta.properties"), path.join("meta.properties")).unwrap();
+    check_refusal(path, &SETTINGS, &["cannot be imported"]);
 }
 
 #[test]

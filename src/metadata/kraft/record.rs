@@ -110,9 +110,10 @@ impl Record {
         let kind = input.unsigned()?;
         let version = input.unsigned()?;
         let known = match kind {
-            0 => 3,
-            3 | 5 | 17 => 2,
-            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=28 => 0,
+            0 => 4,
+            17 => 3,
+            3 | 5 => 2,
+            1 | 2 | 4 | 7..=12 | 14 | 15 | 18..=29 => 0,
             _ => return Err(KraftError::UnknownType(kind)),
         };
         if version > known {

@@ -467,7 +467,7 @@ fn settings_of_topics_and_consumer_groups_are_carried_over_and_no_others() {
 fn what_is_not_known_is_an_error() {
     for (bytes, error) in [
         (vec![2, 2, 0], KraftError::UnknownFrame(2)),
-        (vec![1, 29, 0], KraftError::UnknownType(29)),
+        (vec![1, 30, 0], KraftError::UnknownType(30)),
         (vec![1, 6, 0], KraftError::UnknownType(6)),
         (
             vec![1, 3, 3],

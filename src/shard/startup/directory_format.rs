@@ -6,6 +6,7 @@ use std::path::Path;
 use super::takeover::KAFKAS_META_PROPERTIES;
 use crate::io::Disk;
 use crate::log_state::{FORMAT_VERSION, format_version};
+use crate::metadata::CLUSTER_METADATA_TOPIC;
 use crate::shard::error::ShardError;
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";
@@ -20,6 +21,11 @@ const KAFKAS_FILES: [&str; 3] = [
     "replication-offset-checkpoint",
     "cleaner-offset-checkpoint",
 ];
+
+/// What only Kafka has in its metadata log. In Kafka 4.4, a controller and a node that has never
+/// started have none of [`KAFKAS_FILES`].
+const KAFKAS_METADATA_FILES: [&str; 2] =
+    ["00000000000000000000-0000000000.checkpoint", "quorum-state"];
 
 /// Whose a log directory is.
 pub(in crate::shard) enum Origin {
@@ -56,8 +62,14 @@ pub(in crate::shard) async fn origin(disk: &Disk, path: &Path) -> std::io::Resul
         )),
         Ok(Some(_)) => Ok(Origin::Ours),
         Ok(None) => {
-            let kafkas = has(disk, path, &KAFKAS_FILES).await?;
-            Ok(kafkas.map_or(Origin::Ours, Origin::Kafkas))
+            if let Some(file) = has(disk, path, &KAFKAS_FILES).await? {
+                return Ok(Origin::Kafkas(file));
+            }
+            let metadata = path.join(format!("{CLUSTER_METADATA_TOPIC}-0"));
+            match has(disk, &metadata, &KAFKAS_METADATA_FILES).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(Origin::Ours),
+                found => Ok(found?.map_or(Origin::Ours, Origin::Kafkas)),
+            }
         }
     }
 }
