@@ -78,12 +78,6 @@ const ABSENT: &[Absent] = &[
     absent(53, "BeginQuorumEpoch", "0-1", INTERNAL),
     absent(54, "EndQuorumEpoch", "0-1", INTERNAL),
     absent(56, "AlterPartition", "2-3", INTERNAL),
-    absent(
-        57,
-        "UpdateFeatures",
-        "0-2",
-        "Feature levels are fixed by the release",
-    ),
     absent(58, "Envelope", "0", INTERNAL),
     absent(59, "FetchSnapshot", "0-1", INTERNAL),
     absent(62, "BrokerRegistration", "0-4", INTERNAL),
@@ -164,7 +158,7 @@ fn document() -> String {
     writeln!(out, "\n## Features\n").unwrap();
     writeln!(
         out,
-        "| Feature | Supported levels | Finalized level |\n|---|---|---|"
+        "| Feature | Supported levels | [Finalized level](upgrades.md) |\n|---|---|---|"
     )
     .unwrap();
     for feature in FEATURES {

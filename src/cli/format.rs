@@ -10,7 +10,7 @@ use std::io::{Read, Write};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 
-pub(super) use self::features::FeatureLevel;
+pub(super) use self::features::{FeatureLevel, level_name};
 use self::scram::ScramArgument;
 use super::escapes::escape_control;
 use super::output::Output;
@@ -60,10 +60,12 @@ pub(super) struct FormatArgs {
     /// Also skip a single node's directory that Kafka formatted. Ringlog's own are always skipped
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
-    /// Report whether the metadata version of this Kafka release is the one that Ringlog uses
+    /// Kafka release whose feature levels the first metadata gets. Up to 4.1, Ringlog 0.2.0 can
+    /// read it; pass the same on every controller [default: 4.4]
     #[arg(short, long, value_name = "VERSION", value_parser = FeatureLevel::parse_release)]
     release_version: Option<FeatureLevel>,
-    /// Report whether this feature level is the one that Ringlog uses (repeatable)
+    /// Set metadata.version like --release-version, or check the level of another feature
+    /// (repeatable)
     #[arg(short, long, value_name = "FEATURE=LEVEL", value_parser = FeatureLevel::parse)]
     feature: Vec<FeatureLevel>,
 }
@@ -179,6 +181,8 @@ impl FormatArgs {
             ..ReactorOptions::default()
         };
         let inputs = (config.clone(), member_of.cloned(), credentials);
+        let mut levels = self.release_version.iter().chain(&self.feature);
+        let is_previous = levels.any(|it| it.is_for_previous_release());
         let skips_kafkas = self.ignore_formatted;
         let shards = io::start(options, move |reactor| {
             let (config, member_of, credentials) = inputs.clone();
@@ -186,7 +190,13 @@ impl FormatArgs {
                 if skips_kafkas && Shard::is_formatted_by_kafka(&reactor, &config).await? {
                     return Ok(None);
                 }
-                let outcome = Shard::format_as(&reactor, &config, member_of.as_ref(), &credentials);
+                let outcome = Shard::format_as(
+                    &reactor,
+                    &config,
+                    member_of.as_ref(),
+                    &credentials,
+                    is_previous,
+                );
                 outcome.await.map(Some)
             }
         })?;
@@ -242,15 +252,24 @@ fn report(
         });
     }
     lines.extend(quorum_notes(config, member_of, outcome));
+    let writes_metadata = !outcome.is_member || config.cluster().is_controller;
     if !args.add_scram.is_empty() {
-        let is_used = !outcome.is_member || config.cluster().is_controller;
-        lines.push(credentials_note(outcome.has_started, is_used).to_owned());
+        lines.push(credentials_note(outcome.has_started, writes_metadata).to_owned());
     }
-    lines.extend(
-        args.release_version
-            .map(|it| it.report("--release-version")),
-    );
-    lines.extend(args.feature.iter().map(|it| it.report("--feature")));
+    let release = args
+        .release_version
+        .iter()
+        .map(|it| ("--release-version", it));
+    for (option, level) in release.chain(args.feature.iter().map(|it| ("--feature", it))) {
+        lines.push(if outcome.has_started || !writes_metadata {
+            format!(
+                "{option} has no effect, because this node does not create the metadata; \
+                 `ringlog cluster features` shows the levels"
+            )
+        } else {
+            level.report(option, outcome.starts_finalized)
+        });
+    }
     lines
 }
 

@@ -26,6 +26,7 @@
 
 mod admin;
 mod admin_cluster;
+mod admin_features;
 mod admin_producers;
 mod admin_replicas;
 mod admin_security;
@@ -54,6 +55,7 @@ mod transaction_admin;
 pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
 pub(crate) use admin_cluster::IMPAIRED_TAG;
 pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};
+pub(crate) use admin_features::FeatureView;
 pub use admin_producers::ProducerView;
 pub use admin_replicas::{Election, PartitionChanges, Reassignment};
 pub use admin_security::*;

@@ -56,6 +56,7 @@ mod loader;
 mod logins;
 mod memory;
 mod per_listener;
+pub(crate) mod previous_release;
 mod profiling;
 pub mod properties;
 pub(crate) mod providers;

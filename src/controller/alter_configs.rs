@@ -111,6 +111,8 @@ impl Controller {
                 (target, current, wanted)
             }
         };
+        let storable = self.image.check_storable(&current, &wanted);
+        storable.map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
         let changes = changes(&current, wanted);
         let records = changes.into_iter().map(|(key, value)| {
             MetadataRecord::Config(ConfigRecord {

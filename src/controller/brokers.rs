@@ -3,22 +3,22 @@
 use super::machine::Controller;
 use super::request::{ControllerReply, Outcome};
 use crate::metadata::{FeatureRecord, MetadataRecord, RegisterBroker};
+use crate::protocol::METADATA_LEVEL;
 use crate::types::ErrorCode;
-
-/// Finalized features of a new cluster: the levels of Kafka 4.4 (`metadata.version` 33 is 4.4-IV2).
-const BOOTSTRAP_FEATURES: &[(&str, i16)] = &[("kraft.version", 1), ("metadata.version", 33)];
 
 /// The first batch of an empty metadata log.
 pub fn bootstrap_records() -> Vec<MetadataRecord> {
-    BOOTSTRAP_FEATURES
-        .iter()
-        .map(|&(name, level)| {
-            MetadataRecord::Feature(FeatureRecord {
-                name: name.into(),
-                level,
-            })
-        })
-        .collect()
+    bootstrap_records_at(METADATA_LEVEL)
+}
+
+/// Like [`bootstrap_records`], for any metadata version.
+pub(crate) fn bootstrap_records_at(level: i16) -> Vec<MetadataRecord> {
+    let kraft = FeatureRecord {
+        name: "kraft.version".into(),
+        level: 1,
+    };
+    let features = [kraft, FeatureRecord::metadata_version(level)];
+    features.map(MetadataRecord::Feature).into()
 }
 
 impl Controller {

@@ -268,6 +268,9 @@ impl Controller {
         self.dynamic()
             .topic(&configs)
             .map_err(|error| invalid(error.to_string()))?;
+        self.image
+            .check_storable(&BTreeMap::new(), &configs)
+            .map_err(invalid)?;
         Ok(configs)
     }
 

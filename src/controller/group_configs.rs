@@ -32,6 +32,8 @@ impl Controller {
         let wanted = wanted(&resource.change, &current, group_overrides::key)?;
         let wanted = group_overrides::validate(&self.config.settings, &wanted)
             .map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
+        let storable = self.image.check_storable(&current, &wanted);
+        storable.map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
         if current.is_empty() && !wanted.is_empty() {
             *room = room.checked_sub(1).ok_or_else(|| {
                 let message = format!(

@@ -34,6 +34,7 @@ mod security;
 mod tests;
 
 pub use brokers::bootstrap_records;
+pub(crate) use brokers::bootstrap_records_at;
 pub(crate) use cluster::{
     BrokerHealth, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
     LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault,

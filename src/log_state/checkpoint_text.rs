@@ -6,8 +6,9 @@ use std::fmt::Write;
 use super::FormatError;
 use super::first_quorum::FirstQuorum;
 use super::format_version::{
-    CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FORMAT_KEY, INITIAL_FORMAT_VERSION,
-    JOURNAL_FORMAT_VERSION, RELEASE, RELEASE_KEY,
+    CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FIRST_LEVEL_KEY, FORMAT_KEY, INITIAL_FORMAT_VERSION,
+    JOURNAL_FORMAT_VERSION, PREVIOUS_LEVEL, RELEASE, RELEASE_KEY, data_format_version, has_journal,
+    value_under,
 };
 use crate::config::properties;
 use crate::types::{DirectoryId, NodeId, Offset, TopicId, TopicPartition};
@@ -185,12 +186,29 @@ impl MetaProperties {
         data_format: u32,
         has_journal: bool,
     ) -> Result<String, FormatError> {
+        let first_level = value_under(FIRST_LEVEL_KEY, text);
+        MetaProperties::rewrite(text, data_format, has_journal, first_level)
+    }
+
+    /// Returns `text` with the previous release's metadata version as the initial one.
+    pub(crate) fn for_previous_release(text: &str) -> Result<String, FormatError> {
+        let format = data_format_version(text)?;
+        MetaProperties::rewrite(text, format, has_journal(text), Some(PREVIOUS_LEVEL))
+    }
+
+    fn rewrite(
+        text: &str,
+        data_format: u32,
+        has_journal: bool,
+        first_level: Option<&str>,
+    ) -> Result<String, FormatError> {
         let (mut format, mut more_lines) = (data_format, String::new());
         if has_journal {
             format = JOURNAL_FORMAT_VERSION;
             more_lines = format!("{DATA_FORMAT_KEY}={data_format}\n");
         }
         more_lines += &FirstQuorum::read(text)?.line();
+        more_lines.extend(first_level.map(|level| format!("{FIRST_LEVEL_KEY}={level}\n")));
         Ok(MetaProperties::decode(text)?.encode_with(format, &more_lines))
     }
 

@@ -30,6 +30,10 @@ pub(super) const FORMAT_KEY: &str = "ringlog.format";
 pub(super) const RELEASE_KEY: &str = "ringlog.release";
 pub(super) const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
+/// The key and value with which `ringlog format` asks for metadata that release 0.2.0 can read.
+pub(super) const FIRST_LEVEL_KEY: &str = "ringlog.initial.metadata.version";
+pub(super) const PREVIOUS_LEVEL: &str = "27";
+
 /// The version that a `meta.properties` names, whatever else is in it. `None`: it was formatted by
 /// Kafka, or by us before there was the key.
 pub fn format_version(meta_properties: &str) -> Result<Option<u32>, FormatError> {
@@ -59,6 +63,12 @@ pub(crate) fn is_from_older_release(meta_properties: &str) -> bool {
     };
     matches!(format_version(meta_properties), Ok(Some(..=FORMAT_VERSION)))
         && value_under(RELEASE_KEY, meta_properties).is_none_or(|it| numbers(it) < numbers(RELEASE))
+}
+
+/// Returns whether a directory was formatted by or for the previous release.
+pub(crate) fn is_for_previous_release(meta_properties: &str) -> bool {
+    is_from_older_release(meta_properties)
+        || value_under(FIRST_LEVEL_KEY, meta_properties) == Some(PREVIOUS_LEVEL)
 }
 
 pub(super) fn value_under<'a>(wanted: &str, meta_properties: &'a str) -> Option<&'a str> {

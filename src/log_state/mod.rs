@@ -41,7 +41,7 @@ pub use error::FormatError;
 pub(crate) use first_quorum::FirstQuorum;
 pub(crate) use format_version::{
     CLUSTER_FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
-    is_from_older_release,
+    is_for_previous_release, is_from_older_release,
 };
 pub use format_version::{FORMAT_VERSION, format_version};
 pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};

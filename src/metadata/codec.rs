@@ -25,11 +25,15 @@ use crate::types::{DirectoryId, TopicId};
 
 const FRAME_VERSION: u8 = 1;
 
-/// The version of every record type but [`PARTITION`].
+/// The version of every record type but [`PARTITION`] and [`FEATURE`].
 const RECORD_VERSION: u64 = 0;
 
 /// Of a partition with directories.
 const PARTITION_VERSION_DIRECTORIES: u64 = 1;
+
+/// Of the feature record that finalizes an upgrade. It has the fields of version 0. Release 0.2.0
+/// ignores the metadata version, but stops at a record version that it does not know.
+const FEATURE_VERSION_FINALIZED: u64 = 1;
 
 const TOPIC: u64 = 1;
 const PARTITION: u64 = 2;
@@ -90,7 +94,11 @@ impl MetadataRecord {
                 out.broker(record);
             }
             MetadataRecord::Feature(record) => {
-                out.kind(FEATURE);
+                if record.finalizes_upgrade() {
+                    out.kind_and_version(FEATURE, FEATURE_VERSION_FINALIZED);
+                } else {
+                    out.kind(FEATURE);
+                }
                 out.string(&record.name);
                 out.signed(i64::from(record.level));
             }
@@ -159,6 +167,7 @@ fn decode<'a, T>(
     let version = input.unsigned()?;
     let known = match kind {
         PARTITION => PARTITION_VERSION_DIRECTORIES,
+        FEATURE => FEATURE_VERSION_FINALIZED,
         _ => RECORD_VERSION,
     };
     if version > known {

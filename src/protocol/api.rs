@@ -177,6 +177,8 @@ apis! {
         ALTER_USER_SCRAM_CREDENTIALS_REQUEST, ALTER_USER_SCRAM_CREDENTIALS_RESPONSE;
     DescribeQuorum = 55: 0..=2, 0, OnDispatch, Cancel,
         DESCRIBE_QUORUM_REQUEST, DESCRIBE_QUORUM_RESPONSE;
+    UpdateFeatures = 57: 0..=2, 0, OnReply, Finish,
+        UPDATE_FEATURES_REQUEST, UPDATE_FEATURES_RESPONSE;
     DescribeCluster = 60: 0..=2, 0, OnDispatch, Finish,
         DESCRIBE_CLUSTER_REQUEST, DESCRIBE_CLUSTER_RESPONSE;
     DescribeProducers = 61: 0..=0, 0, OnDispatch, Finish,

@@ -20,39 +20,52 @@ pub struct Feature {
     pub finalized_level: i16,
 }
 
-/// What a single broker of Kafka 4.1 says. A feature is listed when what it stands for is built.
+pub(crate) const METADATA_VERSION: &str = "metadata.version";
+
+/// The metadata version of this release: Kafka's 4.4-IV2.
+pub(crate) const METADATA_LEVEL: i16 = 33;
+
+/// The metadata version of release 0.2.0: Kafka's 4.1-IV1.
+pub(crate) const PREVIOUS_METADATA_LEVEL: i16 = 27;
+
+const SHARE_VERSION: &str = "share.version";
+const STREAMS_VERSION: &str = "streams.version";
+
+/// The features of Kafka 4.4, with the levels of a new cluster.
 pub const FEATURES: &[Feature] = &[
-    Feature {
-        name: "group.version",
-        level_min: 0,
-        level_max: 1,
-        finalized_level: 1,
-    },
-    Feature {
-        name: "kraft.version",
-        level_min: 0,
-        level_max: 1,
-        finalized_level: 1,
-    },
-    Feature {
-        name: "metadata.version",
-        level_min: 7,
-        level_max: 27,
-        finalized_level: 27,
-    },
-    Feature {
-        name: "share.version",
-        level_min: 0,
-        level_max: 1,
-        finalized_level: 1,
-    },
-    Feature {
-        name: "transaction.version",
-        level_min: 0,
-        level_max: 2,
-        finalized_level: 2,
-    },
+    Feature::new("eligible.leader.replicas.version", 0, 1),
+    Feature::new("group.version", 0, 1),
+    Feature::new("kraft.version", 0, 1),
+    Feature::new(METADATA_VERSION, 7, METADATA_LEVEL),
+    Feature::new(SHARE_VERSION, 0, 2),
+    Feature::new(STREAMS_VERSION, 0, 1),
+    Feature::new("transaction.version", 0, 2),
 ];
+
+impl Feature {
+    const fn new(name: &'static str, level_min: i16, level_max: i16) -> Feature {
+        Feature {
+            name,
+            level_min,
+            level_max,
+            finalized_level: level_max,
+        }
+    }
+
+    pub(crate) fn named(name: &str) -> Option<Feature> {
+        FEATURES.iter().find(|it| it.name == name).copied()
+    }
+
+    /// Returns the level in force. All features rise together when an upgrade is finalized.
+    pub(crate) fn level(&self, is_upgrade_finalized: bool) -> i16 {
+        match (self.name, is_upgrade_finalized) {
+            (METADATA_VERSION, false) => PREVIOUS_METADATA_LEVEL,
+            (SHARE_VERSION, false) => 1,
+            (STREAMS_VERSION, false) => 0,
+            _ => self.finalized_level,
+        }
+    }
+}
 
 /// The first version whose clients bear a supported feature with minimum 0: the admin client of
 /// Java 3.7.2 dies of one in v3 (KAFKA-17011).
@@ -62,6 +75,15 @@ const ZERO_LEVEL_VERSION_MIN: i16 = 4;
 /// metadata that the finalized levels come from, >= 0. Fields that a version does not have are
 /// left at their defaults.
 pub fn api_versions_response(version: i16, finalized_epoch: i64) -> ApiVersionsResponse {
+    api_versions_response_at(version, finalized_epoch, true)
+}
+
+/// Like [`api_versions_response`], with the feature levels before or after finalization.
+pub(crate) fn api_versions_response_at(
+    version: i16,
+    finalized_epoch: i64,
+    is_upgrade_finalized: bool,
+) -> ApiVersionsResponse {
     let response = ApiVersionsResponse::default().with_api_keys(
         APIS.iter()
             .map(|row| {
@@ -82,11 +104,14 @@ pub fn api_versions_response(version: i16, finalized_epoch: i64) -> ApiVersionsR
             .with_min_version(feature.level_min)
             .with_max_version(feature.level_max)
     });
-    let finalized = FEATURES.iter().map(|feature| {
+    let levels = FEATURES
+        .iter()
+        .map(|it| (it.name, it.level(is_upgrade_finalized)));
+    let finalized = levels.filter(|(_, level)| *level > 0).map(|(name, level)| {
         FinalizedFeatureKey::default()
-            .with_name(StrBytes::from_static_str(feature.name))
-            .with_min_version_level(feature.finalized_level)
-            .with_max_version_level(feature.finalized_level)
+            .with_name(StrBytes::from_static_str(name))
+            .with_min_version_level(level)
+            .with_max_version_level(level)
     });
     response
         .with_supported_features(supported.collect())

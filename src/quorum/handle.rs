@@ -115,6 +115,19 @@ impl Quorum {
             .collect()
     }
 
+    /// On the leader: the highest metadata version of each voter and each running observer. It is
+    /// `None` for a voter that has been silent.
+    pub(crate) fn metadata_levels(&self) -> BTreeMap<NodeId, Option<i16>> {
+        self.node.metadata_levels()
+    }
+
+    /// Lowers a metadata version to what the peers that this node has dialed can read.
+    pub(crate) fn common_metadata_level(&self, level: i16) -> i16 {
+        let links = self.node.links.borrow();
+        let peers = links.handshakes.values();
+        peers.map(|it| it.metadata_level).fold(level, i16::min)
+    }
+
     pub(crate) fn leader_id(&self) -> Option<NodeId> {
         self.node.status.get().leader_id
     }

@@ -11,6 +11,7 @@ use super::codec::{self, directory_text};
 use super::interface::{QuorumError, QuorumOptions, QuorumReply, QuorumRequest};
 use super::membership::{Address, Identity, ReplicaKey};
 use super::rollback::LogEnd;
+use crate::protocol::{METADATA_LEVEL, PREVIOUS_METADATA_LEVEL};
 use crate::types::{DirectoryId, NodeId};
 
 const VERSION_MIN: u16 = 1;
@@ -45,6 +46,13 @@ pub(super) struct Hello {
     /// Zero from a release that does not send it.
     #[serde(default)]
     pub(super) log_end: LogEnd,
+    /// The highest metadata version that the sender can read.
+    #[serde(default = "previous_metadata_level")]
+    pub(super) metadata_level: i16,
+}
+
+fn previous_metadata_level() -> i16 {
+    PREVIOUS_METADATA_LEVEL
 }
 
 impl Hello {
@@ -61,6 +69,7 @@ impl Hello {
             address: options.config.controller_address.clone(),
             has_log: false,
             log_end: LogEnd::default(),
+            metadata_level: METADATA_LEVEL,
         }
     }
 

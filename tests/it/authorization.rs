@@ -131,6 +131,7 @@ const CASES: &[Case] = {
     (A::ElectLeaders, &[(Alter, Cluster)], c::elect_leaders, CLUSTER_DENIED),
     (A::AlterPartitionReassignments, &[(Alter, Cluster)], c::alter_reassignments, CLUSTER_DENIED),
     (A::ListPartitionReassignments, &[(Describe, Cluster)], c::list_reassignments, CLUSTER_DENIED),
+    (A::UpdateFeatures, &[(Alter, Cluster)], c::update_features, CLUSTER_DENIED),
     (A::DescribeQuorum, &[(Describe, Cluster)], c::quorum, CLUSTER_DENIED),
     (A::UnregisterBroker, &[(Alter, Cluster)], c::unregister, CLUSTER_DENIED),
     (A::UnregisterController, &[(Alter, Cluster)], c::unregister_controller, CLUSTER_DENIED),

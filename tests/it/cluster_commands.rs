@@ -19,7 +19,7 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
 /// Starts `ringlog cluster` with `input` as its whole standard input.
-fn spawn(address: SocketAddr, arguments: &str, input: &str) -> Child {
+pub(crate) fn spawn(address: SocketAddr, arguments: &str, input: &str) -> Child {
     let mut child = Command::new(env!("CARGO_BIN_EXE_ringlog"))
         .arg("cluster")
         .args(arguments.split(' '))
@@ -39,7 +39,7 @@ fn spawn(address: SocketAddr, arguments: &str, input: &str) -> Child {
 }
 
 /// Requires an exit code, and returns standard output followed by standard error.
-fn finish(mut child: Child, code: i32) -> String {
+pub(crate) fn finish(mut child: Child, code: i32) -> String {
     wait_for("the command to end", || child.try_wait().unwrap());
     let output = child.wait_with_output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

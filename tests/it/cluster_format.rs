@@ -287,9 +287,9 @@ fn kafkas_options_take_effect_or_are_reported() {
     let line = "-t a -g --release-version=3.9 -f kraft.version=1 -f group.version=0 --standalone";
     let output = formatted(&cluster, 1, &Vec::from_iter(line.split(' ')));
     for note in [
-        "--release-version has no effect: it asks for metadata.version=21",
+        "asks for metadata.version=21, but the node starts with metadata.version=27",
         "kraft.version=1 is in effect",
-        "always uses group.version=1",
+        "starts with group.version=1",
     ] {
         assert!(output.contains(note), "{note}: {output}");
     }

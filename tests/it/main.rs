@@ -154,6 +154,7 @@ mod transactions;
 mod tune_apply;
 mod tune_check;
 mod tune_io;
+mod upgrades;
 mod waiting_members;
 mod zero_copy;
 

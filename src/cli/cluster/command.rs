@@ -6,6 +6,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 
 use super::decommission::{self, DecommissionArgs};
+use super::features::{self, FeaturesArgs, FinalizeArgs};
 use super::local::{self, LocalArgs};
 use super::rebalance::{self, RebalanceArgs};
 use super::recover::{self, RecoverArgs};
@@ -26,6 +27,10 @@ enum ClusterCommand {
     Rebalance(RebalanceArgs),
     /// Move a node's replicas to other brokers and remove it from the cluster
     Decommission(DecommissionArgs),
+    /// Show the feature levels in force, and the highest that each broker supports
+    Features(FeaturesArgs),
+    /// Turn on the features of a new release after an upgrade; no node can go back afterwards
+    Finalize(FinalizeArgs),
     /// Rebuild the quorum from this stopped voter, after a majority is lost for good
     Recover(RecoverArgs),
     /// Run a cluster of separate processes on loopback until Ctrl-C
@@ -39,6 +44,8 @@ pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
         ClusterCommand::Status(args) => status::run(args),
         ClusterCommand::Rebalance(args) => rebalance::run(args),
         ClusterCommand::Decommission(args) => decommission::run(args),
+        ClusterCommand::Features(args) => features::show(args),
+        ClusterCommand::Finalize(args) => features::finalize(args),
         ClusterCommand::Recover(args) => recover::run(args),
         ClusterCommand::Local(args) => local::run(args),
         ClusterCommand::RandomUuid => {

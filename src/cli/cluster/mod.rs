@@ -3,6 +3,7 @@
 mod command;
 mod confirm;
 mod decommission;
+mod features;
 mod layout;
 mod local;
 mod local_files;

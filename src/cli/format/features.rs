@@ -1,11 +1,9 @@
-//! `--release-version` and `--feature`. They are validated as Kafka 4.4 does and then compared with
-//! Ringlog's feature levels, which formatting cannot change.
+//! `--release-version` and `--feature`, which are validated as in Kafka 4.4. The metadata version
+//! chooses between the feature levels of this release and those of the previous one.
 
-use crate::protocol::FEATURES;
+use crate::protocol::{FEATURES, Feature, METADATA_VERSION, PREVIOUS_METADATA_LEVEL};
 
 const VALUE_SIZE_MAX: usize = 128;
-
-const METADATA_VERSION: &str = "metadata.version";
 
 /// Kafka's stable metadata versions, with consecutive levels from [`METADATA_LEVEL_MIN`].
 const METADATA_VERSIONS: [&str; 27] = [
@@ -15,18 +13,6 @@ const METADATA_VERSIONS: [&str; 27] = [
     "4.4-IV0", "4.4-IV1", "4.4-IV2",
 ];
 const METADATA_LEVEL_MIN: i16 = 7;
-const METADATA_LEVEL_MAX: i16 = METADATA_LEVEL_MIN + METADATA_VERSIONS.len() as i16 - 1;
-
-/// Kafka's features, each with its lowest and highest level.
-const KAFKA_FEATURES: [(&str, i16, i16); 7] = [
-    ("eligible.leader.replicas.version", 0, 1),
-    ("group.version", 0, 1),
-    ("kraft.version", 0, 1),
-    (METADATA_VERSION, METADATA_LEVEL_MIN, METADATA_LEVEL_MAX),
-    ("share.version", 0, 2),
-    ("streams.version", 0, 1),
-    ("transaction.version", 0, 2),
-];
 
 /// A level that Kafka supports for one of its features.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,11 +27,11 @@ impl FeatureLevel {
         let parts = text.split_once('=');
         let parts = parts.filter(|_| text.len() <= VALUE_SIZE_MAX);
         let (name, level) = parts.ok_or("expected FEATURE=LEVEL, such as kraft.version=1")?;
-        let known = KAFKA_FEATURES.iter().find(|it| it.0 == name.trim());
-        let &(name, min, max) = known.ok_or_else(|| {
-            let names = KAFKA_FEATURES.map(|it| it.0).join(", ");
+        let feature = Feature::named(name.trim()).ok_or_else(|| {
+            let names = Vec::from_iter(FEATURES.iter().map(|it| it.name)).join(", ");
             format!("unknown feature; choose from {names}")
         })?;
+        let (name, min, max) = (feature.name, feature.level_min, feature.level_max);
         match level.trim().parse() {
             Ok(level) if (min..=max).contains(&level) => Ok(FeatureLevel { name, level }),
             _ => Err(format!("{name} has the levels {min} to {max}")),
@@ -73,18 +59,29 @@ impl FeatureLevel {
         self.name == METADATA_VERSION
     }
 
-    /// Says whether this level, which `option` asked for, is the one in force.
-    pub(super) fn report(self, option: &str) -> String {
+    pub(super) fn is_for_previous_release(self) -> bool {
+        self.is_metadata_version() && self.level <= PREVIOUS_METADATA_LEVEL
+    }
+
+    /// Says whether the first metadata gets this level, which `option` asked for.
+    pub(super) fn report(self, option: &str, starts_finalized: bool) -> String {
         let FeatureLevel { name, level } = self;
-        let own = FEATURES.iter().find(|feature| feature.name == name);
-        match own.map_or(0, |feature| feature.finalized_level) {
+        match Feature::named(name).map_or(0, |feature| feature.level(starts_finalized)) {
             own if own == level => format!("{option}: {name}={level} is in effect"),
-            own => format!(
-                "{option} has no effect: it asks for {name}={level}, but this release always \
-                 uses {name}={own}"
-            ),
+            own => {
+                format!("{option} asks for {name}={level}, but the node starts with {name}={own}")
+            }
         }
     }
+}
+
+/// Returns Kafka's name of a feature level, such as `4.4-IV2`. Only metadata versions have one.
+pub(in crate::cli) fn level_name(feature: &str, level: i16) -> Option<&'static str> {
+    let index = usize::try_from(level.checked_sub(METADATA_LEVEL_MIN)?).ok()?;
+    METADATA_VERSIONS
+        .get(index)
+        .copied()
+        .filter(|_| feature == METADATA_VERSION)
 }
 
 #[cfg(test)]
@@ -106,7 +103,7 @@ mod tests {
     fn every_level_in_force_can_be_asked_for() {
         for feature in FEATURES {
             let text = format!(" {} = {}", feature.name, feature.finalized_level);
-            let report = FeatureLevel::parse(&text).unwrap().report("-f");
+            let report = FeatureLevel::parse(&text).unwrap().report("-f", true);
             assert!(report.ends_with("is in effect"), "{report}");
         }
     }

@@ -7,10 +7,11 @@ use super::draft::Draft;
 use super::request::{ClusterDecision, ClusterReply, ClusterRequest, Rejection};
 use super::soft_state::{ClusterSettings, SoftState};
 use crate::config::BrokerConfig;
-use crate::controller::{Controller, ControllerRequest, bootstrap_records};
+use crate::controller::{Controller, ControllerRequest, bootstrap_records_at};
 use crate::metadata::{
     AnyRecord, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, FeatureRecord, MetadataRecord,
 };
+use crate::protocol::METADATA_LEVEL;
 use crate::types::{Monotonic, NodeId, TopicId};
 
 impl Controller {
@@ -123,6 +124,9 @@ impl Controller {
                 self.apply_configs(draft, decision.records)?;
                 return Ok(ClusterReply::Base(decision.reply));
             }
+            ClusterRequest::FinalizeUpgrade { validate_only } => {
+                self.finalize_upgrade(draft, validate_only)?
+            }
             ClusterRequest::Security(request) => {
                 let (records, results) = self.decide_security(request);
                 draft.append(records);
@@ -146,7 +150,7 @@ impl Controller {
             return Vec::new();
         }
         let mut records = match features.is_empty() {
-            true => bootstrap_records(),
+            true => bootstrap_records_at(self.soft.first_level.unwrap_or(METADATA_LEVEL)),
             false => Vec::new(),
         };
         records.push(MetadataRecord::Feature(FeatureRecord {

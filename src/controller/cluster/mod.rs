@@ -29,6 +29,7 @@ mod registration;
 mod replay;
 mod request;
 mod soft_state;
+mod upgrade;
 
 #[cfg(test)]
 mod tests;

@@ -68,6 +68,10 @@ pub(crate) enum ClusterRequest {
         node_id: NodeId,
     },
     Security(SecurityRequest),
+    /// Raises the metadata version to this release's.
+    FinalizeUpgrade {
+        validate_only: bool,
+    },
     /// Like `Base`, but it may set the store keys of the broker that sends it and has validated
     /// them. An older broker would ignore such keys, and write their passwords to its audit log.
     AlterListenerStores {

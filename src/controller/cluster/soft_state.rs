@@ -23,6 +23,10 @@ pub(in crate::controller) struct SoftState {
     pub(super) last_tick: Monotonic,
     pub(super) last_rebalance: Monotonic,
     pub(in crate::controller) voter_count: usize,
+    /// The metadata version of a new cluster, if it is not this release's.
+    pub(super) first_level: Option<i16>,
+    /// The highest metadata version of each voter and observer; `None` for a silent voter.
+    pub(super) node_levels: BTreeMap<NodeId, Option<i16>>,
 }
 
 #[derive(Debug)]

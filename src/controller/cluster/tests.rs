@@ -9,6 +9,7 @@ mod reassignment;
 mod security;
 mod storage;
 mod topics;
+mod upgrade;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -98,10 +98,12 @@ fn features_with_minimum_zero_are_kept_from_v3() {
         (supported.collect::<Vec<_>>(), finalized.collect::<Vec<_>>())
     };
     let all = [
+        "eligible.leader.replicas.version",
         "group.version",
         "kraft.version",
         "metadata.version",
         "share.version",
+        "streams.version",
         "transaction.version",
     ]
     .map(String::from)

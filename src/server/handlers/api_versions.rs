@@ -13,7 +13,7 @@ use kafka_protocol::ResponseError;
 use crate::metrics::Stage;
 use crate::protocol::latest::ApiVersionsRequest;
 use crate::protocol::messages::ApiVersionsResponse;
-use crate::protocol::{CheckedBody, api_versions_response, is_client_software_valid};
+use crate::protocol::{CheckedBody, api_versions_response_at, is_client_software_valid};
 use crate::server::controller_listener::CONTROLLER_APIS;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, ready};
 
@@ -27,8 +27,9 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
     let request: ApiVersionsRequest = call.decode(body)?;
     let version = call.header.api_version;
     let epoch = call.node.shard.finalized_features_epoch();
+    let is_finalized = call.node.shard.image().is_upgrade_finalized();
     let mut response = match check(call, &request) {
-        Ok(()) => api_versions_response(version, epoch),
+        Ok(()) => api_versions_response_at(version, epoch, is_finalized),
         Err(error) => ApiVersionsResponse::default().with_error_code(call.counted(error.code())),
     };
     if call.session.is_on_controller {

@@ -4,7 +4,7 @@
 //! response is sent once the ACLs are durable and this broker enforces them. An ACL with an unknown
 //! code or ANY gets INVALID_REQUEST, where Kafka may fail the whole request. Exceeding a
 //! limit on the number of ACLs gets POLICY_VIOLATION. A host with a `/` must be an address range
-//! (KIP-1276).
+//! (KIP-1276), which gets UNSUPPORTED_VERSION until an upgrade is finalized.
 
 use kafka_protocol::ResponseError;
 use serde_json::Value;
@@ -28,7 +28,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let authorized = call.authorize_acl_access(Operation::Alter);
         let changes = request.creations.iter().map(|creation| {
             authorized.clone()?;
-            Ok(vec![SecurityRecord::AddAcl(validate(creation)?)])
+            let acl = validate(creation)?;
+            if AddressRange::parse(&acl.host).is_some() {
+                let checked = call.node.shard.image().check_finalized("An address range");
+                checked
+                    .map_err(|it| Rejection::new(ResponseError::UnsupportedVersion.code(), it))?;
+            }
+            Ok(vec![SecurityRecord::AddAcl(acl)])
         });
         let outcomes = call.change_security(changes.collect(), false).await?;
         let pairs = request.creations.iter().zip(&outcomes);

@@ -88,6 +88,7 @@ mod transaction_access;
 mod txn_offset_commit;
 mod unregister_broker;
 mod unregister_controller;
+mod update_features;
 mod write_share_group_state;
 mod write_txn_markers;
 

@@ -62,6 +62,7 @@ routes! {
     AlterPartitionReassignments => alter_partition_reassignments,
     ListPartitionReassignments => list_partition_reassignments,
     DescribeQuorum => describe_quorum,
+    UpdateFeatures => update_features,
     UnregisterBroker => unregister_broker,
     UnregisterController => unregister_controller,
     AddRaftVoter => add_raft_voter,

@@ -16,8 +16,6 @@ use crate::metadata::ConfigResourceType;
 use crate::server::dispatch::Call;
 use crate::types::ErrorCode;
 
-const OLD_CONTROLLER: &str = "The active controller cannot store TLS settings; upgrade all nodes.";
-
 /// What a resource does to this broker's stores.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StoreChange {
@@ -50,6 +48,10 @@ impl Call {
                 _ => Ok(StoreChange::None),
             };
         };
+        if change == StoreChange::Sets {
+            let image = self.node.shard.image();
+            image.check_finalized("Changing a listener's stores")?;
+        }
         let validating = move || stores.validate(&current, &wanted, &named, explain);
         match self.node.reactor.beside(validating).await {
             Ok(()) => Ok(change),
@@ -68,20 +70,12 @@ impl Call {
         if change != StoreChange::Sets || !shard.is_cluster() {
             return shard.alter_configs(request).await;
         }
-        let refusals = request.resources.iter().map(|resource| AlterResult {
-            resource_type: resource.resource_type,
-            name: resource.name.clone(),
-            error: ErrorCode::InvalidRequest,
-            message: Some(OLD_CONTROLLER.to_owned()),
-        });
-        let (refusals, node_id) = (refusals.collect(), self.node.config.node_id);
+        let node_id = self.node.config.node_id;
         let request = ClusterRequest::AlterListenerStores { node_id, request };
         Some(match shard.control_cluster(request).await? {
             Ok(ClusterReply::Base(ControllerReply::AlterConfigs(results))) => Ok(results),
             Ok(ClusterReply::Rejected { code, .. }) => Err(ErrorCode::from_code(code)),
             Ok(_) => Err(ErrorCode::UnknownServerError),
-            // A controller returns this for a request type that it does not know.
-            Err(ErrorCode::InvalidRequest) => Ok(refusals),
             Err(error) => Err(error),
         })
     }

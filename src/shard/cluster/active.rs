@@ -21,11 +21,12 @@ use crate::types::ErrorCode;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
+/// `first_level` is the highest metadata version with which this node may start a new cluster.
+pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, first_level: i16) {
     loop {
         if let Some(term) = node.quorum.active_term() {
             tracing::info!(term, "this node is the active controller");
-            lead(&core, &node, term).await;
+            lead(&core, &node, term, first_level).await;
             tracing::info!(term, "this node is no longer the active controller");
         }
         for queued in node.loader.queue.take() {
@@ -51,7 +52,7 @@ fn respond<T>(caller: Option<crate::io::OneshotSender<T>>, reply: T) {
     }
 }
 
-async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64) {
+async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_level: i16) {
     let is_new_cluster = node
         .loader
         .controller
@@ -65,6 +66,10 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64) {
     }
     let mut tick_at = core.reactor.now();
     node.loader.controller.borrow_mut().activate(tick_at);
+    if is_new_cluster {
+        let level = node.quorum.common_metadata_level(first_level);
+        node.loader.controller.borrow_mut().set_first_level(level);
+    }
     let mut watches = Watches::default();
     while node.quorum.active_term() == Some(term) {
         let is_tick = core.reactor.now() >= tick_at;
@@ -141,6 +146,7 @@ fn is_administrative(request: &ClusterRequest) -> bool {
         ClusterRequest::Base(ControllerRequest::AutoCreateTopics(_)) => false,
         ClusterRequest::Base(_)
         | ClusterRequest::Security(_)
+        | ClusterRequest::FinalizeUpgrade { .. }
         | ClusterRequest::AlterListenerStores { .. }
         | ClusterRequest::ElectLeaders { .. }
         | ClusterRequest::AlterReassignments { .. }
@@ -167,6 +173,9 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
     );
     let mut controller = node.loader.controller.borrow_mut();
     controller.set_voter_count(node.quorum.voter_count());
+    if matches!(request, ClusterRequest::FinalizeUpgrade { .. }) {
+        controller.set_node_levels(node.quorum.metadata_levels());
+    }
     let next_index = node.quorum.applied_index() + 1;
     let decision = controller.decide_cluster(core.reactor.now(), next_index, request);
     let (true, ClusterReply::Base(reply)) = (is_from_client, &decision.reply) else {

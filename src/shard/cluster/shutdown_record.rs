@@ -59,7 +59,7 @@ pub(super) async fn load(core: &Core, image: &MetadataImage) {
         Ok(record) if Some(record.broker_epoch) < previous => tracing::warn!(
             "the log directory may have been restored from a backup: this broker has registered \
              again since the shutdown that it records. Later records that no other replica has \
-             are then lost"
+             are then lost. A rollback to release 0.2.0 also causes this warning, and loses nothing"
         ),
         Err(error) if error.kind() != ErrorKind::NotFound => {
             tracing::warn!(%error, "cannot read {NAME}; elections treat the last stop as a crash");

@@ -241,7 +241,11 @@ async fn join_quorum(
     ));
     *core.cluster.borrow_mut() = Some(Rc::clone(&node));
     core.reactor
-        .spawn(active::run(Rc::clone(core), Rc::clone(&node)))
+        .spawn(active::run(
+            Rc::clone(core),
+            Rc::clone(&node),
+            prepared.first_level,
+        ))
         .detach();
     Ok(node)
 }

@@ -12,7 +12,7 @@ use crate::controller::{
     AlterConfigs, AlterResult, ClusterReply, ClusterRequest, Controller, ControllerReply,
     ControllerRequest, CreatePartitions, CreatePartitionsResult, CreateTopicResult, CreateTopics,
     DeleteTopicResult, DeleteTopics, LogsAhead, RECORDS_PER_REQUEST_MAX, SecurityRequest,
-    bootstrap_records,
+    bootstrap_records_at,
 };
 use crate::io::{Notify, OneshotReceiver};
 use crate::log::LogError;
@@ -216,6 +216,9 @@ impl ControllerDriver {
             Job::Cluster(request) => {
                 let reply = match *request {
                     ClusterRequest::Security(request) => return self.serve_security(request).await,
+                    request @ ClusterRequest::FinalizeUpgrade { .. } => {
+                        return self.finalize_upgrade(request).await;
+                    }
                     request => self.decide_alone(request),
                 };
                 return Ok((Reply::Cluster(Ok(reply)), None));
@@ -245,16 +248,34 @@ impl ControllerDriver {
         Ok((reply, Some(self.publish(delta).await)))
     }
 
+    async fn finalize_upgrade(
+        &mut self,
+        request: ClusterRequest,
+    ) -> Result<(Reply, Option<Settling>), ShardError> {
+        let (now, index) = (self.core.reactor.now(), self.end_offset().unsigned_abs());
+        let decision = self.controller.decide_cluster(now, index, request);
+        let reply = Reply::Cluster(Ok(decision.reply));
+        if decision.records.is_empty() {
+            return Ok((reply, None));
+        }
+        let delta = self.commit_any(&decision.records).await?;
+        for notice in decision.notices {
+            tracing::warn!("{notice}");
+        }
+        Ok((reply, Some(self.publish(delta).await)))
+    }
+
     /// Writes the first batch of an empty metadata log.
     pub(in crate::shard) async fn bootstrap(
         &mut self,
+        level: i16,
         credentials: Vec<SecurityRecord>,
     ) -> Result<(), ShardError> {
         if !credentials.is_empty() {
             let raised = self.raise_format_version().await;
             raised.map_err(|error| ShardError::Storage(error.to_string()))?;
         }
-        let mut records = AnyRecord::from_base(bootstrap_records());
+        let mut records = AnyRecord::from_base(bootstrap_records_at(level));
         records.extend(credentials.into_iter().map(AnyRecord::Security));
         self.commit_any(&records).await.map(drop)
     }

@@ -113,7 +113,8 @@ impl MetadataLog {
     /// Replaces the records with a snapshot if they exceed `size_max` bytes. `controller` must have
     /// replayed all of them. A failure is retried after as many bytes again.
     pub(in crate::shard) async fn trim_if_due(&self, controller: &Controller, size_max: u64) {
-        if self.untrimmed_size.get() < size_max {
+        // Release 0.2.0 cannot open a trimmed log.
+        if self.untrimmed_size.get() < size_max || !controller.image().is_upgrade_finalized() {
             return;
         }
         self.untrimmed_size.set(0);

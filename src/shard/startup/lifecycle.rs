@@ -30,6 +30,9 @@ use crate::shard::replicas::retention;
 use crate::shard::replicas::verification;
 use crate::types::{TopicId, TopicIdPartition};
 
+const NOT_FINALIZED: &str = "the metadata is still readable by release 0.2.0, so newer features \
+    are off; when every node runs this release, run `ringlog cluster finalize`";
+
 /// How often the checkpoint files of the directories are written (Kafka's
 /// `log.flush.offset.checkpoint.interval.ms` is 60 s; ours also hold less per log).
 const CHECKPOINT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
@@ -136,8 +139,11 @@ impl Shard {
         journals::load_on_all_shards(core, directories).await?;
         let partition_count = match prepared.is_cluster {
             true => cluster::start::start(core, &prepared, sockets).await?,
-            false => start_single_node(core, sockets.endpoints).await?,
+            false => start_single_node(core, prepared.first_level, sockets.endpoints).await?,
         };
+        if !core.published_image().is_upgrade_finalized() {
+            tracing::info!("{NOT_FINALIZED}");
+        }
         acl_notices::log(&core.config, core.published_image().acls());
         for (index, directory) in core.opened_directories() {
             directory.start_space_monitor().await;
@@ -308,7 +314,11 @@ fn merge(all: &mut EntriesByDirectory, of_shard: EntriesByDirectory) {
 
 /// Replays the local metadata log, opens the partitions and starts the controller. Returns the
 /// number of partitions.
-async fn start_single_node(core: &Rc<Core>, endpoints: Vec<Endpoint>) -> Result<usize, ShardError> {
+async fn start_single_node(
+    core: &Rc<Core>,
+    first_level: i16,
+    endpoints: Vec<Endpoint>,
+) -> Result<usize, ShardError> {
     let log = MetadataLog::open(&core.metadata_directory()).await?;
     let mut controller = Controller::new(Arc::clone(&core.config));
     let deleted = log.replay_into(&mut controller).await?;
@@ -319,7 +329,7 @@ async fn start_single_node(core: &Rc<Core>, endpoints: Vec<Endpoint>) -> Result<
         // After an import, or a restore of the metadata log. The next start retries a failure.
         let _ = driver.raise_format_version().await;
     }
-    register(core, &mut driver, endpoints).await?;
+    register(core, &mut driver, first_level, endpoints).await?;
     let missing = place(core, &mut driver, &deleted).await?;
     let image = Arc::new(driver.controller().image().clone());
     let opened = open_on_all_shards(core, Arc::clone(&image), missing, None).await?;
@@ -337,6 +347,7 @@ async fn start_single_node(core: &Rc<Core>, endpoints: Vec<Endpoint>) -> Result<
 async fn register(
     core: &Rc<Core>,
     driver: &mut ControllerDriver,
+    first_level: i16,
     endpoints: Vec<Endpoint>,
 ) -> Result<(), ShardError> {
     if driver.end_offset() == 0 {
@@ -344,7 +355,7 @@ async fn register(
         let directory = core.metadata_directory();
         let mut credentials = bootstrap::read(&core.reactor.disk(), directory.path()).await?;
         credentials.extend(bootstrap::from_variables(core).await);
-        driver.bootstrap(credentials).await?;
+        driver.bootstrap(first_level, credentials).await?;
     }
     let noted = latest_epoch::noted(core).await;
     let is_behind = noted.is_some_and(|epoch| driver.recall_epoch(epoch));

@@ -69,6 +69,8 @@ pub(in crate::shard) struct Prepared {
     /// has a single node's directory to convert.
     pub(in crate::shard) has_cluster_format: bool,
     pub(in crate::shard) first_quorum: FirstQuorum,
+    /// The metadata version that the node was formatted for. Only new metadata starts with it.
+    pub(in crate::shard) first_level: i16,
 }
 
 /// Why a directory cannot be used.
@@ -186,6 +188,7 @@ pub(in crate::shard) async fn claim(
         is_cluster: membership.is_cluster,
         has_cluster_format: membership.has_cluster_format,
         first_quorum: membership.first_quorum,
+        first_level: membership.first_level,
     })
 }
 

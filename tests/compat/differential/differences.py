@@ -33,8 +33,8 @@ PURPOSE = (
         "a sentence where Kafka has none, and none where Kafka says that there was no error",
     ),
     Difference(
-        "ApiVersions: .*", r"\d\.(Supported|Finalized)Features\.eligible",
-        "a feature is told once it is built",
+        "UpdateFeatures: a feature turned off", r"\d\.Error(Code|Message)",
+        "Ringlog does not downgrade features",
     ),
     Difference(
         rows("Produce", "codec 5", "codec 7", "not really gzip", "not really snappy",

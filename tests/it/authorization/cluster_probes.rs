@@ -19,6 +19,12 @@ pub(super) fn list_reassignments(wire: &mut Wire, _: &Topic) -> i32 {
     wire.call(0, &request).error_code.into()
 }
 
+pub(super) fn update_features(wire: &mut Wire, _: &Topic) -> i32 {
+    wire.call(2, &UpdateFeaturesRequest::default())
+        .error_code
+        .into()
+}
+
 pub(super) fn quorum(wire: &mut Wire, _: &Topic) -> i32 {
     describe_quorum(wire, 2).error_code.into()
 }

@@ -3,6 +3,7 @@ request of every API in the same ways."""
 
 from differential import schema
 from differential.rows import cluster, configs, produce, reading, topics  # noqa: F401
+from differential.rows import features  # noqa: F401
 from differential.rows import replicas  # noqa: F401
 from differential.rows import classic_groups, consumer_groups, group_admin, offsets  # noqa: F401
 from differential.rows import transaction_coordinator, transaction_partitions  # noqa: F401

@@ -202,6 +202,7 @@ REQUESTS: dict[str, Callable[[Resources], Body]] = {
         "Deletions": [scram_credentials.deletion(r.name("old"))],
         "Upsertions": [scram_credentials.upsertion(r.name("user"))]},
     "DescribeQuorum": lambda r: replicas.quorum(r.world, replicas.METADATA_TOPIC, 0),
+    "UpdateFeatures": lambda r: {"FeatureUpdates": []},
     "DescribeCluster": lambda r: {"IncludeClusterAuthorizedOperations": True},
     "DescribeProducers": lambda r: {"Topics": r.partition("Name", "PartitionIndexes")},
     "UnregisterBroker": lambda r: {"BrokerId": replicas.ABSENT_NODE_ID},

@@ -1,0 +1,134 @@
+//! UpdateFeatures (57), versions 0-2: finalizes an upgrade (KIP-584, KIP-778).
+//!
+//! Raising `metadata.version` to this release's level raises every feature. The controller accepts
+//! that only while all brokers and voters run this release. A request for the levels in force
+//! succeeds and changes nothing. Downgrades and intermediate levels get INVALID_UPDATE_VERSION.
+//!
+//! A request succeeds or fails as a whole, and has at most 100 updates.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use super::cluster_access::{Outcome, Rejection, code_of};
+use crate::controller::ClusterRequest;
+use crate::protocol::messages::update_features_request::FeatureUpdateKey;
+use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
+use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use crate::protocol::{CheckedBody, Feature, METADATA_LEVEL, METADATA_VERSION, StrBytes};
+use crate::server::authorization::{Operation, Resource};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::{ErrorCode, KafkaErrorCode};
+
+const UPDATE_COUNT_MAX: usize = 100;
+
+/// The last version with a result for each feature.
+const RESULTS_VERSION_MAX: i16 = 1;
+
+/// The first and the last upgrade type.
+const UPGRADE: i8 = 1;
+const UNSAFE_DOWNGRADE: i8 = 3;
+
+const OLD_CONTROLLER: &str =
+    "The active controller runs an older release. Upgrade every node first.";
+
+/// The last update of each feature.
+type Updates<'a> = BTreeMap<&'a str, &'a FeatureUpdateKey>;
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: UpdateFeaturesRequest = call.decode(body)?;
+    Ok(Box::pin(async move {
+        let updates = request.feature_updates.iter().take(UPDATE_COUNT_MAX);
+        let updates: Updates = updates.map(|it| (it.feature.as_str(), it)).collect();
+        let outcome = update(&call, &request, &updates).await?;
+        if !request.validate_only {
+            let level = updates.get(METADATA_VERSION).map(|it| it.max_version_level);
+            call.audit_change(
+                Resource::Cluster,
+                code_of(&outcome),
+                || json!({ "metadata_version": level }),
+            );
+        }
+        let mut response = UpdateFeaturesResponse::default().with_error_message(None);
+        if let Err(rejection) = outcome {
+            (response.error_code, response.error_message) = (rejection.code, rejection.message);
+        } else if call.header.api_version <= RESULTS_VERSION_MAX {
+            let results = request.feature_updates.iter().map(|update| {
+                UpdatableFeatureResult::default()
+                    .with_feature(update.feature.clone())
+                    .with_error_message(Some(StrBytes::from_static_str("NONE")))
+            });
+            response.results = results.collect();
+        }
+        call.finish(&response)
+    }))
+}
+
+async fn update(
+    call: &Call,
+    request: &UpdateFeaturesRequest,
+    updates: &Updates<'_>,
+) -> Outcome<()> {
+    let is_finalized = call.node.shard.image().is_upgrade_finalized();
+    let level = updates.get(METADATA_VERSION).map(|it| it.max_version_level);
+    let finalizes = !is_finalized && level == Some(METADATA_LEVEL);
+    let checked = call.authorize_on_cluster(Operation::Alter).and_then(|()| {
+        if request.feature_updates.len() > UPDATE_COUNT_MAX {
+            let message = format!("A request can have at most {UPDATE_COUNT_MAX} updates.");
+            return Err(Rejection::invalid(message));
+        }
+        updates.values().try_for_each(|update| {
+            check(update, is_finalized, finalizes).map_err(|reason| {
+                invalid_version(format!(
+                    "The update failed for all features since the following feature had an error: \
+                     Invalid update version {} for feature {}. {reason}",
+                    update.max_version_level,
+                    update.feature.as_str()
+                ))
+            })
+        })
+    });
+    if checked.is_ok() && !finalizes {
+        return Ok(Ok(()));
+    }
+    let (is_forwarded, validate_only) = (checked.is_ok(), request.validate_only);
+    let request = checked.map(|()| ClusterRequest::FinalizeUpgrade { validate_only });
+    Ok(match call.ask_controller(request).await? {
+        // A controller returns this for a request type that it does not know.
+        Err(it) if is_forwarded && it.code == ErrorCode::InvalidRequest.code() => {
+            Err(invalid_version(OLD_CONTROLLER))
+        }
+        outcome => outcome.map(drop),
+    })
+}
+
+fn invalid_version(message: impl Into<String>) -> Rejection {
+    Rejection::new(KafkaErrorCode::INVALID_UPDATE_VERSION.code(), message)
+}
+
+/// Checks that an update asks for the level that its feature will have after the request.
+fn check(update: &FeatureUpdateKey, is_finalized: bool, finalizes: bool) -> Result<(), String> {
+    if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&update.upgrade_type) {
+        return Err("The controller does not support the given upgrade type.".to_owned());
+    }
+    let feature = Feature::named(&update.feature).ok_or("There is no such feature.")?;
+    let (wanted, current) = (update.max_version_level, feature.level(is_finalized));
+    let (min, max) = (feature.level_min, feature.level_max);
+    if !(min..=max).contains(&wanted) {
+        Err(format!("This release only supports versions {min}-{max}."))
+    } else if wanted < current {
+        Err(format!(
+            "Its level is {current}, and Ringlog does not support downgrades."
+        ))
+    } else if wanted > current && (update.allow_downgrade || update.upgrade_type != UPGRADE) {
+        Err("Can't downgrade to a newer version.".to_owned())
+    } else if wanted != feature.level(is_finalized || finalizes) {
+        Err(format!(
+            "All features rise to their highest levels together with \
+             {METADATA_VERSION}={METADATA_LEVEL}. Run `ringlog cluster finalize`, or \
+             `kafka-features upgrade --release-version 4.4`."
+        ))
+    } else {
+        Ok(())
+    }
+}
