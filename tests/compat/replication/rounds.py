@@ -10,8 +10,9 @@ from contextlib import contextmanager
 from driver.cluster import eventually
 from driver.network import CLIENTS
 from driver.nodes import NODE_IDS, Nodes
-from driver.records import check
-from replication.ledger import Ledger
+from driver.records import check, check_equal
+from replication import checker
+from replication.ledger import Ledger, committed
 from replication.load import PARTITION_COUNT, TOPIC, Load, now_ms
 
 QUORUM_LEADER, PARTITION_LEADER = "quorum leader", "partition leader"
@@ -168,3 +169,21 @@ class Rounds:
             eventually(self.nodes.check_in_sync)
         self.settle()
         return self.pauses(since_ms)
+
+    def verify(self) -> None:
+        """Stops the producers, and checks the log, the groups and the replicas."""
+        nodes, load = self.nodes, self.load
+        load.flush()
+        ends = self.ends()
+        log = checker.read_log(nodes, ends)
+        for producer in load.producers:
+            checker.check_producer(log, producer.name, producer.acks)
+        eventually(lambda: load.check_commits(ends))
+        offsets = {(TOPIC, index): end for index, end in enumerate(ends)}
+        for consumer in load.consumers:
+            checker.check_consumer(log, consumer.group, consumer.records)
+            check_equal(committed(nodes, consumer.group), offsets, consumer.group)
+        eventually(nodes.check_in_sync)
+        batches = sum(checker.check_replicas(nodes, partition) for partition in nodes.partitions())
+        print(f"{sum(ends)} records were stored once, in order, and consumed by every group")
+        print(f"{batches} batches are identical on all replicas")
