@@ -43,15 +43,6 @@ impl Controller {
                 Refusal(ErrorCode::PolicyViolation, message)
             })?;
         }
-        if !self.image.is_upgrade_finalized()
-            && let Some(name) = wanted.keys().find(|name| name.starts_with("streams."))
-        {
-            let message = format!(
-                "{name} cannot be set until the upgrade is finalized; run \
-                 `ringlog cluster finalize`."
-            );
-            return Err(Refusal(ErrorCode::InvalidConfig, message));
-        }
         let group_id: Arc<str> = resource.name.as_str().into();
         let records = changes(&current, wanted).into_iter().map(|(key, value)| {
             AnyRecord::GroupConfig(GroupConfigRecord {

@@ -41,6 +41,7 @@ pub(super) const CONTROLLER_APIS: &[Api] = &[
     Api::DescribeUserScramCredentials,
     Api::AlterUserScramCredentials,
     Api::DescribeQuorum,
+    Api::UpdateFeatures,
     Api::DescribeCluster,
     Api::UnregisterBroker,
     Api::AddRaftVoter,

@@ -97,17 +97,8 @@ impl Call {
 
     /// Rejects a change that the previous release could not read. `what` begins a sentence.
     pub(super) fn require_finalized(&self, what: &str) -> Result<(), Rejection> {
-        if self.node.shard.image().is_upgrade_finalized() {
-            return Ok(());
-        }
-        let message = format!(
-            "{what} needs a finalized upgrade. Upgrade every node, then run `ringlog cluster \
-             finalize`."
-        );
-        Err(Rejection::new(
-            ErrorCode::UnsupportedVersion.code(),
-            message,
-        ))
+        let checked = self.node.shard.image().check_finalized(what);
+        checked.map_err(|message| Rejection::new(ErrorCode::UnsupportedVersion.code(), message))
     }
 
     /// Checks a request to change partitions, given each topic's name and partition count.

@@ -30,9 +30,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             authorized.clone()?;
             let acl = validate(creation)?;
             if AddressRange::parse(&acl.host).is_some() {
-                let checked = call.node.shard.image().check_finalized("An address range");
-                checked
-                    .map_err(|it| Rejection::new(ResponseError::UnsupportedVersion.code(), it))?;
+                call.require_finalized("An address range")?;
             }
             Ok(vec![SecurityRecord::AddAcl(acl)])
         });
