@@ -157,7 +157,7 @@ fn measurements(total_us: f64, batched: Option<Batched>, broker: Option<BrokerTa
 fn verdict(attributed_to: Attribution, total_us: f64, broker: Option<BrokerTail>) -> String {
     let Some(broker) = broker else {
         return "The broker's slowest requests are not available; for an external Ringlog, \
-                specify --metrics-url."
+                see the warnings or specify --metrics-url."
             .to_owned();
     };
     let percent = (100.0 * broker.p999_us / total_us).floor();

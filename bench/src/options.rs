@@ -79,9 +79,12 @@ pub(crate) struct BrokerArgs {
     #[arg(long, value_name = "PID", value_delimiter = ',', requires = "external")]
     pub(crate) broker_pid: Vec<u32>,
     /// Metrics listeners of an external Ringlog cluster, separated by commas, to explain p99.9 from
-    /// its slowest requests
+    /// its slowest requests [default: those of all its brokers]
     #[arg(long, value_name = "URL", value_delimiter = ',', requires = "external")]
     pub(crate) metrics_url: Vec<String>,
+    /// Do not profile the requests of an external Ringlog cluster
+    #[arg(long, conflicts_with = "metrics_url", requires = "external")]
+    pub(crate) no_profile: bool,
     /// Number of shards (threads) of the embedded broker [default: one per core that the clients
     /// do not have to themselves]
     #[arg(long, value_name = "N", conflicts_with = "bootstrap_server")]
@@ -342,8 +345,7 @@ pub(crate) struct ProduceArgs {
     /// Also write the latencies as an HdrHistogram interval log
     #[arg(long, value_name = "FILE")]
     pub(crate) hdr_log: Option<PathBuf>,
-    /// Also sample the brokers' CPU time and write a flame graph as SVG. An external Ringlog needs
-    /// --metrics-url
+    /// Also sample the brokers' CPU time and write a flame graph as SVG. Needs Ringlog
     #[arg(long, value_name = "FILE")]
     pub(crate) flame: Option<PathBuf>,
     #[command(flatten)]

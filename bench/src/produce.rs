@@ -132,7 +132,7 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
     let (args, topic) = (run.args, &run.topics[0]);
     ensure!(
         args.flame.is_none() || !target.metrics_urls().is_empty(),
-        "--flame needs the metrics listeners of an external Ringlog; specify --metrics-url"
+        "--flame found no metrics listener of a Ringlog broker; specify --metrics-url"
     );
     run.create_topics(target)?;
     let outcome = run.load(target, interrupt).and_then(|loaded| {

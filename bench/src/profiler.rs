@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ringlog::cli::wait_for_stacks;
+use ringlog::cli::{escape_control, prepare_sampling, wait_for_stacks};
+use ringlog::client::{Admin, ClientProperties, ClientRole};
 use ringlog::profile::{
-    ApiProfile, Profile, ProfileClient, ProfileError, SlowRequest, StageTime, Tail,
-    WINDOW_TIME_MAX, WindowId,
+    ApiProfile, BrokerListener, Followers, Profile, ProfileClient, ProfileError, SlowRequest,
+    StageTime, Tail, WINDOW_TIME_MAX, WindowId, find_listeners,
 };
 use ringlog::protocol::ApiKey;
 use ringlog::server::Broker;
 
+use crate::clients;
 use crate::html::units::{duration, thousands};
 use crate::target::Target;
 
@@ -85,8 +87,13 @@ impl BrokerProfile {
             .causes
             .iter()
             .map(|it| format!("{} ({})", it.cause, it.count));
+        let remarks = if self.requests < ApiProfile::P999_COUNT_MIN {
+            " The requests are too few for a p99.9."
+        } else {
+            ""
+        };
         format!(
-            "The slowest {} of {} {} requests averaged {} = {}. Causes: {}.",
+            "The slowest {} of {} {} requests averaged {} = {}. Causes: {}.{remarks}",
             thousands(tail.count),
             thousands(self.requests),
             self.api,
@@ -128,12 +135,18 @@ impl Window<'_> {
     }
 
     /// Returns the stacks of an ended window that sampled them.
-    fn stacks(&self, node_id: i32) -> Result<String> {
+    fn stacks(&self, node_id: i32, warnings: &mut Vec<String>) -> Result<String> {
         let Source::Remote(client) = &self.source else {
             return Ok(String::new());
         };
         let stacks = wait_for_stacks(client, self.id)?;
+        warnings.extend(
+            stacks
+                .shortage()
+                .map(|it| format!("node {node_id} has {it}")),
+        );
         let lines = stacks
+            .folded
             .lines()
             .map(|line| format!("node {node_id};{line}\n"));
         Ok(lines.collect())
@@ -149,13 +162,27 @@ pub(crate) fn check_url(url: &str) -> Result<()> {
     check().with_context(|| format!("--metrics-url {url}"))
 }
 
-/// Takes an empty profile. A broker's first one builds the unwinder, which can take seconds, and
-/// has no samples until then.
-fn prepare_sampling(url: &str) -> Result<()> {
-    let client = ProfileClient::new(url)?;
-    let window = client.begin_sampling(Duration::from_secs(1), Some(SAMPLING_FREQUENCY))?;
-    client.end(window)?;
-    wait_for_stacks(&client, window).map(drop)
+/// The URL of each broker's metrics listener, or a warning that names the broker.
+pub(crate) type Listeners = Vec<Result<String, String>>;
+
+/// Finds the listeners of an external cluster. Kafka has none.
+pub(crate) fn discover(properties: &ClientProperties) -> Listeners {
+    let properties = properties.clone();
+    let found = clients::run(move |reactor| {
+        let properties = properties.clone();
+        async move {
+            let client = clients::connect(&reactor, &properties, ClientRole::Admin).await?;
+            Ok(find_listeners(&Admin::new(&client)).await)
+        }
+    });
+    let url = |it: BrokerListener| {
+        let name = format!("node {}", it.node_id);
+        it.url.map_err(|error| failure("profile", &name, &error))
+    };
+    match found {
+        Ok(listeners) => listeners.into_iter().map(url).collect(),
+        Err(error) => vec![Err(failure("profile", "the cluster", &error))],
+    }
 }
 
 /// Profiles all brokers of a target that allow it. A failure costs the explanation, not the run.
@@ -171,7 +198,11 @@ impl<'a> Profiler<'a> {
         Profiler {
             target,
             windows: Vec::new(),
-            failures: Vec::new(),
+            failures: target
+                .listeners()
+                .into_iter()
+                .filter_map(Result::err)
+                .collect(),
             is_sampling: false,
         }
     }
@@ -182,7 +213,7 @@ impl<'a> Profiler<'a> {
         if is_sampling {
             for url in self.target.metrics_urls() {
                 // The real window reports a failure.
-                let _ = prepare_sampling(&url);
+                let _ = ProfileClient::new(&url).map(|client| prepare_sampling(&client));
             }
         }
         self
@@ -220,11 +251,15 @@ impl<'a> Profiler<'a> {
         let (mut profiles, mut failures) = (Vec::new(), self.failures);
         // All windows end before any broker is asked for its stacks, which takes seconds.
         let ended: Vec<_> = self.windows.iter().map(Window::end).collect();
+        let followers = Followers::of_profiles(ended.iter().flatten());
         let mut stacks = String::new();
         for (window, ended) in self.windows.iter().zip(ended) {
             match ended {
                 Ok(profile) => {
-                    match self.is_sampling.then(|| window.stacks(profile.node_id)) {
+                    let sampled = self
+                        .is_sampling
+                        .then(|| window.stacks(profile.node_id, &mut failures));
+                    match sampled {
                         Some(Ok(folded)) => stacks += &folded,
                         Some(Err(error)) => failures.push(failure("stacks", &window.name, &error)),
                         None => {}
@@ -236,6 +271,8 @@ impl<'a> Profiler<'a> {
                 Err(error) => failures.push(failure("profile", &window.name, &error)),
             }
         }
+        let requests = profiles.iter_mut().flat_map(|it| &mut it.slowest);
+        requests.for_each(|it| followers.explain(it));
         Profiled {
             profiles,
             failures,
@@ -245,6 +282,6 @@ impl<'a> Profiler<'a> {
 }
 
 fn failure(what: &str, name: &str, error: &impl ToString) -> String {
-    let error = ringlog::cli::escape_control(&error.to_string());
+    let error = escape_control(&error.to_string());
     format!("cannot get the {what} of {name}: {error}")
 }

@@ -1,6 +1,7 @@
 //! The broker that a run loads: one in this process, a local cluster, or any Kafka.
 
 use std::path::Path;
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use ringlog::cli::{convert_durations, escape_control};
@@ -13,7 +14,8 @@ use ringlog::server::Broker;
 use crate::host::{self, BrokerCpu, HostFacts};
 use crate::local_cluster::Cluster;
 use crate::options::{AckClass, BrokerArgs};
-use crate::{profiler, tuning};
+use crate::profiler::{self, Listeners};
+use crate::tuning;
 
 /// A broker that can be connected to.
 pub(crate) enum Target {
@@ -22,7 +24,8 @@ pub(crate) enum Target {
     External {
         properties: ClientProperties,
         cpu: BrokerCpu,
-        metrics_urls: Vec<String>,
+        /// Those of `--metrics-url`, or else found on first use.
+        listeners: OnceLock<Listeners>,
     },
 }
 
@@ -62,10 +65,14 @@ impl Target {
         args.metrics_url
             .iter()
             .try_for_each(|url| profiler::check_url(url))?;
+        let listeners = OnceLock::new();
+        if args.no_profile || !args.metrics_url.is_empty() {
+            listeners.get_or_init(|| args.metrics_url.iter().cloned().map(Ok).collect());
+        }
         Ok(Some(Target::External {
             properties: properties.clone(),
             cpu,
-            metrics_urls: args.metrics_url.clone(),
+            listeners,
         }))
     }
 
@@ -136,15 +143,25 @@ impl Target {
         self.embedded_broker()?.snapshot()
     }
 
-    /// Returns the known metrics listeners.
+    /// Returns the metrics listeners that can be reached.
     pub(crate) fn metrics_urls(&self) -> Vec<String> {
+        self.listeners().into_iter().flatten().collect()
+    }
+
+    pub(crate) fn listeners(&self) -> Listeners {
         match self {
             Target::Embedded(embedded) => {
                 let address = embedded.broker.info().metrics_address;
-                Vec::from_iter(address.map(|it| format!("http://{it}")))
+                Vec::from_iter(address.map(|it| Ok(format!("http://{it}"))))
             }
-            Target::Cluster(cluster) => cluster.nodes.metrics_urls(),
-            Target::External { metrics_urls, .. } => metrics_urls.clone(),
+            Target::Cluster(cluster) => cluster.nodes.metrics_urls().into_iter().map(Ok).collect(),
+            Target::External {
+                listeners,
+                properties,
+                ..
+            } => listeners
+                .get_or_init(|| profiler::discover(properties))
+                .clone(),
         }
     }
 

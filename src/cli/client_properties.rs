@@ -70,6 +70,10 @@ impl PropertyArgs {
         self
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.command_config.is_empty() && self.command_property.is_empty()
+    }
+
     /// Returns these arguments followed by `later`.
     pub(super) fn followed_by(&self, later: &PropertyArgs) -> PropertyArgs {
         let mut all = self.clone();

@@ -67,9 +67,9 @@ enum Command {
     Consume(ConsumeArgs),
     /// Run the web monitor
     Monitor(MonitorArgs),
-    /// Explain a running broker's slowest requests, and draw a CPU flame graph
+    /// Explain the slowest requests of a broker or cluster, and draw a CPU flame graph
     Profile(ProfileArgs),
-    /// Show the busiest cores, partitions and connections of a running broker
+    /// Show the busiest cores, partitions and connections of a broker or cluster
     Top(TopArgs),
     /// Check and tune the host for the broker, and measure its disks
     Tune(TuneArgs),

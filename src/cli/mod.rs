@@ -33,6 +33,7 @@ mod log;
 mod log_output;
 mod man;
 mod monitor;
+mod nodes;
 mod output;
 mod password;
 mod produce;
@@ -68,6 +69,6 @@ pub use {
     command::parse_arguments,
     escapes::escape_control,
     man::ManArgs,
-    profile::{draw_flame_graph, wait_for_stacks},
+    profile::{draw_flame_graph, prepare_sampling, wait_for_stacks},
     time_options::{convert_durations, parse_milliseconds, parse_seconds},
 };

@@ -27,6 +27,7 @@
 mod admin;
 mod admin_cluster;
 mod admin_features;
+mod admin_metrics;
 mod admin_producers;
 mod admin_replicas;
 mod admin_security;
@@ -56,6 +57,7 @@ pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
 pub(crate) use admin_cluster::IMPAIRED_TAG;
 pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};
 pub(crate) use admin_features::FeatureView;
+pub(crate) use admin_metrics::BOUND_METRICS_LISTENER;
 pub use admin_producers::ProducerView;
 pub use admin_replicas::{Election, PartitionChanges, Reassignment};
 pub use admin_security::*;

@@ -1,18 +1,22 @@
-//! A blocking client for a broker's metrics listener.
+//! A client for a broker's metrics listener.
 
 use std::fmt;
+use std::io::Error;
 use std::str::FromStr;
 use std::time::Duration;
 
+use bytes::{Bytes, BytesMut};
+
 use crate::config::HostPort;
-use crate::io;
+use crate::io::{self, Reactor};
 
 /// The default of `metrics.listener`.
 pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:9640";
-const DEFAULT_PORT: u16 = 9640;
+pub(crate) const DEFAULT_PORT: u16 = 9640;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_SIZE_MAX: usize = 64 << 20;
+const READ_SIZE: usize = 16 << 10;
 const HEADER_COUNT_MAX: usize = 64;
 
 /// The characters of an error response that are quoted.
@@ -72,16 +76,54 @@ impl fmt::Display for Url {
 }
 
 impl Url {
-    /// Returns the body of `path`, which starts with a slash and may have a query.
+    /// Returns the body of `path`, which starts with a slash and may have a query. Blocks.
     pub(crate) fn get(&self, path: &str) -> Result<Vec<u8>, GetError> {
+        let address = (self.0.host.as_str(), self.0.port);
+        let request = self.request(path);
+        self.body(io::exchange(
+            address,
+            request.as_bytes(),
+            RESPONSE_SIZE_MAX,
+            TIMEOUT,
+        ))
+    }
+
+    /// Like [`Url::get`], on a reactor. The caller limits the time.
+    pub(crate) async fn get_on(&self, reactor: &Reactor, path: &str) -> Result<Vec<u8>, GetError> {
+        self.body(self.exchange_on(reactor, path).await)
+    }
+
+    async fn exchange_on(&self, reactor: &Reactor, path: &str) -> std::io::Result<Vec<u8>> {
+        let mut connected = Err(Error::other("the host has no address"));
+        for address in reactor.resolve(&self.0.host, self.0.port).await? {
+            connected = reactor.connect(address, TIMEOUT).await;
+            if connected.is_ok() {
+                break;
+            }
+        }
+        let (mut reader, mut writer, _closer) = connected?.split()?;
+        writer.send(&[Bytes::from(self.request(path))]).await?;
+        let mut response = BytesMut::new();
+        while reader.read(&mut response, READ_SIZE).await? > 0 {
+            if response.len() > RESPONSE_SIZE_MAX {
+                return Err(Error::other(format!(
+                    "the response exceeds {RESPONSE_SIZE_MAX} bytes"
+                )));
+            }
+        }
+        Ok(response.into())
+    }
+
+    /// HTTP/1.0 rules out a chunked response from a proxy.
+    fn request(&self, path: &str) -> String {
+        format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.0)
+    }
+
+    fn body(&self, response: std::io::Result<Vec<u8>>) -> Result<Vec<u8>, GetError> {
         let unreachable = |reason: String| GetError::Unreachable {
             url: self.clone(),
             reason,
         };
-        // HTTP/1.0 rules out a chunked response from a proxy.
-        let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.0);
-        let address = (self.0.host.as_str(), self.0.port);
-        let response = io::exchange(address, request.as_bytes(), RESPONSE_SIZE_MAX, TIMEOUT);
         let response = response.map_err(|error| unreachable(error.to_string()))?;
         let (status, body) = parse(&response).map_err(|reason| unreachable(reason.to_owned()))?;
         if status == 200 {
@@ -94,6 +136,12 @@ impl Url {
             message: message.trim().chars().take(MESSAGE_LENGTH_MAX).collect(),
         })
     }
+}
+
+/// Encodes the value of a query parameter.
+pub(crate) fn percent_encode(text: &str) -> String {
+    let encoded: Vec<String> = text.bytes().map(|it| format!("%{it:02X}")).collect();
+    encoded.concat()
 }
 
 /// Returns the status and body of a complete response.

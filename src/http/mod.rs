@@ -17,7 +17,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use client::{DEFAULT_URL, GetError, Url};
+pub(crate) use client::{DEFAULT_PORT, DEFAULT_URL, GetError, Url, percent_encode};
 pub use request::{Method, Request};
 pub use response::{Response, Status};
 pub(crate) use server::serve_by_peer;

@@ -92,6 +92,7 @@ pub struct StageClock {
     subject: Option<(TopicIdPartition, u32)>,
     owner: Option<ShardId>,
     follower: Option<NodeId>,
+    log_dir: Option<u16>,
 }
 
 impl StageClock {
@@ -107,6 +108,7 @@ impl StageClock {
             subject: None,
             owner: None,
             follower: None,
+            log_dir: None,
         }
     }
 
@@ -146,6 +148,15 @@ impl StageClock {
     /// Records the shard that appends the request's batches, and the follower that it waited for.
     pub(crate) fn set_owner(&mut self, owner: ShardId, follower: Option<NodeId>) {
         (self.owner, self.follower) = (Some(owner), follower);
+    }
+
+    /// Records the log directory that the request waited for last, as an index into `log.dirs`.
+    pub(crate) fn set_log_dir(&mut self, log_dir: Option<u16>) {
+        self.log_dir = log_dir;
+    }
+
+    pub(crate) fn log_dir(&self) -> Option<u16> {
+        self.log_dir
     }
 
     pub(crate) fn owner(&self) -> Option<ShardId> {

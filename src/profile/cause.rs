@@ -13,7 +13,7 @@ use crate::types::NodeId;
 const WAKEUPS_PER_WAIT: u64 = 4;
 
 /// Shorter stages are normal for a system call or a message between shards.
-const WAIT_MIN_US: u64 = 1000;
+pub(super) const WAIT_MIN_US: u64 = 1000;
 
 /// The main reason for a request's delay.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
@@ -42,13 +42,19 @@ pub enum Cause {
     EarlierRequest,
     /// Its own processing took the time.
     SlowHandler,
+    /// It took less than a millisecond, which needs no cause.
+    NotSlow = 12,
     /// The broker reported no cause, or one that this version does not know.
     #[default]
     #[serde(other)]
-    Unknown,
+    Unknown = 11,
 }
 
 impl Cause {
+    pub(super) fn is_disk(self) -> bool {
+        matches!(self, Cause::SlowFlush | Cause::SlowWrite | Cause::SlowRead)
+    }
+
     /// The name in JSON.
     pub fn name(self) -> &'static str {
         match self {
@@ -63,6 +69,7 @@ impl Cause {
             Cause::SlowClient => "slow_client",
             Cause::EarlierRequest => "earlier_request",
             Cause::SlowHandler => "slow_handler",
+            Cause::NotSlow => "not_slow",
             Cause::Unknown => "unknown",
         }
     }
@@ -100,26 +107,32 @@ pub(super) struct Diagnosis {
     /// Whether it is the cause of an earlier request that this one waited behind.
     pub(super) is_inherited: bool,
     pub(super) follower: Option<NodeId>,
+    /// An index into `log.dirs`.
+    pub(super) log_dir: Option<u16>,
 }
 
 pub(super) fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
     let clock = evidence.clock;
     let (stage, stage_us) = longest_stage(clock);
     let mut diagnosis = Diagnosis {
-        cause: Cause::Unknown,
+        cause: Cause::NotSlow,
         stage,
         stage_us,
         is_on_owner: evidence.has_other_owner && (runs_on_owner(stage) || is_read(stage)),
         is_inherited: false,
         follower: None,
+        log_dir: clock.log_dir(),
     };
+    if clock.delay_us() < WAIT_MIN_US {
+        return diagnosis;
+    }
     let explains = |us: u64| us > 0 && (us * 4 >= stage_us * 3 || us * 2 >= clock.delay_us());
     // Except for Produce, a handler may start only after the earlier responses.
     let can_queue = matches!(stage, Stage::ReplyQueue | Stage::Session | Stage::Handle);
     let is_queued = can_queue && explains(evidence.behind_us);
     if is_queued && let Some(previous) = evidence.previous.filter(|it| explains(it.stage_us)) {
         (diagnosis.cause, diagnosis.follower) = (previous.cause, previous.follower);
-        diagnosis.is_inherited = true;
+        (diagnosis.log_dir, diagnosis.is_inherited) = (previous.log_dir, true);
         return diagnosis;
     }
     let own = evidence.own;
@@ -166,7 +179,11 @@ pub(super) fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
 }
 
 /// Returns how the shard itself delayed the request, if it did.
-fn held_up(core: &Meanwhile, stage: Stage, explains: &impl Fn(u64) -> bool) -> Option<Cause> {
+pub(super) fn held_up(
+    core: &Meanwhile,
+    stage: Stage,
+    explains: &impl Fn(u64) -> bool,
+) -> Option<Cause> {
     let activity = &core.activity;
     let mut descheduled_us = activity.descheduled_us.unwrap_or(0);
     if waits_for_outside(stage) {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::report::{Profile, SlowRequests};
+use super::filter::Filter;
+use super::report::{Profile, SlowRequests, Stacks};
 use super::window::WindowId;
 use crate::http::{GetError, Url};
 
@@ -38,22 +39,30 @@ impl From<GetError> for ProfileError {
 #[derive(Clone, Debug)]
 pub struct ProfileClient {
     url: Url,
+    filter: Filter,
 }
 
 impl ProfileClient {
     /// Takes the address of `metrics.listener`, such as `http://127.0.0.1:9640`. Does not connect.
     pub fn new(url: &str) -> Result<ProfileClient, ProfileError> {
         let invalid = |reason| ProfileError::Invalid(format!("invalid URL {url:?}: {reason}"));
-        Ok(ProfileClient::at(url.parse().map_err(invalid)?))
+        Ok(ProfileClient::at(
+            url.parse().map_err(invalid)?,
+            Filter::default(),
+        ))
     }
 
-    pub(crate) fn at(url: Url) -> ProfileClient {
-        ProfileClient { url }
+    pub(crate) fn at(url: Url, filter: Filter) -> ProfileClient {
+        ProfileClient { url, filter }
     }
 
     /// Returns the slowest requests of the last 15 minutes.
     pub fn slow_requests(&self) -> Result<SlowRequests, ProfileError> {
-        self.get("/slow-requests")
+        let mut recent: SlowRequests =
+            self.get(&format!("/slow-requests?{}", self.filter.query()))?;
+        // An older broker ignores the parameters.
+        recent.requests.retain(|it| self.filter.matches(it));
+        Ok(recent)
     }
 
     /// Opens a window that records until [`ProfileClient::end`], but at most for `time_max`, which
@@ -76,21 +85,39 @@ impl ProfileClient {
         }
         let sampling = frequency.map_or(String::new(), |it| format!("&frequency={it}"));
         let path = format!(
-            "/profile/start?seconds={}{sampling}",
-            time_max.as_secs_f64()
+            "/profile/start?seconds={}{sampling}{}",
+            time_max.as_secs_f64(),
+            self.filter.query()
         );
         self.get(&path).map(|it: Begun| it.id)
     }
 
     /// Closes a window and returns its result.
     pub fn end(&self, window: WindowId) -> Result<Profile, ProfileError> {
-        self.get(&format!("/profile/stop?id={window}"))
+        let mut profile: Profile = self.get(&format!("/profile/stop?id={window}"))?;
+        profile.apis.retain(|it| self.filter.has_api(&it.api));
+        if profile.follower_delays.is_none() {
+            for api in &mut profile.apis {
+                api.slowest.retain(|it| self.filter.matches(it));
+            }
+        }
+        Ok(profile)
     }
 
-    /// Returns the folded stacks of a window, or `None` while the broker resolves their symbols.
-    pub(crate) fn stacks(&self, window: WindowId) -> Result<Option<String>, ProfileError> {
-        match self.url.get(&format!("/profile/stacks?id={window}")) {
-            Ok(body) => Ok(Some(String::from_utf8_lossy(&body).into_owned())),
+    /// Returns the stacks of a window, or `None` while the broker resolves their symbols.
+    pub(crate) fn stacks(&self, window: WindowId) -> Result<Option<Stacks>, ProfileError> {
+        match self
+            .url
+            .get(&format!("/profile/stacks?id={window}&format=json"))
+        {
+            // An older broker responds with text.
+            Ok(body) => Ok(Some(serde_json::from_slice(&body).unwrap_or_else(|_| {
+                Stacks {
+                    folded: String::from_utf8_lossy(&body).into_owned(),
+                    sample_count: None,
+                    duration_ms: None,
+                }
+            }))),
             Err(GetError::Refused { status: 503, .. }) => Ok(None),
             Err(error) => Err(error.into()),
         }

@@ -1,7 +1,7 @@
 //! The sentence that explains a request's cause.
 
 use super::cause::Cause;
-use super::report::Activity;
+use super::report::{Activity, Disk};
 use super::slowest::Kept;
 use crate::metrics::{ExtraStage, Stage};
 
@@ -15,13 +15,19 @@ pub(crate) fn format_us(us: u64) -> String {
     }
 }
 
-pub(super) fn explain(request: &Kept) -> String {
+pub(super) fn explain(request: &Kept, disk: Option<&Disk>) -> String {
     let diagnosis = &request.diagnosis;
     let (shard, activity) = match diagnosis.is_on_owner {
         true => (request.owner, request.owner_activity.as_ref()),
         false => (request.shard, request.activity.as_ref()),
     };
-    let shard = shard.index();
+    let role = if diagnosis.is_on_owner {
+        "partition"
+    } else {
+        "connection"
+    };
+    let shard = format!("{role}'s shard {}", shard.index());
+    let disk = disk.map(|it| format!(" in {it}")).unwrap_or_default();
     let time = format_us(diagnosis.stage_us);
     let stage = match diagnosis.stage {
         Stage::WaitHighWatermark => ExtraStage::Replicate.name(),
@@ -31,36 +37,37 @@ pub(super) fn explain(request: &Kept) -> String {
     let follower = follower.map_or("the followers".to_owned(), |id| format!("broker {id}"));
     let behind = format!("The request waited {time} behind an earlier one on its connection");
     let text = match diagnosis.cause {
+        Cause::NotSlow => format!("The request was not slow; its longest stage was {stage}"),
         Cause::EarlierRequest => behind,
         Cause::SlowFollower if diagnosis.is_inherited => {
             format!("{behind}, which waited for {follower}")
         }
-        cause if diagnosis.is_inherited => format!("{behind}, whose cause was: {cause}"),
+        cause if diagnosis.is_inherited => format!("{behind}, whose cause was: {cause}{disk}"),
         Cause::SlowFlush => format!(
-            "The request waited {time} for the disk to flush its records{}",
+            "The request waited {time} for the disk to flush its records{disk}{}",
             background(activity)
         ),
         Cause::SlowWrite => format!(
-            "The request waited {time} for the disk to write its records{}",
+            "The request waited {time} for the disk to write its records{disk}{}",
             background(activity)
         ),
         Cause::SlowRead => format!(
-            "The request waited {time} for the disk to read its records{}",
+            "The request waited {time} for the disk to read its records{disk}{}",
             background(activity)
         ),
         Cause::SlowFollower => {
             format!("The request waited {time} for {follower} to replicate its records")
         }
         Cause::CpuHog => format!(
-            "Shard {shard} was ready to run, but other threads or processes held its CPU for {}",
+            "The {shard} was ready to run, but other threads or processes held its CPU for {}",
             format_us(activity.and_then(|it| it.descheduled_us).unwrap_or(0))
         ),
         Cause::BusyCore => format!(
-            "The request spent {time} in the {stage} stage until shard {shard} got to it{}",
+            "The request spent {time} in the {stage} stage until the {shard} got to it{}",
             background(activity)
         ),
         Cause::StalledCore => format!(
-            "The request spent {time} in the {stage} stage while shard {shard} was not running: \
+            "The request spent {time} in the {stage} stage while the {shard} was not running: \
              it was blocked in the kernel, throttled or paused"
         ),
         Cause::RequestMemory => {

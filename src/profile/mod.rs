@@ -23,6 +23,8 @@
 //! | `timeline` | Samples of a shard's totals, and its activity between two instants |
 //! | `slowest`, `window` | The requests that are kept for each minute and each window |
 //! | `cause`, `explanation` | The rules that name a cause, and their sentences |
+//! | `filter` | The selection of requests by API, topic and client |
+//! | `discovery`, `followers` | A cluster's metrics listeners, and a slow follower's own cause |
 //! | `report`, `client` | The public results, and the HTTP client that fetches them |
 //!
 //! # Non-obvious
@@ -33,7 +35,10 @@
 
 mod cause;
 mod client;
+mod discovery;
 mod explanation;
+mod filter;
+mod followers;
 mod recorder;
 mod report;
 mod slowest;
@@ -44,12 +49,17 @@ mod window;
 
 pub use cause::Cause;
 pub use client::{ProfileClient, ProfileError};
+pub use discovery::{BrokerListener, find_listeners};
 pub(crate) use explanation::format_us;
+pub(crate) use filter::{Filter, WindowFilter, parse_api};
+pub use followers::Followers;
+pub(crate) use followers::KeptDelay;
 pub(crate) use recorder::{Client, Recorder};
 pub use report::{
-    Activity, ApiProfile, CauseCount, Profile, SlowRequest, SlowRequests, StageTime, Tail,
+    Activity, ApiProfile, CauseCount, Disk, FollowerDelay, Profile, SlowRequest, SlowRequests,
+    Stacks, StageTime, Tail,
 };
-pub(crate) use slowest::{Kept, TopicNames, list_slowest};
+pub(crate) use slowest::{Kept, RECENT_TIME, Reporter, list_slowest};
 pub(crate) use timeline::Timelines;
 pub(crate) use window::{CPU_TIME_MAX, FREQUENCY_MAX, WINDOW_GRACE, WindowPart, summarize};
 pub use window::{WINDOW_TIME_MAX, WindowId};

@@ -2,24 +2,42 @@
 
 use std::cell::{Cell, LazyCell, RefCell};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cause::{Diagnosis, Evidence, diagnose};
+use super::cause::{Cause, Diagnosis, Evidence, WAIT_MIN_US, diagnose, held_up};
+use super::filter::WindowFilter;
+use super::followers::{Delays, KeptDelay};
 use super::slowest::{Kept, Minutes};
 use super::timeline::{Sample, Timelines};
 use super::window::{WINDOW_GRACE, WindowId, WindowPart};
 use crate::io::{Reactor, ThreadClock};
 use crate::metadata::owner_shard;
-use crate::metrics::{ShardMetrics, StageClock};
+use crate::metrics::{ShardMetrics, Stage, StageClock};
 use crate::protocol::Api;
 use crate::types::{Monotonic, ShardId};
 
 /// The least time between two samples of a shard.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
 
+/// A timer that is less late is normal.
+const STALL_MIN: Duration = Duration::from_millis(10);
+
 /// The bytes of a client ID that are kept.
 const CLIENT_ID_SIZE_MAX: usize = 256;
+
+/// Produce, Fetch and all other requests are ranked apart, so that no kind displaces another.
+const KIND_COUNT: usize = 3;
+
+/// Produce and Fetch have the API keys 0 and 1.
+fn kind(clock: &StageClock) -> usize {
+    usize::from(clock.api_key().cast_unsigned()).min(KIND_COUNT - 1)
+}
+
+pub(super) fn kept_client_id(id: &str) -> &str {
+    &id[..id.floor_char_boundary(CLIENT_ID_SIZE_MAX)]
+}
 
 /// What the recorder knows about one connection.
 pub(crate) struct Client {
@@ -51,7 +69,7 @@ impl Client {
 
     /// Copies the ID only if it has changed.
     pub(crate) fn set_id(&self, id: &str) {
-        let id = &id[..id.floor_char_boundary(CLIENT_ID_SIZE_MAX)];
+        let id = kept_client_id(id);
         if **self.id.borrow() != *id {
             self.id.replace(id.into());
         }
@@ -61,7 +79,15 @@ impl Client {
 struct Window {
     id: WindowId,
     until: Monotonic,
+    filter: Arc<WindowFilter>,
     part: WindowPart,
+}
+
+/// A request with a smaller delay that ends before `until` needs no work.
+#[derive(Clone, Copy)]
+struct Threshold {
+    us: u64,
+    until: Monotonic,
 }
 
 /// Lives on one shard.
@@ -71,10 +97,12 @@ pub(crate) struct Recorder {
     thread: ThreadClock,
     timelines: Timelines,
     next_sample_at: Cell<Monotonic>,
-    /// A request with a smaller delay that ends before `threshold_until` needs no work.
-    threshold_us: Cell<u64>,
-    threshold_until: Cell<Monotonic>,
-    minutes: RefCell<Minutes>,
+    thresholds: [Cell<Threshold>; KIND_COUNT],
+    minutes: RefCell<[Minutes; KIND_COUNT]>,
+    is_enabled: bool,
+    /// Whether the shard has ever stored records as a follower.
+    is_follower: Cell<bool>,
+    delays: RefCell<Delays>,
     windows: RefCell<Vec<Window>>,
 }
 
@@ -96,8 +124,14 @@ impl Recorder {
             thread: ThreadClock::new(reactor),
             timelines,
             next_sample_at: Cell::new(start),
-            threshold_us: Cell::new(u64::MAX),
-            threshold_until: Cell::new(start),
+            thresholds: [Threshold {
+                us: u64::MAX,
+                until: start,
+            }; KIND_COUNT]
+                .map(Cell::new),
+            is_enabled,
+            is_follower: Cell::new(false),
+            delays: RefCell::default(),
             minutes: RefCell::default(),
             windows: RefCell::default(),
         }
@@ -137,7 +171,8 @@ impl Recorder {
     #[inline]
     pub(crate) fn request_finished(&self, clock: &StageClock, client: &Client) {
         let now = clock.last_lap_at();
-        if clock.delay_us() >= self.threshold_us.get() || now >= self.threshold_until.get() {
+        let threshold = self.thresholds[kind(clock)].get();
+        if clock.delay_us() >= threshold.us || now >= threshold.until {
             self.record(clock, client, now);
         }
         client.responded_at.set(now);
@@ -150,16 +185,18 @@ impl Recorder {
         }
         let kept = LazyCell::new(|| Arc::new(self.examine(clock, client, now)));
         let (mut minutes, mut windows) = (self.minutes.borrow_mut(), self.windows.borrow_mut());
-        let (minute, mut threshold_until) = minutes.current(now);
+        let (minute, mut until) = minutes[kind(clock)].current(now);
         minute.offer(clock.delay_us(), || Arc::clone(&kept));
         windows.retain(|it| now < it.until + WINDOW_GRACE);
         for window in windows.iter_mut().filter(|it| now < it.until) {
-            window.part.record(clock, || Arc::clone(&kept));
+            if window.filter.matches(clock, &client.id.borrow()) {
+                window.part.record(clock, || Arc::clone(&kept));
+            }
             // A window counts every request.
-            threshold_until = now;
+            until = now;
         }
-        self.threshold_us.set(minute.threshold_us());
-        self.threshold_until.set(threshold_until);
+        let us = minute.threshold_us();
+        self.thresholds[kind(clock)].set(Threshold { us, until });
     }
 
     fn examine(&self, clock: &StageClock, client: &Client, now: Monotonic) -> Kept {
@@ -177,7 +214,9 @@ impl Recorder {
             owner: other.as_ref(),
             has_other_owner: owner != shard,
             behind_us: responded_at.since(span.start).as_micros() as u64,
-            previous: previous.map(|it| it.1),
+            previous: previous
+                .map(|it| it.1)
+                .filter(|it| it.cause != Cause::NotSlow),
             deferred_read_us: client.deferred_read.get().as_micros() as u64,
         });
         client.last_kept.set(Some((now, diagnosis)));
@@ -204,16 +243,74 @@ impl Recorder {
         })
     }
 
-    pub(crate) fn recent(&self) -> Vec<Arc<Kept>> {
-        self.minutes.borrow().recent(self.reactor.now())
+    /// Considers the time that a follower took to store records, most of it in `stage`.
+    pub(crate) fn follower_stored(
+        &self,
+        span: Range<Monotonic>,
+        stage: Stage,
+        log_dir: Option<u16>,
+    ) {
+        self.is_follower.set(self.is_enabled);
+        self.follower_delayed(&span, stage, log_dir);
     }
 
-    pub(crate) fn begin_window(&self, id: WindowId, until: Monotonic) {
+    /// Considers a timer that has just fired late. A stalled follower does not fetch.
+    pub(crate) fn stalled(&self, time: Duration, now: Monotonic) {
+        if time < STALL_MIN {
+            return;
+        }
+        let start = Monotonic(now.0.saturating_sub(time.as_nanos() as u64));
+        self.follower_delayed(&(start..now), Stage::Enqueue, None);
+    }
+
+    fn follower_delayed(&self, span: &Range<Monotonic>, stage: Stage, log_dir: Option<u16>) {
+        let (at, delay_us) = (span.end, span.end.since(span.start).as_micros() as u64);
+        if delay_us < WAIT_MIN_US || !self.is_follower.get() {
+            return;
+        }
+        self.delays.borrow_mut().offer(at, delay_us, || {
+            let shard = self.reactor.shard();
+            let own = self.timelines.during(shard, span, Some(&self.sample(at)));
+            let of_shard = own.and_then(|it| held_up(&it, stage, &|us| us * 2 >= delay_us));
+            let cause = of_shard.unwrap_or(match stage {
+                Stage::Flush => Cause::SlowFlush,
+                Stage::Write => Cause::SlowWrite,
+                _ => Cause::StalledCore,
+            });
+            let finished_at = self.reactor.wall_clock();
+            KeptDelay {
+                at,
+                finished_at,
+                delay_us,
+                shard,
+                cause,
+                log_dir,
+            }
+        });
+    }
+
+    pub(crate) fn delays_since(&self, start: Monotonic) -> Vec<KeptDelay> {
+        self.delays.borrow().since(start)
+    }
+
+    pub(crate) fn recent(&self) -> Vec<Arc<Kept>> {
+        let (minutes, now) = (self.minutes.borrow(), self.reactor.now());
+        minutes.iter().flat_map(|it| it.recent(now)).collect()
+    }
+
+    pub(crate) fn begin_window(&self, id: WindowId, until: Monotonic, filter: Arc<WindowFilter>) {
         let (now, part) = (self.reactor.now(), WindowPart::default());
         let mut windows = self.windows.borrow_mut();
         windows.retain(|it| now < it.until + WINDOW_GRACE);
-        windows.push(Window { id, until, part });
-        self.threshold_until.set(now);
+        windows.push(Window {
+            id,
+            until,
+            filter,
+            part,
+        });
+        for threshold in &self.thresholds {
+            threshold.set(Threshold { us: 0, until: now });
+        }
     }
 
     /// Returns `None` if the window is unknown or has been discarded.

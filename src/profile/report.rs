@@ -1,5 +1,7 @@
 //! The results of profiling, which are also the JSON of its routes. Fields are only ever added.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
@@ -12,6 +14,8 @@ pub struct SlowRequests {
     pub node_id: NodeId,
     /// At most 500, the slowest first.
     pub requests: Vec<SlowRequest>,
+    /// What delayed this broker as a follower, the oldest first. `None` from an older broker.
+    pub follower_delays: Option<Vec<FollowerDelay>>,
 }
 
 /// One request, from its first byte read to its last byte sent.
@@ -26,6 +30,8 @@ pub struct SlowRequest {
     pub client_address: String,
     /// The shard of the connection.
     pub shard: usize,
+    /// The shard that owns the partition, if the request names one.
+    pub owner_shard: Option<usize>,
     /// The first topic of a Produce or Fetch request, unless it has been deleted.
     pub topic: Option<String>,
     pub partition_count: u32,
@@ -41,10 +47,72 @@ pub struct SlowRequest {
     pub explanation: String,
     /// For [`Cause::SlowFollower`]: the broker that the request waited for, if known.
     pub follower: Option<NodeId>,
+    /// That follower's own cause. Only [`Followers::explain`](super::Followers::explain) sets it.
+    pub follower_delay: Option<FollowerDelay>,
+    /// For a slow flush, write or read: the disk, if known.
+    pub disk: Option<Disk>,
     /// What the connection's shard did meanwhile.
     pub activity: Option<Activity>,
     /// The same for the partition's owner, if that is another shard.
     pub owner_activity: Option<Activity>,
+}
+
+/// A log directory and the block devices that hold it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Disk {
+    pub log_dir: String,
+    /// Names such as `nvme0n1`. Empty if the file system has no block device.
+    pub devices: Vec<String>,
+}
+
+impl fmt::Display for Disk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.log_dir)?;
+        if !self.devices.is_empty() {
+            write!(f, " (disk {})", self.devices.join(", "))?;
+        }
+        Ok(())
+    }
+}
+
+/// A follower's longest delay in one second: the time to store fetched records, or a stall.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FollowerDelay {
+    pub finished_at_ms: Timestamp,
+    pub delay_us: u64,
+    pub shard: usize,
+    pub cause: Cause,
+    /// For a slow flush or write.
+    pub disk: Option<Disk>,
+}
+
+/// The stack samples of a profiling window.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Stacks {
+    /// Lines of the form `thread;outer;inner microseconds`.
+    pub folded: String,
+    /// `None` from an older broker, like `duration_ms`.
+    pub sample_count: Option<u64>,
+    /// How long the stacks were sampled.
+    pub duration_ms: Option<u64>,
+}
+
+impl Stacks {
+    /// With fewer samples, the standard error of a frame of 10 % exceeds 3 points.
+    const SAMPLE_COUNT_MIN: u64 = 100;
+
+    /// Returns a warning if the samples are too few for a flame graph.
+    pub fn shortage(&self) -> Option<String> {
+        let min = Stacks::SAMPLE_COUNT_MIN;
+        let count = self.sample_count.filter(|it| *it < min)?;
+        Some(format!(
+            "too few stack samples for a flame graph ({count} of at least {min}); profile for \
+             longer or under more load"
+        ))
+    }
 }
 
 /// The time in one [`Stage`](crate::metrics::Stage) or [`ExtraStage`](crate::metrics::ExtraStage).
@@ -87,6 +155,8 @@ pub struct Profile {
     pub duration_ms: u64,
     /// The APIs that had requests, by descending total delay.
     pub apis: Vec<ApiProfile>,
+    /// What delayed this broker as a follower, the oldest first. `None` from an older broker.
+    pub follower_delays: Option<Vec<FollowerDelay>>,
 }
 
 impl Profile {
@@ -109,6 +179,11 @@ pub struct ApiProfile {
     pub tail: Tail,
     /// At most 100, the slowest first.
     pub slowest: Vec<SlowRequest>,
+}
+
+impl ApiProfile {
+    /// With fewer requests, the tail is only the slowest request and not a p99.9.
+    pub const P999_COUNT_MIN: u64 = 1000;
 }
 
 /// The slowest 0.1 % of an API's requests, rounded up.

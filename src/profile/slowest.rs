@@ -1,28 +1,49 @@
 //! The slowest requests of an interval, and those of each recent minute.
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::cause::Diagnosis;
+use super::cause::{Cause, Diagnosis};
 use super::explanation::explain;
-use super::report::{Activity, SlowRequest, SlowRequests, StageTime};
+use super::filter::Filter;
+use super::followers::{KeptDelay, list_delays};
+use super::report::{Activity, Disk, SlowRequest, SlowRequests, StageTime};
 use crate::metrics::StageClock;
 use crate::protocol::Api;
 use crate::types::{Monotonic, NodeId, ShardId, Timestamp, TopicId};
 
-/// Each shard keeps this many requests of each of this many minutes.
+/// Each shard keeps this many requests of each kind for each of this many minutes.
 const REQUESTS_PER_MINUTE: usize = 10;
 pub(super) const MINUTES_MAX: u64 = 15;
+
+pub(crate) const RECENT_TIME: Duration = Duration::from_secs(60 * MINUTES_MAX);
 
 /// `/slow-requests` lists this many requests of all shards.
 const LISTED_MAX: usize = 500;
 
 pub(super) const MINUTE_NS: u64 = 60_000_000_000;
 
-/// Returns a topic's name, unless the topic has been deleted.
-pub(crate) type TopicNames<'a> = &'a dyn Fn(TopicId) -> Option<String>;
+/// What a report needs to know about its broker.
+pub(crate) struct Reporter<'a> {
+    pub(crate) node_id: NodeId,
+    /// Returns a topic's name, unless the topic has been deleted.
+    pub(crate) topic_name: &'a dyn Fn(TopicId) -> Option<String>,
+    /// By index in `log.dirs`.
+    pub(crate) disks: BTreeMap<usize, Disk>,
+    pub(crate) delays: Vec<KeptDelay>,
+}
+
+impl Reporter<'_> {
+    /// Returns the disk of a cause that is about one.
+    pub(super) fn disk(&self, cause: Cause, log_dir: Option<u16>) -> Option<&Disk> {
+        let only = self.disks.values().next().filter(|_| self.disks.len() == 1);
+        let disk = log_dir.and_then(|it| self.disks.get(&usize::from(it)));
+        disk.or(only).filter(|_| cause.is_disk())
+    }
+}
 
 /// A request that was among the slowest when it ended. Requests compare by delay.
 #[derive(Debug)]
@@ -61,7 +82,8 @@ impl PartialEq for Kept {
 impl Eq for Kept {}
 
 impl Kept {
-    pub(super) fn listed(&self, topic_names: TopicNames<'_>) -> SlowRequest {
+    pub(super) fn listed(&self, reporter: &Reporter<'_>) -> SlowRequest {
+        let disk = reporter.disk(self.diagnosis.cause, self.diagnosis.log_dir);
         let (partition, partition_count) = self.clock.subject().unzip();
         SlowRequest {
             finished_at_ms: self.finished_at,
@@ -69,14 +91,17 @@ impl Kept {
             client_id: self.client_id.to_string(),
             client_address: self.peer.to_string(),
             shard: self.shard.index(),
-            topic: partition.and_then(|it| topic_names(it.topic_id)),
+            owner_shard: partition.map(|_| self.owner.index()),
+            topic: partition.and_then(|it| (reporter.topic_name)(it.topic_id)),
             partition_count: partition_count.unwrap_or(0),
             total_us: self.clock.total_us(),
             delay_us: self.delay_us,
             stages: stage_times(self.clock.times_us()),
             cause: self.diagnosis.cause,
-            explanation: explain(self),
+            explanation: explain(self, disk),
             follower: self.diagnosis.follower,
+            follower_delay: None,
+            disk: disk.cloned(),
             activity: self.activity.clone(),
             owner_activity: self.owner_activity.clone(),
         }
@@ -100,15 +125,19 @@ pub(super) fn stage_times(times_us: [u64; StageClock::STAGE_COUNT]) -> Vec<Stage
 
 /// Lists the recent requests of all shards.
 pub(crate) fn list_slowest(
-    node_id: NodeId,
+    reporter: &Reporter<'_>,
     mut requests: Vec<Arc<Kept>>,
-    topic_names: TopicNames<'_>,
+    filter: &Filter,
 ) -> SlowRequests {
     requests.sort_by_key(|it| Reverse(it.delay_us));
-    let requests = requests.iter().take(LISTED_MAX);
+    let requests = requests.iter().map(|it| it.listed(reporter));
     SlowRequests {
-        node_id,
-        requests: requests.map(|it| it.listed(topic_names)).collect(),
+        node_id: reporter.node_id,
+        requests: requests
+            .filter(|it| filter.matches(it))
+            .take(LISTED_MAX)
+            .collect(),
+        follower_delays: Some(list_delays(reporter)),
     }
 }
 

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use super::cause::{Cause, Diagnosis, Evidence, diagnose};
 use super::report::Activity;
-use super::slowest::{Kept, MINUTE_NS, MINUTES_MAX, Minutes};
+use super::slowest::{Kept, MINUTE_NS, MINUTES_MAX, Minutes, Reporter};
 use super::timeline::{Meanwhile, SAMPLE_COUNT_MAX, Sample, Timelines};
 use super::window::{DATA_REQUESTS_MAX, WindowPart, summarize};
 use crate::metrics::{BackgroundWork, ShardMetrics, Stage, StageClock};
@@ -92,7 +92,13 @@ fn a_windows_tail_equals_that_of_all_requests_sorted() {
             delays.push(write + flush);
         }
         delays.sort_unstable_by(|a, b| b.cmp(a));
-        let profile = summarize(1, Duration::ZERO, &shards, &|_| None);
+        let reporter = Reporter {
+            node_id: 1,
+            topic_name: &|_| None,
+            disks: [].into(),
+            delays: Vec::new(),
+        };
+        let profile = summarize(&reporter, Duration::ZERO, &shards);
         let (produce, tail) = (&profile.apis[0], &delays[..delays.len().div_ceil(1000)]);
         assert_eq!(produce.count, delays.len() as u64);
         assert_eq!(produce.delay_total_us, delays.iter().sum::<u64>());
@@ -174,6 +180,14 @@ fn a_stage_of_100_ms_gets_its_cause_from_the_shards_activity() {
             ..evidence(&clock)
         });
         assert_eq!(diagnosis.cause, cause, "{stage} {times:?}");
+    }
+}
+
+#[test]
+fn a_request_below_a_millisecond_has_no_cause() {
+    for (us, cause) in [(128, Cause::NotSlow), (1000, Cause::SlowFlush)] {
+        let clock = clock(&ShardMetrics::new(), &[(Stage::Flush, us)]);
+        assert_eq!(diagnose(&evidence(&clock)).cause, cause);
     }
 }
 

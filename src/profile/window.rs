@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::explanation::{explain, format_us};
+use super::followers::list_delays;
 use super::report::{ApiProfile, CauseCount, Profile, Tail};
-use super::slowest::{Kept, Slowest, TopicNames, api_name, stage_times};
+use super::slowest::{Kept, Reporter, Slowest, api_name, stage_times};
 use crate::metrics::{Stage, StageClock};
 use crate::protocol::Api;
-use crate::types::NodeId;
 
 /// The longest time that a profiling window records.
 pub const WINDOW_TIME_MAX: Duration = Duration::from_secs(3600);
@@ -84,27 +84,27 @@ fn add(totals: &mut StageTotals, times: StageTotals) {
 
 /// Merges the parts of all shards. It sorts their requests, so it should not run on a shard.
 pub(crate) fn summarize(
-    node_id: NodeId,
+    reporter: &Reporter<'_>,
     duration: Duration,
     shards: &[WindowPart],
-    topic_names: TopicNames<'_>,
 ) -> Profile {
     let mut by_api = BTreeMap::<i16, Vec<&ApiPart>>::new();
     for (key, part) in shards.iter().flat_map(|it| &it.0) {
         by_api.entry(*key).or_default().push(part);
     }
     let apis = by_api.iter();
-    let apis = apis.map(|(key, parts)| summarize_api(api_name(*key), parts, topic_names));
+    let apis = apis.map(|(key, parts)| summarize_api(api_name(*key), parts, reporter));
     let mut apis: Vec<_> = apis.collect();
     apis.sort_by_key(|it| Reverse(it.delay_total_us));
     Profile {
-        node_id,
+        node_id: reporter.node_id,
         duration_ms: duration.as_millis() as u64,
         apis,
+        follower_delays: Some(list_delays(reporter)),
     }
 }
 
-fn summarize_api(api: String, parts: &[&ApiPart], topic_names: TopicNames<'_>) -> ApiProfile {
+fn summarize_api(api: String, parts: &[&ApiPart], reporter: &Reporter<'_>) -> ApiProfile {
     let (mut count, mut stages_us) = (0, StageTotals::default());
     let (mut requests, mut complete_from_us) = (Vec::new(), 0);
     for part in parts {
@@ -121,14 +121,14 @@ fn summarize_api(api: String, parts: &[&ApiPart], topic_names: TopicNames<'_>) -
         count,
         delay_total_us: stages_us.iter().sum::<u64>() - stages_us[Stage::WaitRecords as usize],
         stages: stage_times(stages_us),
-        tail: tail(&api, count, &requests),
-        slowest: listed.map(|it| it.listed(topic_names)).collect(),
+        tail: tail(&api, count, &requests, reporter),
+        slowest: listed.map(|it| it.listed(reporter)).collect(),
         api,
     }
 }
 
 /// `slowest_first` is not empty.
-fn tail(api: &str, request_count: u64, slowest_first: &[&Kept]) -> Tail {
+fn tail(api: &str, request_count: u64, slowest_first: &[&Kept], reporter: &Reporter<'_>) -> Tail {
     let count = request_count.div_ceil(1000);
     let explained = &slowest_first[..slowest_first.len().min(count as usize)];
     let explained_count = explained.len() as u64;
@@ -140,7 +140,7 @@ fn tail(api: &str, request_count: u64, slowest_first: &[&Kept]) -> Tail {
         let entry = causes.entry(cause).or_insert_with(|| CauseCount {
             cause,
             count: 0,
-            example: explain(request),
+            example: explain(request, reporter.disk(cause, request.diagnosis.log_dir)),
         });
         entry.count += 1;
     }

@@ -17,7 +17,7 @@ use crate::metrics::{
     Broker, CONTENT_TYPE, Counter, Gauge, LogDirSpace, Snapshot, log_dir_space_text,
     prometheus_text,
 };
-use crate::profile::{Profile, ProfileError, WindowId};
+use crate::profile::{Filter, Profile, ProfileError, WindowId};
 use crate::protocol::Api;
 use crate::shard::{LogDirState, Shard, ShardError};
 use crate::types::Monotonic;
@@ -87,7 +87,8 @@ impl Monitor {
                     }
                 }
                 EmbeddedCall::BeginProfile(time_max, caller) => {
-                    let _ = caller.send(self.begin_profile(time_max, None).await);
+                    let begun = self.begin_profile(time_max, None, Filter::default());
+                    let _ = caller.send(begun.await);
                 }
                 EmbeddedCall::EndProfile(id, caller) => {
                     let _ = caller.send(self.end_profile(id, |profile| profile).await);

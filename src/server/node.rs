@@ -1,5 +1,6 @@
 //! What every handler of a shard can see.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::audit::Audit;
@@ -23,6 +24,7 @@ pub(super) struct Node {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) shard: Shard,
     pub(super) cluster_id: Arc<str>,
+    pub(super) metrics_address: Option<SocketAddr>,
     /// Bytes of requests that may be read and not yet answered.
     pub(super) request_memory: RequestMemory,
     /// Bytes that it may take to decode and answer requests, beyond their size.

@@ -7,16 +7,22 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::monitor::Monitor;
+use super::share_page::percent_decode;
 use crate::http::{Response, Status};
-use crate::io::CpuProfile;
+use crate::io::{CpuProfile, device_name};
 use crate::profile::{
-    CPU_TIME_MAX, FREQUENCY_MAX, Profile, ProfileError, TopicNames, WINDOW_GRACE, WINDOW_TIME_MAX,
-    WindowId, list_slowest, summarize,
+    CPU_TIME_MAX, Disk, FREQUENCY_MAX, Filter, Profile, ProfileError, RECENT_TIME, Reporter,
+    Stacks, WINDOW_GRACE, WINDOW_TIME_MAX, WindowFilter, WindowId, list_slowest, parse_api,
+    summarize,
 };
 use crate::types::Monotonic;
 
 /// A benchmark and an operator can each have a window open.
 const WINDOWS_MAX: usize = 4;
+
+/// How long a window waits for the stack sampler, within the deadline of its HTTP request.
+const SAMPLER_WAIT_MAX: Duration = Duration::from_secs(3);
+const SAMPLER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The open windows and the latest CPU profile. Lives on shard 0.
 #[derive(Default)]
@@ -68,8 +74,8 @@ impl Monitor {
         let response = match path {
             "/profile/start" => self.start_page(query).await,
             "/profile/stop" => self.stop_page(query).await,
-            "/profile/stacks" => self.stacks_page(query),
-            _ => self.slow_requests_page().await,
+            "/profile/stacks" => self.stacks_page(query).await,
+            _ => self.slow_requests_page(query).await,
         };
         response.unwrap_or_else(|error| {
             let status = match error {
@@ -81,19 +87,35 @@ impl Monitor {
         })
     }
 
-    async fn slow_requests_page(&self) -> Result<Response, ProfileError> {
+    async fn slow_requests_page(&self, query: &str) -> Result<Response, ProfileError> {
         self.check_tracking()?;
+        let filter = self.resolve(filter(query)?)?.filter;
         let requests = self.shard.slow_requests().await.ok_or_else(stopping)?;
-        let node_id = self.config.node_id;
-        let page = self.off_shard(move |names| json(&list_slowest(node_id, requests, names)));
-        Ok(page.await)
+        let start = Monotonic(
+            self.reactor
+                .now()
+                .0
+                .saturating_sub(RECENT_TIME.as_nanos() as u64),
+        );
+        let page = self.report(start, move |it| json(&list_slowest(it, requests, &filter)));
+        page.await
+    }
+
+    fn resolve(&self, filter: Filter) -> Result<WindowFilter, ProfileError> {
+        let image = self.shard.image();
+        let topic_id = filter.topic.as_deref().map(|name| {
+            let id = image.topic_by_name(name).map(|it| it.topic_id);
+            id.ok_or_else(|| ProfileError::Invalid(format!("topic {name:?} does not exist")))
+        });
+        let topic_id = topic_id.transpose()?;
+        Ok(WindowFilter { filter, topic_id })
     }
 
     async fn start_page(&self, query: &str) -> Result<Response, ProfileError> {
         let seconds = parameter(query, "seconds")?.unwrap_or(10.0);
         // Zero is rejected with the permitted range.
         let time_max = Duration::try_from_secs_f64(seconds).unwrap_or_default();
-        let begun = self.begin_profile(time_max, parameter(query, "frequency")?);
+        let begun = self.begin_profile(time_max, parameter(query, "frequency")?, filter(query)?);
         Ok(json(&serde_json::json!({ "id": begun.await? })))
     }
 
@@ -101,14 +123,27 @@ impl Monitor {
         self.end_profile(window_id(query)?, |it| json(&it)).await
     }
 
-    fn stacks_page(&self, query: &str) -> Result<Response, ProfileError> {
-        let (id, cpu) = (window_id(query)?, self.profiling.cpu.borrow());
-        let Some((_, cpu)) = cpu.as_ref().filter(|it| it.0 == id) else {
-            let text = format!("window {id} is not the latest one that sampled stacks");
-            return Err(ProfileError::Invalid(text));
+    async fn stacks_page(&self, query: &str) -> Result<Response, ProfileError> {
+        let id = window_id(query)?;
+        let samples = match &*self.profiling.cpu.borrow() {
+            Some((latest, cpu)) if *latest == id => cpu.samples(),
+            _ => {
+                let text = format!("window {id} is not the latest one that sampled stacks");
+                return Err(ProfileError::Invalid(text));
+            }
         };
-        match cpu.folded() {
-            Some(Ok(folded)) => Ok(Response::ok("text/plain; charset=utf-8", folded)),
+        match samples {
+            Some(Ok(samples)) if query.split('&').any(|it| it == "format=json") => {
+                let page = move || {
+                    json(&Stacks {
+                        folded: String::from_utf8_lossy(&samples.folded).into_owned(),
+                        sample_count: Some(samples.count),
+                        duration_ms: Some(samples.duration.as_millis() as u64),
+                    })
+                };
+                Ok(self.reactor.beside(page).await)
+            }
+            Some(Ok(samples)) => Ok(Response::ok("text/plain; charset=utf-8", samples.folded)),
             Some(Err(reason)) => Err(ProfileError::Disabled(format!(
                 "the broker cannot sample stacks: {reason}"
             ))),
@@ -132,9 +167,15 @@ impl Monitor {
         &self,
         time_max: Duration,
         frequency: Option<u64>,
+        filter: Filter,
     ) -> Result<WindowId, ProfileError> {
         self.check_tracking()?;
         check_limits(time_max, frequency).map_err(ProfileError::Invalid)?;
+        let filter = self.resolve(filter)?;
+        let cpu = match frequency.filter(|_| !self.reactor.is_simulated()) {
+            Some(frequency) => Some(self.prepare_sampler(frequency, time_max).await?),
+            None => None,
+        };
         // 48 bits are exact in every JSON parser.
         let (id, began) = (WindowId(self.reactor.random() >> 16), self.reactor.now());
         let until = began + time_max;
@@ -147,21 +188,28 @@ impl Monitor {
             }
             windows.push(OpenWindow { id, began, until });
         }
-        let threads = self.shard.begin_window(id, until).await;
+        let threads = self.shard.begin_window(id, until, filter).await;
         let threads = threads.ok_or_else(stopping)?;
-        let Some(frequency) = frequency.filter(|_| !threads.is_empty()) else {
-            return Ok(id);
-        };
-        match CpuProfile::start(threads, frequency, time_max) {
-            Ok(cpu) => {
-                self.profiling.cpu.replace(Some((id, cpu)));
-                Ok(id)
-            }
-            Err(error) => {
-                self.end_profile(id, drop).await?;
-                Err(ProfileError::Unavailable(error.to_string()))
-            }
+        if let Some(cpu) = cpu {
+            cpu.start(threads);
+            self.profiling.cpu.replace(Some((id, cpu)));
         }
+        Ok(id)
+    }
+
+    /// Waits for the sampler, so that the stacks and the requests cover the same interval.
+    async fn prepare_sampler(
+        &self,
+        frequency: u64,
+        time_max: Duration,
+    ) -> Result<CpuProfile, ProfileError> {
+        let cpu = CpuProfile::prepare(frequency, time_max);
+        let cpu = cpu.map_err(|error| ProfileError::Unavailable(error.to_string()))?;
+        let deadline = self.reactor.now() + SAMPLER_WAIT_MAX;
+        while cpu.is_preparing() && self.reactor.now() < deadline {
+            self.reactor.sleep(SAMPLER_POLL_INTERVAL).await;
+        }
+        Ok(cpu)
     }
 
     /// Closes a window. `convert` runs off the shard.
@@ -181,20 +229,38 @@ impl Monitor {
         let duration = self.reactor.now().min(window.until).since(window.began);
         let parts = self.shard.end_window(id).await.ok_or_else(stopping)?;
         let parts: Option<Vec<_>> = parts.into_iter().collect();
-        let (parts, node_id) = (parts.ok_or_else(|| unknown(id))?, self.config.node_id);
-        let result =
-            move |names: TopicNames<'_>| convert(summarize(node_id, duration, &parts, names));
-        Ok(self.off_shard(result).await)
+        let parts = parts.ok_or_else(|| unknown(id))?;
+        let result = move |it: &Reporter<'_>| convert(summarize(it, duration, &parts));
+        self.report(window.began, result).await
     }
 
-    /// Builds a report on another thread, so that it does not delay shard 0's requests.
-    async fn off_shard<T: Send + 'static>(
+    /// Builds a report of the time since `start`. That happens on another thread, so that it does
+    /// not delay shard 0's requests.
+    async fn report<T: Send + 'static>(
         &self,
-        build: impl FnOnce(TopicNames<'_>) -> T + Send + 'static,
-    ) -> T {
-        let image = self.shard.image();
-        let work = move || build(&|id| Some(image.topic(id)?.name.to_string()));
-        self.reactor.beside(work).await
+        start: Monotonic,
+        build: impl FnOnce(&Reporter<'_>) -> T + Send + 'static,
+    ) -> Result<T, ProfileError> {
+        let delays = self
+            .shard
+            .follower_delays(start)
+            .await
+            .ok_or_else(stopping)?;
+        let (image, node_id) = (self.shard.image(), self.config.node_id);
+        let disks = self.shard.log_dir_devices().into_iter();
+        let work = move || {
+            let disks = disks.map(|(index, log_dir, devices)| {
+                let devices = devices.into_iter().filter_map(device_name).collect();
+                (index, Disk { log_dir, devices })
+            });
+            build(&Reporter {
+                node_id,
+                topic_name: &|id| Some(image.topic(id)?.name.to_string()),
+                disks: disks.collect(),
+                delays,
+            })
+        };
+        Ok(self.reactor.beside(work).await)
     }
 }
 
@@ -223,6 +289,23 @@ fn parameter<T: std::str::FromStr>(query: &str, name: &str) -> Result<Option<T>,
     let value = pairs.find(|it| it.0 == name).map(|it| it.1.parse());
     let invalid = |_| ProfileError::Invalid(format!("the parameter {name} is not a valid number"));
     value.transpose().map_err(invalid)
+}
+
+fn filter(query: &str) -> Result<Filter, ProfileError> {
+    let mut filter = Filter::default();
+    for (name, value) in query.split('&').filter_map(|it| it.split_once('=')) {
+        let invalid = |reason| ProfileError::Invalid(format!("invalid parameter {name}: {reason}"));
+        let value = percent_decode(value).ok_or("expected percent-encoded UTF-8".to_owned());
+        match name {
+            "api" => filter
+                .apis
+                .push(value.and_then(|it| parse_api(&it)).map_err(invalid)?),
+            "topic" => filter.topic = Some(value.map_err(invalid)?),
+            "client" => filter.client_id = Some(value.map_err(invalid)?),
+            _ => {}
+        }
+    }
+    Ok(filter)
 }
 
 fn window_id(query: &str) -> Result<WindowId, ProfileError> {

@@ -57,6 +57,8 @@ pub struct BrokerPlan {
     authorizer: Option<Arc<dyn Authorizer>>,
     /// Set by shard 0 before any shard serves connections.
     security: Arc<OnceLock<BrokerSecurity>>,
+    /// Set like `security`.
+    metrics_address: Arc<OnceLock<Option<SocketAddr>>>,
 }
 
 impl BrokerPlan {
@@ -78,6 +80,7 @@ impl BrokerPlan {
             page_cache_bytes: None,
             authorizer: None,
             security: Arc::default(),
+            metrics_address: Arc::default(),
         }
     }
 
@@ -169,6 +172,7 @@ async fn run_first_shard(
     let listener = monitor::listen(reactor, plan.config.metrics_listener.as_ref()).await;
     let listener = listener.inspect_err(failed)?;
     let metrics_address = listener.as_ref().map(Listener::local_address);
+    plan.metrics_address.get_or_init(|| metrics_address);
     let pages = Rc::new(Pages::default());
     let serving = async {
         let started = start(reactor, plan, shard, (bound, metrics_address), started).await;
@@ -349,6 +353,7 @@ fn serve_connections(
         config: Arc::clone(&plan.config),
         shard: shard.clone(),
         cluster_id: start.cluster_id,
+        metrics_address: plan.metrics_address.get().copied().flatten(),
         request_memory: request_memory(&plan.config, reactor.shard_count()),
         decoded_memory: RequestMemory::new(plan.config.shard_request_memory_bytes, 0),
         follower_memory: shard.is_cluster().then(FollowerMemory::default),

@@ -135,6 +135,13 @@ impl Core {
         self.config.log_dirs.len() > 1
     }
 
+    /// Returns the index of a directory in `log.dirs`.
+    pub(super) fn log_dir_index(&self, path: &std::path::Path) -> Option<u16> {
+        let directories = self.directories.borrow();
+        let index = directories.plans.iter().position(|it| it.path == path)?;
+        u16::try_from(index).ok()
+    }
+
     /// All that were opened, those that have failed since too, each with its place in `log.dirs`.
     pub(super) fn opened_directories(&self) -> Vec<(usize, LogDirectory)> {
         let directories = self.directories.borrow();

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use super::core::{Core, Shard};
 use super::message::{Command, Reply};
-use crate::profile::{Kept, Recorder, WindowId, WindowPart};
+use crate::profile::{Kept, KeptDelay, Recorder, WindowFilter, WindowId, WindowPart};
 use crate::types::Monotonic;
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) enum ProfileCommand {
     Recent,
-    BeginWindow(WindowId, Monotonic),
+    DelaysSince(Monotonic),
+    BeginWindow(WindowId, Monotonic, Arc<WindowFilter>),
     EndWindow(WindowId),
 }
 
@@ -18,6 +19,7 @@ pub(super) enum ProfileCommand {
 #[derive(Default)]
 pub(super) struct ProfileReply {
     recent: Vec<Arc<Kept>>,
+    delays: Vec<KeptDelay>,
     thread_id: Option<i32>,
     window: Option<WindowPart>,
 }
@@ -27,8 +29,9 @@ impl Core {
         let mut reply = ProfileReply::default();
         match command {
             ProfileCommand::Recent => reply.recent = self.recorder.recent(),
-            ProfileCommand::BeginWindow(id, until) => {
-                self.recorder.begin_window(id, until);
+            ProfileCommand::DelaysSince(start) => reply.delays = self.recorder.delays_since(start),
+            ProfileCommand::BeginWindow(id, until, filter) => {
+                self.recorder.begin_window(id, until, filter);
                 reply.thread_id = self.recorder.thread_id();
             }
             ProfileCommand::EndWindow(id) => reply.window = self.recorder.end_window(id),
@@ -48,9 +51,34 @@ impl Shard {
         Some(replies.into_iter().flat_map(|it| it.recent).collect())
     }
 
+    pub(crate) async fn follower_delays(&self, start: Monotonic) -> Option<Vec<KeptDelay>> {
+        let replies = self.profile_all(ProfileCommand::DelaysSince(start)).await?;
+        Some(replies.into_iter().flat_map(|it| it.delays).collect())
+    }
+
+    /// Returns each log directory's index in `log.dirs`, its path and its device numbers.
+    pub(crate) fn log_dir_devices(&self) -> Vec<(usize, String, Vec<u64>)> {
+        let is_real = !self.core.reactor.is_simulated();
+        let directories = self.core.opened_directories().into_iter();
+        let described = directories.map(|(index, directory)| {
+            let devices = directory.facts().disks.iter().copied().filter(|_| is_real);
+            (
+                index,
+                directory.path().display().to_string(),
+                devices.collect(),
+            )
+        });
+        described.collect()
+    }
+
     /// Returns the shards' thread IDs, of which a simulation has none.
-    pub(crate) async fn begin_window(&self, id: WindowId, until: Monotonic) -> Option<Vec<i32>> {
-        let command = ProfileCommand::BeginWindow(id, until);
+    pub(crate) async fn begin_window(
+        &self,
+        id: WindowId,
+        until: Monotonic,
+        filter: WindowFilter,
+    ) -> Option<Vec<i32>> {
+        let command = ProfileCommand::BeginWindow(id, until, Arc::new(filter));
         let replies = self.profile_all(command).await?;
         Some(replies.iter().filter_map(|it| it.thread_id).collect())
     }
@@ -63,7 +91,7 @@ impl Shard {
 
     async fn profile_all(&self, command: ProfileCommand) -> Option<Vec<ProfileReply>> {
         let mut replies = Vec::new();
-        for reply in self.core.ask_all(|| Command::Profile(command)) {
+        for reply in self.core.ask_all(|| Command::Profile(command.clone())) {
             let Reply::Profile(reply) = reply.await? else {
                 return None;
             };

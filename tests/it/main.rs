@@ -119,6 +119,7 @@ mod produce;
 mod produce_command;
 mod produce_errors;
 mod profile;
+mod profile_cluster;
 mod quotas;
 mod read_committed;
 mod recreate;

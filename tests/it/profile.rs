@@ -78,6 +78,41 @@ fn the_command_explains_the_recent_past_and_reports_failures() {
     assert!(stopped.contains("metrics.listener"), "{stopped}");
 }
 
+#[test]
+fn a_window_counts_only_the_requests_that_match_its_filter() {
+    let broker = TestBroker::start(&[]);
+    let (pages, mut wire) = (broker.info().metrics_address.unwrap(), broker.connect());
+    let [a, b] = ["a", "b"].map(|name| create(&mut wire, name, 1, &[]));
+    let client = ProfileClient::new(&pages.to_string()).unwrap();
+    let id = client.slow_requests().unwrap().requests[0]
+        .client_id
+        .clone();
+    for (query, expected) in [
+        ("topic=a", 1),
+        ("topic=b&api=fetch&api=produce", 2),
+        ("api=Fetch", 0),
+        (format!("client={}", id.replace(' ', "+")).as_str(), 3),
+        ("client=other", 0),
+    ] {
+        let begun = get(pages, &format!("/profile/start?seconds=600&{query}"));
+        let begun: serde_json::Value = serde_json::from_str(&begun).unwrap();
+        for topic in [&a, &b, &b] {
+            produce(&mut wire, topic, 0, &batch(&["x"]));
+        }
+        // A request is recorded after its response is sent, and before the next response.
+        values(&mut wire, &a, 0);
+        let profile = client
+            .end(serde_json::from_value(begun["id"].clone()).unwrap())
+            .unwrap();
+        assert_eq!(
+            profile.api("Produce").map_or(0, |it| it.count),
+            expected,
+            "{query}"
+        );
+    }
+    assert!(failure(profile(pages, &["--topic", "a&b"])).contains("a&b"));
+}
+
 /// Sets its flag when dropped, so that a failed assertion also ends the other threads.
 struct SetOnDrop<'a>(&'a AtomicBool);
 
@@ -126,6 +161,7 @@ fn continuous_sampling_loses_no_record_and_draws_the_shards_functions() {
             let json = printed(profile(pages, &arguments));
             let profile: Profile = serde_json::from_str(&json).unwrap();
             let svg = std::fs::read_to_string(&file).unwrap();
+            assert!(json.contains("stack_samples") && !svg.contains("<title>profiler"));
             let frames = ["<title>shard-0 (", "<title>shard-1 (", "ringlog::server::"];
             let is_drawn = frames.iter().all(|it| svg.contains(it));
             (is_drawn && profile.api("Produce").is_some()).then_some(())

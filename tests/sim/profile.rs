@@ -11,7 +11,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, BrokerId};
 use ringlog::config::BrokerConfig;
 use ringlog::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
 use ringlog::io::{Reactor, StopSignal};
-use ringlog::profile::{Cause, Profile, SlowRequest, SlowRequests};
+use ringlog::profile::{Cause, Followers, Profile, SlowRequest, SlowRequests};
 use ringlog::protocol::from_uuid;
 use ringlog::server::{BrokerPlan, run_shard};
 use ringlog::shard::Shard;
@@ -108,6 +108,24 @@ fn a_slow_flush_is_named_with_the_owners_flushes() {
         let queued = slowest(&sim, "ApiVersions");
         assert_eq!(queued.cause, Cause::SlowFlush, "{queued:?}");
         assert!(queued.explanation.contains("behind an earlier one"));
+    }
+}
+
+#[test]
+fn a_slow_flush_names_the_log_directory_of_its_partition() {
+    let sim = two_shards(1, &["log.dirs=/a,/b"]);
+    sim.delay_disk(FIRST, DiskFault::Flush, INJECTED);
+    for partition in 0..2 {
+        let window = begin(&sim, 10);
+        act(&sim, async move |_, mut client| {
+            client.produce(partition, 4000).await
+        });
+        let request = end(&sim, &window).api("Produce").unwrap().slowest[0].clone();
+        let (disk, topic) = (request.disk.unwrap(), request.topic.unwrap());
+        let path = std::path::PathBuf::from(format!("{}/{topic}-{partition}", disk.log_dir));
+        sim.run(FIRST, move |reactor| async move {
+            reactor.disk().list_dir(&path).await.unwrap();
+        });
     }
 }
 
@@ -229,7 +247,7 @@ fn start_cluster(sim: &Simulation) -> [MachineId; 4] {
 }
 
 #[test]
-fn a_slow_follower_is_named_with_its_broker_id() {
+fn a_slow_follower_is_named_with_its_broker_id_and_its_disk() {
     // The longer delay makes the follower leave the ISR.
     for (slow, delay) in [(2, INJECTED), (3, INJECTED), (2, 100 * INJECTED)] {
         let sim = Simulation::new(SimOptions::with_seed(slow));
@@ -251,7 +269,7 @@ fn a_slow_follower_is_named_with_its_broker_id() {
             let mut client = Client::over(Frames::connect(&reactor).await, topic_id, 2);
             client.produce(0, 4000).await;
         });
-        let request = slowest(&sim, "Produce");
+        let mut request = slowest(&sim, "Produce");
         let named = (request.cause, request.follower);
         assert_eq!(
             named,
@@ -259,6 +277,17 @@ fn a_slow_follower_is_named_with_its_broker_id() {
             "{request:?}"
         );
         assert!(request.explanation.contains(&format!("broker {slow}")));
+        sim.run_for(delay);
+        let recent = machines.map(|machine| {
+            let (_, body) = get_from(&sim, machine, PAGES.0.into(), "/slow-requests");
+            serde_json::from_str::<SlowRequests>(&body).unwrap()
+        });
+        Followers::of_recent(&recent).explain(&mut request);
+        assert!(
+            request.explanation.ends_with("to flush records in /data."),
+            "{request:?}"
+        );
+        assert_eq!(request.follower_delay.unwrap().cause, Cause::SlowFlush);
     }
 }
 
@@ -297,6 +326,9 @@ fn windows_are_limited_and_abandoned_ones_expire() {
         "seconds=NaN",
         "seconds=3601",
         "seconds=x",
+        "api=Prodcue",
+        "topic=missing",
+        "client=%ff",
         "frequency=0",
         "frequency=1001",
         "seconds=301&frequency=9",

@@ -85,7 +85,8 @@ impl Runner<'_> {
         match subcommand {
             "client" => command.args(jars.flat_map(|it| ["--kafka-jars".as_ref(), it.as_os_str()])),
             "groups" => command.arg("--json"),
-            _ => command.args(["--json", "--raw-seconds", "0"]),
+            // A profile would cost only Ringlog.
+            _ => command.args(["--json", "--no-profile", "--raw-seconds", "0"]),
         };
         if !matches!(subcommand, "latency" | "groups") && !arguments.contains("--max-bytes") {
             let bytes_max = self.bytes_max / self.broker.setup.node_count() as u64;

@@ -221,13 +221,22 @@ fn slowest_requests(page: &mut Page, profile: &BrokerProfile) -> Result<()> {
     ));
     page.paragraph(&profile.tail_text());
     let mut bars = vec![bar("Slowest 0.1 %, mean".to_owned(), &profile.tail.stages)];
-    let mut table = Table::new(["#", "Time", "Shard", "What happened"]);
+    let mut table = Table::new([
+        "#",
+        "Time",
+        "Connection's shard",
+        "Owner shard",
+        "What happened",
+    ]);
     for (rank, request) in (1..=LISTED_COUNT_MAX).zip(&profile.slowest) {
         bars.push(bar(format!("#{rank}: {}", request.cause), &request.stages));
         table.row([
             rank.to_string(),
             duration(request.delay_us as f64),
             request.shard.to_string(),
+            request
+                .owner_shard
+                .map_or("-".to_owned(), |it| it.to_string()),
             request.explanation.clone(),
         ]);
     }

@@ -219,7 +219,7 @@ fn a_local_cluster_explains_its_latency_on_every_leader() {
 }
 
 #[test]
-fn an_external_broker_explains_its_latency_through_the_metrics_url() {
+fn an_external_broker_explains_its_latency_with_or_without_the_metrics_url() {
     let directory = directory();
     let settings = [
         &format!("log.dirs={}/data", directory.path().display()),
@@ -236,7 +236,11 @@ fn an_external_broker_explains_its_latency_through_the_metrics_url() {
     let produce = SHORT_RUN.replace("--shards 1", &format!("-b {address}"));
     let with_url = format!("{produce} --metrics-url http://{metrics}");
     assert_explained(&report(&mut bench(directory.path(), &with_url)), 1);
-    let unexplained = report(&mut bench(directory.path(), &produce));
+    assert_explained(&report(&mut bench(directory.path(), &produce)), 1);
+    let unexplained = report(&mut bench(
+        directory.path(),
+        &format!("{produce} --no-profile"),
+    ));
     assert!(
         unexplained["explanation"]
             .to_string()

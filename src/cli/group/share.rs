@@ -5,23 +5,17 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
 use super::describe::seconds_text;
 use crate::cli::escapes::escape_control;
-use crate::cli::start_security::is_loopback;
 use crate::cli::text::{or_dash, write_table};
-use crate::client::{
-    Admin, BrokerAddress, ConfigTarget, GroupDescription, GroupError, PartitionLag,
-};
-use crate::config::ConfigSource;
-use crate::http::Url;
+use crate::client::{Admin, GroupDescription, GroupError, PartitionLag};
+use crate::http::{Url, percent_encode};
 use crate::metrics::{SharePartitionMetrics, ShareScrape};
-use crate::types::{NodeId, TopicPartition};
-
-const METRICS_LISTENER: &str = "metrics.listener";
+use crate::profile::find_listeners;
+use crate::types::TopicPartition;
 
 /// Describes a group of any type.
 pub(super) async fn describe_any(admin: &Admin, id: &str) -> Result<GroupDescription, GroupError> {
@@ -34,50 +28,19 @@ pub(super) async fn describe_any(admin: &Admin, id: &str) -> Result<GroupDescrip
     }
 }
 
-/// Returns the metrics listeners that the brokers' configurations name.
+/// Returns the brokers' metrics listeners, and warns about those that cannot be reached.
 pub(super) async fn find_metrics_urls(admin: &Admin) -> Vec<Url> {
     let mut urls = Vec::new();
-    let Ok(cluster) = admin.describe_cluster().await else {
-        return urls;
-    };
-    for (&node, address) in &cluster.brokers {
-        let is_earlier =
-            |(id, other): &(&NodeId, &BrokerAddress)| **id < node && other.host == address.host;
-        let earlier_count = cluster.brokers.iter().filter(is_earlier).count();
-        let broker = ConfigTarget::Broker(node);
-        let entries = admin
-            .describe_configs(&broker, Some(&[METRICS_LISTENER]))
-            .await;
-        let mut entries = entries.into_iter().flatten();
-        let listener = entries.find(|it| it.name == METRICS_LISTENER);
-        let Some(entry) = listener else { continue };
-        // By default, the nodes on one host use consecutive ports.
-        let is_default = entry.source == Some(ConfigSource::Default);
-        let offset = if is_default { earlier_count } else { 0 };
-        urls.extend(
-            entry
-                .value
-                .and_then(|it| metrics_url(&it, offset, &address.host)),
-        );
+    for listener in find_listeners(admin).await {
+        match listener.url.and_then(|it| it.parse()) {
+            Ok(url) => urls.push(url),
+            Err(reason) => {
+                let (id, reason) = (listener.node_id, escape_control(&reason));
+                tracing::warn!("the figures of broker {id} are unknown: {reason}");
+            }
+        }
     }
     urls
-}
-
-/// Returns `None` for an unknown port, and for a loopback listener of a remote broker.
-fn metrics_url(listener: &str, port_offset: usize, broker_host: &str) -> Option<Url> {
-    let (host, port) = listener.rsplit_once(':')?;
-    let port = usize::from(port.parse::<u16>().ok()?) + port_offset;
-    let host = host.trim_matches(['[', ']']);
-    let is_wildcard = host.is_empty() || host.parse::<IpAddr>().is_ok_and(|it| it.is_unspecified());
-    let host = if is_wildcard { broker_host } else { host };
-    if port == 0 || (is_loopback(host) && !is_loopback(broker_host)) {
-        return None;
-    }
-    let url = match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    };
-    url.parse().ok()
 }
 
 /// The figures of one group's share partitions, as far as their leaders report them.
@@ -87,8 +50,7 @@ pub(super) struct Figures(BTreeMap<TopicPartition, SharePartitionMetrics>);
 impl Figures {
     /// Warns about a listener that fails, and removes it so that it delays no other group.
     pub(super) fn read(urls: &mut Vec<Url>, group_id: &str) -> Figures {
-        let encoded: Vec<String> = group_id.bytes().map(|it| format!("%{it:02X}")).collect();
-        let path = format!("/share-groups?group={}", encoded.concat());
+        let path = format!("/share-groups?group={}", percent_encode(group_id));
         let mut figures = Figures::default();
         urls.retain(|url| match scrape(url, &path) {
             Ok(scrape) => {
@@ -169,24 +131,4 @@ impl Figures {
 fn scrape(url: &Url, path: &str) -> Result<ShareScrape, String> {
     let body = url.get(path).map_err(|error| error.to_string())?;
     serde_json::from_slice(&body).map_err(|_| format!("{url} is not a Ringlog metrics listener"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_reachable_metrics_listeners_are_used() {
-        for (listener, broker, expected) in [
-            ("127.0.0.1:9640", "localhost", Some("http://127.0.0.1:9640")),
-            ("0.0.0.0:9640", "b1", Some("http://b1:9640")),
-            (":9641", "b1", Some("http://b1:9641")),
-            ("127.0.0.1:9640", "b1", None),
-            ("127.0.0.1:0", "localhost", None),
-            ("", "b1", None),
-        ] {
-            let url = metrics_url(listener, 0, broker).map(|url| url.to_string());
-            assert_eq!(url.as_deref(), expected, "{listener}");
-        }
-    }
 }

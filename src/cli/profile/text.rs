@@ -1,43 +1,101 @@
 //! The text output of `ringlog profile`.
 
-use std::cmp::Reverse;
 use std::io::{Result, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use super::findings::{DATA_APIS, Findings, MainCause, Origin, is_data};
 use crate::cli::escapes::escape_control;
 use crate::cli::text::write_table;
 use crate::metrics::Stage;
-use crate::profile::{Activity, ApiProfile, Profile, SlowRequest, SlowRequests, format_us};
+use crate::profile::{Activity, ApiProfile, Cause, Profile, SlowRequest, format_us};
+use crate::types::NodeId;
 
-/// Only these APIs get a table of stages; the others have few.
-const DETAILED_APIS: [&str; 2] = ["Produce", "Fetch"];
-
-pub(super) fn write_recent(
-    out: &mut impl Write,
-    recent: &SlowRequests,
-    limit: usize,
-) -> Result<()> {
-    let node = recent.node_id;
-    if recent.requests.is_empty() {
-        return writeln!(
-            out,
-            "Node {node} has served no requests in the last 15 minutes."
-        );
+pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> Result<()> {
+    for failure in findings.failures.iter().filter(|_| findings.is_cluster) {
+        let line = format!("Cannot profile {}: {}", failure.node, failure.error);
+        writeln!(out, "{}\n", escape_control(&line))?;
     }
-    writeln!(
-        out,
-        "Slowest requests of node {node} in the last 15 minutes:"
-    )?;
-    write_requests(out, recent.requests.iter().take(limit))
+    if let Some(main) = findings.main_cause().filter(|_| findings.is_cluster) {
+        writeln!(out, "{}\n", escape_control(&main_cause(&main)))?;
+    }
+    let is_filtered = !findings.filter.query().is_empty();
+    let requests = if is_filtered {
+        "matching requests"
+    } else {
+        "requests"
+    };
+    for profile in &findings.profiles {
+        write_window(out, profile, requests)?;
+        writeln!(out)?;
+    }
+    let ids = Vec::from_iter(findings.recent.iter().map(|it| it.node_id.to_string()));
+    let (s, has) = if ids.len() == 1 {
+        ("", "has")
+    } else {
+        ("s", "have")
+    };
+    let (ids, period) = (ids.join(", "), "in the last 15 minutes");
+    match (findings.recent.is_empty(), findings.slowest().is_empty()) {
+        (false, false) => writeln!(out, "Slowest {requests} of node{s} {ids} {period}:")?,
+        (false, true) if is_filtered => {
+            writeln!(
+                out,
+                "None of the slowest requests {period} matches; try --seconds."
+            )?;
+        }
+        (false, true) => writeln!(out, "Node{s} {ids} {has} served no requests {period}.")?,
+        (true, false) if limit > 0 => writeln!(out, "Slowest {requests}:")?,
+        (true, _) => {}
+    }
+    write_requests(out, findings, limit)?;
+    write_notes(out, findings)
 }
 
-pub(super) fn write_window(out: &mut impl Write, profile: &Profile, limit: usize) -> Result<()> {
+fn main_cause(main: &MainCause<'_>) -> String {
+    let Origin {
+        node_id,
+        cause,
+        disk,
+    } = main.origin;
+    let disk = disk.map(|it| format!(", in {it}")).unwrap_or_default();
+    format!(
+        "Main cause: {cause} on node {node_id}{disk}, for {} of the {} slowest Produce and Fetch \
+         requests.",
+        main.count, main.examined_count
+    )
+}
+
+fn write_notes(out: &mut impl Write, findings: &Findings) -> Result<()> {
+    let warnings = findings.warnings();
+    if !findings.stacks.is_empty() || !warnings.is_empty() {
+        writeln!(out)?;
+    }
+    for (id, stacks) in &findings.stacks {
+        match stacks.sample_count.zip(stacks.duration_ms) {
+            Some((count, ms)) => {
+                let samples = counted(count, "stack sample", "stack samples");
+                writeln!(out, "Node {id} took {samples} in {:.1} s.", ms as f64 / 1e3)?;
+            }
+            None => writeln!(
+                out,
+                "Node {id} does not report its number of stack samples."
+            )?,
+        }
+    }
+    warnings
+        .iter()
+        .try_for_each(|it| writeln!(out, "Warning: {it}."))
+}
+
+fn write_window(out: &mut impl Write, profile: &Profile, requests: &str) -> Result<()> {
     let (node, seconds) = (profile.node_id, profile.duration_ms as f64 / 1e3);
     if profile.apis.is_empty() {
-        return writeln!(out, "Node {node} served no requests in {seconds:.1} s.");
+        return writeln!(out, "Node {node} served no {requests} in {seconds:.1} s.");
     }
     writeln!(out, "Requests of node {node} in {seconds:.1} s:\n")?;
-    let rows = profile.apis.iter().map(|api| {
+    let mut apis = Vec::from_iter(&profile.apis);
+    apis.sort_by_key(|api| DATA_APIS.map(|name| api.api != name));
+    let rows = apis.iter().map(|api| {
         let slowest = api.slowest.first().map_or(0, |it| it.delay_us);
         let cause = api.tail.causes.first().map(|it| it.cause);
         [
@@ -54,16 +112,19 @@ pub(super) fn write_window(out: &mut impl Write, profile: &Profile, limit: usize
         ["API", "COUNT", "MEAN", "P99.9", "MAX", "TAIL-CAUSE"],
         rows,
     )?;
-    for api in DETAILED_APIS.iter().filter_map(|name| profile.api(name)) {
+    let count_min = ApiProfile::P999_COUNT_MIN;
+    if apis.iter().any(|it| it.count < count_min) {
+        writeln!(
+            out,
+            "\nA COUNT below {count_min} is too few for a p99.9, so P99.9 repeats MAX."
+        )?;
+    }
+    // The other APIs have few stages.
+    for api in DATA_APIS.iter().filter_map(|name| profile.api(name)) {
         writeln!(out, "\n{}\n", escape_control(&api.tail.summary))?;
         write_stages(out, api)?;
     }
-    let mut slowest: Vec<_> = profile.apis.iter().flat_map(|it| &it.slowest).collect();
-    slowest.sort_by_key(|it| Reverse(it.delay_us));
-    if limit > 0 {
-        writeln!(out, "\nSlowest requests:")?;
-    }
-    write_requests(out, slowest.into_iter().take(limit))
+    Ok(())
 }
 
 fn write_stages(out: &mut impl Write, api: &ApiProfile) -> Result<()> {
@@ -89,22 +150,38 @@ fn write_stages(out: &mut impl Write, api: &ApiProfile) -> Result<()> {
     )
 }
 
-fn write_requests<'a>(
-    out: &mut impl Write,
-    requests: impl Iterator<Item = &'a SlowRequest>,
-) -> Result<()> {
+fn write_requests(out: &mut impl Write, findings: &Findings, limit: usize) -> Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now_ms = now.map_or(0, |it| it.as_millis() as i64);
-    for (number, request) in (1..).zip(requests) {
+    let slowest = findings.slowest();
+    for (number, &(node_id, request)) in (1..=limit).zip(&slowest) {
         writeln!(out)?;
-        for line in describe(number, request, now_ms) {
+        for line in describe(
+            number,
+            findings.is_cluster.then_some(node_id),
+            request,
+            now_ms,
+        ) {
             writeln!(out, "{}", escape_control(&line))?;
         }
+    }
+    let other = slowest.iter().enumerate().find(|(_, it)| !is_data(it.1));
+    if let Some((_, (_, request))) = other.filter(|it| (1..=it.0).contains(&limit)) {
+        let (api, delay) = (escape_control(&request.api), format_us(request.delay_us));
+        writeln!(
+            out,
+            "\nOf the other APIs, {api} was the slowest, with {delay}; see --api."
+        )?;
     }
     Ok(())
 }
 
-fn describe(number: usize, request: &SlowRequest, now_ms: i64) -> Vec<String> {
+fn describe(
+    number: usize,
+    node_id: Option<NodeId>,
+    request: &SlowRequest,
+    now_ms: i64,
+) -> Vec<String> {
     let age_s = now_ms.saturating_sub(request.finished_at_ms).max(0) / 1000;
     let (api, cause, delay) = (&request.api, request.cause, format_us(request.delay_us));
     let mut client = format!("'{}' at {}", request.client_id, request.client_address);
@@ -116,18 +193,34 @@ fn describe(number: usize, request: &SlowRequest, now_ms: i64) -> Vec<String> {
     // A stage below 1 % of the delay would only hide the others.
     let stages = stages.filter(|it| it.us >= request.delay_us / 100);
     let stages = stages.map(|it| format!("{} {}", it.stage, format_us(it.us)));
-    let mut lines = vec![
-        format!("{number}. {api} took {delay}, {age_s} s ago: {cause}"),
-        format!("   {}", request.explanation),
-        format!("   Client: {client}"),
-        format!("   Stages: {}", stages.collect::<Vec<_>>().join(", ")),
-    ];
+    let node = node_id
+        .map(|id| format!(" on node {id}"))
+        .unwrap_or_default();
+    let title = format!("{number}. {api}{node} took {delay}, {age_s} s ago");
+    let mut lines = match cause {
+        Cause::NotSlow => vec![title],
+        _ => vec![
+            format!("{title}: {cause}"),
+            format!("   {}", request.explanation),
+        ],
+    };
+    lines.push(format!("   Client: {client}"));
+    lines.push(format!(
+        "   Stages: {}",
+        stages.collect::<Vec<_>>().join(", ")
+    ));
+    let is_owner = request.owner_shard == Some(request.shard);
+    let role = if is_owner {
+        "connection and owner"
+    } else {
+        "connection"
+    };
     for (activity, role) in [
-        (&request.activity, ""),
-        (&request.owner_activity, " (owner)"),
+        (&request.activity, role),
+        (&request.owner_activity, "owner"),
     ] {
         if let Some(it) = activity {
-            lines.push(format!("   Shard {}{role}: {}", it.shard, meanwhile(it)));
+            lines.push(format!("   Shard {} ({role}): {}", it.shard, meanwhile(it)));
         }
     }
     lines

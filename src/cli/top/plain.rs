@@ -1,7 +1,8 @@
-//! One response as plain text.
+//! One response of each broker as plain text.
 
 use std::io::{Result, Write};
 
+use super::cluster::Cluster;
 use super::sections::{Section, Totals, node_text};
 use super::table::{Kind, Table, aligned};
 use crate::metrics::Activity;
@@ -11,6 +12,24 @@ const BUSIEST_ROWS_MAX: usize = 20;
 
 /// A longer cell is shortened. A topic name always fits.
 const COLUMN_WIDTH_MAX: usize = 256;
+
+pub(super) fn write_cluster(out: &mut impl Write, cluster: &Cluster) -> Result<()> {
+    let has_several = cluster.nodes.len() > 1;
+    if has_several {
+        write_table(out, &cluster.table())?;
+    }
+    for (name, state) in cluster.names.iter().zip(&cluster.nodes) {
+        if has_several {
+            writeln!(out)?;
+        }
+        if let Some((_, error)) = &state.failure {
+            writeln!(out, "Cannot read {name}: {error}")?;
+        } else if let Some(activity) = &state.activity {
+            write(out, &state.url, activity)?;
+        }
+    }
+    Ok(())
+}
 
 pub(super) fn write(out: &mut impl Write, url: &str, activity: &Activity) -> Result<()> {
     writeln!(out, "{url}   {}", node_text(activity))?;

@@ -7,6 +7,7 @@ use ratatui::style::{Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Sparkline, Wrap};
 
+use super::cluster::Cluster;
 use super::sections::{Section, Totals, node_text};
 use super::state::{State, VIEWS};
 use super::table::{Cell, Kind, Table, age_text, aligned, number_text, time_text};
@@ -28,8 +29,32 @@ const FLEXIBLE_WIDTH_MIN: usize = 12;
 /// Names and bars take this width if it is free. Longer names take more.
 const FLEXIBLE_WIDTH_USUAL: usize = 32;
 
-pub(super) fn draw(frame: &mut Frame<'_>, state: &mut State) {
-    let is_tall = frame.area().height >= TALL_HEIGHT && state.activity.is_some();
+/// Draws the table of brokers, if there are several, above the selected one.
+pub(super) fn draw_cluster(frame: &mut Frame<'_>, cluster: &mut Cluster) {
+    let (mut area, count, selected) = (frame.area(), cluster.nodes.len(), cluster.selected);
+    if count > 1 {
+        let shown_count = count.min(usize::from(area.height / 4).max(1));
+        let heights = [Length(shown_count as u16 + 1), Length(1), Fill(1)];
+        let [nodes, hint, rest] = Layout::vertical(heights).areas(area);
+        let first = (selected + 1).saturating_sub(shown_count);
+        draw_table(frame, &cluster.table(), first, nodes);
+        if let Some(row) = nodes.rows().nth(1 + selected - first) {
+            frame.buffer_mut().set_style(row, Style::new().bold());
+        }
+        let down = cluster
+            .nodes
+            .iter()
+            .filter(|it| it.failure.is_some())
+            .count();
+        let text = format!("{count} nodes, {down} unavailable   n next node  N previous node");
+        frame.render_widget(text.dim(), hint);
+        area = rest;
+    }
+    draw(frame, &mut cluster.nodes[selected], area);
+}
+
+pub(super) fn draw(frame: &mut Frame<'_>, state: &mut State, area: Rect) {
+    let is_tall = area.height >= TALL_HEIGHT && state.activity.is_some();
     let [title, totals, failure, charts, body, keys] = Layout::vertical([
         Length(1),
         Length(1),
@@ -38,7 +63,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &mut State) {
         Fill(1),
         Length(1),
     ])
-    .areas(frame.area());
+    .areas(area);
     frame.render_widget(title_line(state), title);
     frame.render_widget(key_line(state), keys);
     if let Some((since, error)) = &state.failure {

@@ -24,8 +24,8 @@ use signal_hook::consts::{
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
+use super::cluster::Cluster;
 use super::screen;
-use super::state::State;
 use crate::metrics::{ACTIVITY_INTERVAL, Activity};
 
 /// Events that wait for the screen. A thread that finds the queue full waits.
@@ -36,15 +36,16 @@ const SIGNALS: [c_int; 9] = [
 ];
 
 enum Event {
-    Response(Result<Activity, String>),
+    /// With the index of its broker.
+    Response(usize, Result<Activity, String>),
     Input(std::io::Result<event::Event>),
     Signal(c_int),
 }
 
-/// Shows the results of `measure` until the user quits.
+/// Shows the results of each broker's source until the user quits.
 pub(super) fn run(
-    url: String,
-    measure: impl Fn() -> Result<Activity> + Send + 'static,
+    cluster: Cluster,
+    sources: Vec<impl FnMut() -> Result<Activity> + Send + 'static>,
 ) -> Result<()> {
     let mut signals = Signals::new(SIGNALS).context("cannot handle signals")?;
     // Its destructor would print an error, and so panic, if the terminal has hung up.
@@ -54,14 +55,19 @@ pub(super) fn run(
         let (events, received) = sync_channel(EVENTS_MAX);
         forward(&events, move || signals.forever().next().map(Event::Signal))?;
         forward(&events, || Some(Event::Input(event::read())))?;
-        let mut due = Instant::now();
-        forward(&events, move || {
-            // A successful request takes the whole interval, so this only paces retries.
-            thread::sleep(due.saturating_duration_since(Instant::now()));
-            due = Instant::now() + ACTIVITY_INTERVAL;
-            Some(Event::Response(measure().map_err(|it| format!("{it:#}"))))
-        })?;
-        show(&mut terminal, State::new(url), &received)
+        for (index, mut measure) in sources.into_iter().enumerate() {
+            let mut due = Instant::now();
+            forward(&events, move || {
+                // A successful request takes the whole interval, so this only paces retries.
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+                due = Instant::now() + ACTIVITY_INTERVAL;
+                Some(Event::Response(
+                    index,
+                    measure().map_err(|it| format!("{it:#}")),
+                ))
+            })?;
+        }
+        show(&mut terminal, cluster, &received)
     });
     restore();
     outcome.context("cannot use the terminal; try --once")
@@ -79,14 +85,16 @@ fn forward(
 
 fn show(
     terminal: &mut DefaultTerminal,
-    mut state: State,
+    mut cluster: Cluster,
     events: &Receiver<Event>,
 ) -> std::io::Result<()> {
     let started = Instant::now();
     loop {
-        terminal.draw(|frame| screen::draw(frame, &mut state))?;
+        terminal.draw(|frame| screen::draw_cluster(frame, &mut cluster))?;
         match events.recv().map_err(std::io::Error::other)? {
-            Event::Response(response) => state.on_response(started.elapsed(), response),
+            Event::Response(index, response) => {
+                cluster.nodes[index].on_response(started.elapsed(), response);
+            }
             Event::Signal(signal) => on_signal(terminal, signal)?,
             // After a resize, the next iteration draws at the new size.
             Event::Input(input) => match input?.as_key_press_event() {
@@ -94,7 +102,7 @@ fn show(
                 Some(key) if is_control(key, 'l') => enter(terminal)?,
                 Some(key) if is_control(key, 'c') => return Ok(()),
                 Some(key) if matches!(key.code, KeyCode::Char('q') | KeyCode::Esc) => return Ok(()),
-                Some(key) => state.on_key(key.code),
+                Some(key) => cluster.on_key(key.code),
                 None => {}
             },
         }

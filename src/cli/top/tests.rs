@@ -80,7 +80,10 @@ fn showing(activity: Activity) -> State {
 /// Returns the lines of the screen, with single spaces between words.
 fn draw(state: &mut State, width: u16, height: u16) -> Vec<String> {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
-    terminal.draw(|frame| screen::draw(frame, state)).unwrap();
+    let area = ratatui::layout::Rect::new(0, 0, width, height);
+    terminal
+        .draw(|frame| screen::draw(frame, state, area))
+        .unwrap();
     let buffer = terminal.backend().buffer();
     let line = |y| {
         let text = String::from_iter((0..width).map(|x| buffer[(x, y)].symbol()));

@@ -19,7 +19,7 @@ use std::fmt::Write;
 use std::io::{Error, ErrorKind, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, ptr, thread};
 
 use bytes::Bytes;
@@ -50,48 +50,74 @@ static IS_RUNNING: AtomicBool = AtomicBool::new(false);
 /// Microseconds of CPU time by stack, whose frames are separated by semicolons.
 type Weights = BTreeMap<String, u64>;
 
-/// A running or finished CPU profile. Dropping it stops the sampling.
+/// The result of a profile.
+#[derive(Clone)]
+pub(crate) struct Samples {
+    /// Lines of the form `thread;outer;inner microseconds`.
+    pub(crate) folded: Bytes,
+    pub(crate) count: u64,
+    pub(crate) duration: Duration,
+}
+
+enum Order {
+    /// Sample the threads with these IDs.
+    Start(Vec<i32>),
+    Stop,
+}
+
+#[derive(Default)]
+struct Progress {
+    is_prepared: AtomicBool,
+    result: OnceLock<std::result::Result<Samples, String>>,
+}
+
+/// A CPU profile. Dropping it stops the sampling.
 pub(crate) struct CpuProfile {
-    stop: mpsc::Sender<()>,
-    folded: Arc<OnceLock<std::result::Result<Bytes, String>>>,
+    /// A send fails only if an error or the time limit has already ended the profile.
+    orders: mpsc::Sender<Order>,
+    progress: Arc<Progress>,
 }
 
 impl CpuProfile {
-    /// Samples the threads `frequency` times per second of their CPU time, for at most `time_max`.
-    /// Fails with [`ErrorKind::ResourceBusy`] while another profile runs. Never blocks.
-    pub(crate) fn start(threads: Vec<i32>, frequency: u64, time_max: Duration) -> Result<Self> {
+    /// Prepares to sample threads `frequency` times per second of their CPU time, for at most
+    /// `time_max`. Fails with [`ErrorKind::ResourceBusy`] while another profile runs. Never blocks.
+    pub(crate) fn prepare(frequency: u64, time_max: Duration) -> Result<Self> {
         if IS_RUNNING.swap(true, Ordering::Acquire) {
             let text = "another CPU profile is running; try again after it has ended";
             return Err(Error::new(ErrorKind::ResourceBusy, text));
         }
-        let thread_seconds = threads.len() as u64 * time_max.as_secs();
-        let frequency = frequency.min(SAMPLE_COUNT_MAX / thread_seconds.max(1));
-        let interval = Duration::from_nanos(1_000_000_000 / frequency.max(2));
-        let (stop, stopped) = mpsc::channel();
-        let folded = Arc::new(OnceLock::new());
-        let result = Arc::clone(&folded);
+        let (orders, received) = mpsc::channel();
+        let progress = Arc::new(Progress::default());
+        let shared = Arc::clone(&progress);
         let builder = thread::Builder::new().name(THREAD_NAME.to_owned());
         let spawned = builder.stack_size(STACK_SIZE).spawn(move || {
             leave_the_shards_cpu();
-            let wait = || {
-                let _ = stopped.recv_timeout(time_max);
-            };
-            let weights = profile(&threads, interval, wait).map_err(|error| error.to_string());
+            let samples = profile(&shared, &received, frequency, time_max);
             IS_RUNNING.store(false, Ordering::Release);
-            result.get_or_init(|| weights.map(|it| fold(it, FOLDED_SIZE_MAX).into()));
+            shared
+                .result
+                .get_or_init(|| samples.map_err(|it| it.to_string()));
         });
         spawned.inspect_err(|_| IS_RUNNING.store(false, Ordering::Release))?;
-        Ok(CpuProfile { stop, folded })
+        Ok(CpuProfile { orders, progress })
+    }
+
+    /// The first profile of a process builds the unwinder, which can take seconds.
+    pub(crate) fn is_preparing(&self) -> bool {
+        !self.progress.is_prepared.load(Ordering::Acquire) && self.progress.result.get().is_none()
+    }
+
+    pub(crate) fn start(&self, threads: Vec<i32>) {
+        let _ = self.orders.send(Order::Start(threads));
     }
 
     pub(crate) fn stop(&self) {
-        // The send fails if the time limit has already ended the profile.
-        let _ = self.stop.send(());
+        let _ = self.orders.send(Order::Stop);
     }
 
-    /// Returns lines of the form `thread;outer;inner microseconds`, or `None` until they are ready.
-    pub(crate) fn folded(&self) -> Option<std::result::Result<Bytes, String>> {
-        self.folded.get().cloned()
+    /// Returns `None` until the profile has ended and its symbols are resolved.
+    pub(crate) fn samples(&self) -> Option<std::result::Result<Samples, String>> {
+        self.progress.result.get().cloned()
     }
 }
 
@@ -102,7 +128,12 @@ fn leave_the_shards_cpu() {
     }
 }
 
-fn profile(threads: &[i32], interval: Duration, wait: impl FnOnce()) -> Result<Weights> {
+fn profile(
+    progress: &Progress,
+    orders: &mpsc::Receiver<Order>,
+    frequency: u64,
+    time_max: Duration,
+) -> Result<Samples> {
     let failed = |error| {
         Error::other(format!(
             "{error}; the profiler needs a writable temporary directory (TMPDIR) from its first use"
@@ -116,15 +147,28 @@ fn profile(threads: &[i32], interval: Duration, wait: impl FnOnce()) -> Result<W
         .map_err(failed)?;
     SigSet::from(Signal::SIGPROF).thread_unblock()?;
     raise(Signal::SIGPROF)?;
-    let before = CpuTimes::read();
+    progress.is_prepared.store(true, Ordering::Release);
+    let Ok(Order::Start(threads)) = orders.recv() else {
+        return Err(Error::other("the profile was cancelled"));
+    };
+    let thread_seconds = threads.len() as u64 * time_max.as_secs();
+    let frequency = frequency.min(SAMPLE_COUNT_MAX / thread_seconds.max(1));
+    let interval = Duration::from_nanos(1_000_000_000 / frequency.max(2));
+    let (before, began) = (CpuTimes::read(), Instant::now());
     let timers = threads.iter().map(|&id| ThreadTimer::start(id, interval));
     let timers = timers.collect::<Result<Vec<_>>>()?;
-    wait();
+    let _ = orders.recv_timeout(time_max);
     drop(timers);
-    let used = CpuTimes::read().since(&before, threads);
+    let duration = began.elapsed();
+    let used = CpuTimes::read().since(&before, &threads);
     let report = guard.report().build_unresolved().map_err(failed)?;
     drop(guard);
-    Ok(weigh(&resolve(&report), used))
+    let samples = resolve(&report);
+    Ok(Samples {
+        folded: fold(weigh(&samples, used), FOLDED_SIZE_MAX).into(),
+        count: samples.values().flat_map(|it| it.values()).sum(),
+        duration,
+    })
 }
 
 /// Sends SIGPROF to one thread after each interval of that thread's CPU time, until dropped.
@@ -198,6 +242,7 @@ impl CpuTimes {
             rest = rest.saturating_sub(time);
             let root = match name {
                 _ if sampled.contains(&id) => name,
+                _ if name == THREAD_NAME => continue,
                 _ if name.starts_with("iou-wrk") => "io_uring workers".to_owned(),
                 // These threads inherit the name of their shard.
                 _ if name.starts_with("shard-") => "blocking pool".to_owned(),

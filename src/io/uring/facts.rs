@@ -135,6 +135,12 @@ fn device_directory(device: u64) -> PathBuf {
     PathBuf::from(format!("/sys/dev/block/{major}:{minor}"))
 }
 
+/// Returns the kernel's name of a block device, such as `nvme0n1`. Never call it on a shard.
+pub(crate) fn device_name(device: u64) -> Option<String> {
+    let target = fs::read_link(device_directory(device)).ok()?;
+    Some(target.file_name()?.to_string_lossy().into_owned())
+}
+
 /// The disk that a device is, or is a part of, as directories of sysfs: a partition has no queue of
 /// its own, its disk is one directory up.
 fn disk_of(device: &Path) -> Option<PathBuf> {

@@ -68,6 +68,7 @@ mod workers;
 
 pub(crate) use cpu_profile::CpuProfile;
 pub use directory::UringFileLock;
+pub(crate) use facts::device_name;
 pub(crate) use fast_paths::warn_of_slow_paths;
 pub use file::UringFile;
 pub use handle::Handle;

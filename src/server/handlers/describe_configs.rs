@@ -5,6 +5,8 @@
 //! cluster-wide defaults. Each entry has its source and, on request, every synonym that is set.
 //! From v3 it also has its type and, on request, Ringlog's own documentation. As in Kafka, unknown
 //! key names are omitted, and a resource that is listed several times is returned as many times.
+//! A request that names the key `metrics.listener.bound` of a broker gets the address of its
+//! metrics listener.
 //!
 //! A node also describes its own loggers (KIP-412).
 //!
@@ -19,6 +21,7 @@ use kafka_protocol::ResponseError;
 
 use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS, NO_CLIENT_METRICS};
 use super::logger_configs;
+use crate::client::BOUND_METRICS_LISTENER;
 use crate::config::{
     BrokerLevel, ConfigSource, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
     group_overrides,
@@ -128,7 +131,10 @@ fn result(
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone());
     match described {
-        Ok(configs) => result.with_configs(configs),
+        Ok(mut configs) => {
+            configs.extend(bound_metrics_listener(call, resource));
+            result.with_configs(configs)
+        }
         Err((error, message)) => {
             call.counted(error.code());
             let result = result.with_error_code(error.code());
@@ -139,6 +145,24 @@ fn result(
             }
         }
     }
+}
+
+fn bound_metrics_listener(
+    call: &Call,
+    resource: &DescribeConfigsResource,
+) -> Option<DescribeConfigsResourceResult> {
+    let is_broker = resource.resource_type == ConfigResourceType::Broker as i8
+        && !resource.resource_name.is_empty();
+    let keys = resource.configuration_keys.as_ref().filter(|_| is_broker)?;
+    let name = keys
+        .iter()
+        .find(|it| it.as_str() == BOUND_METRICS_LISTENER)?;
+    let address = call.node.metrics_address.map(|it| it.to_string());
+    let entry = DescribeConfigsResourceResult::default()
+        .with_name(name.clone())
+        .with_value(Some(StrBytes::from_string(address.unwrap_or_default())))
+        .with_config_source(ConfigSource::Default as i8);
+    Some(entry.with_read_only(true))
 }
 
 type Failure = (ResponseError, Option<String>);

@@ -92,6 +92,9 @@ pub(in crate::shard) trait Completion {
     /// A batch is about to complete, and this follower was the last one that it waited for.
     fn waited_for(&self, _follower: Option<NodeId>) {}
 
+    /// A batch has stopped waiting for this log directory, an index into `log.dirs`.
+    fn waited_for_disk(&self, _log_dir: Option<u16>) {}
+
     /// The batch appended with `slot` is acknowledged or has failed.
     fn complete(&self, core: &Core, slot: usize, outcome: ProduceOutcome);
 }

@@ -5,6 +5,7 @@ pub(super) mod cleaner;
 pub(super) mod delete_records;
 pub(super) mod describe;
 pub(super) mod enlistment;
+mod follower_write;
 pub(super) mod high_watermark_file;
 pub(super) mod leader_epochs;
 pub(super) mod list_offsets;

@@ -51,6 +51,7 @@ pub(super) struct ProduceCall {
     /// The `flush` stage has ended, and only the followers are missing.
     is_replicating: Cell<bool>,
     follower: Cell<Option<NodeId>>,
+    log_dir: Cell<Option<u16>>,
     outcomes: RefCell<Vec<Option<ProduceOutcome>>>,
     transaction_errors: RefCell<BTreeMap<usize, ResponseError>>,
     clock: Cell<StageClock>,
@@ -66,6 +67,7 @@ impl ProduceCall {
             waits_for_followers,
             is_replicating: Cell::new(false),
             follower: Cell::new(None),
+            log_dir: Cell::new(None),
             outcomes: RefCell::new(vec![None; count]),
             transaction_errors: RefCell::default(),
             clock: Cell::new(clock),
@@ -128,6 +130,10 @@ impl Completion for ProduceCall {
         self.follower.set(follower);
     }
 
+    fn waited_for_disk(&self, log_dir: Option<u16>) {
+        self.log_dir.set(log_dir);
+    }
+
     fn complete(&self, core: &Core, slot: usize, outcome: ProduceOutcome) {
         let before = self.outcomes.borrow_mut()[slot].replace(outcome);
         assert!(before.is_none(), "a partition is answered once");
@@ -148,6 +154,7 @@ impl Completion for ProduceCall {
         }
         let mut clock = self.clock.get();
         clock.set_owner(core.reactor.shard(), self.follower.get());
+        clock.set_log_dir(self.log_dir.get());
         let outcomes = std::mem::take(&mut *self.outcomes.borrow_mut());
         let outcomes = outcomes
             .into_iter()
@@ -343,6 +350,7 @@ pub(in crate::shard) async fn expire_waiters(core: Rc<Core>) {
         let late = now.since(due_at);
         core.metrics
             .record_time(Distribution::ReactorStallTime, late);
+        core.recorder.stalled(late, now);
         // A shard without appends must still release frames that it shares with other shards.
         core.tail_budget.evict();
         for replica in core.replicas.take_due(now) {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use super::append::{Append, Completion, Origin};
 use super::enlistment::Gate;
+use super::follower_write::FollowerWrite;
 use super::refused_producers::RefusedProducers;
 use super::role::Role;
 use crate::batch::{Producer, TimestampType, ValidatedBatch};
@@ -36,6 +37,9 @@ type Waiter = (Rc<dyn Completion>, usize);
 pub(in crate::shard) struct Replica {
     partition: TopicIdPartition,
     log: Log,
+    /// The index of the log's directory in `log.dirs`.
+    pub(super) log_dir: Option<u16>,
+    pub(super) follower_write: Cell<Option<FollowerWrite>>,
     /// Rejects all requests while the replica does not lead.
     pub(super) leader: RefCell<Leader>,
     pub(in crate::shard) role: Role,
@@ -75,6 +79,8 @@ impl Replica {
         let leader = Leader::new(core.config.node_id, policy(config), progress, &log.state());
         Replica {
             partition,
+            log_dir: core.log_dir_index(log.directory()),
+            follower_write: Cell::new(None),
             log,
             leader: RefCell::new(leader),
             role: Role::new(policy(config)),
@@ -223,6 +229,7 @@ impl Replica {
         };
         let mut unflushed = self.unflushed.borrow_mut();
         while let Some((_, call)) = unflushed.pop_front_if(|(end, _)| *end <= flushed_end) {
+            call.waited_for_disk(self.log_dir);
             call.flushed(core);
         }
     }
@@ -338,6 +345,8 @@ impl Replica {
                 }
                 if call.waits_for_followers() {
                     call.waited_for(self.awaited_follower(&outcome));
+                } else {
+                    call.waited_for_disk(self.log_dir);
                 }
                 call.complete(core, slot, outcome);
             }

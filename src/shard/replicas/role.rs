@@ -278,6 +278,7 @@ impl Replica {
 
     /// A follower's log or its leader's high watermark has advanced.
     pub(in crate::shard) fn follower_progressed(&self, core: &Core) {
+        self.measure_follower_write(core);
         let written_end = self.log().written_end();
         match self.role.update(|it| it.advance(written_end)) {
             Some(true) => self.high_watermark_moved(core, self.high_watermark()),

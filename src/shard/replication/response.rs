@@ -137,6 +137,9 @@ async fn append(
                 .add_extra(ExtraCounter::ReplicatedBytes, size as u64);
             let offset_count = (log.state().log_end_offset - position.offset).max(0);
             replica.traffic.add_in(size, offset_count.unsigned_abs());
+            if size > 0 {
+                replica.begin_follower_write(core, position.leader_epoch);
+            }
             Ok(())
         }
     }

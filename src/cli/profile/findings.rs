@@ -1,0 +1,236 @@
+//! The reports of all brokers, and what follows from them together.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::cli::nodes::{Node, Nodes};
+use crate::profile::{Cause, Disk, Filter, Profile, SlowRequest, SlowRequests, Stacks};
+use crate::types::NodeId;
+
+/// These APIs come first.
+pub(super) const DATA_APIS: [&str; 2] = ["Produce", "Fetch"];
+
+/// The main cause is that of most of the delay of this many requests.
+const EXAMINED_COUNT_MAX: usize = 20;
+
+/// Has either `recent` or `profiles`.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub(super) is_cluster: bool,
+    pub(super) filter: Filter,
+    pub(super) recent: Vec<SlowRequests>,
+    pub(super) profiles: Vec<Profile>,
+    pub(super) stacks: Vec<(NodeId, Stacks)>,
+    pub(super) failures: Vec<Failure>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Failure {
+    pub(super) node: String,
+    pub(super) error: String,
+}
+
+impl Failure {
+    pub(super) fn new(node: &Node, error: &anyhow::Error) -> Failure {
+        Failure {
+            node: node.name.clone(),
+            error: format!("{error:#}"),
+        }
+    }
+}
+
+/// Where a request lost its time: on its broker, or on the follower that it waited for.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Origin<'a> {
+    pub(super) node_id: NodeId,
+    pub(super) cause: Cause,
+    pub(super) disk: Option<&'a Disk>,
+}
+
+#[derive(Serialize)]
+pub(super) struct MainCause<'a> {
+    #[serde(flatten)]
+    pub(super) origin: Origin<'a>,
+    pub(super) count: usize,
+    pub(super) examined_count: usize,
+}
+
+pub(super) fn is_data(request: &SlowRequest) -> bool {
+    DATA_APIS.contains(&request.api.as_str())
+}
+
+impl Findings {
+    pub(super) fn new(nodes: &Nodes, filter: &Filter) -> Findings {
+        Findings {
+            is_cluster: nodes.is_cluster(),
+            filter: filter.clone(),
+            ..Findings::default()
+        }
+    }
+
+    /// Returns the requests of all brokers: Produce and Fetch, then the others, each slowest first.
+    pub(super) fn slowest(&self) -> Vec<(NodeId, &SlowRequest)> {
+        let mut all = Vec::new();
+        for recent in &self.recent {
+            all.extend(recent.requests.iter().map(|it| (recent.node_id, it)));
+        }
+        for profile in &self.profiles {
+            let requests = profile.apis.iter().flat_map(|it| &it.slowest);
+            all.extend(requests.map(|it| (profile.node_id, it)));
+        }
+        all.sort_by_key(|(_, it)| Reverse((is_data(it), it.delay_us)));
+        all
+    }
+
+    /// Returns `None` unless a Produce or Fetch request was slow.
+    pub(super) fn main_cause(&self) -> Option<MainCause<'_>> {
+        let mut examined = self.slowest();
+        examined.retain(|(_, it)| is_data(it) && it.cause != Cause::NotSlow);
+        examined.truncate(EXAMINED_COUNT_MAX);
+        let mut totals = BTreeMap::<Origin<'_>, (u64, usize)>::new();
+        for &(node_id, request) in &examined {
+            let (cause, disk) = match &request.follower_delay {
+                Some(delay) => (delay.cause, delay.disk.as_ref()),
+                None => (request.cause, request.disk.as_ref()),
+            };
+            let node_id = request.follower.unwrap_or(node_id);
+            let total = totals
+                .entry(Origin {
+                    node_id,
+                    cause,
+                    disk,
+                })
+                .or_default();
+            *total = (total.0.saturating_add(request.delay_us), total.1 + 1);
+        }
+        let (origin, (_, count)) = totals.into_iter().max_by_key(|it| it.1)?;
+        Some(MainCause {
+            origin,
+            count,
+            examined_count: examined.len(),
+        })
+    }
+
+    /// Returns what limits the validity of the figures.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let is_filtered = self.filter.topic.is_some() || self.filter.client_id.is_some();
+        for profile in self
+            .profiles
+            .iter()
+            .filter(|it| it.follower_delays.is_none())
+        {
+            let text = "runs an older release, so its totals include all topics and clients";
+            warnings.extend(is_filtered.then(|| format!("node {} {text}", profile.node_id)));
+        }
+        for (id, stacks) in &self.stacks {
+            warnings.extend(stacks.shortage().map(|it| format!("node {id} has {it}")));
+        }
+        warnings
+    }
+
+    pub(super) fn failure_text(&self) -> String {
+        let texts = self.failures.iter().map(|Failure { node, error }| {
+            if self.is_cluster {
+                format!("{node}: {error}")
+            } else {
+                error.clone()
+            }
+        });
+        Vec::from_iter(texts).join("; ")
+    }
+
+    /// Returns the stacks of all brokers. In a cluster, each starts with its node.
+    pub(super) fn folded(&self) -> String {
+        let mut folded = String::new();
+        for (id, stacks) in &self.stacks {
+            let root = if self.is_cluster {
+                format!("node {id};")
+            } else {
+                String::new()
+            };
+            folded.extend(
+                stacks
+                    .folded
+                    .lines()
+                    .flat_map(|it| [root.as_str(), it, "\n"]),
+            );
+        }
+        folded
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let mut nodes = Vec::from_iter(self.recent.iter().map(|it| json!(it)));
+        for profile in &self.profiles {
+            let mut node = json!(profile);
+            if let Some((_, stacks)) = self.stacks.iter().find(|it| it.0 == profile.node_id) {
+                node["stack_samples"] = json!(stacks.sample_count);
+                node["sampled_ms"] = json!(stacks.duration_ms);
+            }
+            nodes.push(node);
+        }
+        let mut report = if self.is_cluster {
+            json!({ "nodes": nodes, "failures": self.failures })
+        } else {
+            nodes.pop().unwrap_or_default()
+        };
+        report["main_cause"] = json!(self.main_cause());
+        report["warnings"] = json!(self.warnings());
+        report
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::profile::Followers;
+
+    #[test]
+    fn the_main_cause_is_the_followers_disk_if_its_delay_fits_the_request() {
+        let request = |api: &str, delay_us: u64, cause: &str| {
+            json!({
+                "finished_at_ms": 60_000, "api": api, "client_id": "", "client_address": "",
+                "shard": 0, "partition_count": 1, "total_us": delay_us, "delay_us": delay_us,
+                "stages": [], "cause": cause, "follower": (cause == "slow_follower").then_some(3),
+            })
+        };
+        let requests = [
+            request("CreateTopics", 900_000, "slow_handler"),
+            request("Produce", 200_000, "slow_follower"),
+            request("Fetch", 2000, "cpu_hog"),
+            request("Fetch", 2000, "cpu_hog"),
+        ];
+        for (at_ms, us, expected) in [
+            (59_000, 100_000, "slow flush on node 3, in /b (disk sdb)"),
+            (50_000, 100_000, "slow follower on node 3"),
+            (60_000, 10_000, "slow follower on node 3"),
+        ] {
+            let delay = json!({
+                "finished_at_ms": at_ms, "delay_us": us, "shard": 0, "cause": "slow_flush",
+                "disk": { "log_dir": "/b", "devices": ["sdb"] },
+            });
+            let nodes = json!([
+                { "node_id": 1, "requests": requests },
+                { "node_id": 3, "requests": [], "follower_delays": [delay] },
+            ]);
+            let mut recent: Vec<SlowRequests> = serde_json::from_value(nodes).unwrap();
+            Followers::of_recent(&recent).explain(&mut recent[0].requests[1]);
+            let findings = Findings {
+                recent,
+                is_cluster: true,
+                ..Findings::default()
+            };
+            let mut text = Vec::new();
+            super::super::text::write(&mut text, &findings, 1).unwrap();
+            let text = String::from_utf8(text).unwrap();
+            assert!(
+                text.starts_with(&format!("Main cause: {expected}, for 1 of")),
+                "{text}"
+            );
+            assert!(text.contains("1. Produce on node 1 took"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Encodes the slowest requests in the Trace Event Format, which Perfetto opens.
+//!
+//! A node is a process. Each request is a thread, because slices of one thread must not overlap.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::metrics::Stage;
+use crate::profile::SlowRequest;
+use crate::types::{NodeId, Timestamp};
+
+const REQUEST_COUNT_MAX: u64 = 200;
+
+struct Track {
+    process: i64,
+    thread: u64,
+}
+
+impl Track {
+    fn name(&self, kind: &str, name: &str) -> Value {
+        json!({
+            "ph": "M", "pid": self.process, "tid": self.thread, "name": kind,
+            "args": { "name": name },
+        })
+    }
+
+    fn slice(&self, name: &str, start_us: u64, us: u64, details: &Value) -> Value {
+        json!({
+            "ph": "X", "pid": self.process, "tid": self.thread, "name": name, "ts": start_us,
+            "dur": us, "args": details,
+        })
+    }
+}
+
+#[derive(Default)]
+struct Trace {
+    events: Vec<Value>,
+    nodes: BTreeSet<NodeId>,
+}
+
+impl Trace {
+    fn track(&mut self, node_id: NodeId, thread: u64, name: &str) -> Track {
+        // Viewers treat process 0 specially, and a thread that has the ID of its process.
+        let track = Track {
+            process: 1000 + i64::from(node_id),
+            thread,
+        };
+        if self.nodes.insert(node_id) {
+            self.events
+                .push(track.name("process_name", &format!("node {node_id}")));
+        }
+        self.events.push(track.name("thread_name", name));
+        track
+    }
+}
+
+fn start_us(finished_at_ms: Timestamp, us: u64) -> u64 {
+    finished_at_ms
+        .unsigned_abs()
+        .saturating_mul(1000)
+        .saturating_sub(us)
+}
+
+pub(super) fn encode(slowest: &[(NodeId, &SlowRequest)]) -> Vec<u8> {
+    let mut trace = Trace::default();
+    for (rank, &(node_id, request)) in (1..=REQUEST_COUNT_MAX).zip(slowest) {
+        let track = trace.track(node_id, rank, &request.api);
+        let mut at = start_us(request.finished_at_ms, request.total_us);
+        let name = format!("{}: {}", request.api, request.cause);
+        trace
+            .events
+            .push(track.slice(&name, at, request.total_us, &json!(request)));
+        // The broker lists `replicate` after the stages that follow it.
+        let last = [Stage::ReplyQueue.name(), Stage::Send.name()];
+        let mut stages = Vec::from_iter(&request.stages);
+        stages.sort_by_key(|it| last.contains(&it.stage.as_str()));
+        for stage in stages {
+            trace
+                .events
+                .push(track.slice(&stage.stage, at, stage.us, &json!({})));
+            at = at.saturating_add(stage.us);
+        }
+        if let (Some(id), Some(delay)) = (request.follower, &request.follower_delay) {
+            let name = format!("follower of request {rank}");
+            let track = trace.track(id, REQUEST_COUNT_MAX + rank, &name);
+            let (at, name) = (
+                start_us(delay.finished_at_ms, delay.delay_us),
+                delay.cause.name(),
+            );
+            trace
+                .events
+                .push(track.slice(name, at, delay.delay_us, &json!(delay)));
+        }
+    }
+    json!({ "traceEvents": trace.events }).to_string().into()
+}

@@ -1,0 +1,55 @@
+//! Measures how long a follower takes to store fetched records, for the profile.
+
+use super::replica::Replica;
+use crate::config::AckClass;
+use crate::metrics::Stage;
+use crate::shard::core::Core;
+use crate::types::{LeaderEpoch, Monotonic, Offset};
+
+/// Fetched records that are appended and not yet stored. A follower has one such write at a time.
+#[derive(Clone, Copy)]
+pub(super) struct FollowerWrite {
+    leader_epoch: LeaderEpoch,
+    end: Offset,
+    began: Monotonic,
+    written_at: Option<Monotonic>,
+}
+
+impl Replica {
+    /// Starts to measure the records that the follower has just appended.
+    pub(in crate::shard) fn begin_follower_write(&self, core: &Core, leader_epoch: LeaderEpoch) {
+        let began = core.reactor.recent();
+        core.recorder.tick(began);
+        self.follower_write.set(Some(FollowerWrite {
+            leader_epoch,
+            end: self.log().state().log_end_offset,
+            began,
+            written_at: None,
+        }));
+    }
+
+    /// Reports the write once it is stored as safely as the topic requires.
+    pub(super) fn measure_follower_write(&self, core: &Core) {
+        let write = self.follower_write.take();
+        let Some(mut write) = write.filter(|it| self.role.follows_in(it.leader_epoch)) else {
+            return;
+        };
+        if self.log().written_end() >= write.end {
+            let now = core.reactor.recent();
+            let written_at = *write.written_at.get_or_insert(now);
+            let is_kill_safe = self.role.policy.get().ack_class == AckClass::KillSafe;
+            if is_kill_safe || self.log().durable_end() >= write.end {
+                let is_write_longer = written_at.since(write.began) > now.since(written_at);
+                let stage = if is_write_longer {
+                    Stage::Write
+                } else {
+                    Stage::Flush
+                };
+                return core
+                    .recorder
+                    .follower_stored(write.began..now, stage, self.log_dir);
+            }
+        }
+        self.follower_write.set(Some(write));
+    }
+}
