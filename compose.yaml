@@ -68,7 +68,6 @@ services:
       - monitor
       - --listen=0.0.0.0:8048
       - --bootstrap-server=node-1:29092,node-2:29092,node-3:29092
-      - --metrics-url=http://node-1:9640,http://node-2:9640,http://node-3:9640
     # The monitor's Kafka client uses io_uring too.
     security_opt: ["seccomp=tuning/seccomp.json"]
     ulimits:

@@ -94,24 +94,7 @@ impl Demo {
     }
 
     pub fn cluster(&self) -> ClusterConfig {
-        let metrics_url = |node: i32| {
-            let log = self
-                .directory
-                .path()
-                .join(format!("node-{node}/server.log"));
-            let log = std::fs::read_to_string(log).ok()?;
-            Some(
-                log.split_once("metrics at ")?
-                    .1
-                    .split_once(',')?
-                    .0
-                    .to_owned(),
-            )
-        };
-        ClusterConfig {
-            metrics_urls: (1..=3).filter_map(metrics_url).collect(),
-            ..ClusterConfig::new("demo", &self.brokers.bootstrap_servers())
-        }
+        ClusterConfig::new("demo", &self.brokers.bootstrap_servers())
     }
 
     /// Returns the URL of a database that is removed with the cluster.

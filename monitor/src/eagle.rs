@@ -36,7 +36,7 @@ const ADVICE: [(&str, &str); 4] = [
     ),
     (
         ".jmx.",
-        "JMX is not used; for Ringlog's latency page, add --metrics-url",
+        "JMX is not used; the latency page reads Ringlog's metrics listeners",
     ),
     (".zk.", "ZooKeeper is not used"),
 ];

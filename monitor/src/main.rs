@@ -41,10 +41,8 @@ struct Arguments {
     /// Kafka client properties for the cluster, such as those for TLS and SASL
     #[arg(long, value_name = "FILE", conflicts_with = "demo")]
     command_config: Option<PathBuf>,
-    /// Metrics listeners of Ringlog brokers, for the latency page [default: http://127.0.0.1:9640
-    /// with the default broker]
+    /// Metrics listeners of Ringlog brokers, if the monitor does not find them itself
     #[arg(long, value_name = "URL", value_delimiter = ',')]
-    #[allow(rustdoc::bare_urls, reason = "the comment is help text")]
     metrics_url: Vec<String>,
     /// Address of the web server [default: 127.0.0.1:8048]
     #[arg(long, value_name = "HOST:PORT")]
@@ -121,9 +119,6 @@ impl Arguments {
         let mut cluster = ClusterConfig::new("default", servers.unwrap_or("127.0.0.1:9092"));
         cluster.properties_file = self.command_config.clone();
         cluster.metrics_urls = self.metrics_url.clone();
-        if servers.is_none() && cluster.metrics_urls.is_empty() {
-            cluster.metrics_urls = vec!["http://127.0.0.1:9640".to_owned()];
-        }
         config.clusters.push(cluster);
         Ok(config)
     }

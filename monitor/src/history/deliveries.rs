@@ -36,10 +36,10 @@ pub(crate) struct Deliveries {
 pub(crate) async fn deliveries(cx: &Context, group: &str) -> Vec<Deliveries> {
     let nodes = cx.app.history(&cx.cluster).nodes();
     let mut reads = Vec::new();
-    for (url, node) in cx.cluster.config().metrics_urls.iter().zip(&nodes) {
+    for node in &nodes {
         // The scraper has checked that the broker belongs to this cluster.
         if node.status.is_some() && node.error.is_none() {
-            reads.push(read(url, group));
+            reads.push(read(&node.url, group));
         }
     }
     let results = join_all(reads).await;

@@ -2,6 +2,7 @@
 
 mod charts;
 mod deliveries;
+mod discovery;
 mod exposition;
 mod metric;
 mod recorder;

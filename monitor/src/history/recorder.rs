@@ -21,7 +21,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
 /// What the history tasks of one cluster share with pages.
 pub(crate) struct History {
     interval_s: AtomicI64,
-    /// One for each metrics URL.
+    /// One for each configured metrics URL, and one for each other broker.
     pub(super) nodes: Mutex<Vec<Node>>,
 }
 
@@ -87,9 +87,7 @@ fn report(action: &str, result: Result<(), StoreError>) {
 pub(crate) fn spawn_tasks(app: &Arc<App>, tasks: &mut JoinSet<()>) {
     for cluster in &app.clusters {
         tasks.spawn(record(app.clone(), cluster.clone()));
-        if !cluster.config().metrics_urls.is_empty() {
-            tasks.spawn(scraper::run(app.clone(), cluster.clone()));
-        }
+        tasks.spawn(scraper::run(app.clone(), cluster.clone()));
     }
     tasks.spawn(maintain(app.clone()));
 }

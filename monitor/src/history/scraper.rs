@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::join_all;
+use ringlog::profile::{BrokerListener, Followers, SlowRequests};
 use serde::{Deserialize, Serialize};
 use tokio::time::MissedTickBehavior;
 use url::Url;
 
+use super::discovery::Discovery;
 use super::recorder::Samples;
 use super::{Activity, Family, Metric};
 use crate::app::App;
@@ -28,6 +30,10 @@ const RESPONSE_SIZE_MAX: usize = 16 << 20;
 /// What is known about the broker behind one metrics URL.
 #[derive(Clone, Default)]
 pub(crate) struct Node {
+    /// Empty if the broker's listener was not found.
+    pub(super) url: String,
+    /// The broker's ID, unless the URL is configured.
+    pub(crate) found_id: Option<i32>,
     /// Without credentials.
     pub(crate) address: String,
     pub(crate) error: Option<String>,
@@ -48,7 +54,9 @@ pub(crate) struct SlowRequest {
     pub(crate) api: String,
     pub(crate) client_id: String,
     pub(crate) client_address: String,
+    /// Of the connection.
     pub(crate) shard: u32,
+    pub(crate) owner_shard: Option<u32>,
     pub(crate) topic: Option<String>,
     pub(crate) partition_count: u32,
     pub(crate) total_us: u64,
@@ -57,7 +65,7 @@ pub(crate) struct SlowRequest {
     pub(crate) stages: Vec<StageTime>,
     /// A name such as `slow_flush`. Older brokers report neither a cause nor its explanation.
     pub(crate) cause: Option<String>,
-    /// One English sentence.
+    /// In English.
     pub(crate) explanation: Option<String>,
 }
 
@@ -86,9 +94,14 @@ impl Node {
     pub(super) fn new(url: &str) -> Node {
         let origin = Url::parse(url).map(|url| url.origin().ascii_serialization());
         Node {
+            url: url.to_owned(),
             address: origin.unwrap_or_default(),
             ..Node::default()
         }
+    }
+
+    pub(crate) fn id(&self) -> Option<i32> {
+        self.status.as_ref().map(|it| it.node_id).or(self.found_id)
     }
 }
 
@@ -105,16 +118,24 @@ pub(super) fn route_url(base: &str, route: &str) -> Result<Url> {
 
 #[derive(Default)]
 struct Scraper {
-    url: String,
     client: Option<reqwest::Client>,
     node: Node,
     counters: Option<(Activity, Instant)>,
     periods: VecDeque<Activity>,
+    /// The slow requests in the library's type, which drops causes that it does not know.
+    recent: Option<SlowRequests>,
 }
 
 impl Scraper {
+    fn new(url: &str) -> Scraper {
+        Scraper {
+            node: Node::new(url),
+            ..Scraper::default()
+        }
+    }
+
     async fn get(&mut self, route: &str) -> Result<String> {
-        let url = route_url(&self.url, route)?;
+        let url = route_url(&self.node.url, route)?;
         let client = match &self.client {
             Some(client) => client,
             None => self.client.insert(outbound::client(&url, false)?),
@@ -151,11 +172,16 @@ impl Scraper {
         struct Page {
             requests: Vec<SlowRequest>,
         }
-        let page: Page = serde_json::from_str(&self.get("/slow-requests").await?)?;
+        let text = self.get("/slow-requests").await?;
+        let page: Page = serde_json::from_str(&text)?;
+        self.recent = serde_json::from_str(&text).ok();
         Ok(page.requests.into_iter().take(SLOW_REQUESTS_MAX).collect())
     }
 
     async fn update(&mut self, cluster_id: Option<&str>) {
+        if self.node.url.is_empty() {
+            return;
+        }
         self.node.error = self.scrape(cluster_id).await.err().map(|it| it.to_string());
         if self.node.error.is_some() {
             self.counters = None;
@@ -177,13 +203,48 @@ impl Scraper {
     }
 }
 
+/// Keeps one scraper for each of `listeners` that no configured URL leads to.
+fn add_found(scrapers: &mut Vec<Scraper>, listeners: &[BrokerListener]) {
+    let mut earlier: Vec<_> = scrapers
+        .extract_if(.., |it| it.node.found_id.is_some())
+        .collect();
+    for listener in listeners {
+        let (id, url) = (
+            Some(listener.node_id),
+            listener.url.as_deref().unwrap_or_default(),
+        );
+        if scrapers.iter().any(|it| it.node.id() == id) {
+            continue;
+        }
+        let index = earlier
+            .iter()
+            .position(|it| it.node.id() == id && it.node.url == url);
+        let mut scraper = index.map_or_else(|| Scraper::new(url), |it| earlier.swap_remove(it));
+        scraper.node.found_id = id;
+        if let Err(reason) = &listener.url {
+            scraper.node.error = Some(reason.clone());
+        }
+        scrapers.push(scraper);
+    }
+}
+
+/// Adds a slow follower's own cause to the requests that waited for it.
+fn explain_followers(scrapers: &mut [Scraper]) {
+    let followers = Followers::of_recent(scrapers.iter().filter_map(|it| it.recent.as_ref()));
+    for scraper in scrapers {
+        let requests = scraper.recent.take().into_iter().flat_map(|it| it.requests);
+        let shown = Arc::make_mut(&mut scraper.node.slow_requests).iter_mut();
+        for (shown, mut request) in shown.zip(requests).filter(|it| it.1.follower.is_some()) {
+            followers.explain(&mut request);
+            shown.explanation = Some(request.explanation);
+        }
+    }
+}
+
 pub(super) async fn run(app: Arc<App>, cluster: Arc<Cluster>) {
-    let new = |url: &String| Scraper {
-        url: url.clone(),
-        node: Node::new(url),
-        ..Scraper::default()
-    };
-    let mut scrapers: Vec<Scraper> = cluster.config().metrics_urls.iter().map(new).collect();
+    let urls = &cluster.config().metrics_urls;
+    let mut scrapers: Vec<Scraper> = urls.iter().map(|it| Scraper::new(it)).collect();
+    let mut discovery = Discovery::default();
     let mut ticks = tokio::time::interval(app.config.interval().max(Duration::from_secs(1)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -195,6 +256,22 @@ pub(super) async fn run(app: Arc<App>, cluster: Arc<Cluster>) {
                 .map(|it| it.update(cluster_id.as_deref())),
         )
         .await;
+        let readable = scrapers.iter().filter(|it| it.node.error.is_none());
+        let readable = readable.filter_map(|it| it.node.id()).collect();
+        discovery.poll(&cluster, &readable);
+        add_found(&mut scrapers, &discovery.listeners);
+        if scrapers
+            .iter()
+            .all(|it| it.node.status.is_none() && it.node.error.is_none())
+        {
+            // Nothing has been scraped yet, so the first figures need not wait for whole intervals.
+            ticks.reset_after(Duration::from_secs(1));
+        }
+        if scrapers.is_empty() {
+            app.history(&cluster).nodes.lock().unwrap().clear();
+            continue;
+        }
+        explain_followers(&mut scrapers);
         let nodes = scrapers.iter().map(|it| it.node.clone()).collect();
         *app.history(&cluster).nodes.lock().unwrap() = nodes;
 

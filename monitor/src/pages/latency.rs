@@ -52,6 +52,8 @@ struct LatencyPage<'a> {
 
 #[derive(Serialize)]
 struct Failure {
+    broker: Option<i32>,
+    /// Empty if the broker's listener was not found.
     address: String,
     error: String,
 }
@@ -222,8 +224,8 @@ impl LatencyPage<'_> {
 
 async fn page(cx: Context) -> Result<Response> {
     let mut all = cx.app.history(&cx.cluster).nodes();
-    all.sort_by_key(|node| node.status.as_ref().map(|status| status.node_id));
-    let identify = |node: &Node| Some((node.status.as_ref()?.node_id.to_string(), node.clone()));
+    all.sort_by_key(Node::id);
+    let identify = |node: &Node| Some((node.id()?.to_string(), node.clone()));
     let mut nodes: Vec<(String, Node)> = all.iter().filter_map(identify).collect();
     let brokers = nodes.iter().map(|node| node.0.clone()).collect();
     let broker = cx.param("broker");
@@ -242,7 +244,11 @@ async fn page(cx: Context) -> Result<Response> {
     }
     let failure = |node: &Node| {
         let (address, error) = (node.address.clone(), node.error.clone()?);
-        Some(Failure { address, error })
+        Some(Failure {
+            broker: node.id(),
+            address,
+            error,
+        })
     };
     let mut page = LatencyPage {
         cx: &cx,

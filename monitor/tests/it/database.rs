@@ -76,6 +76,26 @@ async fn snapshots_and_broker_metrics_become_charts() {
 }
 
 #[tokio::test]
+async fn a_metrics_listener_is_found_and_a_broker_without_one_is_named() {
+    let mut site = Site::start_with(|it| it.clusters[0].metrics_urls.clear()).await;
+    let (admin, path) = (site.admin().await, "/clusters/test/latency");
+    admin
+        .json_when(path, |it| it["cores"][0]["broker"] == "1")
+        .await;
+    site.disable_metrics_listener();
+    site.restart_monitor().await;
+    admin
+        .json_when(path, |it| it["failures"][0]["broker"] == 1)
+        .await;
+    assert!(
+        admin
+            .html(path)
+            .await
+            .contains("metrics of broker 1 cannot be read")
+    );
+}
+
+#[tokio::test]
 async fn pages_and_alerts_work_while_the_database_is_down() {
     let (mut site, inbox) = (Site::start().await, Inbox::default());
     let (admin, url) = (site.admin().await, inbox.serve_http().await);

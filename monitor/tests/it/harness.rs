@@ -112,6 +112,13 @@ impl Site {
         ));
     }
 
+    /// Restarts the broker without its metrics listener.
+    pub(crate) fn disable_metrics_listener(&mut self) {
+        self.stop_broker();
+        self.broker_settings.push("metrics.listener=".to_owned());
+        self.start_broker();
+    }
+
     pub(crate) async fn restart_monitor(&mut self) {
         self.monitor.take().unwrap().stop().await;
         self.monitor = Some(Monitor::start(self.config.clone()).await.unwrap());

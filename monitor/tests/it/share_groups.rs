@@ -98,6 +98,7 @@ async fn a_share_group_shows_its_lag_and_with_metrics_its_deliveries() {
     assert_eq!(admin.get(&reset).await.status(), 400);
 
     site.config.clusters[0].metrics_urls.clear();
+    site.disable_metrics_listener();
     site.restart_monitor().await;
     admin
         .json_when(list, |it| it["groups"]["rows"][0]["state"] == "Empty")

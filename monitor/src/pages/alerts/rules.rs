@@ -130,9 +130,9 @@ async fn save(cx: Context, Input(form): Input<RuleForm>) -> Result<Response> {
         (_, Some(threshold @ 0.0..1e18)) => threshold,
         _ => return Err(Error::invalid("alerts.threshold_rule")),
     };
-    let mut watched = (cx.app.config.clusters.iter())
-        .filter(|it| form.cluster.is_empty() || it.name == form.cluster);
-    if form.kind == RuleKind::Latency && watched.all(|it| it.metrics_urls.is_empty()) {
+    let mut watched =
+        (cx.app.clusters.iter()).filter(|it| form.cluster.is_empty() || it.name() == form.cluster);
+    if form.kind == RuleKind::Latency && watched.all(|it| cx.app.history(it).nodes().is_empty()) {
         return Err(Error::invalid("alerts.latency_rule"));
     }
     if form.for_seconds > FOR_SECONDS_MAX {
