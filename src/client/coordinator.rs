@@ -12,7 +12,7 @@ use super::error::ClientError;
 use super::routing::Client;
 use crate::io::Semaphore;
 use crate::protocol::StrBytes;
-use crate::protocol::latest::StreamsGroupDescribeRequest;
+use crate::protocol::latest::{DescribeShareGroupOffsetsRequest, StreamsGroupDescribeRequest};
 use crate::protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
     TxnOffsetCommitRequest,
@@ -20,9 +20,9 @@ use crate::protocol::messages::{
 use crate::protocol::messages::{
     AlterShareGroupOffsetsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
     DeleteGroupsRequest, DeleteShareGroupOffsetsRequest, DescribeGroupsRequest,
-    DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest,
-    JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    OffsetFetchRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
+    FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
+    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ShareGroupDescribeRequest,
+    ShareGroupHeartbeatRequest, SyncGroupRequest,
 };
 use crate::types::{ErrorCode, NodeId};
 

@@ -68,7 +68,8 @@ pub(crate) use configs::AnyTarget;
 pub use configs::{ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget};
 pub use connection::Connection;
 pub use consumer::{
-    AcknowledgeType, AcknowledgementMode, ShareConsumer, ShareConsumerOptions, ShareRecord,
+    AcknowledgeType, AcknowledgementMode, AcquireMode, ShareConsumer, ShareConsumerOptions,
+    ShareRecord,
 };
 pub use consumer::{
     Assignor, AutoOffsetReset, CommittedOffset, Consumer, ConsumerError, ConsumerOptions,
@@ -79,7 +80,7 @@ pub use error::ClientError;
 pub use fetcher::{FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset, StartOffset};
 pub use group_admin::{
     GroupDescription, GroupError, GroupListing, GroupMember, GroupOffset, PartitionLag,
-    PartitionResults,
+    PartitionResults, ShareProgress,
 };
 pub use options::ClientOptions;
 pub use producer::{

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use self::external::Reference;
 use self::values::Options;
-use super::consumer::{AcknowledgementMode, ConsumerOptions, ShareConsumerOptions};
+use super::consumer::{AcknowledgementMode, AcquireMode, ConsumerOptions, ShareConsumerOptions};
 use super::error::ClientError;
 use super::fetcher::{FetchOptions, StartOffset};
 use super::options::ClientOptions;
@@ -359,7 +359,7 @@ impl ClientProperties {
         Ok(defaults)
     }
 
-    /// Applies `group.id`, `share.acknowledgement.mode`, `max.poll.records`, `check.crcs` and the
+    /// Applies `group.id`, `max.poll.records`, `check.crcs`, and the `share.` and
     /// `fetch.` properties to `defaults`. Like Kafka's share consumer, it rejects
     /// `auto.offset.reset` and `isolation.level`, which are settings of the group.
     pub fn share_consumer_options(
@@ -381,6 +381,13 @@ impl ClientProperties {
                         "implicit" => AcknowledgementMode::Implicit,
                         "explicit" => AcknowledgementMode::Explicit,
                         _ => return Err(reject("expected implicit or explicit")),
+                    };
+                }
+                "share.acquire.mode" => {
+                    defaults.acquire_mode = match value.to_ascii_lowercase().as_str() {
+                        "batch_optimized" => AcquireMode::BatchOptimized,
+                        "record_limit" => AcquireMode::RecordLimit,
+                        _ => return Err(reject("expected batch_optimized or record_limit")),
                     };
                 }
                 "auto.offset.reset" | "isolation.level" => {

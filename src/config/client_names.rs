@@ -61,6 +61,7 @@ const GROUP: &[&str] = &[
     "partition.assignment.strategy",
     "session.timeout.ms",
     "share.acknowledgement.mode",
+    "share.acquire.mode",
 ];
 
 /// Kafka's remaining properties. `partitioner.class` has an effect only for Kafka's own class.

@@ -6,7 +6,7 @@ use super::describe::{ConfigSource, Described, DescribedSynonym};
 use super::dynamic::Overrides;
 use super::key::{Key, Kind, Valid};
 use super::settings::Settings;
-use super::share::ShareOffsetReset;
+use super::share::{DeadLetterTopic, ShareOffsetReset};
 use super::value::Value;
 
 /// Stands for the broker key of a bound that does not exist.
@@ -76,18 +76,42 @@ static SHARE_LOCK: GroupKey = GroupKey {
     max: "group.share.max.record.lock.duration.ms",
 };
 
-static KEYS: [&GroupKey; 5] = [
+static SHARE_DELIVERIES: GroupKey = GroupKey {
+    key: positive(
+        "share.delivery.count.limit",
+        "How often a record is delivered to this share group before it is archived.",
+    )
+    .valid(Valid::AtLeast(2)),
+    default: "group.share.delivery.count.limit",
+    min: "group.share.min.delivery.count.limit",
+    max: "group.share.max.delivery.count.limit",
+};
+
+static SHARE_RECORD_LOCKS: GroupKey = GroupKey {
+    key: positive(
+        "share.partition.max.record.locks",
+        "The maximum number of in-flight records of this share group in one partition.",
+    )
+    .valid(Valid::AtLeast(100)),
+    default: "group.share.partition.max.record.locks",
+    min: "group.share.min.partition.max.record.locks",
+    max: "group.share.max.partition.max.record.locks",
+};
+
+static KEYS: [&GroupKey; 7] = [
     &HEARTBEAT,
     &SESSION,
     &SHARE_HEARTBEAT,
     &SHARE_SESSION,
     &SHARE_LOCK,
+    &SHARE_DELIVERIES,
+    &SHARE_RECORD_LOCKS,
 ];
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 
 /// The keys that have no broker key.
-static TEXT_KEYS: [Key; 2] = [
+static TEXT_KEYS: [Key; 5] = [
     Key::broker(OFFSET_RESET, Kind::String)
         .dynamic()
         .default("latest")
@@ -100,6 +124,18 @@ static TEXT_KEYS: [Key; 2] = [
         .default("read_uncommitted")
         .valid(Valid::OneOf(&["read_committed", "read_uncommitted"]))
         .doc("Whether this share group receives the records of open and aborted transactions."),
+    Key::broker("share.renew.acknowledge.enable", Kind::Boolean)
+        .dynamic()
+        .default("true")
+        .doc("Whether the members of this share group may renew their locks."),
+    Key::broker(DeadLetterTopic::KEY, Kind::String)
+        .dynamic()
+        .default("")
+        .doc("The dead-letter topic of this share group. Empty means none."),
+    Key::broker("errors.deadletterqueue.copy.record.enable", Kind::Boolean)
+        .dynamic()
+        .default("false")
+        .doc("Whether a dead letter has the key, value and headers of its record."),
 ];
 
 impl GroupKey {
@@ -144,6 +180,9 @@ pub(crate) fn normalize(name: &str, text: &str) -> Result<String, String> {
              'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS.>'."
         )));
     }
+    if name == DeadLetterTopic::KEY && value.starts_with("__") {
+        return Err(format!("{name}: DLQ topic name must not start with '__'"));
+    }
     Ok(value)
 }
 
@@ -155,7 +194,9 @@ pub(crate) fn validate(broker: &Settings, wanted: &Overrides) -> Result<Override
         overrides.insert(name.clone(), normalize(name, text)?);
     }
     for row in number_keys() {
-        let (name, value) = (row.key.name, row.value(broker, &overrides));
+        let (name, Some(value)) = (row.key.name, row.own_value(&overrides)) else {
+            continue;
+        };
         if row.min != UNBOUNDED && value < broker.number(row.min) {
             return Err(format!(
                 "{name} must be greater than or equal to {}",

@@ -104,6 +104,12 @@ pub(super) static KEYS: &[Key] = &[
         1,
     ),
     at_least(
+        "share.coordinator.cached.buffer.max.bytes",
+        Kind::Int,
+        "1048588",
+        524_288,
+    ),
+    at_least(
         "remote.log.manager.follower.thread.pool.size",
         Kind::Int,
         "2",

@@ -295,6 +295,7 @@ pub static GROUPS: &[Group] = &[
         names: &[
             "group.coordinator.append.linger.ms",
             "group.coordinator.cached.buffer.max.bytes",
+            "share.coordinator.cached.buffer.max.bytes",
             "share.coordinator.append.linger.ms",
         ],
     },
@@ -307,6 +308,10 @@ pub static GROUPS: &[Group] = &[
             "group.consumer.assignor.offload.enable",
             "group.consumer.max.assignment.interval.ms",
             "group.consumer.min.assignment.interval.ms",
+            "group.share.assignment.interval.ms",
+            "group.share.assignor.offload.enable",
+            "group.share.max.assignment.interval.ms",
+            "group.share.min.assignment.interval.ms",
         ],
     },
     Group {
@@ -336,7 +341,9 @@ pub static GROUPS: &[Group] = &[
         reason: "share groups are always enabled, with the `simple` assignor and stored state",
         names: &[
             "group.share.assignors",
+            "group.share.dlq.manager.class.name",
             "group.share.enable",
+            "group.share.initialize.retry.interval.ms",
             "group.share.persister.class.name",
         ],
     },

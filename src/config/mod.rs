@@ -105,7 +105,7 @@ pub(crate) use replication::{ReplicationRates, Throttled, allows_unclean_electio
 pub(crate) use security::{AuthorizerConfig, SecurityProperties, SecurityProtocol};
 pub use settings::{Setting, Settings, Source};
 pub(crate) use shard_cpus::ShardCpus;
-pub(crate) use share::{ShareGroupSettings, ShareOffsetReset, ShareSettings};
+pub(crate) use share::{DeadLetterTopic, ShareGroupSettings, ShareOffsetReset, ShareSettings};
 pub(crate) use streams::{STREAMS_ASSIGNOR, StreamsSettings};
 pub(crate) use topic::TopicSettings;
 pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType};

@@ -57,6 +57,26 @@ fn parse_duration(text: &str) -> Option<Duration> {
     (seconds < i64::MAX as u64 / 1000).then(|| Duration::new(seconds, nanoseconds))
 }
 
+/// Where a share group sends the records that are rejected or reach the delivery limit.
+pub(crate) struct DeadLetterTopic {
+    pub(crate) name: String,
+    pub(crate) copies_records: bool,
+}
+
+impl DeadLetterTopic {
+    /// The group key that names the topic.
+    pub(crate) const KEY: &'static str = "errors.deadletterqueue.topic.name";
+
+    pub(crate) fn of_group(overrides: Option<&Overrides>) -> Option<DeadLetterTopic> {
+        let name = overrides?.get(Self::KEY).filter(|it| !it.is_empty())?;
+        let copy = overrides?.get("errors.deadletterqueue.copy.record.enable");
+        Some(DeadLetterTopic {
+            name: name.clone(),
+            copies_records: copy.is_some_and(|it| it == "true"),
+        })
+    }
+}
+
 /// The effective settings of one share group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ShareGroupSettings {
@@ -65,6 +85,10 @@ pub(crate) struct ShareGroupSettings {
     pub(crate) record_lock_duration: Duration,
     pub(crate) offset_reset: ShareOffsetReset,
     pub(crate) is_read_committed: bool,
+    pub(crate) delivery_count_limit: i16,
+    pub(crate) record_locks_max: i32,
+    pub(crate) allows_renewal: bool,
+    pub(crate) has_dead_letter_topic: bool,
 }
 
 /// The values of the keys in `table/share.rs`.
@@ -72,8 +96,6 @@ pub(crate) struct ShareGroupSettings {
 pub(crate) struct ShareSettings {
     group_defaults: ShareGroupSettings,
     pub(crate) group_size_max: usize,
-    pub(crate) delivery_count_limit: i16,
-    pub(crate) record_locks_max: usize,
     /// The limit for the whole broker.
     pub(crate) sessions_max: usize,
     /// The limit for the whole broker.
@@ -107,6 +129,13 @@ impl ShareSettings {
                 .and_then(ShareOffsetReset::parse)
                 .unwrap_or(default.offset_reset),
             is_read_committed: text("share.isolation.level") == Some("read_committed"),
+            delivery_count_limit: int("share.delivery.count.limit")
+                .and_then(|limit| i16::try_from(limit).ok())
+                .unwrap_or(default.delivery_count_limit),
+            record_locks_max: int("share.partition.max.record.locks")
+                .unwrap_or(default.record_locks_max),
+            allows_renewal: text("share.renew.acknowledge.enable") != Some("false"),
+            has_dead_letter_topic: text(DeadLetterTopic::KEY).is_some_and(|it| !it.is_empty()),
         }
     }
 }
@@ -130,10 +159,12 @@ impl BrokerConfig {
                 record_lock_duration: time("group.share.record.lock.duration.ms"),
                 offset_reset: ShareOffsetReset::Latest,
                 is_read_committed: false,
+                delivery_count_limit: int("group.share.delivery.count.limit") as i16,
+                record_locks_max: int("group.share.partition.max.record.locks"),
+                allows_renewal: true,
+                has_dead_letter_topic: false,
             },
             group_size_max: size("group.share.max.size"),
-            delivery_count_limit: int("group.share.delivery.count.limit") as i16,
-            record_locks_max: size("group.share.partition.max.record.locks"),
             sessions_max: size("group.share.max.share.sessions"),
             memory_bytes: size("share.coordinator.memory.bytes"),
             write_timeout: time("share.coordinator.write.timeout.ms"),

@@ -105,6 +105,8 @@ fn another_value(key: &Key) -> String {
 /// each time, since they may change.
 const CHECKED_ELSEWHERE: &[&str] = &[
     "cordoned.log.dirs",
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.topic.name.prefix",
     "max.connections",
     "max.connections.per.ip",
     "listener.security.protocol.map",

@@ -136,6 +136,9 @@ fn timing_rules(heartbeat: Bounded, session: Bounded) -> Vec<Rule> {
 
 /// The rules of Kafka's `GroupCoordinatorConfig` and `ShareGroupConfig`.
 fn group_timeouts(settings: &Settings) -> Option<Mistake> {
+    // Release 0.2.0 accepted values above the default of this upper bound.
+    let mut lock_rules = bound_rules(bounded!("group.share", "partition.max.record.locks"));
+    lock_rules.retain(|(name, _, other)| settings.is_set(name) && settings.is_set(other));
     let rules = [
         timing_rules(
             bounded!("group.consumer", "heartbeat.interval.ms"),
@@ -156,6 +159,8 @@ fn group_timeouts(settings: &Settings) -> Option<Mistake> {
             bounded!("group.share", "session.timeout.ms"),
         ),
         bound_rules(bounded!("group.share", "record.lock.duration.ms")),
+        bound_rules(bounded!("group.share", "delivery.count.limit")),
+        lock_rules,
     ];
     let (name, wrong, other) = rules.into_iter().flatten().find(|(name, wrong, other)| {
         settings.number(name).cmp(&settings.number(other)) == *wrong

@@ -72,6 +72,7 @@ pub(crate) struct TopicSettings {
     pub(crate) flush_interval: Option<Duration>,
     pub(crate) index_interval_bytes: u32,
     pub(crate) max_decompressed_message_bytes: u32,
+    pub(crate) accepts_dead_letters: bool,
     pub(crate) max_message_bytes: u32,
     pub(crate) message_timestamp_type: TimestampType,
     /// How much earlier than the broker's clock a CreateTime may be; `i64::MAX`: any.
@@ -194,6 +195,7 @@ impl TopicSettings {
             },
             index_interval_bytes: size(settings, "index.interval.bytes"),
             max_decompressed_message_bytes: size(settings, "max.decompressed.message.bytes"),
+            accepts_dead_letters: settings.boolean("errors.deadletterqueue.group.enable"),
             max_message_bytes: size(settings, "max.message.bytes").min(BATCH_SIZE_MAX),
             message_timestamp_type: match settings.text("message.timestamp.type") {
                 "LogAppendTime" => TimestampType::LogAppendTime,

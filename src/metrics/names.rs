@@ -139,6 +139,8 @@ metrics! {
             "Batch bytes that waited for their segment because a journal had no space for them.";
         DiskExtendingWrites, "disk_extending_writes", Count,
             "Direct writes that extended their file, which needs a kernel worker.";
+        ShareDeadLettered, "share_dead_letter_records", Count,
+            "Records that were written to dead-letter topics.";
     }
 }
 
@@ -200,6 +202,8 @@ metrics! {
             "Age of the oldest open transaction in the partitions of a shard.";
         StableOffsetLag, "last_stable_offset_lag_max", Count,
             "Most offsets by which a partition's last stable offset is below its high watermark.";
+        ShareDeadLettersPending, "share_dead_letter_pending_records", Count,
+            "Records that have yet to be written to dead-letter topics.";
     }
 }
 

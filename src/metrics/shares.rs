@@ -14,7 +14,7 @@ use crate::types::{Offset, PartitionIndex};
 const SCRAPE_SIZE_MAX: usize = 4 << 20;
 
 /// The most bytes of one partition's JSON, without its names.
-const PARTITION_SIZE: usize = 512;
+const PARTITION_SIZE: usize = 576;
 
 /// The most bytes that one byte of a name takes in JSON.
 const ESCAPED_SIZE: usize = 6;
@@ -35,6 +35,9 @@ pub struct ShareCounts {
     pub lock_expired: u64,
     /// Archived after `group.share.delivery.count.limit` failed deliveries.
     pub delivery_limit_reached: u64,
+    /// Written to the group's dead-letter topic.
+    #[serde(default)]
+    pub dead_lettered: u64,
 }
 
 impl AddAssign for ShareCounts {
@@ -47,6 +50,7 @@ impl AddAssign for ShareCounts {
         self.gaps += other.gaps;
         self.lock_expired += other.lock_expired;
         self.delivery_limit_reached += other.delivery_limit_reached;
+        self.dead_lettered += other.dead_lettered;
     }
 }
 
@@ -65,6 +69,9 @@ pub struct SharePartitionMetrics {
     /// Offsets that members hold.
     pub in_flight: u64,
     pub waiting_fetches: u64,
+    /// Offsets that have yet to be written to the dead-letter topic.
+    #[serde(default)]
+    pub dead_letters_pending: u64,
     #[serde(flatten)]
     pub counts: ShareCounts,
 }

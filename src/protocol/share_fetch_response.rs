@@ -6,8 +6,8 @@ use kafka_protocol::protocol::Encodable;
 use super::codec::{Unencodable, put_response_header};
 use super::frame::Header;
 use super::gather::{FramePiece, Gather};
-use super::messages::ShareFetchResponse;
-use super::messages::share_fetch_response::PartitionData;
+use super::latest::ShareFetchResponse;
+use super::latest::share_fetch_response::PartitionData;
 
 /// Bytes of a response with one partition, without its records.
 const SIZE_HINT: usize = 128;

@@ -348,8 +348,11 @@ pub(super) async fn serve_session(
         }
     }
     sending.await;
-    node.shard
-        .close_share_sessions(&state.session.share_connection);
+    // A shutdown must not count as a failed delivery. The next leader starts without locks.
+    if !node.connections.is_stopping() {
+        node.shard
+            .close_share_sessions(&state.session.share_connection);
+    }
     metrics.adjust(Gauge::Connections, -1);
     drop(registration);
     end.ok().flatten()

@@ -173,6 +173,10 @@ impl Connections {
         }
     }
 
+    pub(super) fn is_stopping(&self) -> bool {
+        self.inner.draining.get()
+    }
+
     /// Completes when the broker stops: who waits for more answers with what there is.
     pub(super) async fn stopping(&self) {
         loop {

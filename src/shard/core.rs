@@ -116,7 +116,7 @@ impl Shard {
                 replicas: Replicas::new(plan.offline),
                 cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
                 fetches: Fetches::new(&plan.config, reactor),
-                shares: Shares::new(&plan.config, plan.share_sessions),
+                shares: Shares::new(plan.share_sessions),
                 groups: GroupCoordinators::new(&plan.config, plan.group_memory),
                 share_states: ShareStates::new(&plan.config, plan.share_state_memory),
                 transactions: Transactions::new(&plan.config, plan.transaction_memory),

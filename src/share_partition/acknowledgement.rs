@@ -11,6 +11,8 @@ pub(super) enum AcknowledgeType {
     Accept,
     Release,
     Reject,
+    /// Extends the lock (KIP-1222).
+    Renew,
 }
 
 /// Consecutive offsets with one acknowledge type.
@@ -20,10 +22,16 @@ pub(crate) struct Acknowledgement {
     pub(super) kind: AcknowledgeType,
 }
 
+impl Acknowledgement {
+    pub(crate) fn is_renewal(&self) -> bool {
+        self.kind == AcknowledgeType::Renew
+    }
+}
+
 fn acknowledge_type(code: i8) -> Option<AcknowledgeType> {
-    use AcknowledgeType::{Accept, Gap, Reject, Release};
+    use AcknowledgeType::{Accept, Gap, Reject, Release, Renew};
     let index = usize::try_from(code).ok()?;
-    [Gap, Accept, Release, Reject].get(index).copied()
+    [Gap, Accept, Release, Reject, Renew].get(index).copied()
 }
 
 /// Converts the batches of one partition, each a first offset, a last offset and its types. Returns

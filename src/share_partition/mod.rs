@@ -12,6 +12,11 @@
 //!   lock expires or session closes       write fails
 //! ```
 //!
+//! In a group with a dead-letter topic (KIP-1191), a record that is rejected or reaches the
+//! delivery limit is *Archiving* before it is Archived.
+//!
+//! **Invariant:** the start offset never passes an Archiving record, in memory or in a write.
+//!
 //! # Non-obvious
 //! - Acquisitions are not stored, so a new leader delivers the records in flight again.
 //! - Changes that no client waits for, such as an expired lock, take effect at once. They are
@@ -26,6 +31,6 @@ mod tests;
 pub(crate) use acknowledgement::{Acknowledgement, parse_acknowledgements};
 pub(crate) use sessions::{SessionIds, SessionKey, SessionRequest, ShareSessions};
 pub(crate) use state::{
-    AcquiredRange, Acquisition, Holder, Limits, Lock, RecordState, SharePartition, StoredRange,
-    StoredState,
+    AcquiredRange, Acquisition, DeadRange, Holder, Limits, Lock, RecordState, SessionEnd,
+    SharePartition, StoredRange, StoredState,
 };

@@ -20,6 +20,26 @@ pub(crate) type Holder = u64;
 pub(crate) struct Limits {
     pub(crate) delivery_count_max: i16,
     pub(crate) record_locks_max: i64,
+    pub(crate) has_dead_letter_topic: bool,
+}
+
+impl Limits {
+    /// Returns the state of a record that was not processed and will not be delivered again.
+    fn abandoned_state(self) -> RecordState {
+        if self.has_dead_letter_topic {
+            RecordState::Archiving
+        } else {
+            RecordState::Archived
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SessionEnd {
+    /// The member has closed the session.
+    Closed,
+    /// The connection has ended, possibly because a record crashed the member.
+    Lost,
 }
 
 /// An acquisition lock.
@@ -33,8 +53,25 @@ pub(crate) struct Lock {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum RecordState {
     Available,
+    /// The record has yet to be written to the dead-letter topic.
+    Archiving,
     Acknowledged,
     Archived,
+}
+
+impl RecordState {
+    fn is_finished(self) -> bool {
+        matches!(self, RecordState::Acknowledged | RecordState::Archived)
+    }
+}
+
+/// Records that wait for the dead-letter topic.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct DeadRange {
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) delivery_count: i16,
+    /// Otherwise they have reached the delivery limit.
+    pub(crate) is_rejected: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,10 +97,48 @@ pub(crate) struct AcquiredRange {
 
 /// The records that one fetch acquires in one partition.
 pub(crate) struct Acquisition {
-    pub(crate) lock: Lock,
+    lock: Lock,
     /// A range of this many offsets ends with its record batch.
-    pub(crate) batch_size: i64,
+    batch_size: i64,
+    /// How many more offsets may be acquired, even if that splits a batch.
+    remaining_count: u64,
+    /// No offset from here on may be acquired.
+    pub(crate) end_offset: Offset,
     pub(crate) ranges: Vec<AcquiredRange>,
+}
+
+impl Acquisition {
+    /// With a `record_limit` (KIP-1206), `batch_size` has no effect.
+    pub(crate) fn new(lock: Lock, batch_size: i64, record_limit: Option<u64>) -> Acquisition {
+        Acquisition {
+            lock,
+            batch_size: record_limit.map_or(batch_size, |_| i64::MAX),
+            remaining_count: record_limit.unwrap_or(u64::MAX),
+            end_offset: Offset::MAX,
+            ranges: Vec::new(),
+        }
+    }
+
+    fn add(&mut self, span: &Span, batch_start: Offset) {
+        self.remaining_count -= span.count();
+        if self.remaining_count == 0 {
+            self.end_offset = span.end;
+        }
+        let batch_size = self.batch_size;
+        let is_continued = |last: &&mut AcquiredRange| {
+            let is_full = last.offsets.end - last.offsets.start >= batch_size;
+            last.offsets.end == span.first
+                && last.delivery_count == span.delivery_count
+                && !(is_full && span.first == batch_start)
+        };
+        match self.ranges.last_mut().filter(is_continued) {
+            Some(last) => last.offsets.end = span.end,
+            None => self.ranges.push(AcquiredRange {
+                offsets: span.first..span.end,
+                delivery_count: span.delivery_count,
+            }),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,11 +149,14 @@ enum State {
     Acknowledging {
         lock: Lock,
         kind: AcknowledgeType,
+        /// Decided at once, because the group's settings can change during the write.
+        outcome: RecordState,
         is_in_write: bool,
     },
 }
 
 const AVAILABLE: State = State::Unlocked(RecordState::Available);
+const ARCHIVING: State = State::Unlocked(RecordState::Archiving);
 
 /// Consecutive offsets in the same state.
 #[derive(Clone, Copy, Debug)]
@@ -87,8 +165,10 @@ struct Span {
     end: Offset,
     state: State,
     delivery_count: i16,
-    /// An expired lock has changed it since the last write began.
+    /// It has changed without an acknowledgement since the last write began.
     is_dirty: bool,
+    /// It is Archiving because a member rejected it.
+    is_rejected: bool,
 }
 
 impl Span {
@@ -99,6 +179,7 @@ impl Span {
             state: AVAILABLE,
             delivery_count: 0,
             is_dirty: false,
+            is_rejected: false,
         }
     }
 
@@ -107,7 +188,7 @@ impl Span {
     }
 
     fn is_finished(&self) -> bool {
-        matches!(self.state, State::Unlocked(state) if state != RecordState::Available)
+        matches!(self.state, State::Unlocked(state) if state.is_finished())
     }
 
     fn is_held_by(&self, holder: Holder) -> bool {
@@ -117,21 +198,24 @@ impl Span {
     /// Returns the state after a delivery that has failed.
     fn state_after_failure(&self, limits: Limits) -> RecordState {
         match self.delivery_count >= limits.delivery_count_max {
-            true => RecordState::Archived,
+            true => limits.abandoned_state(),
             false => RecordState::Available,
         }
     }
 
+    /// Ends a delivery that the member has not acknowledged.
+    fn fail_delivery(&mut self, limits: Limits, counts: &mut ShareCounts) {
+        self.state = State::Unlocked(self.state_after_failure(limits));
+        self.is_dirty = true;
+        counts.delivery_limit_reached += self.count() * u64::from(self.state != AVAILABLE);
+    }
+
     /// Returns the state to store, which includes a pending acknowledgement.
-    fn stored_state(&self, limits: Limits) -> RecordState {
+    fn stored_state(&self) -> RecordState {
         match self.state {
             State::Unlocked(state) => state,
             State::Acquired(_) => RecordState::Available,
-            State::Acknowledging { kind, .. } => match kind {
-                AcknowledgeType::Accept => RecordState::Acknowledged,
-                AcknowledgeType::Gap | AcknowledgeType::Reject => RecordState::Archived,
-                AcknowledgeType::Release => self.state_after_failure(limits),
-            },
+            State::Acknowledging { outcome, .. } => outcome,
         }
     }
 }
@@ -139,7 +223,8 @@ impl Span {
 /// One share group's progress in one partition.
 #[derive(Debug)]
 pub(crate) struct SharePartition {
-    limits: Limits,
+    /// A change applies to later acquisitions and acknowledgements.
+    pub(crate) limits: Limits,
     start_offset: Offset,
     /// They cover the offsets from `start_offset` on without gaps. Later records are available.
     spans: Vec<Span>,
@@ -166,6 +251,9 @@ impl SharePartition {
             for span in partition.isolate(range.offsets.clone()) {
                 span.state = State::Unlocked(range.state);
                 span.delivery_count = range.delivery_count.max(0);
+                // The cause is not stored, so it is inferred as in Kafka.
+                span.is_rejected =
+                    span.state == ARCHIVING && span.delivery_count < limits.delivery_count_max;
             }
         }
         partition.settle();
@@ -188,16 +276,23 @@ impl SharePartition {
     /// Returns the start offset that applies after the pending acknowledgements.
     fn pending_start(&self) -> Offset {
         let mut spans = self.spans.iter();
-        let open = spans.find(|it| it.stored_state(self.limits) == RecordState::Available);
+        let open = spans.find(|it| !it.stored_state().is_finished());
         open.map_or(self.end_offset(), |span| span.first)
+    }
+
+    fn next_available_span(&self, from: Offset) -> Option<Range<Offset>> {
+        let index = self.spans.partition_point(|span| span.end <= from);
+        let span = self.spans[index..]
+            .iter()
+            .find(|it| it.state == AVAILABLE)?;
+        Some(span.first.max(from)..span.end)
     }
 
     /// Returns the first available offsets at or after `from` that the record lock limit allows.
     /// The log may not have them yet.
     pub(crate) fn next_available(&self, from: Offset) -> Option<Range<Offset>> {
-        let index = self.spans.partition_point(|span| span.end <= from);
-        if let Some(span) = self.spans[index..].iter().find(|it| it.state == AVAILABLE) {
-            return Some(span.first.max(from)..span.end);
+        if let Some(offsets) = self.next_available_span(from) {
+            return Some(offsets);
         }
         let locks_max = self.limits.record_locks_max;
         let window_end = self.start_offset.saturating_add(WINDOW_FACTOR * locks_max);
@@ -206,33 +301,60 @@ impl SharePartition {
         (!offsets.is_empty()).then_some(offsets)
     }
 
-    /// Locks the available offsets of a record batch, and returns their number. Call
-    /// [`SharePartition::settle`] after a fetch's last batch.
+    /// Ends an acquisition early if the available record at `offset` has used half of its
+    /// deliveries. Such records are delivered in ever smaller runs, and the last time alone, so
+    /// that one which crashes its consumer does not take its neighbours to the limit.
+    pub(crate) fn throttle(&self, offset: Offset, acquisition: &mut Acquisition) {
+        let spans = &self.spans[self.spans.partition_point(|span| span.end <= offset)..];
+        let count = spans.first().map_or(0, |span| span.delivery_count);
+        let count_max = self.limits.delivery_count_max;
+        let threshold = (count_max - count_max / 2).max(2);
+        if count < threshold || acquisition.end_offset != Offset::MAX {
+            return;
+        }
+        let size = if !acquisition.ranges.is_empty() {
+            0
+        } else if count >= count_max - 1 {
+            1
+        } else {
+            let is_alike = |it: &&Span| it.state == AVAILABLE && it.delivery_count == count;
+            let last = spans.iter().take_while(is_alike).last();
+            let run = last.map_or(0, |span| span.end - offset);
+            (run >> (count - threshold + 1).min(62)).max(1)
+        };
+        acquisition.end_offset = offset + size;
+    }
+
+    /// Locks the available offsets of a record batch as far as the acquisition allows, and returns
+    /// their number. Call [`SharePartition::settle`] after a fetch's last batch.
     pub(crate) fn acquire(&mut self, batch: Range<Offset>, acquisition: &mut Acquisition) -> u64 {
-        let (mut count, mut redelivered) = (0, 0);
-        let spans = self.isolate(batch.clone()).iter_mut();
-        for span in spans.filter(|span| span.state == AVAILABLE) {
+        let (mut count, mut next) = (0, batch.start);
+        while next < batch.end {
+            let tail = self.end_offset().max(next)..batch.end;
+            let open = self.next_available_span(next).unwrap_or(tail);
+            if open.start >= batch.end {
+                break;
+            }
+            self.throttle(open.start, acquisition);
+            let counted_end = open
+                .start
+                .saturating_add_unsigned(acquisition.remaining_count);
+            next = open
+                .end
+                .min(batch.end)
+                .min(counted_end)
+                .min(acquisition.end_offset);
+            let [span] = self.isolate(open.start..next) else {
+                break;
+            };
             span.state = State::Acquired(acquisition.lock);
             span.delivery_count = span.delivery_count.saturating_add(1);
+            let span = *span;
+            acquisition.add(&span, batch.start);
             count += span.count();
-            redelivered += span.count() * u64::from(span.delivery_count > 1);
-            let batch_size = acquisition.batch_size;
-            let is_continued = |last: &&mut AcquiredRange| {
-                let is_full = last.offsets.end - last.offsets.start >= batch_size;
-                last.offsets.end == span.first
-                    && last.delivery_count == span.delivery_count
-                    && !(is_full && span.first == batch.start)
-            };
-            match acquisition.ranges.last_mut().filter(is_continued) {
-                Some(last) => last.offsets.end = span.end,
-                None => acquisition.ranges.push(AcquiredRange {
-                    offsets: span.first..span.end,
-                    delivery_count: span.delivery_count,
-                }),
-            }
+            self.counts.redelivered += span.count() * u64::from(span.delivery_count > 1);
         }
         self.counts.delivered += count;
-        self.counts.redelivered += redelivered;
         count
     }
 
@@ -250,37 +372,55 @@ impl SharePartition {
     }
 
     /// Forgets the records that retention or DeleteRecords has removed, even if they are held.
+    /// Those that are due for the dead-letter topic remain, so that it still reports them.
     pub(crate) fn advance_to(&mut self, log_start_offset: Offset) {
         if log_start_offset > self.start_offset {
-            let index = self.split_at(log_start_offset);
-            self.spans.drain(..index);
-            self.start_offset = log_start_offset;
+            for span in self.isolate(self.start_offset..log_start_offset) {
+                if span.stored_state() != RecordState::Archiving && !span.is_finished() {
+                    span.state = State::Unlocked(RecordState::Archived);
+                }
+            }
             self.settle();
         }
     }
 
     /// Applies all of a member's acknowledgements or none. They take effect, and may be confirmed,
     /// when the next write to begin has succeeded. As in Kafka, offsets below the start offset are
-    /// ignored.
+    /// ignored. Renewed locks last until `renewed_until`, and need no write.
     pub(crate) fn acknowledge(
         &mut self,
         holder: Holder,
         acknowledgements: &[Acknowledgement],
+        renewed_until: Monotonic,
     ) -> Result<(), ResponseError> {
         self.check_held(holder, acknowledgements)?;
+        let limits = self.limits;
         for Acknowledgement { offsets, kind } in acknowledgements {
             for span in self.isolate(offsets.clone()) {
-                if let State::Acquired(lock) = span.state {
-                    span.state = State::Acknowledging {
-                        lock,
-                        kind: *kind,
-                        is_in_write: false,
-                    };
-                }
+                let State::Acquired(mut lock) = span.state else {
+                    continue;
+                };
+                let outcome = match kind {
+                    AcknowledgeType::Accept => RecordState::Acknowledged,
+                    AcknowledgeType::Gap => RecordState::Archived,
+                    AcknowledgeType::Reject => limits.abandoned_state(),
+                    AcknowledgeType::Release => span.state_after_failure(limits),
+                    AcknowledgeType::Renew => {
+                        lock.expires_at = renewed_until;
+                        span.state = State::Acquired(lock);
+                        continue;
+                    }
+                };
+                span.state = State::Acknowledging {
+                    lock,
+                    kind: *kind,
+                    outcome,
+                    is_in_write: false,
+                };
             }
         }
         // Ignored offsets need a write too, because the start offset may not be durable yet.
-        self.has_changes = true;
+        self.has_changes |= !acknowledgements.iter().all(Acknowledgement::is_renewal);
         self.settle();
         Ok(())
     }
@@ -309,14 +449,21 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Releases the records of a closed session. As in Kafka, their delivery does not count: the
-    /// consumer may only have prefetched them.
-    pub(crate) fn release(&mut self, holder: Holder) {
+    /// Releases the records of a session. Their delivery counts, but an orderly close does not use
+    /// up the last one: the consumer may only have prefetched the record.
+    pub(crate) fn release(&mut self, holder: Holder, end: SessionEnd) {
         for span in &mut self.spans {
             match &mut span.state {
                 State::Acquired(lock) if lock.holder == holder => {
-                    span.state = AVAILABLE;
-                    span.delivery_count -= 1;
+                    if end == SessionEnd::Closed
+                        && span.delivery_count >= self.limits.delivery_count_max
+                    {
+                        span.state = AVAILABLE;
+                        span.delivery_count -= 1;
+                    } else {
+                        span.fail_delivery(self.limits, &mut self.counts);
+                        self.has_changes = true;
+                    }
                 }
                 State::Acknowledging { lock, .. } if lock.holder == holder => {
                     lock.expires_at = Monotonic::default();
@@ -331,14 +478,36 @@ impl SharePartition {
     pub(crate) fn expire(&mut self, now: Monotonic) {
         for span in &mut self.spans {
             if matches!(span.state, State::Acquired(lock) if lock.expires_at <= now) {
-                span.state = State::Unlocked(span.state_after_failure(self.limits));
-                span.is_dirty = true;
+                span.fail_delivery(self.limits, &mut self.counts);
                 self.has_changes = true;
                 self.counts.lock_expired += span.count();
-                self.counts.delivery_limit_reached += span.count() * u64::from(span.is_finished());
             }
         }
         self.settle();
+    }
+
+    /// Returns the Archiving records in offset order.
+    pub(crate) fn dead_ranges(&self) -> impl Iterator<Item = DeadRange> + '_ {
+        let spans = self.spans.iter().filter(|span| span.state == ARCHIVING);
+        spans.map(|span| DeadRange {
+            offsets: span.first..span.end,
+            delivery_count: span.delivery_count,
+            is_rejected: span.is_rejected,
+        })
+    }
+
+    /// Finishes the Archiving records among `offsets`, and returns their number.
+    pub(crate) fn archive(&mut self, offsets: Range<Offset>) -> u64 {
+        let (mut count, end) = (0, offsets.end.min(self.end_offset()));
+        let spans = self.isolate(offsets.start..end).iter_mut();
+        for span in spans.filter(|span| span.state == ARCHIVING) {
+            span.state = State::Unlocked(RecordState::Archived);
+            (span.is_dirty, span.is_rejected) = (true, false);
+            count += span.count();
+        }
+        self.has_changes |= count > 0;
+        self.settle();
+        count
     }
 
     pub(crate) fn needs_write(&self) -> bool {
@@ -359,7 +528,7 @@ impl SharePartition {
                 let is_in_flight = matches!(span.state, State::Acquired(_));
                 ranges.push(StoredRange {
                     offsets: span.first..span.end,
-                    state: span.stored_state(self.limits),
+                    state: span.stored_state(),
                     delivery_count: span.delivery_count - i16::from(is_in_flight),
                 });
             }
@@ -378,6 +547,7 @@ impl SharePartition {
             let State::Acknowledging {
                 lock,
                 kind,
+                outcome,
                 is_in_write: true,
             } = span.state
             else {
@@ -387,7 +557,8 @@ impl SharePartition {
                 span.state = State::Acquired(lock);
                 continue;
             }
-            span.state = State::Unlocked(span.stored_state(self.limits));
+            span.state = State::Unlocked(outcome);
+            span.is_rejected = span.state == ARCHIVING && kind == AcknowledgeType::Reject;
             let counts = &mut self.counts;
             match kind {
                 AcknowledgeType::Gap => counts.gaps += span.count(),
@@ -395,8 +566,10 @@ impl SharePartition {
                 AcknowledgeType::Reject => counts.rejected += span.count(),
                 AcknowledgeType::Release => {
                     counts.released += span.count();
-                    counts.delivery_limit_reached += span.count() * u64::from(span.is_finished());
+                    counts.delivery_limit_reached +=
+                        span.count() * u64::from(span.state != AVAILABLE);
                 }
+                AcknowledgeType::Renew => unreachable!("a renewal is not written"),
             }
         }
         match is_durable {
@@ -415,7 +588,7 @@ impl SharePartition {
 
     /// Returns whether reloading the stored state would lose nothing that matters.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.needs_write() && self.in_flight_count() == 0
+        !self.needs_write() && self.in_flight_count() == 0 && self.dead_ranges().next().is_none()
     }
 
     /// Returns the number of unfinished offsets among those that the log has.
@@ -436,8 +609,17 @@ impl SharePartition {
             self.start_offset = last.end;
         }
         self.spans.dedup_by(|next, span| {
-            let is_equal = (span.state, span.delivery_count, span.is_dirty)
-                == (next.state, next.delivery_count, next.is_dirty);
+            let is_equal = (
+                span.state,
+                span.delivery_count,
+                span.is_dirty,
+                span.is_rejected,
+            ) == (
+                next.state,
+                next.delivery_count,
+                next.is_dirty,
+                next.is_rejected,
+            );
             if is_equal {
                 span.end = next.end;
             }

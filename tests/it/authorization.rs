@@ -201,6 +201,7 @@ const SHARE_CASES: &[Case] = {
     (A::AlterShareGroupOffsets, &[(Read, TOPIC)], s::alter_offset, TOPIC_DENIED),
     (A::DeleteShareGroupOffsets, &[(Delete, QUEUE)], s::delete_offsets, GROUP_DENIED),
     (A::DeleteShareGroupOffsets, &[(Read, TOPIC)], s::delete_offsets, TOPIC_DENIED),
+    (A::IncrementalAlterConfigs, &[(Write, NEW)], s::name_dead_letter_topic, TOPIC_DENIED),
     ]
 };
 

@@ -103,6 +103,21 @@ fn invalid_settings_are_rejected() {
         ("streams.assignor.name", "x", "String must be one of"),
         ("share.isolation.level", "x", "String must be one of"),
         (
+            "share.delivery.count.limit",
+            "11",
+            "group.share.max.delivery",
+        ),
+        (
+            "share.partition.max.record.locks",
+            "4001",
+            "group.share.max.partition",
+        ),
+        (
+            "errors.deadletterqueue.topic.name",
+            "__x",
+            "must not start with",
+        ),
+        (
             "share.auto.offset.reset",
             "none",
             "must be either 'earliest'",

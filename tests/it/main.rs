@@ -135,6 +135,7 @@ mod security_commands;
 mod security_config;
 mod share_commands;
 mod share_consumer;
+mod share_dead_letters;
 mod share_failover;
 mod share_fetch;
 mod share_groups;

@@ -49,6 +49,7 @@ fn a_queue_accepts_only_what_was_printed_and_can_be_reset() {
     assert_eq!(group["members"], json!([]));
     assert_eq!(group["partitions"][0]["start_offset"], 3, "{group}");
     assert_eq!(group["partitions"][0]["backlog"], 1, "{group}");
+    assert_eq!(group["partitions"][0]["redelivered"], 0, "{group}");
     assert!(run("group describe").done().contains("IN-FLIGHT"));
 
     let reset = run("group reset-offsets q --all-topics --shift-by -2 --execute --json");
@@ -62,6 +63,10 @@ fn a_queue_accepts_only_what_was_printed_and_can_be_reset() {
     assert_eq!(describe(&broker)["partitions"], json!([]));
     run("group delete q").done();
     run("group describe q").failed("group `q` does not exist");
+
+    run("group reset-offsets q --queue -t t --to-offset 2 --execute").done();
+    assert_eq!(describe(&broker)["partitions"][0]["backlog"], 2);
+    assert_eq!(run("consume -t t --queue q -c 2").done(), "c\nd\n");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_lite::future::zip;
-use ringlog::client::AcknowledgeType::{Accept, Reject, Release};
+use ringlog::client::AcknowledgeType::{Accept, Reject, Release, Renew};
 use ringlog::client::{
     Admin, Client, ClientProperties, ConfigEdit, ConsumerError, ShareConsumer,
     ShareConsumerOptions, ShareRecord,
@@ -101,9 +101,9 @@ fn a_poll_accepts_the_previous_records_and_closing_releases_the_last() {
         assert_eq!(consumer.accepted_count(), 1);
         consumer.close().await.unwrap();
         let successor = join(&client, &[]);
-        assert_eq!(deliveries(&receive(&successor, 1).await), [(1, 1)]);
+        assert_eq!(deliveries(&receive(&successor, 1).await), [(1, 2)]);
         drop(successor);
-        assert_eq!(deliveries(&receive(&join(&client, &[]), 1).await), [(1, 1)]);
+        assert_eq!(deliveries(&receive(&join(&client, &[]), 1).await), [(1, 3)]);
     });
 }
 
@@ -202,4 +202,32 @@ fn settings_of_the_group_are_rejected_as_client_properties() {
         let error = options(&[property]).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn a_limited_poll_splits_a_batch_and_a_renewal_restarts_a_lock() {
+    with_queue(1, async |client: Client| {
+        fill(&client, "t", &["a", "b", "c"]).await;
+        let consumer = join(
+            &client,
+            &[
+                EXPLICIT,
+                "share.acquire.mode=record_limit",
+                "max.poll.records=2",
+            ],
+        );
+        let held = receive(&consumer, 2).await;
+        assert_eq!(deliveries(&held), [(0, 1), (1, 1)]);
+        assert_eq!(deliveries(&receive(&consumer, 1).await), [(2, 1)]);
+        configure(&client, "share.record.lock.duration.ms", "1000").await;
+        for (index, outcome) in [(0, Renew), (1, Renew), (0, Renew), (1, Accept)] {
+            consumer.acknowledge(&held[index], outcome).unwrap();
+        }
+        consumer.commit().await.unwrap();
+        assert_eq!(consumer.lock_timeout(), Some(Duration::from_secs(1)));
+        let progress = Admin::new(&client).share_group_progress("g").await.unwrap();
+        let progress = progress[&held[0].topic_partition()];
+        assert_eq!((progress.start_offset, progress.lag), (0, Some(2)));
+        assert_eq!(deliveries(&receive(&consumer, 1).await), [(0, 2)]);
+    });
 }

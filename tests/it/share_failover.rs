@@ -26,7 +26,11 @@ fn coordinator(cluster: &TestCluster, key_type: i8, key: &str) -> i32 {
 }
 
 /// Creates the topic `t` with ten records, and initializes its share partition.
-fn create_queue(cluster: &TestCluster, replicas: &[i32], configs: &[(&str, &str)]) -> Topic {
+pub(crate) fn create_queue(
+    cluster: &TestCluster,
+    replicas: &[i32],
+    configs: &[(&str, &str)],
+) -> Topic {
     let key = "share.auto.offset.reset";
     set(&mut cluster.connect(1), GROUP_RESOURCE, key, "earliest");
     let topic = cluster.create_topic("t", &[replicas], configs);
@@ -38,16 +42,20 @@ fn create_queue(cluster: &TestCluster, replicas: &[i32], configs: &[(&str, &str)
 
 #[test]
 fn confirmed_acknowledgements_survive_the_loss_of_every_broker_in_turn() {
-    let mut cluster = TestCluster::start(3, &[&SETTINGS[..], &NO_TIMEOUTS].concat());
+    let limit = ["group.share.delivery.count.limit=10"];
+    let mut cluster = TestCluster::start(3, &[&SETTINGS[..], &NO_TIMEOUTS, &limit].concat());
     let topic = create_queue(&cluster, &[1, 2, 3], &[MIN_ISR_2]);
     let mut worker = Worker::new(cluster.leader(&topic, 0), "a", &topic);
     assert_eq!(worker.take(10), [(0, 9, 1)]);
     worker.acknowledge(0, 0, RELEASE);
+    assert_eq!(worker.take(10), [(0, 0, 2)]);
     for (id, last) in [(1, 9), (2, 8), (3, 7)] {
         worker.acknowledge(last, last, ACCEPT);
+        worker.acknowledge(0, last - 1, RELEASE);
         cluster.kill(id);
         worker = Worker::new(cluster.leader(&topic, 0), &format!("m{id}"), &topic);
-        assert_eq!(worker.take(10), [(0, 0, 2), (1, last - 1, 1)]);
+        let count = id as i16 + 1;
+        assert_eq!(worker.take(10), [(0, 0, count + 1), (1, last - 1, count)]);
         cluster.start_nodes(&[id]);
         let topics = cluster.metadata(id).topics.into_iter();
         for (name, id) in topics.map(|it| (it.name.unwrap().to_string(), it.topic_id)) {

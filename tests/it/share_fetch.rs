@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ringlog::metrics::{Counter, ExtraCounter, ExtraGauge};
 
 use crate::broker::TestBroker;
 use crate::configs::set;
 use crate::eventually;
+use crate::latest::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use crate::metrics::page;
 use crate::records::batch;
 use crate::share_worker::{
-    ACCEPT, GROUP_RESOURCE, NOTHING, REJECT, RELEASE, Worker, acquired, figures, fill, initialize,
-    only_partition, scrape, start, values,
+    ACCEPT, GROUP_RESOURCE, NOTHING, REJECT, RELEASE, RENEW, Worker, acquired, figures, fill,
+    initialize, only_partition, scrape, start, values,
 };
 use crate::topics::{LONG_WAIT_MS, Topic, create, produce, text};
 
@@ -139,12 +139,12 @@ fn closing_a_session_or_its_connection_releases_its_records() {
     let [mut a, mut b, mut c] = workers(&broker, &topic);
     assert_eq!(a.take(10), [(0, 3, 1)]);
     a.close(&[(0, 0, &[ACCEPT])]);
-    assert_eq!(b.take(10), [(1, 3, 1)], "that delivery does not count");
+    assert_eq!(b.take(10), [(1, 3, 2)]);
     let request = b.request(&[]).with_max_wait_ms(LONG_WAIT_MS);
     let _never_read = b.wire.send(1, &request);
     wait_for_waiters(&broker, 1);
     drop(b);
-    assert_eq!(c.take(10), [(1, 3, 1)]);
+    assert_eq!(c.take(10), [(1, 3, 3)]);
 
     // A new session of the same member keeps the records when the old connection closes.
     let mut again = Worker::new(broker.connect(), "m2", &topic);
@@ -154,7 +154,7 @@ fn closing_a_session_or_its_connection_releases_its_records() {
     let request = again.request(&[(1, 2, &[ACCEPT])]);
     let data = again.call(&request.with_share_session_epoch(-1));
     assert_eq!(acquired(&data), NOTHING);
-    assert_eq!(a.take(10), [(3, 3, 1)]);
+    assert_eq!(a.take(10), [(3, 3, 4)]);
 }
 
 #[test]
@@ -169,7 +169,8 @@ fn expired_locks_and_releases_count_towards_the_delivery_limit() {
     assert_eq!(b.take(10), [(0, 1, 2)]);
     assert_eq!(a.try_acknowledge(&[(0, 1, &[ACCEPT])]), NOT_HELD);
     b.acknowledge(0, 1, RELEASE);
-    assert_eq!(a.take(10), [(0, 1, 3)]);
+    assert_eq!(a.take(10), [(0, 0, 3)], "the last delivery is alone");
+    assert_eq!(a.take(10), [(1, 1, 3)]);
     a.acknowledge(0, 1, RELEASE);
     assert_eq!(b.take_now(), NOTHING);
     let seen = figures(&broker);
@@ -312,4 +313,93 @@ fn a_session_spans_partitions_on_all_shards_and_can_forget_them() {
         assert!((1..=4).contains(&count), "{response:?}");
     }
     assert_eq!(counts, [3, 3, 3, 0]);
+}
+
+#[test]
+fn only_a_lost_connection_uses_up_the_last_delivery() {
+    let (broker, mut wire, topic) = start(&[], &[]);
+    set(&mut wire, GROUP_RESOURCE, "share.delivery.count.limit", "2");
+    fill(&mut wire, &topic, 0..1, 1);
+    let [mut a] = workers(&broker, &topic);
+    for count in [1, 2, 2] {
+        assert_eq!(a.take(1), [(0, 0, count)]);
+        a.close(&[]);
+    }
+    assert_eq!(a.take(1), [(0, 0, 2)]);
+    drop(a);
+    eventually("the record is archived", || {
+        (figures(&broker).counts.delivery_limit_reached == 1).then_some(())
+    });
+}
+
+#[test]
+fn a_record_limit_splits_batches_within_the_groups_lock_limit() {
+    let (broker, mut wire, topic) = start(&[], &[]);
+    set(
+        &mut wire,
+        GROUP_RESOURCE,
+        "share.partition.max.record.locks",
+        "100",
+    );
+    fill(&mut wire, &topic, 0..200, 10);
+    let [mut a] = workers(&broker, &topic);
+    let take = |worker: &mut Worker, count| {
+        let request = worker
+            .request(&[])
+            .with_share_acquire_mode(1)
+            .with_batch_size(1);
+        let data = worker.call(&request.with_max_records(count).with_max_wait_ms(25_000));
+        (acquired(&data), values(&data).len())
+    };
+    assert_eq!(take(&mut a, 3), (vec![(0, 2, 1)], 3));
+    assert_eq!(take(&mut a, 9), (vec![(3, 11, 1)], 9));
+    a.acknowledge(1, 3, RELEASE);
+    assert_eq!(take(&mut a, 2), (vec![(1, 2, 2)], 2));
+    assert_eq!(take(&mut a, 2), (vec![(3, 3, 2), (12, 12, 1)], 2));
+    let no_bytes = a.request(&[]).with_max_bytes(0);
+    assert_eq!(acquired(&a.call(&no_bytes)), NOTHING);
+    assert_eq!(take(&mut a, 1000), (vec![(13, 99, 1)], 87));
+    let unknown = a.request(&[]).with_share_acquire_mode(2);
+    assert_eq!(a.wire.call(2, &unknown).error_code, INVALID);
+}
+
+#[test]
+fn a_renewal_restarts_the_lock_with_the_groups_duration() {
+    let (broker, mut wire, topic) = start(&[], &[]);
+    fill(&mut wire, &topic, 0..2, 2);
+    let [mut a, mut b] = workers(&broker, &topic);
+    assert_eq!(a.take(10), [(0, 1, 1)]);
+    assert_eq!(b.take_now(), NOTHING);
+    let renew = |worker: &mut Worker, offset| {
+        let request = worker.acknowledgement(&[(offset, offset, &[RENEW])]);
+        let response = worker.wire.call(2, &request.with_is_renew_ack(true));
+        (
+            response.responses[0].partitions[0].error_code,
+            response.acquisition_lock_timeout_ms,
+        )
+    };
+    assert_eq!(renew(&mut a, 0), (0, 3_600_000));
+    assert_eq!(renew(&mut b, 0).0, NOT_HELD);
+    set(
+        &mut wire,
+        GROUP_RESOURCE,
+        "share.record.lock.duration.ms",
+        "1000",
+    );
+    let request = a.request(&[(1, 1, &[RENEW])]).with_is_renew_ack(true);
+    assert_eq!(a.wire.call(2, &request).error_code, INVALID);
+    let request = request
+        .with_max_bytes(0)
+        .with_min_bytes(0)
+        .with_max_records(0);
+    assert_eq!(acquired(&a.call(&request)), NOTHING);
+    assert_eq!(b.take(10), [(1, 1, 2)]);
+    set(
+        &mut wire,
+        GROUP_RESOURCE,
+        "share.renew.acknowledge.enable",
+        "false",
+    );
+    assert_eq!(renew(&mut a, 0), (NOT_HELD, 1000));
+    a.acknowledge(0, 0, ACCEPT);
 }

@@ -181,7 +181,7 @@ fn offsets_are_described_altered_and_deleted() {
         wait_for("the coordinator", || offsets(wire, None).ok()),
         [0; 0]
     );
-    assert_eq!(alter(wire, "t", &[1]), Err(GroupIdNotFound));
+    assert_eq!(delete_offsets(wire, "t"), Err(GroupIdNotFound));
     assigned(wire, "a", 0, &[0, 1]);
     let state = State(&topic, 0);
     let (epoch, start, _) = state.read(wire, 0).unwrap();

@@ -2,17 +2,17 @@
 
 use std::net::SocketAddr;
 
-use kafka_protocol::messages::share_fetch_response::PartitionData;
-use kafka_protocol::messages::{
-    FindCoordinatorRequest, GroupId, ShareAcknowledgeRequest, ShareFetchRequest,
-    ShareFetchResponse, ShareGroupHeartbeatRequest, share_acknowledge_request as acknowledge,
-    share_fetch_request as fetch,
-};
+use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, ShareGroupHeartbeatRequest};
 use ringlog::metrics::{SharePartitionMetrics, ShareScrape};
 
 use crate::broker::TestBroker;
 use crate::cluster_harness::wait_for;
 use crate::configs::set;
+use crate::latest::share_fetch_response::PartitionData;
+use crate::latest::{
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
+    share_acknowledge_request as acknowledge, share_fetch_request as fetch,
+};
 use crate::metrics::get;
 use crate::records::{batch, fetched};
 use crate::topics::{Topic, create, produce, text, topic_name};
@@ -25,6 +25,7 @@ pub(crate) const GAP: i8 = 0;
 pub(crate) const ACCEPT: i8 = 1;
 pub(crate) const RELEASE: i8 = 2;
 pub(crate) const REJECT: i8 = 3;
+pub(crate) const RENEW: i8 = 4;
 
 /// Small internal topics, and locks that outlast a test unless it shortens them.
 pub(crate) const SETTINGS: [&str; 6] = [
@@ -177,7 +178,7 @@ impl Worker {
     }
 
     pub(crate) fn call(&mut self, request: &ShareFetchRequest) -> PartitionData {
-        only_partition(self.wire.call(1, request))
+        only_partition(self.wire.call(2, request))
     }
 
     /// Waits for records or an error.
@@ -218,7 +219,7 @@ impl Worker {
     /// Returns the partition's error code.
     pub(crate) fn try_acknowledge(&mut self, all: &[Acknowledgement]) -> i16 {
         let request = self.acknowledgement(all);
-        let response = self.wire.call(1, &request);
+        let response = self.wire.call(2, &request);
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
         response.responses[0].partitions[0].error_code
     }

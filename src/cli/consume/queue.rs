@@ -40,9 +40,6 @@ pub(super) fn run(
     let mut options =
         properties.share_consumer_options(ShareConsumerOptions::for_group(group_id))?;
     options.acknowledgement_mode = AcknowledgementMode::Explicit;
-    if let Some(count) = args.count.and_then(|count| usize::try_from(count).ok()) {
-        options.max_poll_records = options.max_poll_records.min(count);
-    }
     let args = args.clone();
     session::run(&properties, ClientRole::Consumer, move |session| {
         let (args, options, format) = (args.clone(), options.clone(), format.clone());
@@ -92,13 +89,20 @@ async fn print_all(
     let mut output = RecordOutput::default();
     // The same records as `output.unwritten`.
     let mut held: VecDeque<ShareRecord> = VecDeque::new();
+    let mut locked_at = session.reactor.now();
     while output.written_count < count_max {
         if session.stop.is_set() {
             return ended_by_signal(session, args, output.written_count);
         }
         if held.is_empty() {
             check_reader()?;
+            if let Some(count) = args.count {
+                // A record that is acquired but not printed uses up a delivery.
+                let remaining = usize::try_from(count - output.written_count);
+                consumer.limit_demand(remaining.unwrap_or(usize::MAX));
+            }
             held = consumer.poll(POLL_TIMEOUT).await?.into();
+            locked_at = session.reactor.now();
             output.unwritten = held.iter().map(|it| it.record.clone()).collect();
             continue;
         }
@@ -109,12 +113,31 @@ async fn print_all(
         }
         written?;
         if !held.is_empty() {
+            let age = session.reactor.now().since(locked_at);
+            // A reader that has stopped must not keep the records from other members.
+            if written_count > 0 && consumer.lock_timeout().is_some_and(|it| age > it / 3) {
+                locked_at = session.reactor.now();
+                renew(consumer, &held).await?;
+            }
             session.reactor.yield_now().await;
         } else if output.written_count < count_max {
             commit(consumer).await?;
         }
     }
     Ok(())
+}
+
+/// Extends the locks of the records that a slow reader has yet to take.
+async fn renew(consumer: &ShareConsumer, held: &VecDeque<ShareRecord>) -> Result<()> {
+    // A rejected renewal would also fail the acceptances in its request.
+    commit(consumer).await?;
+    let renewed = held
+        .iter()
+        .try_for_each(|it| consumer.acknowledge(it, AcknowledgeType::Renew));
+    if let Err(error) = renewed {
+        tracing::warn!("{}", escape_control(&error.to_string()));
+    }
+    commit(consumer).await
 }
 
 /// Continues after an expired lock or an outage, which only causes another delivery.

@@ -51,6 +51,9 @@ pub(super) struct ResetArgs {
     #[arg(long, group = "target", value_name = "COUNT")]
     #[arg(allow_negative_numbers = true)]
     shift_by: Option<i64>,
+    /// Require a share group, and create one if the group does not exist
+    #[arg(long)]
+    queue: bool,
     /// Commit the new offsets
     #[arg(long)]
     execute: bool,
@@ -135,6 +138,9 @@ pub(super) async fn run(
 /// whether it is a share group.
 async fn check_group(admin: &Admin, args: &ResetArgs) -> Result<bool> {
     match describe_any(admin, &args.group).await {
+        Ok(group) if args.queue && !group.is_share() => {
+            bail!("group `{}` is not a share group; omit --queue", args.group)
+        }
         Ok(group) if group.members.is_empty() => return Ok(group.is_share()),
         Ok(group) => bail!(
             "group `{}` is active (state {}, member count {}); stop its consumers before resetting \
@@ -143,6 +149,7 @@ async fn check_group(admin: &Admin, args: &ResetArgs) -> Result<bool> {
             group.state,
             group.members.len()
         ),
+        Err(GroupError::NotFound(_)) if args.queue && !args.all_topics => return Ok(true),
         Err(error @ GroupError::NotFound(_)) if !args.all_topics => {
             let error = escape_control(&error.to_string());
             tracing::warn!("{error}; committing offsets creates it as a consumer group");

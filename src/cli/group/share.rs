@@ -1,7 +1,7 @@
 //! The parts of `ringlog group` that are specific to share groups.
 //!
-//! Kafka's protocol reports only start offsets. The other figures come from the metrics listeners
-//! of the partitions' leaders.
+//! Kafka's protocol reports start offsets and lag. The other figures come from the metrics
+//! listeners of the partitions' leaders.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -69,13 +69,13 @@ impl Figures {
         figures
     }
 
-    /// Without metrics, returns the lag, which also counts finished records after the start offset.
+    /// Without metrics or a reported lag, also counts the finished records after the start offset.
     fn backlog(&self, key: &TopicPartition, lag: &PartitionLag) -> Option<u64> {
         // A leader can still report a share partition that was reset or deleted.
         let current = self.0.get(key);
         let current =
             current.filter(|it| it.in_flight > 0 || Some(it.start_offset) == lag.committed_offset);
-        let backlog = current.map(|it| it.backlog);
+        let backlog = current.map(|it| it.backlog).or(lag.backlog);
         backlog.or(lag.record_count().map(i64::unsigned_abs))
     }
 
@@ -90,6 +90,8 @@ impl Figures {
             "in_flight": metrics.map(|it| it.in_flight),
             "redelivered": metrics.map(|it| it.counts.redelivered),
             "delivery_limit_reached": metrics.map(|it| it.counts.delivery_limit_reached),
+            "dead_lettered": metrics.map(|it| it.counts.dead_lettered),
+            "dead_letters_pending": metrics.map(|it| it.dead_letters_pending),
             "lag_seconds": lag.age.map(|age| age.as_millis() as f64 / 1000.0),
         })
     }
@@ -124,7 +126,13 @@ impl Figures {
             "LIMIT-REACHED",
             "LAG-SECONDS",
         ];
-        write_table(out, titles, rows)
+        write_table(out, titles, rows)?;
+        let written: u64 = self.0.values().map(|it| it.counts.dead_lettered).sum();
+        let pending: u64 = self.0.values().map(|it| it.dead_letters_pending).sum();
+        if written > 0 || pending > 0 {
+            writeln!(out, "Dead letters: {written} written, {pending} pending")?;
+        }
+        Ok(())
     }
 }
 

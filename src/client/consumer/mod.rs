@@ -36,5 +36,6 @@ pub use listener::{ListenerResult, RebalanceListener};
 pub use options::{Assignor, AutoOffsetReset, ConsumerOptions, GroupProtocol};
 pub use record::ConsumerRecord;
 pub use share::{
-    AcknowledgeType, AcknowledgementMode, ShareConsumer, ShareConsumerOptions, ShareRecord,
+    AcknowledgeType, AcknowledgementMode, AcquireMode, ShareConsumer, ShareConsumerOptions,
+    ShareRecord,
 };

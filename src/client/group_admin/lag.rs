@@ -30,6 +30,8 @@ pub struct PartitionLag {
     /// The age of the first unconsumed record by this client's clock, or zero if there is none.
     /// `None` if either offset is unknown, or the record is unreadable or has no timestamp.
     pub age: Option<Duration>,
+    /// In a share group, the unfinished offsets, if the broker reports them.
+    pub backlog: Option<u64>,
     /// Why a value is missing, if a request failed.
     pub error: Option<ClientError>,
 }
@@ -57,12 +59,15 @@ impl Admin {
             .map(|key| (key.clone(), Default::default()))
             .collect();
         // The offsets come first, so that none of them is newer than the end offsets.
-        let offsets = match group.is_share() {
-            true => self.share_group_offsets(&group.group_id).await?,
-            false => self.group_offsets(&group.group_id).await?,
-        };
-        for (key, committed) in offsets {
-            lags.entry(key).or_default().committed_offset = Some(committed.offset);
+        if group.is_share() {
+            for (key, progress) in self.share_group_progress(&group.group_id).await? {
+                let lag = lags.entry(key).or_default();
+                (lag.committed_offset, lag.backlog) = (Some(progress.start_offset), progress.lag);
+            }
+        } else {
+            for (key, committed) in self.group_offsets(&group.group_id).await? {
+                lags.entry(key).or_default().committed_offset = Some(committed.offset);
+            }
         }
         let names: BTreeSet<&str> = lags.keys().map(|key| &*key.topic).collect();
         let names: Vec<&str> = names.into_iter().collect();

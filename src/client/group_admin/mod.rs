@@ -17,3 +17,4 @@ pub use error::GroupError;
 pub use groups::GroupListing;
 pub use lag::PartitionLag;
 pub use offsets::{GroupOffset, PartitionResults};
+pub use share::ShareProgress;

@@ -8,19 +8,30 @@ use super::groups::non_empty;
 use super::offsets::{GroupOffset, PartitionResults};
 use crate::client::admin::{Admin, topic_name};
 use crate::client::coordinator::Coordinator;
+use crate::protocol::latest::DescribeShareGroupOffsetsRequest;
+use crate::protocol::latest::describe_share_group_offsets_request as offsets_request;
 use crate::protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use crate::protocol::messages::delete_share_group_offsets_request as delete_request;
-use crate::protocol::messages::describe_share_group_offsets_request as offsets_request;
 use crate::protocol::messages::share_group_describe_response::Member;
 use crate::protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
-    DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
 };
-use crate::types::{ErrorCode, KafkaErrorCode, TopicPartition};
+use crate::types::{ErrorCode, KafkaErrorCode, Offset, TopicPartition};
 
 const SHARE: &str = "share";
+
+/// A share group's progress in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShareProgress {
+    /// The oldest unfinished record.
+    pub start_offset: Offset,
+    /// The unfinished offsets below the high watermark (KIP-1226). `None` if the broker does not
+    /// report them.
+    pub lag: Option<u64>,
+}
 
 impl GroupDescription {
     /// Returns whether this is a share group.
@@ -73,6 +84,16 @@ impl Admin {
         &self,
         group_id: &str,
     ) -> Result<BTreeMap<TopicPartition, GroupOffset>, GroupError> {
+        let progress = self.share_group_progress(group_id).await?.into_iter();
+        let offsets = progress.map(|(key, it)| (key, GroupOffset::new(it.start_offset)));
+        Ok(offsets.collect())
+    }
+
+    /// As [`Admin::share_group_offsets`], with the lag of each partition.
+    pub async fn share_group_progress(
+        &self,
+        group_id: &str,
+    ) -> Result<BTreeMap<TopicPartition, ShareProgress>, GroupError> {
         let coordinator = Coordinator::shared(&self.client, group_id);
         let request = |_| {
             let group = offsets_request::DescribeShareGroupOffsetsRequestGroup::default()
@@ -90,8 +111,11 @@ impl Admin {
                 let index = partition.partition_index;
                 GroupError::check_partition(partition.error_code, group_id, name, index)?;
                 if partition.start_offset >= 0 {
-                    let offset = GroupOffset::new(partition.start_offset);
-                    offsets.insert(TopicPartition::new(name, index), offset);
+                    let progress = ShareProgress {
+                        start_offset: partition.start_offset,
+                        lag: u64::try_from(partition.lag).ok(),
+                    };
+                    offsets.insert(TopicPartition::new(name, index), progress);
                 }
             }
         }
@@ -99,7 +123,7 @@ impl Admin {
     }
 
     /// Sets start offsets of a share group that has no members. This discards the acknowledgements
-    /// and delivery counts of those partitions.
+    /// and delivery counts of those partitions. A group that does not exist is created.
     pub async fn alter_share_group_offsets(
         &self,
         group_id: &str,

@@ -22,6 +22,7 @@ static THEMES: &[Theme] = &[
     theme("Fetching", fetch::KEYS),
     theme("Consumer groups", groups::KEYS),
     theme("Share groups", share::KEYS),
+    theme("Dead-letter topics", share::DEAD_LETTER_KEYS),
     theme("Streams groups", streams::KEYS),
     theme("Transactions", transactions::KEYS),
     theme("Cores and memory", shard::KEYS),

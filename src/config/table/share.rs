@@ -36,6 +36,10 @@ pub(in crate::config) const KEYS: &[Key] = &[
         .doc("The maximum number of members of a share group."),
     between("group.share.delivery.count.limit", "5", 2, 10)
         .doc("How often a record is delivered to a share group before it is archived."),
+    between("group.share.min.delivery.count.limit", "2", 2, 5)
+        .doc("The lower bound of a share group's delivery count limit."),
+    between("group.share.max.delivery.count.limit", "10", 5, 25)
+        .doc("The upper bound of a share group's delivery count limit."),
     between(
         "group.share.record.lock.duration.ms",
         "30000",
@@ -59,6 +63,20 @@ pub(in crate::config) const KEYS: &[Key] = &[
     .doc("The upper bound of a share group's record lock duration."),
     between("group.share.partition.max.record.locks", "2000", 100, 10000)
         .doc("The maximum number of in-flight records of one share group in one partition."),
+    between(
+        "group.share.min.partition.max.record.locks",
+        "100",
+        100,
+        2000,
+    )
+    .doc("The lower bound of a share group's record lock limit."),
+    between(
+        "group.share.max.partition.max.record.locks",
+        "4000",
+        2000,
+        10000,
+    )
+    .doc("The upper bound of a share group's record lock limit."),
     positive("group.share.max.share.sessions", "2000")
         .doc("The maximum number of share sessions on the broker."),
     Key::broker("share.coordinator.memory.bytes", Kind::Long)
@@ -103,4 +121,21 @@ pub(in crate::config) const KEYS: &[Key] = &[
         "The `segment.bytes` with which `__share_group_state` is created. Values below 1 MiB are \
          raised to 1 MiB.",
     ),
+];
+
+pub(super) const DEAD_LETTER_KEYS: &[Key] = &[
+    Key::broker("errors.deadletterqueue.topic.name.prefix", Kind::String)
+        .dynamic()
+        .default("dlq.")
+        .doc("The prefix that the name of a dead-letter topic must have. Empty allows any name."),
+    Key::broker(
+        "errors.deadletterqueue.auto.create.topics.enable",
+        Kind::Boolean,
+    )
+    .dynamic()
+    .default("false")
+    .doc("Whether the broker creates a share group's dead-letter topic if it is missing."),
+    Key::topic("errors.deadletterqueue.group.enable", Kind::Boolean, &[])
+        .default("false")
+        .doc("Whether share groups may use this topic as their dead-letter topic."),
 ];

@@ -61,3 +61,13 @@ fn share_timeouts_must_lie_within_their_bounds() {
         assert!(error.contains(&format!("`group.share.{other}`")), "{error}");
     }
 }
+
+#[test]
+fn only_an_explicit_bound_limits_the_brokers_record_locks() {
+    let line = "group.share.partition.max.record.locks=10000";
+    let settings = load(line).unwrap().share_settings();
+    assert_eq!(settings.of_group(None).record_locks_max, 10_000);
+    let bound = "group.share.max.partition.max.record.locks";
+    let error = load(&format!("{line}\n{bound}=5000")).unwrap_err();
+    assert!(error.contains(bound), "{error}");
+}

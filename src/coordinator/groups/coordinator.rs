@@ -338,6 +338,7 @@ fn creates_group(call: &GroupCall) -> bool {
         GroupCall::StreamsHeartbeat(request) => request.member_epoch == 0,
         GroupCall::ConsumerHeartbeat(request) => request.member_epoch == 0,
         GroupCall::ShareHeartbeat(request) => request.member_epoch == 0,
+        GroupCall::AlterShareOffsets(_) => true,
         GroupCall::CommitOffsets(request) | GroupCall::CommitInTransaction(_, request) => {
             request.generation_id_or_member_epoch < 0
         }
@@ -445,7 +446,7 @@ fn call_group(
         (GroupCall::List | GroupCall::EndTransaction(_), _) => {
             unreachable!("the call concerns no single group")
         }
-        (call, _) => call_other_type(group, context, client, call),
+        (call, _) => call_other_type(group, context, token, client, call),
     }
 }
 
@@ -453,17 +454,20 @@ fn call_group(
 fn call_other_type(
     group: &mut Group,
     context: &mut Context<'_>,
+    token: Token,
     client: &Client,
     call: GroupCall,
 ) -> Handled {
     match call {
-        GroupCall::ShareHeartbeat(request) if was_never_stored(group) => {
+        GroupCall::ShareHeartbeat(_) | GroupCall::AlterShareOffsets(_)
+            if was_never_stored(group) =>
+        {
             let mut share = Box::<ShareGroup>::default();
             let deleted = &context.shared.deleted_share_groups;
-            share.epoch = deleted.last_epoch(context.group_id);
-            let response = share.heartbeat(context, client, &request)?;
+            share.epoch = deleted.last_epoch(context.group_id).max(1);
+            let response = share.call(context, token, client, call)?;
             group.membership = Membership::Share(share);
-            Ok(done(response))
+            Ok(response)
         }
         GroupCall::SharePartitions => Ok(done(GroupResponse::SharePartitions(Vec::new()))),
         _ => Err(share::not_a_share_group(context)),

@@ -163,10 +163,7 @@ impl ShareCoordinator {
             }
             ShareStateCall::Delete => self.delete(&key, output),
             ShareStateCall::Summarize => {
-                let state = self.entries.get(&key).map(|entry| ShareState {
-                    batches: Vec::new(),
-                    ..entry.current.state
-                });
+                let state = self.entries.get(&key).map(|it| it.current.state.summary());
                 return Ok(state.unwrap_or_default());
             }
         }

@@ -6,9 +6,8 @@ use kafka_protocol::protocol::Request;
 use super::request::{ShareStateCall, StateOutcome};
 use super::state::{ShareState, StateBatch};
 use crate::coordinator::machine::Failure;
-use crate::protocol::messages::{
-    self, read_share_group_state_response, write_share_group_state_request,
-};
+use crate::protocol::latest::{self, write_share_group_state_request};
+use crate::protocol::messages::{self, read_share_group_state_response};
 use crate::protocol::{StrBytes, from_uuid, to_uuid};
 use crate::types::{PartitionIndex, TopicId};
 
@@ -30,23 +29,23 @@ pub(crate) trait StateApi: Request + 'static {
 /// Implements [`StateApi`] from four conversions of the fields that follow the partition number.
 macro_rules! state_api {
     (
-        $api:ident, $request:ident::$topic:ident, $response:ident::$result:ident,
+        $types:ident::$api:ident, $request:ident::$topic:ident, $response:ident::$result:ident,
         call: |$data:ident| $call:expr,
         data: |$empty:ident, $kind:pat_param| $filled:expr,
         result: |$success:ident, $state:pat_param| $reported:expr,
         state: |$received:pat_param| $parsed:expr,
     ) => {
-        impl StateApi for messages::$api {
+        impl StateApi for $types::$api {
             fn of_calls(group_id: StrBytes, calls: ByTopic<ShareStateCall>) -> Self {
                 let topics = calls.into_iter().map(|(topic_id, calls)| {
                     let partitions = calls.into_iter().map(|(index, call)| {
-                        let $empty = messages::$request::PartitionData::default();
+                        let $empty = $types::$request::PartitionData::default();
                         let $kind = call else {
                             unreachable!("a request has calls of one kind");
                         };
                         $filled.with_partition(index)
                     });
-                    messages::$request::$topic::default()
+                    $types::$request::$topic::default()
                         .with_topic_id(to_uuid(topic_id))
                         .with_partitions(partitions.collect())
                 });
@@ -70,7 +69,7 @@ macro_rules! state_api {
                 let results = outcomes.into_iter().map(|(topic_id, outcomes)| {
                     let partitions = outcomes.into_iter().map(|(index, outcome)| {
                         let $success =
-                            messages::$response::PartitionResult::default().with_partition(index);
+                            $types::$response::PartitionResult::default().with_partition(index);
                         match outcome {
                             Ok($state) => $reported,
                             Err(failure) => $success
@@ -78,7 +77,7 @@ macro_rules! state_api {
                                 .with_error_message(failure.message.map(StrBytes::from_string)),
                         }
                     });
-                    messages::$response::$result::default()
+                    $types::$response::$result::default()
                         .with_topic_id(to_uuid(topic_id))
                         .with_partitions(partitions.collect())
                 });
@@ -126,7 +125,7 @@ macro_rules! batches {
 }
 
 state_api! {
-    InitializeShareGroupStateRequest,
+    messages::InitializeShareGroupStateRequest,
     initialize_share_group_state_request::InitializeStateData,
     initialize_share_group_state_response::InitializeStateResult,
     call: |data| ShareStateCall::Initialize {
@@ -141,7 +140,7 @@ state_api! {
 }
 
 state_api! {
-    ReadShareGroupStateRequest,
+    messages::ReadShareGroupStateRequest,
     read_share_group_state_request::ReadStateData,
     read_share_group_state_response::ReadStateResult,
     call: |data| ShareStateCall::Read(data.leader_epoch),
@@ -155,11 +154,12 @@ state_api! {
         leader_epoch: -1,
         start_offset: result.start_offset,
         batches: batches!(result.state_batches),
+        finished_count: -1,
     },
 }
 
 state_api! {
-    WriteShareGroupStateRequest,
+    latest::WriteShareGroupStateRequest,
     write_share_group_state_request::WriteStateData,
     write_share_group_state_response::WriteStateResult,
     call: |data| ShareStateCall::Write(ShareState {
@@ -167,6 +167,7 @@ state_api! {
         leader_epoch: data.leader_epoch,
         start_offset: data.start_offset,
         batches: batches!(data.state_batches),
+        finished_count: -1,
     }),
     data: |data, ShareStateCall::Write(changes)| data
         .with_state_epoch(changes.state_epoch)
@@ -178,7 +179,7 @@ state_api! {
 }
 
 state_api! {
-    DeleteShareGroupStateRequest,
+    messages::DeleteShareGroupStateRequest,
     delete_share_group_state_request::DeleteStateData,
     delete_share_group_state_response::DeleteStateResult,
     call: |data| ShareStateCall::Delete,
@@ -188,7 +189,7 @@ state_api! {
 }
 
 state_api! {
-    ReadShareGroupStateSummaryRequest,
+    latest::ReadShareGroupStateSummaryRequest,
     read_share_group_state_summary_request::ReadStateSummaryData,
     read_share_group_state_summary_response::ReadStateSummaryResult,
     call: |data| ShareStateCall::Summarize,
@@ -196,11 +197,13 @@ state_api! {
     result: |result, state| result
         .with_state_epoch(state.state_epoch)
         .with_leader_epoch(state.leader_epoch)
+        .with_delivery_complete_count(state.finished_count)
         .with_start_offset(state.start_offset),
     state: |result| ShareState {
         state_epoch: result.state_epoch,
         leader_epoch: result.leader_epoch,
         start_offset: result.start_offset,
         batches: Vec::new(),
+        finished_count: result.delivery_complete_count,
     },
 }

@@ -114,6 +114,7 @@ fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, Unreadable> {
             leader_epoch,
             start_offset,
             batches: read_batches(&mut value)?,
+            finished_count: -1,
         },
     })
 }
@@ -126,6 +127,7 @@ fn decode_update(bytes: &[u8]) -> Result<ShareState, Unreadable> {
         leader_epoch: value.i32()?,
         start_offset: value.i64()?,
         batches: read_batches(&mut value)?,
+        finished_count: -1,
     })
 }
 

@@ -14,16 +14,26 @@ pub(crate) struct StateBatch {
 impl StateBatch {
     pub(crate) const AVAILABLE: i8 = 0;
     pub(crate) const ACKNOWLEDGED: i8 = 2;
+    pub(crate) const ARCHIVING: i8 = 3;
     pub(crate) const ARCHIVED: i8 = 4;
 
     pub(super) fn is_valid(&self) -> bool {
         (0..=self.last_offset).contains(&self.first_offset) && self.last_offset < Offset::MAX
     }
 
+    fn is_finished(&self) -> bool {
+        matches!(self.delivery_state, Self::ACKNOWLEDGED | Self::ARCHIVED)
+    }
+
     /// Orders the states of one record. The greater one is the later one.
-    pub(super) fn progress(&self) -> (bool, i16, i8) {
-        let is_finished = matches!(self.delivery_state, Self::ACKNOWLEDGED | Self::ARCHIVED);
-        (is_finished, self.delivery_count, self.delivery_state)
+    pub(super) fn progress(&self) -> (bool, bool, i16, i8) {
+        let is_archiving = self.delivery_state == Self::ARCHIVING;
+        (
+            self.is_finished(),
+            is_archiving,
+            self.delivery_count,
+            self.delivery_state,
+        )
     }
 }
 
@@ -36,6 +46,31 @@ pub(crate) struct ShareState {
     pub(crate) start_offset: Offset,
     /// In a stored state they are sorted, disjoint and not below the start offset.
     pub(crate) batches: Vec<StateBatch>,
+    /// In a summary, the finished offsets from the start offset on (KIP-1226). Otherwise -1.
+    pub(crate) finished_count: i32,
+}
+
+impl ShareState {
+    /// Replaces the batches with a count. Deriving it keeps writes commutative, and covers state
+    /// that was stored without one.
+    pub(super) fn summary(&self) -> ShareState {
+        let finished = self.batches.iter().filter(|batch| batch.is_finished());
+        let count: i64 = finished
+            .map(|it| it.last_offset - it.first_offset + 1)
+            .sum();
+        let count = i32::try_from(count).ok().filter(|_| self.start_offset >= 0);
+        ShareState {
+            batches: Vec::new(),
+            finished_count: count.unwrap_or(-1),
+            ..*self
+        }
+    }
+
+    /// Returns the unfinished offsets of a summary below `end_offset`, if they are known.
+    pub(crate) fn lag(&self, end_offset: Offset) -> Option<i64> {
+        let count = || (end_offset - self.start_offset).saturating_sub(self.finished_count.into());
+        (self.finished_count >= 0).then(|| count().max(0))
+    }
 }
 
 impl Default for ShareState {
@@ -44,6 +79,7 @@ impl Default for ShareState {
             state_epoch: 0,
             leader_epoch: 0,
             start_offset: -1,
+            finished_count: -1,
             batches: Vec::new(),
         }
     }

@@ -55,6 +55,14 @@ fn state(epochs: (i32, i32), start_offset: Offset, batches: &[StateBatch]) -> Sh
         leader_epoch: epochs.1,
         start_offset,
         batches: batches.to_vec(),
+        finished_count: -1,
+    }
+}
+
+fn summary(epochs: (i32, i32), start_offset: Offset, finished_count: i32) -> ShareState {
+    ShareState {
+        finished_count,
+        ..state(epochs, start_offset, &[])
     }
 }
 
@@ -222,6 +230,12 @@ fn records_match_kafka() {
             record::decode(&written.key, Some(&value)),
             Ok((key(2), change))
         );
+        // Kafka 4.4 adds DeliveryCompleteCount as tagged field 0.
+        let tagged = [&value[..value.len() - 1], &[1, 0, 4, 0, 0, 0, 2]].concat();
+        assert_eq!(
+            record::decode(&written.key, Some(&tagged)),
+            record::decode(&written.key, Some(&value))
+        );
         // The last byte counts the tagged fields, which are not read.
         for size in 0..value.len() - 1 {
             assert!(record::decode(&written.key, Some(&value[..size])).is_err());
@@ -255,7 +269,7 @@ fn random_batches(random: &mut Rng, from: Offset) -> Vec<StateBatch> {
         batch(
             first,
             first + random.i64(0..8),
-            2 * random.i8(0..3),
+            [0, 2, 3, 4][random.usize(..4)],
             random.i16(1..3),
         )
     });
@@ -326,7 +340,7 @@ fn epochs_fence_earlier_leaders_and_states_also_after_a_load() {
     it.call(write((-1, -1), 9, &[batch(9, 9, 0, 1)])).unwrap();
     assert_eq!(
         it.call(ShareStateCall::Summarize),
-        Ok(state((2, 5), 9, &[]))
+        Ok(summary((2, 5), 9, 0))
     );
     it.call(initialize(3, 1)).unwrap();
     assert_eq!(it.call(write((2, 5), 10, &[])), Err(FencedStateEpoch));
@@ -416,11 +430,11 @@ fn idle_partitions_neither_prevent_pruning_nor_keep_writing() {
     assert_eq!(it.log.len(), end);
     assert_eq!(
         it.ask(key(1), ShareStateCall::Summarize),
-        Ok(state((1, 0), 77, &[]))
+        Ok(summary((1, 0), 77, 0))
     );
     assert_eq!(
         it.call(ShareStateCall::Summarize),
-        Ok(state((1, 0), 3000, &[]))
+        Ok(summary((1, 0), 3000, 0))
     );
 }
 
@@ -474,4 +488,22 @@ fn replaying_the_pruned_log_gives_the_same_state() {
         pruned += it.log_start;
     }
     assert!(pruned > 2000, "only {pruned} records were pruned");
+}
+
+#[test]
+fn an_archiving_record_counts_as_lag_until_it_is_archived() {
+    let mut it = Harness::new(&[]);
+    it.call(initialize(1, 0)).unwrap();
+    for (written, delivery_count, stored, lag) in
+        [(3, 1, 3, 10), (0, 2, 3, 10), (4, 1, 4, 7), (3, 2, 4, 7)]
+    {
+        it.call(write((1, 0), 0, &[batch(2, 4, written, delivery_count)]))
+            .unwrap();
+        let read = it.call(ShareStateCall::Read(0)).unwrap();
+        assert_eq!(read.batches, [batch(2, 4, stored, 1)]);
+        assert_eq!(
+            it.call(ShareStateCall::Summarize).unwrap().lag(10),
+            Some(lag)
+        );
+    }
 }

@@ -148,6 +148,7 @@ impl Call {
     async fn check_alteration(&self, resource: &AlterResource) -> Result<StoreChange, Rejection> {
         let (resource_type, name) = (resource.resource_type, &resource.name);
         config_access::authorize(self, Operation::AlterConfigs, resource_type, name)
+            .and_then(|()| config_access::authorize_dead_letters(self, resource))
             .map_err(|(error, message)| Rejection::new(error.code(), message))?;
         if resource_type == CLIENT_METRICS {
             return Err(Rejection::invalid(NO_CLIENT_METRICS));

@@ -1,7 +1,7 @@
 //! AlterShareGroupOffsets (91), version 0: sets the start offsets of an empty share group, and
-//! discards the delivery state of those partitions.
+//! discards the delivery state of those partitions. It creates a group that does not exist.
 //!
-//! Unlike in Kafka 4.1, it raises the group epoch, so that the new state has a higher state epoch.
+//! It raises the group epoch, so that the new state has a higher state epoch.
 
 use std::collections::BTreeMap;
 

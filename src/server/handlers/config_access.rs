@@ -3,7 +3,8 @@
 use kafka_protocol::ResponseError;
 use serde_json::{Value, json};
 
-use crate::config::StoreKey;
+use crate::config::{DeadLetterTopic, StoreKey};
+use crate::controller::{AlterResource, ConfigChange};
 use crate::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::Call;
@@ -66,4 +67,30 @@ pub(super) fn authorize(
         true => Ok(()),
         false => Err((error, message)),
     }
+}
+
+/// Requires WRITE on a topic that is named as a dead-letter topic, because the broker will write to
+/// it on the group's behalf.
+pub(super) fn authorize_dead_letters(call: &Call, resource: &AlterResource) -> Result<(), Denial> {
+    const DELETE: i8 = 1;
+    let is_denied = |key: &str, value: Option<&str>| {
+        let topic = value.unwrap_or_default().trim();
+        resource.resource_type == GROUP_RESOURCE_TYPE
+            && key == DeadLetterTopic::KEY
+            && !topic.is_empty()
+            && !call.is_authorized(Operation::Write, Resource::Topic(topic))
+    };
+    let has_denial = match &resource.change {
+        ConfigChange::Replace(all) => all
+            .iter()
+            .any(|(key, value)| is_denied(key, value.as_deref())),
+        ConfigChange::Each(all) => all
+            .iter()
+            .any(|it| it.operation != DELETE && is_denied(&it.name, it.value.as_deref())),
+    };
+    if has_denial {
+        let message = "Naming a dead-letter topic requires WRITE on that topic.";
+        return Err((ResponseError::TopicAuthorizationFailed, message));
+    }
+    Ok(())
 }

@@ -1,8 +1,11 @@
-//! DescribeShareGroupOffsets (90), version 0: returns the start offsets of share groups.
+//! DescribeShareGroupOffsets (90), versions 0-1: returns the start offsets of share groups.
 //!
 //! Without topics, it returns every initialized partition of the topics that the client may
 //! describe. A partition without a start offset has -1. If a share coordinator is unavailable, the
 //! group gets COORDINATOR_NOT_AVAILABLE, where Kafka returns -1.
+//!
+//! From v1, a partition has its lag (KIP-1226): the unfinished offsets below the high watermark. It
+//! is -1 if the partition's leader does not respond within 5 seconds.
 
 use kafka_protocol::ResponseError::{
     CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupAuthorizationFailed,
@@ -13,19 +16,22 @@ use super::group_access::{message_of, topic_denied};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::share::ShareStateCall;
-use crate::protocol::messages::describe_share_group_offsets_response::{
+use crate::protocol::latest::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group,
     DescribeShareGroupOffsetsResponsePartition as Partition,
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
-use crate::protocol::messages::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, TopicName,
+use crate::protocol::latest::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
     describe_share_group_offsets_request,
 };
+use crate::protocol::messages::TopicName;
 use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{TopicId, TopicIdPartition};
+
+const LAG_VERSION_MIN: i16 = 1;
 
 type RequestTopic = describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic;
 
@@ -126,11 +132,16 @@ async fn describe(
         .shard
         .call_share_coordinators(group_id, &calls)
         .await;
-    for (described, outcome) in partitions.into_iter().zip(outcomes) {
+    let has_lag = call.header.api_version >= LAG_VERSION_MIN;
+    let keys = calls.iter().map(|(key, _)| *key);
+    let measured = keys.clone().filter(|_| has_lag).collect();
+    let ends = call.node.shard.end_offsets(measured).await;
+    for ((described, outcome), key) in partitions.into_iter().zip(outcomes).zip(keys) {
         match outcome {
             Ok(state) => {
                 described.start_offset = state.start_offset;
                 described.leader_epoch = state.leader_epoch;
+                described.lag = ends.get(&key).and_then(|&end| state.lag(end)).unwrap_or(-1);
             }
             Err(failure) if failure.error == CoordinatorNotAvailable => return Err(failure),
             // The partition does not exist.

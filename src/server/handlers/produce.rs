@@ -33,10 +33,8 @@ use bytes::Bytes;
 use super::produce_transaction::{report, transaction_of};
 use super::topology::LeaderHints;
 use crate::batch::{
-    BatchError, Codec, Compression, DECOMPRESSED_SIZE_MAX, Decompressor, ProduceLimits,
-    ValidatedBatch, faulty_records, validate_within,
+    BatchError, Codec, Decompressor, ProduceLimits, ValidatedBatch, faulty_records, validate_within,
 };
-use crate::config::{StoredCompression, TopicConfig};
 use crate::metadata::is_internal_topic;
 use crate::metrics::Stage;
 use crate::partition::{Isolation, OffsetSpec};
@@ -223,7 +221,8 @@ async fn check(
         topic_id: view.topic_id,
         partition: partition.index,
     };
-    let limits = limits(call, &view.config);
+    let now = call.node.reactor.recent_wall_clock();
+    let limits = view.produce_limits(call.header.api_version, now);
     let batch = validated(call, view, records, limits).await;
     let batch = batch.map_err(|faults| Refusal {
         leader_of: faults.0.is_of_leader().then_some(partition),
@@ -345,37 +344,6 @@ fn refuse((error, faults): Faults) -> Refusal {
         record_errors: record_errors.collect(),
         leader_of: None,
     }
-}
-
-fn limits(call: &Call, config: &TopicConfig) -> ProduceLimits {
-    ProduceLimits {
-        produce_version: call.header.api_version,
-        max_message_bytes: config.max_message_bytes as usize,
-        decompressed_size_max: DECOMPRESSED_SIZE_MAX,
-        compression: compression(config),
-        timestamp_type: match config.message_timestamp_type {
-            crate::config::TimestampType::CreateTime => crate::batch::TimestampType::CreateTime,
-            crate::config::TimestampType::LogAppendTime => {
-                crate::batch::TimestampType::LogAppendTime
-            }
-        },
-        timestamp_before_max_ms: config.message_timestamp_before_max_ms,
-        timestamp_after_max_ms: config.message_timestamp_after_max_ms,
-        is_compacted: config.cleanup_policy.compact,
-        now: call.node.reactor.recent_wall_clock(),
-    }
-}
-
-fn compression(config: &TopicConfig) -> Option<Compression> {
-    let (codec, level) = match config.compression {
-        StoredCompression::Producer => return None,
-        StoredCompression::Uncompressed => (Codec::None, None),
-        StoredCompression::Gzip => (Codec::Gzip, config.compression_gzip_level),
-        StoredCompression::Snappy => (Codec::Snappy, None),
-        StoredCompression::Lz4 => (Codec::Lz4, None),
-        StoredCompression::Zstd => (Codec::Zstd, Some(config.compression_zstd_level)),
-    };
-    Some(Compression { codec, level })
 }
 
 /// `codes` replaces the error codes of some outcomes, by their position.

@@ -1,9 +1,10 @@
-//! ReadShareGroupStateSummary (87), version 0: returns the epochs and start offsets of share
-//! partitions. A partition without state has the start offset -1.
+//! ReadShareGroupStateSummary (87), versions 0-1: returns the epochs and start offsets of share
+//! partitions, and from v1 the number of later offsets that are finished (KIP-1226). A partition
+//! without state has the start offset -1.
 
 use super::share_access::serve;
 use crate::protocol::CheckedBody;
-use crate::protocol::messages::ReadShareGroupStateSummaryRequest;
+use crate::protocol::latest::ReadShareGroupStateSummaryRequest;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {

@@ -1,5 +1,5 @@
-//! ShareAcknowledge (79), version 1: accepts, releases or rejects records that a member of a
-//! share group holds.
+//! ShareAcknowledge (79), versions 1-2: accepts, releases or rejects records that a member of a
+//! share group holds. From v2, a request with `is_renew_ack` can also renew their locks (KIP-1222).
 //!
 //! The response is sent after the share coordinator has committed the change. If that fails, the
 //! member still holds the records. The acknowledgements for one partition apply together or not at
@@ -13,10 +13,10 @@ use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgeResults, AcknowledgementBatches, leader_for};
 use super::topology::LeaderHints;
 use crate::metrics::Stage;
-use crate::protocol::messages::share_acknowledge_response::{
+use crate::protocol::latest::share_acknowledge_response::{
     NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
-use crate::protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use crate::protocol::latest::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use crate::protocol::{CheckedBody, from_uuid, to_uuid};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::share_partition::SessionRequest;
@@ -52,12 +52,14 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }
     call.set_subject(batches.keys().next().copied(), batches.len());
     call.lap(Stage::Session);
-    let results = share_requests::acknowledge(&call, &session, batches);
+    let results = share_requests::acknowledge(&call, &session, batches, request.is_renew_ack);
+    let settings = call.node.shard.share_group_settings(session.group_id());
+    let timeout_ms = share_requests::lock_timeout_ms(settings);
     Ok(Box::pin(async move {
         let results = results.await?;
         // A closing session releases its records now, after the connection's earlier fetches.
         drop(session);
-        call.finish(&response(&call, results))
+        call.finish(&response(&call, results).with_acquisition_lock_timeout_ms(timeout_ms))
     }))
 }
 

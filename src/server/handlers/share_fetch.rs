@@ -1,4 +1,4 @@
-//! ShareFetch (78), version 1: acquires records for a member of a share group, with
+//! ShareFetch (78), versions 1-2: acquires records for a member of a share group, with
 //! long polling.
 //!
 //! Epoch 0 opens a share session, later epochs add and remove its partitions, and epoch -1 closes
@@ -11,6 +11,10 @@
 //! another of the session's partitions. It waits until one partition has its even share of
 //! `min_bytes`. While a share partition's state or records are being loaded, it waits for up to
 //! 500 ms even if `max_wait_ms` is lower.
+//!
+//! From v2, acquire mode 1 never exceeds `max_records` (KIP-1206); the response still has whole
+//! batches. A request with `is_renew_ack` can renew locks (KIP-1222), and must set its limits and
+//! its wait to 0. With `max_bytes` or `max_records` 0, nothing is acquired.
 //!
 //! Under a `consumer_byte_rate` quota, a response holds at most one quota window of records, or one
 //! batch. A client that already exceeds its quota acquires nothing with epoch 0.
@@ -30,10 +34,10 @@ use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
 use crate::io::Permit;
 use crate::metrics::{Counter, Stage};
-use crate::protocol::messages::share_fetch_response::{
+use crate::protocol::latest::share_fetch_response::{
     AcquiredRecords as AcquiredOffsets, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
-use crate::protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+use crate::protocol::latest::{ShareFetchRequest, ShareFetchResponse};
 use crate::protocol::{CheckedBody, RecordPieces, encode_share_fetch_response, from_uuid, to_uuid};
 use crate::server::answer::{Answer, grant};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
@@ -52,6 +56,10 @@ const WAIT_TIME_MAX: Duration = Duration::from_secs(600);
 /// How long a fetch with a shorter `max_wait_ms` waits for a load.
 const LOAD_WAIT_TIME_MAX: Duration = Duration::from_millis(500);
 
+/// The values of `share_acquire_mode`.
+const BATCH_OPTIMIZED: i8 = 0;
+const RECORD_LIMIT: i8 = 1;
+
 /// One partition of the response.
 #[derive(Default)]
 struct Outcome {
@@ -66,11 +74,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let mut request: ShareFetchRequest = call.decode(body)?;
     let (update, batches) = take_partitions(&mut request);
     let (group_id, member_id) = (request.group_id.as_ref(), request.member_id.as_ref());
-    let session = match share_requests::begin(&call, group_id, member_id, &update) {
+    let begin = |()| share_requests::begin(&call, group_id, member_id, &update);
+    let session = match validate(&request).and_then(begin) {
         Ok(session) => session,
         Err(failure) => return Ok(Box::pin(fail(call, failure, wait_time(&request)))),
     };
-    let acknowledged = share_requests::acknowledge(&call, &session, batches);
+    let acknowledged = share_requests::acknowledge(&call, &session, batches, request.is_renew_ack);
     call.lap(Stage::Session);
     Ok(Box::pin(async move {
         let began = call.node.reactor.now();
@@ -84,8 +93,25 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let mut fetch = Fetch::new(&call, &request, &session, settings, &mut outcomes);
         fetch.run(&session, began, wait_time(&request)).await?;
         let memory = fetch.memory.take();
-        respond(&call, outcomes, settings.record_lock_duration, memory)
+        respond(&call, outcomes, settings, memory)
     }))
+}
+
+fn validate(request: &ShareFetchRequest) -> Result<(), Failure> {
+    let limits = [
+        request.max_bytes,
+        request.min_bytes,
+        request.max_records,
+        request.max_wait_ms,
+    ];
+    let message = if request.is_renew_ack && limits != [0; 4] {
+        "MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0 if IsRenewAck is true."
+    } else if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.share_acquire_mode) {
+        "ShareAcquireMode must be 0 (batch-optimized) or 1 (record-limit)."
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(ResponseError::InvalidRequest, message))
 }
 
 /// Separates a request's changes to its session from its acknowledgements.
@@ -198,7 +224,7 @@ impl<'a> Fetch<'a> {
         let terms = AcquireTerms {
             settings,
             capacity: Capacity {
-                record_count: if is_paused {
+                record_count: if is_paused || request.max_bytes <= 0 {
                     0
                 } else {
                     request.max_records.max(0) as u64
@@ -208,6 +234,7 @@ impl<'a> Fetch<'a> {
                 is_unused: true,
             },
             batch_size: i64::from(request.batch_size),
+            has_record_limit: request.share_acquire_mode == RECORD_LIMIT,
             min_bytes: (request.min_bytes.max(0) as usize).min(size) / count,
             awaits_load: wait_time(request) < LOAD_WAIT_TIME_MAX,
         };
@@ -311,7 +338,7 @@ impl<'a> Fetch<'a> {
 fn respond(
     call: &Call,
     outcomes: Outcomes,
-    lock_duration: Duration,
+    settings: ShareGroupSettings,
     memory: Option<Permit>,
 ) -> Result<Answer, CloseReason> {
     let mut topics: Vec<ShareFetchableTopicResponse> = Vec::new();
@@ -341,9 +368,8 @@ fn respond(
             .with_port(broker.port)
             .with_rack(broker.rack)
     });
-    let lock_duration_ms = i32::try_from(lock_duration.as_millis()).unwrap_or(i32::MAX);
     let response = ShareFetchResponse::default()
-        .with_acquisition_lock_timeout_ms(lock_duration_ms)
+        .with_acquisition_lock_timeout_ms(share_requests::lock_timeout_ms(settings))
         .with_responses(topics)
         .with_node_endpoints(endpoints.collect());
     let frame = encode_share_fetch_response(&call.header, &response, &records)?;

@@ -6,13 +6,14 @@ use std::future::Future;
 use kafka_protocol::ResponseError;
 
 use super::topology::LeaderHints;
+use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
 use crate::protocol::StrBytes;
 use crate::protocol::messages::GroupId;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::shard::ShareSession;
-use crate::share_partition::{SessionKey, SessionRequest, parse_acknowledgements};
+use crate::share_partition::{Acknowledgement, SessionKey, SessionRequest, parse_acknowledgements};
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// The length of a UUID in its longest notation.
@@ -78,14 +79,17 @@ pub(super) fn acknowledge(
     call: &Call,
     session: &ShareSession,
     batches: AcknowledgementBatches,
+    is_renew_ack: bool,
 ) -> impl Future<Output = Result<AcknowledgeResults, CloseReason>> + use<> {
     let (mut results, mut items) = (AcknowledgeResults::new(), Vec::new());
     for (partition, batches) in batches {
         let parsed = check_partition(call, partition).and_then(|()| {
             let message = "Acknowledgement batches must ascend, and have one acknowledge type \
-                           from 0 to 3 or one for each offset.";
+                           or one for each offset. The types are 0 to 3, and 4 with IsRenewAck.";
             let invalid = || Failure::new(ResponseError::InvalidRequest, message);
-            parse_acknowledgements(&batches).ok_or_else(invalid)
+            parse_acknowledgements(&batches)
+                .filter(|all| is_renew_ack || !all.iter().any(Acknowledgement::is_renewal))
+                .ok_or_else(invalid)
         });
         match parsed {
             Ok(parsed) if !parsed.is_empty() => items.push((partition, parsed)),
@@ -101,6 +105,10 @@ pub(super) fn acknowledge(
         results.extend(partitions.into_iter().zip(confirmed));
         Ok(results)
     }
+}
+
+pub(super) fn lock_timeout_ms(settings: ShareGroupSettings) -> i32 {
+    i32::try_from(settings.record_lock_duration.as_millis()).unwrap_or(i32::MAX)
 }
 
 /// Returns the leader to name beside a partition's error code, if the client must go there.

@@ -1,12 +1,13 @@
-//! WriteShareGroupState (85), version 0: merges changes into the state of share partitions, and
-//! responds after they are committed.
+//! WriteShareGroupState (85), versions 0-1: merges changes into the state of share partitions, and
+//! responds after they are committed. The coordinator ignores `delivery_complete_count` (v1), which
+//! it derives from the state batches.
 //!
 //! Unlike in Kafka, the start offset never decreases, an acknowledged or archived record stays so
 //! whatever the delivery count, and a state epoch above the stored one gets FENCED_STATE_EPOCH.
 
 use super::share_access::serve;
 use crate::protocol::CheckedBody;
-use crate::protocol::messages::WriteShareGroupStateRequest;
+use crate::protocol::latest::WriteShareGroupStateRequest;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {

@@ -24,9 +24,9 @@ use crate::coordinator::share::{
 use crate::io::{Reactor, Semaphore, Task};
 use crate::metadata::SHARE_GROUP_STATE_TOPIC;
 use crate::protocol::StrBytes;
+use crate::protocol::latest::{ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest};
 use crate::protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
-    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use crate::shard::core::Shard;
 use crate::shard::transactions::links::{LinkCall, Links};
@@ -257,7 +257,12 @@ fn send<R: StateApi>(
 ) -> Sending {
     let request = R::of_calls(group_id, calls);
     reactor.spawn(async move {
-        let response = connection.call_within(0, &request, REQUEST_TIMEOUT).await;
+        // A node of the previous release has only version 0.
+        let version = connection.version_of::<R>(i16::MAX);
+        let version = version.map_err(|error| error.to_string())?;
+        let response = connection
+            .call_within(version, &request, REQUEST_TIMEOUT)
+            .await;
         response.map(R::outcomes).map_err(|error| error.to_string())
     })
 }

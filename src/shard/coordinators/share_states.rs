@@ -66,10 +66,16 @@ impl ShareStates {
     pub(super) fn stop(&self, core: &Core) {
         self.hosts().iter().for_each(|host| host.unload(core));
         self.calls.stop();
+        core.shares.stop();
     }
 }
 
 impl Core {
+    pub(in crate::shard) fn share_group_settings(&self, group_id: &str) -> ShareGroupSettings {
+        let settings = &self.share_states.settings;
+        settings.of_group(self.image().group_config(group_id))
+    }
+
     /// Loads a coordinator for each partition of `__share_group_state` that this shard has begun to
     /// lead.
     pub(super) fn load_share_coordinators(self: &Rc<Core>) {
@@ -143,8 +149,7 @@ pub(in crate::shard) fn start(
 impl Shard {
     /// Returns the effective settings of a share group.
     pub(crate) fn share_group_settings(&self, group_id: &str) -> ShareGroupSettings {
-        let settings = &self.core.share_states.settings;
-        settings.of_group(self.core.image().group_config(group_id))
+        self.core.share_group_settings(group_id)
     }
 
     /// Returns the partition whose leader coordinates a share partition.

@@ -13,6 +13,7 @@ pub(super) mod markers;
 mod mover;
 pub(super) mod moves;
 pub(super) mod produce;
+mod produce_limits;
 pub(super) mod producer_expiry;
 mod refused_producers;
 pub(super) mod replica;

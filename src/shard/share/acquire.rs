@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::message::{AcquireQuery, Acquired, AcquiredRecords, Capacity};
 use super::read::{Batch, Found, View, has_bytes};
-use super::registry::{self, Hosted, HostedState, Waiter, Watcher, failure_of};
+use super::registry::{self, Hosted, HostedState, Waiter, Watcher, failure_of, limits_of};
 use crate::coordinator::Failure;
 use crate::shard::core::Core;
 use crate::shard::fetch::partition_reads::count_bytes;
@@ -108,16 +108,16 @@ impl<'a> Scan<'a> {
             holder: query.holder,
             expires_at: core.reactor.now() + query.terms.settings.record_lock_duration,
         };
+        let record_limit = query
+            .terms
+            .has_record_limit
+            .then_some(capacity.record_count);
         Scan {
             core,
             query,
             replica,
             capacity,
-            acquisition: Acquisition {
-                lock,
-                batch_size: query.terms.batch_size,
-                ranges: Vec::new(),
-            },
+            acquisition: Acquisition::new(lock, query.terms.batch_size, record_limit),
             records: AcquiredRecords::default(),
             cursor: 0,
             steps: 0,
@@ -146,6 +146,7 @@ impl<'a> Scan<'a> {
             self.is_loading = true;
             return Ok(());
         };
+        machine.limits = limits_of(self.query.terms.settings);
         machine.advance_to(view.log.state().log_start_offset);
         let mut result = Ok(());
         while let Some(wanted) = self.next_wanted(machine, view) {
@@ -171,12 +172,14 @@ impl<'a> Scan<'a> {
     }
 
     /// Returns the next offsets to read, or `None` if the pass is over.
-    fn next_wanted(&self, machine: &SharePartition, view: View<'_>) -> Option<Range<Offset>> {
+    fn next_wanted(&mut self, machine: &SharePartition, view: View<'_>) -> Option<Range<Offset>> {
         if self.is_full || self.capacity.is_exhausted() || self.steps >= STEPS_MAX {
             return None;
         }
         let available = machine.next_available(self.cursor)?;
-        let (start, end) = (available.start, available.end.min(view.bound));
+        machine.throttle(available.start, &mut self.acquisition);
+        let bound = view.bound.min(self.acquisition.end_offset);
+        let (start, end) = (available.start, available.end.min(bound));
         let min_bytes = self.query.terms.min_bytes;
         let is_wanted = start < end
             && (!self.capacity.is_unused || has_bytes(view.log, start..view.bound, min_bytes));
@@ -206,7 +209,10 @@ impl<'a> Scan<'a> {
                 self.is_full = true;
                 break;
             }
-            self.cursor = end;
+            self.cursor = end.min(self.acquisition.end_offset);
+            if self.cursor == self.acquisition.end_offset {
+                break;
+            }
         }
         if found.size() == 0 {
             machine.skip(self.cursor..found.next_offset);

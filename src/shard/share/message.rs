@@ -13,7 +13,7 @@ use crate::metrics::ShareScrape;
 use crate::shard::core::{Core, ReplyTo};
 use crate::shard::fetch::query::DeferredRange;
 use crate::shard::message::Reply;
-use crate::share_partition::{Acknowledgement, AcquiredRange, Holder};
+use crate::share_partition::{Acknowledgement, AcquiredRange, Holder, SessionEnd};
 use crate::types::{ShardId, TopicIdPartition};
 
 pub(in crate::shard) enum ShareRequest {
@@ -34,7 +34,7 @@ pub(in crate::shard) enum ShareNotice {
     /// A session has added a partition. The group may have been reset or deleted before.
     Joined(Arc<str>, TopicIdPartition),
     /// A session of this group has been closed.
-    Closed(Arc<str>, Holder),
+    Closed(Arc<str>, Holder, SessionEnd),
     /// The sender may have records for this waiting fetch.
     Wake(u64),
     /// This fetch of the sender no longer waits.
@@ -51,7 +51,7 @@ pub(in crate::shard) struct AcknowledgeItem {
 /// How much a ShareFetch response can still take.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Capacity {
-    /// The last batch may exceed it.
+    /// The last batch may exceed it, unless the fetch has a record limit.
     pub(crate) record_count: u64,
     /// Bytes. The response's first batch may exceed it.
     pub(crate) size: usize,
@@ -73,6 +73,8 @@ pub(crate) struct AcquireTerms {
     pub(crate) settings: ShareGroupSettings,
     pub(crate) capacity: Capacity,
     pub(crate) batch_size: i64,
+    /// The fetch splits a batch rather than exceed its record count.
+    pub(crate) has_record_limit: bool,
     /// The bytes that a partition must have before it starts a response.
     pub(crate) min_bytes: usize,
     /// The fetch waits only because of a load, and must be woken when that ends.
@@ -119,7 +121,9 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, from: ShardId, reque
 pub(in crate::shard) fn receive(core: &Rc<Core>, from: ShardId, notice: ShareNotice) {
     match notice {
         ShareNotice::Joined(group_id, partition) => persist::verify(core, &group_id, partition),
-        ShareNotice::Closed(group_id, holder) => registry::release(core, &group_id, holder),
+        ShareNotice::Closed(group_id, holder, end) => {
+            registry::release(core, &group_id, holder, end)
+        }
         ShareNotice::Wake(fetch) => core.shares.wake(fetch, from),
         ShareNotice::Unwatch(fetch) => {
             for hosted in core.shares.unwatch(Watcher { shard: from, fetch }) {

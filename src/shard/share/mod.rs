@@ -7,6 +7,8 @@
 //! | `registry` | The owner shard | The loaded share partitions, their timer and their waiters |
 //! | `acquire`, `read` | The owner shard | Finding and locking record batches |
 //! | `persist` | The owner shard | Acknowledgements, and calls to the share coordinator |
+//! | `dead_letters`, `dead_letter_batch` | The owner shard | Writing to dead-letter topics |
+//! | `end_offsets` | The connection's shard | The end offsets from which lag is computed |
 //! | `scrape` | Both | Metrics |
 //!
 //! # Non-obvious
@@ -17,6 +19,9 @@
 //!   cannot hold up the others.
 
 mod acquire;
+mod dead_letter_batch;
+mod dead_letters;
+mod end_offsets;
 pub(super) mod message;
 mod persist;
 mod read;

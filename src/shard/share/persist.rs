@@ -9,8 +9,9 @@ use std::rc::Rc;
 
 use kafka_protocol::ResponseError;
 
+use super::dead_letters;
 use super::message::{AcknowledgeItem, ShareReply};
-use super::registry::{self, Hosted, HostedState, failure_of};
+use super::registry::{self, Hosted, HostedState, failure_of, limits_of};
 use crate::config::ShareOffsetReset;
 use crate::coordinator::Failure;
 use crate::coordinator::share::{ShareState, StateBatch};
@@ -18,7 +19,9 @@ use crate::metrics::ExtraCounter;
 use crate::partition::{Isolation, OffsetSpec};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{ListOffsetsItem, Reply};
-use crate::share_partition::{Limits, RecordState, SharePartition, StoredRange, StoredState};
+use crate::share_partition::{
+    Acknowledgement, Limits, RecordState, SharePartition, StoredRange, StoredState,
+};
 use crate::types::{Offset, TopicIdPartition};
 
 /// The acknowledgements of one request for the partitions of this shard.
@@ -64,7 +67,12 @@ pub(super) fn acknowledge(core: &Rc<Core>, to: ReplyTo, items: &[AcknowledgeItem
     for (index, item) in items.iter().enumerate() {
         let call = Rc::clone(&call);
         let confirmation = Confirmation { call, index };
+        let only_renews = item
+            .acknowledgements
+            .iter()
+            .all(Acknowledgement::is_renewal);
         match apply(core, item) {
+            Ok(_) if only_renews => confirmation.complete(core, Ok(())),
             Ok(hosted) => {
                 hosted.with(|state| state.confirmations.push(confirmation));
                 resume(core, &hosted);
@@ -78,11 +86,23 @@ pub(super) fn acknowledge(core: &Rc<Core>, to: ReplyTo, items: &[AcknowledgeItem
 fn apply(core: &Rc<Core>, item: &AcknowledgeItem) -> Result<Rc<Hosted>, Failure> {
     let (replica, hosted) = registry::find(core, &item.group_id, item.partition)?;
     let hosted = hosted.ok_or(ResponseError::UnknownTopicOrPartition)?;
+    let settings = core.share_group_settings(&item.group_id);
+    if !settings.allows_renewal
+        && item
+            .acknowledgements
+            .iter()
+            .any(Acknowledgement::is_renewal)
+    {
+        let message = "Renewing acquisition locks is not enabled for the group.";
+        return Err(Failure::new(ResponseError::InvalidRecordState, message));
+    }
+    let renewed_until = core.reactor.now() + settings.record_lock_duration;
     let applied = hosted.with(|state| {
         let machine = state.machine.as_mut();
         let machine = machine.ok_or(ResponseError::InvalidRecordState)?;
         machine.advance_to(replica.log().state().log_start_offset);
-        machine.acknowledge(item.holder, &item.acknowledgements)
+        machine.limits = limits_of(settings);
+        machine.acknowledge(item.holder, &item.acknowledgements, renewed_until)
     });
     let message = "The member does not hold these records. Their locks may have expired, or the \
                    partition's leader may have changed.";
@@ -124,6 +144,7 @@ pub(super) fn resume(core: &Rc<Core>, hosted: &Rc<Hosted>) {
                 // Boxed, because most tasks only write.
                 Box::pin(read(&shard, &hosted)).await;
             }
+            dead_letters::resume(&shard.core, &hosted);
         }
         hosted.with(|state| state.is_busy = false);
     };
@@ -139,6 +160,7 @@ async fn write(shard: &Shard, hosted: &Hosted) {
             leader_epoch: hosted.leader_epoch,
             start_offset: changes.start_offset,
             batches: changes.ranges.iter().map(batch_of).collect(),
+            ..ShareState::default()
         };
         Some((changes, take(&mut state.confirmations)))
     });
@@ -175,7 +197,8 @@ async fn read(shard: &Shard, hosted: &Hosted) {
     }
     match stored {
         Ok((stored, is_new)) => {
-            let lost = hosted.with(|state| install(state, core.shares.limits, &stored, is_new));
+            let limits = limits_of(core.share_group_settings(&hosted.key.group_id));
+            let lost = hosted.with(|state| install(state, limits, &stored, is_new));
             let result = Err(ResponseError::NotLeaderOrFollower.into());
             confirm_all(core, lost, &result);
             hosted.wake_each(core, |waiter| waiter.awaits_load);
@@ -241,7 +264,7 @@ async fn read_or_initialize(shard: &Shard, hosted: &Hosted) -> Result<(ShareStat
         state_epoch: stored.state_epoch,
         leader_epoch,
         start_offset,
-        batches: Vec::new(),
+        ..ShareState::default()
     };
     shard.write_share_state(key.clone(), initial()).await?;
     Ok((initial(), true))
@@ -319,6 +342,7 @@ fn batch_of(range: &StoredRange) -> StateBatch {
         delivery_state: match range.state {
             RecordState::Available => StateBatch::AVAILABLE,
             RecordState::Acknowledged => StateBatch::ACKNOWLEDGED,
+            RecordState::Archiving => StateBatch::ARCHIVING,
             RecordState::Archived => StateBatch::ARCHIVED,
         },
         delivery_count: range.delivery_count,
@@ -330,6 +354,7 @@ fn range_of(batch: &StateBatch) -> StoredRange {
         offsets: batch.first_offset..batch.last_offset.saturating_add(1),
         state: match batch.delivery_state {
             StateBatch::ACKNOWLEDGED => RecordState::Acknowledged,
+            StateBatch::ARCHIVING => RecordState::Archiving,
             StateBatch::ARCHIVED => RecordState::Archived,
             _ => RecordState::Available,
         },

@@ -43,7 +43,7 @@ pub(super) struct View<'a> {
 /// Whole batches. There are no others between the requested offset and `next_offset`.
 #[derive(Clone)]
 pub(super) struct Found {
-    pieces: Vec<Bytes>,
+    pub(super) pieces: Vec<Bytes>,
     pub(super) next_offset: Offset,
     /// Present for `read_committed`.
     aborted: Option<Rc<[AbortedTransaction]>>,
@@ -279,8 +279,8 @@ async fn load(
     }
 }
 
-/// Returns `None` if retention or compaction changed the batches during the read.
-async fn read(
+/// Returns the batches in one piece, or `None` if retention or compaction changed them meanwhile.
+pub(super) async fn read(
     log: Log,
     request: ReadRequest,
     is_read_committed: bool,

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 
+use super::dead_letters::{self, DeadLetters, WriterState};
+use super::end_offsets::EndOffsetCall;
 use super::message::ShareNotice;
 use super::persist::{self, Confirmation};
 use super::read::{self, READ_AHEAD_MEMORY_SIZE, Reader};
 use super::session::{SessionTable, Wakeups};
-use crate::config::BrokerConfig;
+use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
 use crate::coordinator::share::SharePartitionKey;
 use crate::io::{Notify, Semaphore};
@@ -21,7 +23,8 @@ use crate::protocol::StrBytes;
 use crate::shard::core::Core;
 use crate::shard::message::Message;
 use crate::shard::replicas::replica::Replica;
-use crate::share_partition::{Holder, Limits, SharePartition};
+use crate::shard::transactions::links::Links;
+use crate::share_partition::{Holder, Limits, SessionEnd, SharePartition};
 use crate::types::{ErrorCode, LeaderEpoch, Monotonic, ShardId, TopicIdPartition};
 
 /// The most share partitions on one shard. Idle ones are unloaded to stay below it.
@@ -72,6 +75,7 @@ pub(super) struct HostedState {
     pub(super) confirmations: Vec<Confirmation>,
     pub(super) waiters: VecDeque<Waiter>,
     pub(super) reader: Reader,
+    pub(super) dead_letter_writer: WriterState,
     /// The group's isolation level at the latest fetch.
     pub(super) is_read_committed: bool,
     pub(super) fetched_at: Monotonic,
@@ -81,7 +85,8 @@ type Groups = BTreeMap<Box<str>, Rc<Hosted>>;
 
 pub(in crate::shard) struct Shares {
     pub(super) sessions: SessionTable,
-    pub(super) limits: Limits,
+    pub(super) dead_letters: DeadLetters,
+    pub(super) end_offset_links: Links<EndOffsetCall>,
     pub(super) read_ahead_memory: Semaphore,
     /// The counts of share partitions that have been unloaded.
     pub(super) unloaded_counts: Cell<ShareCounts>,
@@ -99,14 +104,11 @@ pub(in crate::shard) struct Shares {
 }
 
 impl Shares {
-    pub(in crate::shard) fn new(config: &BrokerConfig, sessions: SessionTable) -> Shares {
-        let settings = config.share_settings();
+    pub(in crate::shard) fn new(sessions: SessionTable) -> Shares {
         Shares {
             sessions,
-            limits: Limits {
-                delivery_count_max: settings.delivery_count_limit,
-                record_locks_max: settings.record_locks_max as i64,
-            },
+            dead_letters: DeadLetters::new(),
+            end_offset_links: Links::default(),
             read_ahead_memory: Semaphore::new(READ_AHEAD_MEMORY_SIZE),
             unloaded_counts: Cell::default(),
             hosted: RefCell::default(),
@@ -118,6 +120,12 @@ impl Shares {
             has_changed: Notify::new(),
             has_tasks: Cell::new(false),
         }
+    }
+
+    /// Ends the connections to other brokers.
+    pub(in crate::shard) fn stop(&self) {
+        self.dead_letters.stop();
+        self.end_offset_links.stop();
     }
 
     /// Notes a new high watermark or role. A task reacts, because the caller is inside the replica.
@@ -260,6 +268,14 @@ fn wake(core: &Core, Watcher { shard, fetch }: Watcher) {
     }
 }
 
+pub(super) fn limits_of(settings: ShareGroupSettings) -> Limits {
+    Limits {
+        delivery_count_max: settings.delivery_count_limit,
+        record_locks_max: i64::from(settings.record_locks_max),
+        has_dead_letter_topic: settings.has_dead_letter_topic,
+    }
+}
+
 pub(super) fn failure_of(error: ErrorCode) -> Failure {
     let error = ResponseError::try_from_code(error.code());
     error.unwrap_or(ResponseError::UnknownServerError).into()
@@ -376,12 +392,14 @@ fn unload(core: &Core, hosted: &Hosted) {
 }
 
 /// Releases the records of a closed session.
-pub(super) fn release(core: &Core, group_id: &str, holder: Holder) {
+pub(super) fn release(core: &Core, group_id: &str, holder: Holder, end: SessionEnd) {
+    let limits = limits_of(core.share_group_settings(group_id));
     let all = core.shares.hosted.borrow();
     for hosted in all.values().filter_map(|groups| groups.get(group_id)) {
         hosted.with(|state| {
             if let Some(machine) = &mut state.machine {
-                machine.release(holder);
+                machine.limits = limits;
+                machine.release(holder, end);
             }
         });
         hosted.wake_next(core);
@@ -426,6 +444,7 @@ fn tick(core: &Rc<Core>, hosted: &Hosted) {
     let (now, log_start_offset) = (core.reactor.now(), replica.log().state().log_start_offset);
     let has_failed = hosted.with(|state| {
         if let Some(machine) = &mut state.machine {
+            machine.limits = limits_of(core.share_group_settings(&hosted.key.group_id));
             machine.advance_to(log_start_offset);
             machine.expire(now);
         }
@@ -438,6 +457,7 @@ fn tick(core: &Rc<Core>, hosted: &Hosted) {
         return unload(core, &hosted);
     }
     persist::resume(core, &hosted);
+    dead_letters::resume(core, &hosted);
     hosted.wake_next(core);
 }
 

@@ -14,7 +14,7 @@ use crate::shard::message::{Reply, Request};
 
 /// A scrape rereads the stored state of a share partition that has been neither fetched nor read
 /// for this long. Later scrapes then show an offset reset or the deletion of an empty group.
-const REFRESH_AGE: Duration = Duration::from_secs(10);
+pub(super) const REFRESH_AGE: Duration = Duration::from_secs(10);
 
 impl Shard {
     /// Returns the share partitions of one group or of all; none from shards that have stopped.
@@ -62,12 +62,14 @@ fn figures(core: &Core, hosted: &Hosted) -> Option<SharePartitionMetrics> {
     let log_start_offset = replica.log().state().log_start_offset;
     hosted.with(|state| {
         let machine = state.machine.as_ref()?;
+        let dead = machine.dead_ranges().map(|it| it.offsets);
         Some(SharePartitionMetrics {
             partition: hosted.key.partition.partition,
             start_offset: machine.start_offset().max(log_start_offset),
             high_watermark,
             backlog: machine.backlog(log_start_offset..high_watermark),
             in_flight: machine.in_flight_count(),
+            dead_letters_pending: dead.map(|it| it.end.abs_diff(it.start)).sum(),
             waiting_fetches: state.waiters.len() as u64,
             counts: machine.counts,
             ..SharePartitionMetrics::default()
@@ -79,15 +81,18 @@ impl Core {
     pub(in crate::shard) fn set_share_gauges(&self) {
         let all = self.shares.all();
         let (mut counts, mut backlog, mut in_flight) = (self.shares.unloaded_counts.get(), 0, 0);
+        let mut pending = 0;
         for figures in all.iter().filter_map(|hosted| figures(self, hosted)) {
             counts += figures.counts;
             backlog += figures.backlog;
             in_flight += figures.in_flight;
+            pending += figures.dead_letters_pending;
         }
         let metrics = &self.metrics;
         metrics.set_extra(ExtraGauge::SharePartitions, gauge(all.len()));
         metrics.set_extra(ExtraGauge::ShareBacklog, gauge(backlog));
         metrics.set_extra(ExtraGauge::ShareInFlight, gauge(in_flight));
+        metrics.set_extra(ExtraGauge::ShareDeadLettersPending, gauge(pending));
         if self.reactor.shard().index() == 0 {
             let session_count = self.shares.sessions.lock().count();
             metrics.set_extra(ExtraGauge::ShareSessions, gauge(session_count));
@@ -99,6 +104,7 @@ impl Core {
             (ExtraCounter::ShareReleased, counts.released),
             (ExtraCounter::ShareRejected, counts.rejected),
             (ExtraCounter::ShareGaps, counts.gaps),
+            (ExtraCounter::ShareDeadLettered, counts.dead_lettered),
             (ExtraCounter::ShareLockExpired, counts.lock_expired),
             (
                 ExtraCounter::ShareLimitReached,

@@ -17,7 +17,7 @@ use crate::io::Notify;
 use crate::shard::core::{Core, Shard};
 use crate::shard::message::{Message, Reply, Request};
 use crate::share_partition::{
-    Acknowledgement, Holder, SessionIds, SessionKey, SessionRequest, ShareSessions,
+    Acknowledgement, Holder, SessionEnd, SessionIds, SessionKey, SessionRequest, ShareSessions,
 };
 use crate::types::{ShardId, TopicIdPartition};
 
@@ -107,16 +107,16 @@ impl Shard {
         if let Some(id) = connection.0.take() {
             let closed = self.core.shares.sessions.lock().disconnect(id);
             for (group_id, holder) in closed {
-                announce_closed(&self.core, &group_id, holder);
+                announce_closed(&self.core, &group_id, holder, SessionEnd::Lost);
             }
         }
     }
 }
 
 /// Tells every shard, because the member may hold records of partitions that it has forgotten.
-fn announce_closed(core: &Core, group_id: &Arc<str>, holder: Holder) {
+fn announce_closed(core: &Core, group_id: &Arc<str>, holder: Holder, end: SessionEnd) {
     for shard in core.shard_ids() {
-        let notice = ShareNotice::Closed(Arc::clone(group_id), holder);
+        let notice = ShareNotice::Closed(Arc::clone(group_id), holder, end);
         core.peers.tell(shard, Message::Share(notice));
     }
 }
@@ -176,7 +176,12 @@ impl ShareSession {
 impl Drop for ShareSession {
     fn drop(&mut self) {
         if self.is_closing {
-            announce_closed(&self.core, &self.key.group_id, self.ids.holder);
+            announce_closed(
+                &self.core,
+                &self.key.group_id,
+                self.ids.holder,
+                SessionEnd::Closed,
+            );
         }
     }
 }

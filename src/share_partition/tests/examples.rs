@@ -17,20 +17,18 @@ fn holding(batches: &[(Offset, Offset)], batch_size: i64) -> (SharePartition, Ve
     let limits = Limits {
         delivery_count_max: 5,
         record_locks_max: 100,
+        has_dead_letter_topic: false,
     };
     let stored = StoredState {
         start_offset: 0,
         ranges: Vec::new(),
     };
     let mut partition = SharePartition::new(limits, &stored);
-    let mut acquisition = Acquisition {
-        lock: Lock {
-            holder: 1,
-            expires_at: Monotonic::MAX,
-        },
-        batch_size,
-        ranges: Vec::new(),
+    let lock = Lock {
+        holder: 1,
+        expires_at: Monotonic::MAX,
     };
+    let mut acquisition = Acquisition::new(lock, batch_size, None);
     for &(first, end) in batches {
         partition.acquire(first..end, &mut acquisition);
     }
@@ -51,7 +49,7 @@ fn acknowledgements_share_a_write_that_holds_only_the_start_offset() {
     assert_eq!(partition.next_available(0), None);
     for offset in (0..60).rev() {
         let accept = parse_acknowledgements(&[(offset, offset, vec![1])]).unwrap();
-        partition.acknowledge(1, &accept).unwrap();
+        partition.acknowledge(1, &accept, Monotonic::MAX).unwrap();
     }
     assert_eq!(partition.next_available(0), Some(100..160));
     let write = partition.begin_write();
@@ -66,7 +64,7 @@ fn acknowledgements_share_a_write_that_holds_only_the_start_offset() {
 fn batches_that_share_an_offset_are_rejected() {
     let (mut partition, _) = holding(&[(0, 10)], 10);
     let twice = parse_acknowledgements(&[(0, 4, vec![1]), (4, 9, vec![2])]).unwrap();
-    let result = partition.acknowledge(1, &twice);
+    let result = partition.acknowledge(1, &twice, Monotonic::MAX);
     assert_eq!(result, Err(ResponseError::InvalidRecordState));
     assert!(!partition.needs_write());
 }
@@ -78,7 +76,7 @@ fn malformed_acknowledgements_are_rejected() {
         vec![(-2, 4, vec![1])],
         vec![(0, 0, vec![])],
         vec![(0, 2, vec![1, 1])],
-        vec![(0, 1, vec![1, 4])],
+        vec![(0, 1, vec![1, 5])],
         vec![(0, 0, vec![-1])],
         vec![(0, i64::MAX, vec![1])],
         vec![(i64::MIN, 0, vec![1, 1])],

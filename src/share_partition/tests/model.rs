@@ -1,5 +1,6 @@
 //! Compares [`SharePartition`] with a model that tracks every offset by itself, under random
-//! fetches, acknowledgements, expiries, deletions, failed writes and leader changes.
+//! fetches, acknowledgements, renewals, expiries, deletions, dead letters, failed writes and leader
+//! changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,20 +11,23 @@ use kafka_protocol::ResponseError;
 use crate::metrics::ShareCounts;
 use crate::share_partition::state::WINDOW_FACTOR;
 use crate::share_partition::{
-    Acquisition, Holder, Limits, Lock, RecordState, SharePartition, StoredRange, StoredState,
-    parse_acknowledgements,
+    Acquisition, Holder, Limits, Lock, RecordState, SessionEnd, SharePartition, StoredRange,
+    StoredState, parse_acknowledgements,
 };
 use crate::types::{Monotonic, Offset};
 
 const LIMITS: Limits = Limits {
-    delivery_count_max: 3,
+    delivery_count_max: 4,
     record_locks_max: 12,
+    has_dead_letter_topic: false,
 };
 const LOG_END: Offset = 160;
 const HOLDERS: Range<Holder> = 1..4;
 const GAP: i8 = 0;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Status {
@@ -31,6 +35,7 @@ enum Status {
     Held(Lock),
     Acknowledging(Lock, i8),
     Writing(Lock, i8),
+    Archiving { is_rejected: bool },
     Finished,
 }
 
@@ -50,28 +55,34 @@ impl Record {
         self.delivery_count >= LIMITS.delivery_count_max
     }
 
-    fn is_finishing(&self) -> bool {
+    /// Returns the status after a pending acknowledgement.
+    fn outcome(&self, limits: Limits) -> Status {
         match self.status {
-            Status::Open | Status::Held(_) => false,
-            Status::Acknowledging(_, kind) | Status::Writing(_, kind) => {
-                kind != RELEASE || self.is_at_limit()
-            }
-            Status::Finished => true,
+            Status::Acknowledging(_, kind) | Status::Writing(_, kind) => self.after(kind, limits),
+            status => status,
         }
     }
 
-    fn fail_delivery(&mut self, counts: &mut ShareCounts) {
+    fn after(&self, kind: i8, limits: Limits) -> Status {
+        match kind {
+            RELEASE if !self.is_at_limit() => Status::Open,
+            RELEASE | REJECT if limits.has_dead_letter_topic => Status::Archiving {
+                is_rejected: kind == REJECT,
+            },
+            _ => Status::Finished,
+        }
+    }
+
+    fn fail_delivery(&mut self, limits: Limits, counts: &mut ShareCounts) {
         counts.delivery_limit_reached += u64::from(self.is_at_limit());
-        self.status = match self.is_at_limit() {
-            true => Status::Finished,
-            false => Status::Open,
-        };
+        self.status = self.after(RELEASE, limits);
     }
 }
 
 struct World {
     rng: Rng,
     now: Monotonic,
+    limits: Limits,
     machine: SharePartition,
     /// The batches of the log, and whether each has records.
     log: Vec<(Range<Offset>, bool)>,
@@ -89,6 +100,11 @@ struct World {
     accepted: Vec<Offset>,
     confirmed: BTreeSet<Offset>,
     delivered: BTreeSet<Offset>,
+    /// The offsets that a member has tried to accept, or to report as a gap.
+    processed: BTreeSet<Offset>,
+    /// The offsets whose rejection was confirmed.
+    rejected: BTreeSet<Offset>,
+    dead_letters: BTreeSet<Offset>,
 }
 
 impl World {
@@ -103,10 +119,15 @@ impl World {
             start_offset: 0,
             ranges: Vec::new(),
         };
+        let limits = Limits {
+            has_dead_letter_topic: rng.bool(),
+            ..LIMITS
+        };
         World {
+            limits,
             rng,
             now: Monotonic(1),
-            machine: SharePartition::new(LIMITS, &stored),
+            machine: SharePartition::new(limits, &stored),
             log,
             log_start: 0,
             records: vec![NEW; LOG_END as usize],
@@ -119,6 +140,9 @@ impl World {
             accepted: Vec::new(),
             confirmed: BTreeSet::new(),
             delivered: BTreeSet::new(),
+            processed: BTreeSet::new(),
+            rejected: BTreeSet::new(),
+            dead_letters: BTreeSet::new(),
         }
     }
 
@@ -131,31 +155,49 @@ impl World {
     }
 
     fn settle(&mut self) {
-        self.start = self.start.max(self.log_start);
+        for offset in self.start..self.log_start {
+            let record = &mut self.records[offset as usize];
+            if !matches!(record.outcome(self.limits), Status::Archiving { .. }) {
+                record.status = Status::Finished;
+            }
+        }
         while self.record(self.start).status == Status::Finished {
             self.start += 1;
         }
-        self.end = self.end.max(self.start);
+        self.end = self.end.max(self.start).max(self.log_start);
     }
 
     fn next_available(&self) -> Option<Offset> {
         let mut offsets = self.start..=LOG_END;
         let open = offsets.find(|&it| self.record(it).status == Status::Open)?;
         let mut offsets = self.start..=LOG_END;
-        let unfinished = offsets.find(|&it| !self.record(it).is_finishing())?;
+        let unfinished =
+            offsets.find(|&it| self.record(it).outcome(self.limits) != Status::Finished)?;
         let has_room = open < unfinished + LIMITS.record_locks_max
             && open < self.start + WINDOW_FACTOR * LIMITS.record_locks_max;
         (open < self.end || has_room).then_some(open)
     }
 
+    /// Returns how many records a fetch may hold once it reaches this open one, if it is throttled.
+    fn throttled_count(&self, offset: Offset, acquired_count: usize) -> Option<usize> {
+        let is_alike = |it: &Record| it.status == Status::Open && it.delivery_count == 2;
+        let run = (offset..LOG_END)
+            .map(|it| self.record(it))
+            .take_while(is_alike);
+        match (self.record(offset).delivery_count, acquired_count) {
+            (..2, _) => None,
+            (_, 0) => Some((run.count() / 2).max(1)),
+            _ => Some(acquired_count),
+        }
+    }
+
     fn fetch(&mut self, holder: Holder, batch_count: usize) {
         let expires_at = Monotonic(self.now.0 + self.rng.u64(1..20));
         let lock = Lock { holder, expires_at };
-        let mut acquisition = Acquisition {
-            lock,
-            batch_size: self.rng.i64(0..8),
-            ranges: Vec::new(),
-        };
+        let limit = self.rng.bool().then(|| self.rng.usize(1..8));
+        let record_limit = limit.map(|it| it as u64);
+        let mut acquisition = Acquisition::new(lock, self.rng.i64(0..8), record_limit);
+        let mut throttled = None;
         let (mut expected, mut cursor) = (Vec::new(), 0);
         for _ in 0..batch_count {
             let next = self.machine.next_available(cursor).map(|it| it.start);
@@ -171,6 +213,13 @@ impl World {
                 self.machine.skip(batch.clone());
             }
             for offset in batch.start.max(self.start)..batch.end {
+                if has_records && self.record(offset).status == Status::Open {
+                    throttled = throttled.or(self.throttled_count(offset, expected.len()));
+                }
+                if [limit, throttled].contains(&Some(expected.len())) {
+                    break;
+                }
+                self.end = self.end.max(offset + 1);
                 let record = &mut self.records[offset as usize];
                 if record.status == Status::Open && has_records {
                     record.status = Status::Held(lock);
@@ -180,8 +229,12 @@ impl World {
                     record.status = Status::Finished;
                 }
             }
-            (cursor, self.end) = (batch.end, self.end.max(batch.end));
+            cursor = batch.end;
             self.settle();
+            if [limit, throttled].contains(&Some(expected.len())) {
+                assert!(acquisition.end_offset <= cursor);
+                break;
+            }
         }
         self.machine.settle();
         let ranges = acquisition.ranges.iter();
@@ -189,6 +242,7 @@ impl World {
         assert_eq!(acquired.collect::<Vec<_>>(), expected);
         for (offset, count) in expected {
             assert!(!self.confirmed.contains(&offset), "{offset} has returned");
+            assert!(!self.rejected.contains(&offset), "{offset} was rejected");
             assert!(count <= LIMITS.delivery_count_max);
             self.delivered.insert(offset);
             self.counts.delivered += 1;
@@ -212,7 +266,7 @@ impl World {
             end = first + run.count() as i64;
         }
         let kind_count = if self.rng.bool() { 1 } else { end - first };
-        let kinds = (0..kind_count).map(|_| [0, 1, 1, 1, 2, 2, 3][self.rng.usize(..7)]);
+        let kinds = (0..kind_count).map(|_| [0, 1, 1, 1, 2, 2, 3, 4][self.rng.usize(..8)]);
         let kinds = kinds.collect();
         self.acknowledge(holder, first..end, kinds);
     }
@@ -220,7 +274,9 @@ impl World {
     fn acknowledge(&mut self, holder: Holder, offsets: Range<Offset>, kinds: Vec<i8>) {
         let batch = (offsets.start, offsets.end - 1, kinds.clone());
         let parsed = parse_acknowledgements(&[batch]).unwrap();
-        let result = self.machine.acknowledge(holder, &parsed);
+        let expires_at = Monotonic(self.now.0 + self.rng.u64(1..40));
+        let needs_write = self.machine.needs_write() || kinds.iter().any(|&it| it != RENEW);
+        let result = self.machine.acknowledge(holder, &parsed, expires_at);
         let mut relevant = offsets.start.max(self.start)..offsets.end;
         if !relevant.all(|it| self.is_held(it, holder)) {
             let is_after_end = offsets.end > self.end && self.start < self.end;
@@ -230,10 +286,14 @@ impl World {
             return;
         }
         assert_eq!(result, Ok(()));
-        assert!(self.machine.needs_write());
+        assert_eq!(self.machine.needs_write(), needs_write);
         for (offset, &kind) in offsets.zip(kinds.iter().cycle()) {
             if let (true, Status::Held(lock)) = (offset >= self.start, self.record(offset).status) {
-                self.records[offset as usize].status = Status::Acknowledging(lock, kind);
+                self.records[offset as usize].status = match kind {
+                    RENEW => Status::Held(Lock { holder, expires_at }),
+                    _ => Status::Acknowledging(lock, kind),
+                };
+                self.processed.extend((kind <= ACCEPT).then_some(offset));
             }
             self.accepted.extend((kind == ACCEPT).then_some(offset));
         }
@@ -275,7 +335,7 @@ impl World {
                 (Status::Writing(lock, _), false) => record.status = Status::Held(lock),
                 (Status::Writing(_, RELEASE), true) => {
                     counts.released += 1;
-                    record.fail_delivery(counts);
+                    record.fail_delivery(self.limits, counts);
                     let stored_count = self.stored.get(&offset).map_or(0, |it| it.1);
                     let is_final =
                         self.stored.get(&offset).map(|it| it.0) > Some(RecordState::Available);
@@ -283,7 +343,8 @@ impl World {
                     assert!(offset < self.stored_start || is_stored, "{offset}");
                 }
                 (Status::Writing(_, kind), true) => {
-                    record.status = Status::Finished;
+                    record.status = record.after(kind, self.limits);
+                    self.rejected.extend((kind == REJECT).then_some(offset));
                     match kind {
                         GAP => counts.gaps += 1,
                         ACCEPT => counts.accepted += 1,
@@ -301,18 +362,20 @@ impl World {
         for record in &mut self.records[self.start as usize..] {
             if matches!(record.status, Status::Held(lock) if lock.expires_at <= self.now) {
                 self.counts.lock_expired += 1;
-                record.fail_delivery(&mut self.counts);
+                record.fail_delivery(self.limits, &mut self.counts);
             }
         }
     }
 
     fn close_session(&mut self, holder: Holder) {
-        self.machine.release(holder);
-        for record in self.window() {
+        let end = [SessionEnd::Closed, SessionEnd::Lost][self.rng.usize(..2)];
+        self.machine.release(holder, end);
+        for record in &mut self.records[self.start as usize..] {
             match &mut record.status {
                 Status::Held(lock) if lock.holder == holder => {
-                    record.status = Status::Open;
-                    record.delivery_count -= 1;
+                    let is_spared = end == SessionEnd::Closed && record.is_at_limit();
+                    record.delivery_count -= i16::from(is_spared);
+                    record.fail_delivery(self.limits, &mut self.counts);
                 }
                 Status::Acknowledging(lock, _) | Status::Writing(lock, _)
                     if lock.holder == holder =>
@@ -320,6 +383,19 @@ impl World {
                     lock.expires_at = Monotonic(0);
                 }
                 _ => {}
+            }
+        }
+    }
+
+    /// A write that is not acknowledged may still have reached the dead-letter topic.
+    fn write_dead_letters(&mut self, count: usize, is_acknowledged: bool) {
+        let due = self.machine.dead_ranges().flat_map(|it| it.offsets);
+        let due: Vec<Offset> = due.take(count).collect();
+        for offset in due {
+            self.dead_letters.insert(offset);
+            if is_acknowledged {
+                assert_eq!(self.machine.archive(offset..offset + 1), 1);
+                self.records[offset as usize].status = Status::Finished;
             }
         }
     }
@@ -339,6 +415,9 @@ impl World {
             });
             let status = match state {
                 RecordState::Available => Status::Open,
+                RecordState::Archiving => Status::Archiving {
+                    is_rejected: delivery_count < LIMITS.delivery_count_max,
+                },
                 _ => Status::Finished,
             };
             self.records[offset as usize] = Record {
@@ -351,7 +430,7 @@ impl World {
             start_offset: self.start,
             ranges,
         };
-        self.machine = SharePartition::new(LIMITS, &stored);
+        self.machine = SharePartition::new(self.limits, &stored);
     }
 
     fn compare(&mut self) {
@@ -360,9 +439,20 @@ impl World {
         assert_eq!(self.machine.start_offset(), self.start);
         assert_eq!(self.machine.counts, self.counts);
         assert!(self.machine.durable_start_offset() <= self.stored_start);
-        let statuses: Vec<Status> = self.window().iter().map(|it| it.status).collect();
-        let backlog = statuses.iter().filter(|&&it| it != Status::Finished);
-        let in_flight = backlog.clone().filter(|&&it| it != Status::Open);
+        let statuses = (self.start..LOG_END).map(|it| (it, self.record(it).status));
+        let dead = statuses
+            .clone()
+            .filter_map(|(offset, status)| match status {
+                Status::Archiving { is_rejected } => Some((offset, is_rejected)),
+                _ => None,
+            });
+        let due = self.machine.dead_ranges();
+        let due = due.flat_map(|it| it.offsets.zip(std::iter::repeat(it.is_rejected)));
+        assert_eq!(Vec::from_iter(due), Vec::from_iter(dead));
+        let unfinished = statuses.filter(|it| it.1 != Status::Finished);
+        let backlog = unfinished.clone().filter(|it| it.0 >= self.log_start);
+        let in_flight =
+            unfinished.filter(|it| !matches!(it.1, Status::Open | Status::Archiving { .. }));
         assert_eq!(self.machine.in_flight_count(), in_flight.count() as u64);
         let log = self.log_start..LOG_END;
         assert_eq!(self.machine.backlog(log), backlog.count() as u64);
@@ -370,7 +460,7 @@ impl World {
 
     fn step(&mut self) {
         let (holder, amount) = (self.rng.u64(HOLDERS), self.rng.usize(1..5));
-        match self.rng.u8(..100) {
+        match self.rng.u8(..108) {
             0..25 => self.fetch(holder, amount),
             25..60 => self.acknowledge_some(holder),
             60..74 => self.begin_write(),
@@ -379,6 +469,7 @@ impl World {
             89..95 => self.pass_time(3 * amount as u64),
             95..97 => self.close_session(holder),
             97 => self.log_start = LOG_END.min(self.start + amount as i64).max(self.log_start),
+            step @ 100.. => self.write_dead_letters(amount, step > 101),
             _ => self.change_leader(),
         }
         self.compare();
@@ -391,6 +482,7 @@ impl World {
             self.end_write(true);
             self.compare();
             self.pass_time(100);
+            self.write_dead_letters(usize::MAX, true);
             self.compare();
             self.fetch(1, 8);
             for offset in self.start..self.end {
@@ -407,22 +499,29 @@ impl World {
         for offset in batches.flat_map(|it| it.0.clone()) {
             let is_handled = offset < self.log_start || self.delivered.contains(&offset);
             assert!(is_handled, "{offset} was never delivered");
+            let is_deleted = offset < self.log_start && !self.rejected.contains(&offset);
+            let is_kept = self.processed.contains(&offset) || self.dead_letters.contains(&offset);
+            let is_lost = self.limits.has_dead_letter_topic && !is_deleted && !is_kept;
+            assert!(!is_lost, "{offset} has no dead letter");
         }
     }
 }
 
 #[test]
 fn a_share_partition_agrees_with_the_model() {
-    let mut confirmed_count = 0;
+    let (mut confirmed_count, mut dead_count) = (0, 0);
     for seed in 0..300 {
         let result = std::panic::catch_unwind(|| {
             let mut world = World::new(seed);
             (0..400).for_each(|_| world.step());
             let confirmed_count = world.confirmed.len();
             world.drain();
-            confirmed_count
+            (confirmed_count, world.dead_letters.len())
         });
-        confirmed_count += result.unwrap_or_else(|_| panic!("seed {seed} failed"));
+        let (confirmed, dead) = result.unwrap_or_else(|_| panic!("seed {seed} failed"));
+        confirmed_count += confirmed;
+        dead_count += dead;
     }
     assert!(confirmed_count > 3000, "only {confirmed_count} acceptances");
+    assert!(dead_count > 500, "only {dead_count} dead letters");
 }

@@ -2,9 +2,17 @@
 //! a start offset, and group `workers` has a member.
 
 use kafka_protocol::messages::*;
+use kafka_protocol::protocol::Message;
 
 use crate::cluster_harness::wait_for;
+use crate::configs::{SET, alter};
 use crate::group_coordinator::group;
+use crate::latest::{
+    ReadShareGroupStateSummaryRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+    WriteShareGroupStateRequest, describe_share_group_offsets_request,
+    describe_share_group_offsets_response, read_share_group_state_summary_request,
+    share_acknowledge_request, share_fetch_request, write_share_group_state_request,
+};
 use crate::share_state::State;
 use crate::topics::{Topic, text, topic_name};
 use crate::wire::Wire;
@@ -69,7 +77,7 @@ pub(super) fn fetch(wire: &mut Wire, topic: &Topic) -> i32 {
         .with_member_id(Some(text("m")))
         .with_max_records(1)
         .with_topics(vec![topic.with_partitions(vec![FetchPartition::default()])]);
-    let response = wire.call(1, &request);
+    let response = wire.call(2, &request);
     first_error(response.error_code, || {
         response.responses[0].partitions[0].error_code
     })
@@ -87,7 +95,7 @@ pub(super) fn acknowledge(wire: &mut Wire, topic: &Topic) -> i32 {
         .with_member_id(Some(text("m")))
         .with_share_session_epoch(1)
         .with_topics(vec![topic.with_partitions(vec![partition])]);
-    let response = wire.call(1, &request);
+    let response = wire.call(2, &request);
     first_error(response.error_code, || {
         response.responses[0].partitions[0].error_code
     })
@@ -106,7 +114,7 @@ macro_rules! state_probe {
                 .with_topic_id(topic.id)
                 .with_partitions(vec![$module::PartitionData::default()]);
             let request = $request::default().with_group_id(text(EMPTY));
-            let response = wire.call(0, &request.with_topics(vec![topic]));
+            let response = wire.call($request::VERSIONS.max, &request.with_topics(vec![topic]));
             response.results[0].partitions[0].error_code.into()
         }
     };
@@ -150,7 +158,7 @@ fn offsets(wire: &mut Wire, names_topic: bool) -> Offsets {
         .with_group_id(group(EMPTY))
         .with_topics(names_topic.then_some(vec![topic]));
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
-    wire.call(0, &request).groups.remove(0)
+    wire.call(1, &request).groups.remove(0)
 }
 
 pub(super) fn describe_offsets(wire: &mut Wire, _: &Topic) -> i32 {
@@ -189,4 +197,9 @@ pub(crate) fn delete_offsets(wire: &mut Wire, _: &Topic) -> i32 {
         .with_topics(vec![topic.with_topic_name(topic_name("t"))]);
     let response = wire.call(0, &request);
     first_error(response.error_code, || response.responses[0].error_code)
+}
+
+pub(super) fn name_dead_letter_topic(wire: &mut Wire, _: &Topic) -> i32 {
+    let change = ("errors.deadletterqueue.topic.name", SET, Some(" new "));
+    alter(wire, (32, EMPTY), change).0.into()
 }

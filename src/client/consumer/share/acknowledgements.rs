@@ -17,6 +17,8 @@ pub enum AcknowledgeType {
     Release = 2,
     /// The record cannot be processed and must not be delivered again.
     Reject = 3,
+    /// The record is still being processed. Its lock starts again, and it needs another outcome.
+    Renew = 4,
 }
 
 /// Consecutive offsets with the same acknowledgement type.
@@ -28,20 +30,24 @@ pub(super) struct Run {
 }
 
 impl Run {
+    pub(super) fn is_renewal(&self) -> bool {
+        self.kind == AcknowledgeType::Renew as i8
+    }
+
     fn is_release(&self) -> bool {
         self.kind == AcknowledgeType::Release as i8
     }
 }
 
-/// Splits each release at the offsets where a run of another type begins.
-fn split_releases(runs: Vec<Run>) -> Vec<Run> {
-    let others = runs.iter().filter(|run| !run.is_release());
+/// Splits each release and renewal at the offsets where a run begins that may override it.
+fn split_yielding(runs: Vec<Run>) -> Vec<Run> {
+    let others = runs.iter().filter(|run| !run.is_renewal());
     let mut starts: Vec<Offset> = others.map(|run| run.first).collect();
     starts.sort_unstable();
     starts.dedup();
     let mut split = Vec::with_capacity(runs.len());
     for mut run in runs {
-        if run.is_release() {
+        if run.is_release() || run.is_renewal() {
             let index = starts.partition_point(|&start| start <= run.first);
             let end = starts.partition_point(|&start| start <= run.last);
             for &start in &starts[index..end] {
@@ -75,11 +81,12 @@ impl Runs {
     }
 
     /// Sorts the runs and removes overlaps, as brokers require. Runs overlap if a record was
-    /// delivered again while the application still had it. A release then yields to any other type,
-    /// because the record must not return after a commit has confirmed its acceptance.
+    /// delivered again while the application still had it. A release then yields to a final type,
+    /// because the record must not return after a commit has confirmed its acceptance. A renewal
+    /// yields to every outcome.
     pub(super) fn normalize(&mut self) {
-        let mut runs = split_releases(std::mem::take(&mut self.runs));
-        runs.sort_by_key(|run| (run.first, run.is_release()));
+        let mut runs = split_yielding(std::mem::take(&mut self.runs));
+        runs.sort_by_key(|run| (run.first, run.is_renewal(), run.is_release()));
         for mut run in runs {
             match self.runs.last() {
                 Some(previous) if previous.last >= run.last => continue,

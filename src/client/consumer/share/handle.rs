@@ -248,6 +248,7 @@ impl ShareConsumer {
 
     /// Records the outcome of a record from this consumer, in explicit mode. The next poll or
     /// commit sends it. Records may be acknowledged in any order, and after later polls.
+    /// [`AcknowledgeType::Renew`] can be repeated, and fails if the broker does not support it.
     pub fn acknowledge(
         &self,
         record: &ShareRecord,
@@ -259,11 +260,18 @@ impl ShareConsumer {
         }
         let is_source = |session: &Rc<Session>| Rc::ptr_eq(session, &record.source.session);
         let is_own = self.sessions.borrow().values().any(is_source);
-        if !is_own || record.is_acknowledged.replace(true) {
+        if !is_own || record.is_acknowledged.get() {
             return Err(ConsumerError::invalid(format!(
                 "offset {} of {} is already acknowledged, or belongs to another consumer",
                 record.acquired_offset, record.source.partition
             )));
+        }
+        if outcome != AcknowledgeType::Renew {
+            record.is_acknowledged.set(true);
+        } else if record.source.session.lacks_renewal() {
+            let message =
+                "the broker cannot renew locks; upgrade it, or lengthen the group's locks";
+            return Err(ConsumerError::invalid(message));
         }
         record.source.acknowledge(run_of(record, outcome));
         Ok(())
@@ -285,6 +293,16 @@ impl ShareConsumer {
             sessions.values().all(|session| session.is_settled())
         };
         self.wait_until("commit acknowledgements", is_settled).await
+    }
+
+    /// Returns how long a lock lasts from its acquisition or renewal, once a fetch has ended.
+    pub fn lock_timeout(&self) -> Option<Duration> {
+        self.shared.lock_timeout.get()
+    }
+
+    /// Asks later fetches for at most `count` records. Older brokers still deliver whole batches.
+    pub(crate) fn limit_demand(&self, count: usize) {
+        self.shared.demand.set(count);
     }
 
     /// Returns how many acceptances brokers have confirmed.

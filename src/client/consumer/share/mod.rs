@@ -13,5 +13,5 @@ mod state;
 
 pub use acknowledgements::AcknowledgeType;
 pub use handle::ShareConsumer;
-pub use options::{AcknowledgementMode, ShareConsumerOptions};
+pub use options::{AcknowledgementMode, AcquireMode, ShareConsumerOptions};
 pub use records::ShareRecord;

@@ -13,6 +13,17 @@ pub enum AcknowledgementMode {
     Explicit,
 }
 
+/// `share.acquire.mode`
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AcquireMode {
+    /// Brokers deliver whole batches, so a poll can exceed `max.poll.records`.
+    #[default]
+    BatchOptimized,
+    /// A poll never exceeds `max.poll.records`. It fails on a broker without ShareFetch version 2.
+    RecordLimit,
+}
+
 /// Options of a [`ShareConsumer`](super::ShareConsumer). The start position, the isolation level
 /// and the lock duration are settings of the group, on the broker.
 #[derive(Clone, Debug)]
@@ -22,7 +33,9 @@ pub struct ShareConsumerOptions {
     pub group_id: String,
     /// `share.acknowledgement.mode`
     pub acknowledgement_mode: AcknowledgementMode,
-    /// `max.poll.records`. Brokers deliver whole batches, so a poll can return more.
+    /// `share.acquire.mode`
+    pub acquire_mode: AcquireMode,
+    /// `max.poll.records`. Whether a poll can return more depends on `acquire_mode`.
     pub max_poll_records: usize,
     /// `fetch.max.wait.ms`
     pub max_wait: Duration,
@@ -40,6 +53,7 @@ impl ShareConsumerOptions {
         ShareConsumerOptions {
             group_id: group_id.to_owned(),
             acknowledgement_mode: AcknowledgementMode::default(),
+            acquire_mode: AcquireMode::default(),
             max_poll_records: 500,
             max_wait: Duration::from_millis(500),
             min_bytes: 1,

@@ -11,7 +11,7 @@ use crate::batch::{CrcCheck, Decompressor};
 use crate::client::consumer::record::{ConsumerRecord, Cursor};
 use crate::client::error::ClientError;
 use crate::client::fetcher::FetchedPartition;
-use crate::protocol::messages::share_fetch_response::PartitionData;
+use crate::protocol::latest::share_fetch_response::PartitionData;
 use crate::types::{Offset, TopicIdPartition, TopicPartition};
 
 /// A record that a [`ShareConsumer`](super::ShareConsumer) holds until it is acknowledged or its
@@ -120,7 +120,7 @@ pub(super) fn extract(
 mod tests {
     use super::*;
     use crate::batch::{BatchBuilder, BatchOptions};
-    use crate::protocol::messages::share_fetch_response::AcquiredRecords;
+    use crate::protocol::latest::share_fetch_response::AcquiredRecords;
     use crate::types::TopicId;
 
     const RELEASE: i8 = AcknowledgeType::Release as i8;

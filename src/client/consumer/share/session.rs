@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::acknowledgements::{Acknowledgements, Run, Runs};
+use super::options::AcquireMode;
 use super::records::{ShareRecord, Source, extract};
 use super::state::Shared;
 use crate::batch::{CrcCheck, Decompressor};
@@ -13,18 +14,21 @@ use crate::client::connection::Connection;
 use crate::client::consumer::ConsumerError;
 use crate::client::error::ClientError;
 use crate::io::Notify;
-use crate::protocol::messages::share_acknowledge_request::{
+use crate::protocol::latest::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
-use crate::protocol::messages::share_fetch_request::{
+use crate::protocol::latest::share_fetch_request::{
     AcknowledgementBatch as FetchBatch, FetchPartition, FetchTopic, ForgottenTopic,
 };
-use crate::protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
+use crate::protocol::latest::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
 use crate::protocol::{from_uuid, to_uuid};
 use crate::types::{KafkaErrorCode, NodeId, TopicIdPartition, TopicPartition};
 
 const OPEN_EPOCH: i32 = 0;
 const CLOSE_EPOCH: i32 = -1;
+
+/// The version of both requests that has the record limit and lock renewal.
+const VERSION: i16 = 2;
 
 const SESSION_ENDED: &str = "the share session in which the records were acquired has ended";
 
@@ -103,6 +107,14 @@ impl Session {
         self.pending.borrow().is_empty() && !self.is_acknowledging.get()
     }
 
+    pub(super) fn lacks_renewal(&self) -> bool {
+        let connection = self.connection.borrow();
+        let version = connection
+            .as_ref()
+            .map(|it| it.version_of::<ShareAcknowledgeRequest>(VERSION));
+        matches!(version, Some(Ok(..VERSION)))
+    }
+
     fn is_connected(&self) -> bool {
         let connection = self.connection.borrow();
         connection.as_ref().is_some_and(|it| it.ended().is_none())
@@ -165,11 +177,12 @@ impl Driver {
         self.end(&SESSION_ENDED);
     }
 
-    /// A ShareFetch request adds every partition that it names to the session.
+    /// A ShareFetch request adds every partition that it names to the session, and cannot both
+    /// renew and acquire.
     fn can_attach_acknowledgements(&self) -> bool {
         let wanted = self.session.wanted.borrow();
         let pending = self.session.pending.borrow();
-        pending.keys().all(|key| wanted.contains_key(key))
+        pending.keys().all(|key| wanted.contains_key(key)) && !has_renewals(&pending)
     }
 
     /// Completes a request. After a failure the epoch is uncertain, so the session starts again.
@@ -239,7 +252,7 @@ impl Driver {
 
     async fn acknowledge(&mut self, epoch: i32) -> Result<(), ConsumerError> {
         let connection = self.connection().await?;
-        let version = connection.version_of::<ShareAcknowledgeRequest>(1)?;
+        let version = connection.version_of::<ShareAcknowledgeRequest>(VERSION)?;
         self.take_pending();
         let partitions = self.sent.iter().map(|(key, runs)| {
             let batches = runs.runs.iter().map(|run| {
@@ -262,10 +275,13 @@ impl Driver {
             .with_group_id(Some(self.shared.group_id.clone()))
             .with_member_id(Some(self.shared.member_id.clone()))
             .with_share_session_epoch(epoch)
+            .with_is_renew_ack(has_renewals(&self.sent))
             .with_topics(topics.collect());
         let response = connection.call(version, &request).await?;
         let message = response.error_message.as_deref();
         ConsumerError::check(response.error_code, || self.shared.subject(), message)?;
+        self.shared
+            .set_lock_timeout(response.acquisition_lock_timeout_ms);
         for topic in response.responses {
             for data in topic.partitions {
                 let key = TopicIdPartition {
@@ -281,13 +297,19 @@ impl Driver {
     /// Returns whether the next fetch may follow at once.
     async fn fetch(&mut self) -> Result<bool, ConsumerError> {
         let connection = self.connection().await?;
-        let version = connection.version_of::<ShareFetchRequest>(1)?;
+        let version = connection.version_of::<ShareFetchRequest>(VERSION)?;
+        if version < VERSION && self.shared.options.acquire_mode == AcquireMode::RecordLimit {
+            let message = "the broker lacks share.acquire.mode=record_limit; use batch_optimized";
+            return Err(ConsumerError::invalid(message));
+        }
         self.take_pending();
         let request = self.fetch_request();
         let timeout = self.shared.client.options().request_timeout + self.shared.options.max_wait;
         let response = connection.call_within(version, &request, timeout).await?;
         let message = response.error_message.as_deref();
         ConsumerError::check(response.error_code, || self.shared.subject(), message)?;
+        self.shared
+            .set_lock_timeout(response.acquisition_lock_timeout_ms);
         Ok(self.receive(response))
     }
 
@@ -325,7 +347,9 @@ impl Driver {
             topic.with_partitions(indexes)
         });
         let options = &self.shared.options;
-        let record_count = i32::try_from(options.max_poll_records).unwrap_or(i32::MAX);
+        let demand = self.shared.demand.get();
+        let has_limit = options.acquire_mode == AcquireMode::RecordLimit || demand < usize::MAX;
+        let record_count = i32::try_from(options.max_poll_records.min(demand)).unwrap_or(i32::MAX);
         let request = ShareFetchRequest::default()
             .with_group_id(Some(self.shared.group_id.clone()))
             .with_member_id(Some(self.shared.member_id.clone()))
@@ -335,6 +359,7 @@ impl Driver {
             .with_max_bytes(options.max_bytes)
             .with_max_records(record_count)
             .with_batch_size(record_count)
+            .with_share_acquire_mode(i8::from(has_limit))
             .with_topics(topics.collect())
             .with_forgotten_topics_data(forgotten.collect());
         self.partitions = wanted;
@@ -386,6 +411,10 @@ impl Driver {
         self.shared.arrivals.borrow_mut().push_back(records);
         true
     }
+}
+
+fn has_renewals(all: &Acknowledgements) -> bool {
+    all.values().flat_map(|it| &it.runs).any(Run::is_renewal)
 }
 
 /// Groups the entries of partitions by their topic's ID.

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::options::ShareConsumerOptions;
 use super::records::ShareRecord;
@@ -31,6 +32,10 @@ pub(super) struct Shared {
     /// The first acknowledgement that has failed since the last commit.
     pub(super) failed_acknowledgement: RefCell<Option<ConsumerError>>,
     pub(super) accepted_count: Cell<u64>,
+    /// From the latest response that had one.
+    pub(super) lock_timeout: Cell<Option<Duration>>,
+    /// The most records that the application still wants.
+    pub(super) demand: Cell<usize>,
     pub(super) is_closed: Cell<bool>,
     pub(super) task_count: Cell<usize>,
     /// Wakes the handle.
@@ -57,6 +62,8 @@ impl Shared {
             error: RefCell::default(),
             failed_acknowledgement: RefCell::default(),
             accepted_count: Cell::new(0),
+            lock_timeout: Cell::new(None),
+            demand: Cell::new(usize::MAX),
             is_closed: Cell::new(false),
             task_count: Cell::new(0),
             changed: Notify::new(),
@@ -74,6 +81,12 @@ impl Shared {
             shared.changed.notify_all();
         };
         self.reactor.spawn(counted).detach();
+    }
+
+    pub(super) fn set_lock_timeout(&self, ms: i32) {
+        if let Ok(ms @ 1..) = u64::try_from(ms) {
+            self.lock_timeout.set(Some(Duration::from_millis(ms)));
+        }
     }
 
     pub(super) fn subject(&self) -> String {

@@ -133,6 +133,11 @@ impl ShareGroup {
     pub(super) fn raise_epoch(&mut self, context: &mut Context<'_>) {
         self.epoch += 1;
         context.write(record::group_epoch(context.group_id, self.epoch));
+        // No heartbeat will compute the assignment of an empty group.
+        if self.members.is_empty() {
+            self.target_epoch = self.epoch;
+            context.write(record::target_epoch(context.group_id, self.epoch));
+        }
     }
 
     /// Brings the targets up to date with the members, the topics and the initialized partitions.

@@ -65,7 +65,7 @@ fn failing(partition: i32, error: ResponseError) -> ShareFailures {
     [(of_t(partition), error.into())].into()
 }
 
-/// Returns an empty group of epoch 2 whose partitions of `t` are initialized.
+/// Returns an empty group of epoch 3 whose partitions of `t` are initialized.
 fn used_group() -> Harness {
     let mut it = Harness::new(&[]);
     share(&mut it, "a", 0).unwrap();
@@ -81,54 +81,54 @@ fn partitions_are_assigned_after_their_state_is_initialized() {
         let response: Outcome<ShareGroupHeartbeatResponse> = it.call(heartbeat("a", epoch, &[]));
         response.unwrap().heartbeat_interval_ms
     };
-    assert_eq!(share(&mut it, "a", 0), Ok((1, Some(vec![]))));
+    assert_eq!(share(&mut it, "a", 0), Ok((2, Some(vec![]))));
     assert_eq!(
-        (calls(&it), interval(&mut it, 1)),
-        (for_all(&initialize(1, -1)), 250)
+        (calls(&it), interval(&mut it, 2)),
+        (for_all(&initialize(2, -1)), 250)
     );
     it.restart();
     assert_eq!(
         calls(&it),
-        for_all(&initialize(1, -1)),
+        for_all(&initialize(2, -1)),
         "the next leader repeats the task"
     );
     it.finish_task(failing(2, CoordinatorNotAvailable));
-    assert_eq!(share(&mut it, "a", 1), Ok((2, Some(vec![0, 1, 3]))));
-    assert_eq!((calls(&it), interval(&mut it, 2)), (vec![], 5000));
+    assert_eq!(share(&mut it, "a", 2), Ok((3, Some(vec![0, 1, 3]))));
+    assert_eq!((calls(&it), interval(&mut it, 3)), (vec![], 5000));
     it.pass(2100);
-    assert_eq!(calls(&it), [(2, initialize(2, -1))]);
+    assert_eq!(calls(&it), [(2, initialize(3, -1))]);
     it.finish_task(failing(2, FencedStateEpoch));
-    assert_eq!(share(&mut it, "a", 2), Ok((3, Some(vec![0, 1, 2, 3]))));
-    assert_eq!(share(&mut it, "a", 3), Ok((3, None)));
+    assert_eq!(share(&mut it, "a", 3), Ok((4, Some(vec![0, 1, 2, 3]))));
+    assert_eq!(share(&mut it, "a", 4), Ok((4, None)));
     assert_eq!(it.state(), "share Stable");
 }
 
 #[test]
 fn members_share_partitions_and_are_fenced_by_epoch_and_timeout() {
     let mut it = used_group();
-    assert_eq!(share(&mut it, "a", 0), Ok((3, Some(vec![0, 1, 2, 3]))));
-    assert_eq!(share(&mut it, "b", 0), Ok((4, Some(vec![2, 3]))));
-    assert_eq!(share(&mut it, "a", 3), Ok((4, Some(vec![0, 1]))));
+    assert_eq!(share(&mut it, "a", 0), Ok((4, Some(vec![0, 1, 2, 3]))));
+    assert_eq!(share(&mut it, "b", 0), Ok((5, Some(vec![2, 3]))));
+    assert_eq!(share(&mut it, "a", 4), Ok((5, Some(vec![0, 1]))));
     assert_eq!(
-        share(&mut it, "a", 3),
-        Ok((4, Some(vec![0, 1]))),
+        share(&mut it, "a", 4),
+        Ok((5, Some(vec![0, 1]))),
         "the response was lost"
     );
-    assert_eq!(share(&mut it, "a", 2), Err(FencedMemberEpoch));
-    assert_eq!(share(&mut it, "a", 5), Err(FencedMemberEpoch));
-    assert_eq!(share(&mut it, "a", 0), Ok((4, Some(vec![0, 1]))));
-    assert_eq!(share(&mut it, "x", 4), Err(UnknownMemberId));
+    assert_eq!(share(&mut it, "a", 3), Err(FencedMemberEpoch));
+    assert_eq!(share(&mut it, "a", 6), Err(FencedMemberEpoch));
+    assert_eq!(share(&mut it, "a", 0), Ok((5, Some(vec![0, 1]))));
+    assert_eq!(share(&mut it, "x", 5), Err(UnknownMemberId));
     assert_eq!(share(&mut it, "x", -1), Err(UnknownMemberId));
     for id in ["c", "d", "e", "f", "g", "h"] {
         share(&mut it, id, 0).unwrap();
     }
-    assert_eq!(share(&mut it, "a", 4), Ok((10, Some(vec![0]))));
-    assert_eq!(share(&mut it, "b", 4), Ok((10, Some(vec![0]))));
+    assert_eq!(share(&mut it, "a", 5), Ok((11, Some(vec![0]))));
+    assert_eq!(share(&mut it, "b", 5), Ok((11, Some(vec![0]))));
     it.restart();
     it.pass(44_000);
-    assert_eq!(share(&mut it, "a", 10), Ok((10, None)));
+    assert_eq!(share(&mut it, "a", 11), Ok((11, None)));
     it.pass(2000);
-    assert_eq!(share(&mut it, "a", 10), Ok((11, Some(vec![0, 1, 2, 3]))));
+    assert_eq!(share(&mut it, "a", 11), Ok((12, Some(vec![0, 1, 2, 3]))));
     it.pass(46_000);
     assert_eq!(it.state(), "share Empty");
     it.pass(700_000);
@@ -195,13 +195,13 @@ fn offsets_are_altered_in_an_empty_group_with_a_new_epoch() {
     let mut it = used_group();
     let alter = || GroupCall::AlterShareOffsets([(of_t(1), 7), (of_t(9), 7)].into());
     let (first, second) = (it.send(alter()), it.send(alter()));
-    assert_eq!(calls(&it), [(1, initialize(3, 7))]);
+    assert_eq!(calls(&it), [(1, initialize(4, 7))]);
     assert_eq!(share(&mut it, "a", 0), Err(CoordinatorLoadInProgress));
     assert!(it.responses.is_empty());
     it.finish_task(ShareFailures::new());
     let failures: ShareFailures = it.response(first).unwrap().unwrap();
     assert!(failures.keys().eq(&[of_t(9)]));
-    assert_eq!(calls(&it), [(1, initialize(4, 7))]);
+    assert_eq!(calls(&it), [(1, initialize(5, 7))]);
     it.finish_task(failing(1, FencedStateEpoch));
     let failures: ShareFailures = it.response(second).unwrap().unwrap();
     assert_eq!(failures[&of_t(1)].error, FencedStateEpoch);
@@ -216,6 +216,17 @@ fn offsets_are_altered_in_an_empty_group_with_a_new_epoch() {
 }
 
 #[test]
+fn altering_offsets_creates_a_group() {
+    let mut it = Harness::new(&[]);
+    it.send(GroupCall::AlterShareOffsets([(of_t(1), 7)].into()));
+    assert_eq!(calls(&it), [(1, initialize(2, 7))]);
+    it.finish_task(ShareFailures::new());
+    it.restart();
+    assert_eq!(it.state(), "share Empty");
+    assert_eq!(share(&mut it, "a", 0), Ok((3, Some(vec![1]))));
+}
+
+#[test]
 fn a_deletion_that_fails_is_finished_before_the_topic_is_used_again() {
     let mut it = used_group();
     let token = it.send(GroupCall::DeleteShareOffsets([T, U].into()));
@@ -224,12 +235,12 @@ fn a_deletion_that_fails_is_finished_before_the_topic_is_used_again() {
     let failures: ShareFailures = it.response(token).unwrap().unwrap();
     let errors = failures.values().map(|it| it.error);
     assert!(errors.eq([CoordinatorNotAvailable, UnknownTopicOrPartition]));
-    assert_eq!(share(&mut it, "a", 0), Ok((3, Some(vec![]))));
+    assert_eq!(share(&mut it, "a", 0), Ok((4, Some(vec![]))));
     it.restart();
     assert_eq!(calls(&it), for_all(&ShareStateCall::Delete));
     it.finish_task(ShareFailures::new());
-    share(&mut it, "a", 3).unwrap();
-    assert_eq!(calls(&it), for_all(&initialize(3, -1)));
+    share(&mut it, "a", 4).unwrap();
+    assert_eq!(calls(&it), for_all(&initialize(4, -1)));
 }
 
 #[test]
@@ -258,8 +269,8 @@ fn a_recreated_group_gets_a_new_state_epoch_also_after_a_failover() {
         if has_failover {
             it.coordinator = it.load(|| true).0;
         }
-        assert_eq!(share(&mut it, "a", 0), Ok((3, Some(vec![]))));
-        assert_eq!(calls(&it), for_all(&initialize(3, -1)));
+        assert_eq!(share(&mut it, "a", 0), Ok((4, Some(vec![]))));
+        assert_eq!(calls(&it), for_all(&initialize(4, -1)));
     }
 }
 

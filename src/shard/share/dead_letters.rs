@@ -1,0 +1,339 @@
+//! Writes Archiving records to their group's dead-letter topic (KIP-1191).
+//!
+//! **Invariant:** while the group has a dead-letter topic, a record is archived only after that
+//! topic has acknowledged it with `acks=all`. A failure in between repeats the dead letter.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::dead_letter_batch::{Context, Originals, build};
+use super::registry::{Hosted, HostedState, lead};
+use super::scrape::REFRESH_AGE;
+use super::{persist, read};
+use crate::batch::{Decompressor, ValidatedBatch, validate_produce};
+use crate::client::Connection;
+use crate::config::DeadLetterTopic;
+use crate::controller::{CreateTopics, NewTopic};
+use crate::io::{Reactor, Semaphore};
+use crate::log::ReadRequest;
+use crate::metrics::StageClock;
+use crate::protocol::messages::ProduceRequest;
+use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use crate::protocol::to_uuid;
+use crate::shard::TopicView;
+use crate::shard::core::{Core, Shard};
+use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
+use crate::shard::message::ProduceItem;
+use crate::shard::transactions::links::{LinkCall, Links};
+use crate::share_partition::DeadRange;
+use crate::types::{Monotonic, Offset, TopicIdPartition, error_name};
+
+/// The batches that a shard builds or writes at a time.
+const WRITES_MAX: usize = 8;
+
+/// The ranges that one batch is built from.
+const RANGES_MAX: usize = 1000;
+
+/// Bytes that are read for one batch. The first source batch may exceed it.
+const READ_SIZE: usize = 256 << 10;
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+const PRODUCE_KEY: i16 = 0;
+const PRODUCE_VERSION: i16 = 13;
+const ACKS_ALL: i16 = -1;
+
+const TOPIC_SWITCH: &str = "errors.deadletterqueue.group.enable";
+const NAME_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+
+const STOPPING: &str = "the broker is stopping";
+
+/// What the share partitions of a shard share.
+pub(super) struct DeadLetters {
+    links: Links<ProduceCall>,
+    writes: Semaphore,
+    /// Limits the shard to one decompressed source batch.
+    building: Semaphore,
+}
+
+impl DeadLetters {
+    pub(super) fn new() -> DeadLetters {
+        DeadLetters {
+            links: Links::default(),
+            writes: Semaphore::new(WRITES_MAX),
+            building: Semaphore::new(1),
+        }
+    }
+
+    pub(super) fn stop(&self) {
+        self.links.stop();
+    }
+}
+
+/// The dead-letter task of one share partition.
+#[derive(Default)]
+pub(super) struct WriterState {
+    is_running: bool,
+    retry_at: Monotonic,
+    warn_at: Monotonic,
+}
+
+/// Returns the records to write next, if there are any and no pause applies.
+fn due(state: &HostedState, now: Monotonic) -> Option<Vec<DeadRange>> {
+    let machine = state
+        .machine
+        .as_ref()
+        .filter(|_| now >= state.dead_letter_writer.retry_at)?;
+    let ranges: Vec<_> = machine.dead_ranges().take(RANGES_MAX).collect();
+    (!ranges.is_empty()).then_some(ranges)
+}
+
+/// Starts the share partition's dead-letter task if it has work.
+pub(super) fn resume(core: &Rc<Core>, hosted: &Rc<Hosted>) {
+    let now = core.reactor.recent();
+    if hosted.with(|state| state.dead_letter_writer.is_running || due(state, now).is_none()) {
+        return;
+    }
+    hosted.with(|state| state.dead_letter_writer.is_running = true);
+    let shard = Shard {
+        core: Rc::clone(core),
+    };
+    core.reactor.spawn(run(shard, Rc::clone(hosted))).detach();
+}
+
+async fn run(shard: Shard, hosted: Rc<Hosted>) {
+    let core = &shard.core;
+    while let Some(ranges) = hosted.with(|state| due(state, core.reactor.now())) {
+        let topic = DeadLetterTopic::of_group(core.image().group_config(&hosted.key.group_id));
+        match topic {
+            Some(topic) => match write(&shard, &hosted, &topic, ranges.clone()).await {
+                Ok(end_offset) => archive(&hosted, &ranges, Some(end_offset)),
+                Err(reason) => pause(core, &hosted, &topic, &reason),
+            },
+            None => archive(&hosted, &ranges, None),
+        }
+        persist::resume(core, &hosted);
+        hosted.wake_next(core);
+    }
+    hosted.with(|state| state.dead_letter_writer.is_running = false);
+}
+
+/// Archives the records below `written_end`, or all if the group no longer has a dead-letter topic.
+fn archive(hosted: &Hosted, ranges: &[DeadRange], written_end: Option<Offset>) {
+    hosted.with(|state| {
+        let Some(machine) = &mut state.machine else {
+            return;
+        };
+        for DeadRange { offsets, .. } in ranges {
+            let end = offsets.end.min(written_end.unwrap_or(Offset::MAX));
+            let count = machine.archive(offsets.start..end);
+            machine.counts.dead_lettered += written_end.map_or(0, |_| count);
+        }
+    });
+}
+
+fn pause(core: &Core, hosted: &Hosted, topic: &DeadLetterTopic, reason: &str) {
+    let now = core.reactor.now();
+    hosted.with(|state| {
+        // The retries end if the group has been reset or deleted.
+        state.wants_read |= now.since(state.read_at) > REFRESH_AGE;
+        let writer = &mut state.dead_letter_writer;
+        writer.retry_at = now + RETRY_INTERVAL;
+        if now >= writer.warn_at && !state.is_unloaded {
+            writer.warn_at = now + WARNING_INTERVAL;
+            tracing::warn!(share_partition = ?hosted.key.to_string(), topic = ?topic.name, reason,
+                "cannot write to the dead-letter topic; the records stay in the queue");
+        }
+    });
+}
+
+/// Writes one batch, and returns the offset below which it has every record of `ranges`.
+async fn write(
+    shard: &Shard,
+    hosted: &Hosted,
+    topic: &DeadLetterTopic,
+    ranges: Vec<DeadRange>,
+) -> Result<Offset, String> {
+    let (core, source) = (&shard.core, hosted.key.partition);
+    let _permit = core.shares.dead_letters.writes.acquire(1).await;
+    let view = find_or_create(shard, &topic.name).await?;
+    let first_offset = ranges[0].offsets.start;
+    let originals = if topic.copies_records {
+        read_originals(core, source, first_offset).await?
+    } else {
+        no_originals(Offset::MAX)
+    };
+    let limits = view.produce_limits(PRODUCE_VERSION, core.reactor.wall_clock());
+    let name = shard.with_topic_name(source.topic_id, str::to_owned);
+    let context = Context {
+        group_id: hosted.key.group_id.as_str().to_owned(),
+        topic: name.ok_or("the source topic has been deleted")?,
+        partition: source.partition,
+        now: limits.now,
+        size_max: limits.max_message_bytes,
+    };
+    let building = core.shares.dead_letters.building.acquire(1).await;
+    let built = core.reactor.beside(move || {
+        let (records, end_offset) = build(&context, &ranges, &originals)
+            .map_err(|error| format!("cannot copy from offset {first_offset}: {error}"))?;
+        let batch = validate_produce(&records, &limits, &mut Decompressor::new());
+        let advice = "check its max.message.bytes and cleanup.policy";
+        let batch = batch.map_err(|error| format!("the topic rejects them: {error}; {advice}"))?;
+        Ok::<_, String>((records, batch, end_offset))
+    });
+    let (records, batch, end_offset) = built.await?;
+    drop(building);
+    let partition = TopicIdPartition {
+        topic_id: view.topic_id,
+        partition: source.partition % view.partition_count.max(1),
+    };
+    match produce(shard, ProduceCall { partition, records }, batch).await? {
+        0 => Ok(end_offset),
+        code => Err(format!("its leader returned {}", error_name(code))),
+    }
+}
+
+/// Returns the topic if the operator allows dead letters in it. No ACL applies to the write itself.
+async fn find_or_create(shard: &Shard, name: &str) -> Result<TopicView, String> {
+    let broker = shard.core.dynamic();
+    let prefix = broker.settings().text(NAME_PREFIX);
+    if !name.starts_with(prefix) {
+        return Err(format!(
+            "its name must start with `{prefix}` ({NAME_PREFIX})"
+        ));
+    }
+    if shard.topic_by_name(name).is_none() && broker.settings().boolean(AUTO_CREATE) {
+        let mut topic = NewTopic::with_defaults(name, shard.new_topic_id());
+        for (key, value) in [
+            (TOPIC_SWITCH, "true"),
+            ("message.timestamp.type", "CreateTime"),
+        ] {
+            topic.configs.push((key.to_owned(), Some(value.to_owned())));
+        }
+        let request = CreateTopics {
+            topics: vec![topic],
+            validate_only: false,
+        };
+        let reason = match shard.create_topics(request).await.ok_or(STOPPING)? {
+            Ok(mut results) => results.pop().and_then(|it| it.message),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(reason) = reason.filter(|_| shard.topic_by_name(name).is_none()) {
+            return Err(format!("it cannot be created: {reason}"));
+        }
+    }
+    let missing = || format!("it does not exist; create it with {TOPIC_SWITCH}=true");
+    let view = shard.topic_by_name(name).ok_or_else(missing)?;
+    let settings = shard.core.topic_config(view.topic_id);
+    if !settings.is_some_and(|it| it.accepts_dead_letters) {
+        return Err(format!("set {TOPIC_SWITCH}=true on it"));
+    }
+    Ok(view)
+}
+
+fn no_originals(end_offset: Offset) -> Originals {
+    Originals {
+        batches: Bytes::new(),
+        end_offset,
+    }
+}
+
+/// Returns originals that end after `offset`.
+async fn read_originals(
+    core: &Core,
+    source: TopicIdPartition,
+    offset: Offset,
+) -> Result<Originals, String> {
+    let (replica, _) = lead(core, source).map_err(|error| error.to_string())?;
+    let log = replica.log();
+    let log_start_offset = log.state().log_start_offset;
+    if offset < log_start_offset {
+        return Ok(no_originals(log_start_offset));
+    }
+    let request = ReadRequest {
+        offset,
+        size_max: READ_SIZE,
+        end_bound: replica.high_watermark(),
+    };
+    let unreadable = || format!("offset {offset} of the source partition is not readable yet");
+    if offset >= request.end_bound || !log.may_read_cold(HANGS_AFTER) {
+        return Err(unreadable());
+    }
+    let task = core.reactor.spawn(read::read(log.clone(), request, false));
+    match unless_it_hangs(&core.reactor, log, (core.reactor.now(), task)).await {
+        Some(Ok(Some(found))) if found.next_offset > offset => Ok(Originals {
+            batches: found.pieces[0].clone(),
+            end_offset: found.next_offset,
+        }),
+        Some(Err(error)) => Err(format!("cannot read offset {offset}: {error}")),
+        _ => Err(unreadable()),
+    }
+}
+
+/// Appends a batch on this broker or another, and returns the error code.
+async fn produce(shard: &Shard, call: ProduceCall, batch: ValidatedBatch) -> Result<i16, String> {
+    let (core, partition) = (&shard.core, call.partition);
+    match shard.leader_of(partition) {
+        Some((node, _)) if node == core.config.node_id => {
+            let items = (vec![ProduceItem { partition, batch }], call.records.len());
+            let clock = StageClock::start(PRODUCE_KEY, core.reactor.now());
+            let produced = shard.produce(items, ACKS_ALL, WRITE_TIMEOUT, clock);
+            let (outcomes, _) = produced.await.ok_or(STOPPING)?;
+            Ok(outcomes[0].error.code())
+        }
+        Some((node @ 0.., _)) if core.is_cluster() => {
+            let code = core.shares.dead_letters.links.call(core, node, call).await;
+            code.ok_or_else(|| format!("its leader, broker {node}, does not respond"))
+        }
+        _ => Err(format!("partition {} has no leader", partition.partition)),
+    }
+}
+
+struct ProduceCall {
+    partition: TopicIdPartition,
+    records: Bytes,
+}
+
+impl LinkCall for ProduceCall {
+    type Outcome = i16;
+
+    /// Pipelines a request for each call, because several may concern the same partition.
+    async fn exchange(
+        reactor: &Reactor,
+        connection: &Connection,
+        calls: Vec<Self>,
+    ) -> Result<Vec<i16>, String> {
+        let mut tasks = Vec::with_capacity(calls.len());
+        for ProduceCall { partition, records } in calls {
+            let data = PartitionProduceData::default()
+                .with_index(partition.partition)
+                .with_records(Some(records));
+            let topic = TopicProduceData::default()
+                .with_topic_id(to_uuid(partition.topic_id))
+                .with_partition_data(vec![data]);
+            let request = ProduceRequest::default()
+                .with_acks(ACKS_ALL)
+                .with_timeout_ms(WRITE_TIMEOUT.as_millis() as i32)
+                .with_topic_data(vec![topic]);
+            let connection = connection.clone();
+            tasks.push(reactor.spawn(async move {
+                connection
+                    .call_within(PRODUCE_VERSION, &request, 2 * WRITE_TIMEOUT)
+                    .await
+            }));
+        }
+        let mut codes = Vec::with_capacity(tasks.len());
+        for task in tasks {
+            let response = task.await.map_err(|error| error.to_string())?;
+            let topic = response.responses.first();
+            let result = topic.and_then(|it| it.partition_responses.first());
+            codes.push(result.ok_or("the response omits the partition")?.error_code);
+        }
+        Ok(codes)
+    }
+}
