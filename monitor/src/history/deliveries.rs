@@ -1,13 +1,15 @@
 //! Reads the delivery counts of one share group from `/share-groups` of Ringlog brokers.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::future::join_all;
-use ringlog::types::PartitionIndex;
+use ringlog::types::{PartitionIndex, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::scraper::route_url;
+use crate::cluster::KafkaError;
 use crate::outbound;
 use crate::web::Context;
 
@@ -29,6 +31,8 @@ pub(crate) struct Deliveries {
     pub(crate) accepted: i64,
     pub(crate) rejected: i64,
     pub(crate) delivery_limit_reached: i64,
+    pub(crate) dead_lettered: i64,
+    pub(crate) dead_letters_pending: i64,
 }
 
 /// Returns the share partitions that the brokers have loaded, sorted. A broker that cannot be read
@@ -46,6 +50,20 @@ pub(crate) async fn deliveries(cx: &Context, group: &str) -> Vec<Deliveries> {
     let mut all: Vec<Deliveries> = results.into_iter().flatten().flatten().collect();
     all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     all
+}
+
+/// Returns the unfinished records of each partition, as far as the coordinator reports them.
+pub(crate) async fn backlogs(cx: &Context, group: &str) -> BTreeMap<TopicPartition, i64> {
+    let group = group.to_owned();
+    let asked = cx.cluster.admin(move |admin| async move {
+        Ok::<_, KafkaError>(admin.share_group_progress(&group).await.unwrap_or_default())
+    });
+    let Ok(Ok(progress)) = tokio::time::timeout(TIMEOUT, asked).await else {
+        return BTreeMap::new();
+    };
+    let all = progress.into_iter();
+    all.filter_map(|(key, it)| Some((key, i64::try_from(it.lag?).ok()?)))
+        .collect()
 }
 
 async fn read(base: &str, group: &str) -> Result<Vec<Deliveries>> {

@@ -9,7 +9,7 @@ mod recorder;
 mod scraper;
 
 pub(crate) use charts::{Line, Range, charts};
-pub(crate) use deliveries::{Deliveries, deliveries};
+pub(crate) use deliveries::{Deliveries, backlogs, deliveries};
 pub(crate) use exposition::{Activity, Family};
 pub(crate) use metric::Metric;
 pub(crate) use recorder::{History, spawn_tasks};

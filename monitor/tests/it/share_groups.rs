@@ -103,8 +103,9 @@ async fn a_share_group_shows_its_lag_and_with_metrics_its_deliveries() {
     admin
         .json_when(list, |it| it["groups"]["rows"][0]["state"] == "Empty")
         .await;
-    let html = admin.html(GROUP).await;
-    assert!(html.contains("Backlog</span><strong>3<") && html.contains("Not reported"));
+    let probe = async || Some(admin.html(GROUP).await).filter(has_backlog);
+    let html = eventually("the coordinator's backlog", probe).await;
+    assert!(html.contains("Not reported"));
     let delete = GROUP.replace("/group", "/delete");
     admin.change(&delete, &[("confirm", "job workers")]).await;
     admin.json_when(list, |it| it["groups"]["total"] == 0).await;

@@ -1,14 +1,17 @@
 //! The group list, one group, and the deletion of a group.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use axum::response::Response;
 use axum::routing::{get, post};
 use ringlog::client::Admin;
+use ringlog::types::TopicPartition;
 use serde::{Deserialize, Serialize};
 
 use super::reset;
 use crate::cluster::{Group, GroupPartition, Member, Snapshot};
-use crate::history::{Deliveries, Metric, charts, deliveries};
+use crate::history::{Deliveries, Metric, backlogs, charts, deliveries};
 use crate::pages::shared;
 use crate::web::{Chart, Context, Input, Key, Result, Routes, Table, encode, format};
 
@@ -63,6 +66,8 @@ struct GroupPage<'a> {
     partitions: Table<&'a GroupPartition>,
     /// Only of a share group on Ringlog brokers with metrics URLs.
     deliveries: Vec<Deliveries>,
+    #[serde(skip)]
+    backlogs: BTreeMap<TopicPartition, i64>,
     charts: Vec<Chart>,
 }
 
@@ -78,6 +83,8 @@ impl GroupPage<'_> {
             "redelivered" => Some(counts.redelivered),
             "rejected" => Some(counts.rejected),
             "delivery_limit_reached" => Some(counts.delivery_limit_reached),
+            "dead_lettered" => Some(counts.dead_lettered),
+            "dead_letters_pending" => Some(counts.dead_letters_pending),
             _ => None,
         }
     }
@@ -89,11 +96,14 @@ impl GroupPage<'_> {
         counts.reduce(i64::saturating_add)
     }
 
-    /// Returns the unfinished records. Where the leader does not report them, the lag is an upper
-    /// bound.
+    /// Returns the unfinished records. Where no broker reports them, the lag is an upper bound.
     fn backlog(&self) -> i64 {
         let rows = self.group.partitions.iter();
-        let counts = rows.filter_map(|row| self.count_of(row, "backlog").or(row.lag));
+        let counts = rows.filter_map(|row| {
+            let key = TopicPartition::new(&*row.topic, row.partition);
+            let stored = self.backlogs.get(&key).copied();
+            self.count_of(row, "backlog").or(stored).or(row.lag)
+        });
         counts.fold(0, i64::saturating_add)
     }
 
@@ -139,6 +149,11 @@ async fn show(cx: Context) -> Result<Response> {
         false => Vec::new(),
     };
     deliveries.retain(|it| cx.cluster.rights.sees(&it.topic));
+    let backlogs = if group.is_share() && deliveries.len() < group.partitions.len() {
+        backlogs(&cx, &group.id).await
+    } else {
+        BTreeMap::new()
+    };
     let rows: Vec<&GroupPartition> = group.partitions.iter().collect();
     let partitions = Table::new(&cx, rows, "topic", |it, column| match column {
         "lag" => Key::number(it.lag),
@@ -151,6 +166,7 @@ async fn show(cx: Context) -> Result<Response> {
         members: &group.members,
         partitions,
         deliveries,
+        backlogs,
         charts,
     })
 }
