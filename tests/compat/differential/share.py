@@ -18,7 +18,11 @@ Acknowledgement = tuple[int, int, list[int]]
 VERSIONS = dict.fromkeys(
     ("ShareGroupHeartbeat", "ShareGroupDescribe", "ShareFetch", "ShareAcknowledge"), 1
 )
-GAP, ACCEPT, RELEASE, REJECT = range(4)
+LAST_VERSIONS = VERSIONS | {
+    "ShareFetch": 2, "ShareAcknowledge": 2, "WriteShareGroupState": 1,
+    "ReadShareGroupStateSummary": 1, "DescribeShareGroupOffsets": 1,
+}
+GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 OPEN, CLOSE = 0, -1
 GROUP_RESOURCE, SHARE_KEY = 32, 2
 # COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR.
@@ -74,11 +78,14 @@ class Queue:
         response = self.world.call("IncrementalAlterConfigs", 1, {"Resources": [resource]})
         assert response["Responses"][0]["ErrorCode"] == 0, response
 
+    def version(self, api: str) -> int:
+        return self.world.version if api == self.world.api else LAST_VERSIONS.get(api, 0)
+
     def call(self, api: str, body: Fields) -> Fields:
-        return self.world.call(api, VERSIONS.get(api, 0), body)
+        return self.world.call(api, self.version(api), body)
 
     def ask(self, api: str, body: Fields) -> Fields:
-        return self.world.also(api, VERSIONS.get(api, 0), body)
+        return self.world.also(api, self.version(api), body)
 
     def member(self) -> "Member":
         """Returns a new member that has its assignment."""
@@ -147,8 +154,8 @@ class Member:
 class Rows:
     """Adds rows for one share API. The first must be a `request`."""
 
-    def __init__(self, api: str) -> None:
-        self.add = table(api, VERSIONS.get(api, 0), VERSIONS.get(api, 0))
+    def __init__(self, api: str, since: int = 0) -> None:
+        self.add = table(api, max(since, VERSIONS.get(api, 0)), LAST_VERSIONS.get(api, 0))
 
     def request(self, name: str, body: Callable[[Queue], Fields]) -> None:
         self.add(name, lambda world: body(Queue(world)))

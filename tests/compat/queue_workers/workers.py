@@ -3,6 +3,7 @@
 java/Workers.java reads one JSON object with `topic`, `properties` and `names`, and runs a consumer
 for each name. It prints the fields of `Event` when a poll returns a record, and when the broker has
 confirmed a record's acceptance. It releases the first delivery of every fiftieth record.
+Of each fifty, it rejects the one at position `rejects`, and first renews those below `renews`.
 """
 
 import json
@@ -23,6 +24,8 @@ TOPIC = GROUP = "jobs"
 PROCESS_COUNT, WORKERS_PER_PROCESS = 2, 4
 PERIOD_S = 0.01
 DELIVERED, ACCEPTED = "delivered", "accepted"
+RENEWED = "renewed"
+REJECTED = slice(25, None, 50)
 
 
 class Event(NamedTuple):
@@ -72,15 +75,20 @@ class Workers:
         self.events: list[Event] = []
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
+    def client(self, _index: int) -> tuple[str, dict[str, str], dict[str, int]]:
+        """Returns the directory of a process's jars, and its further properties and options."""
+        return "java", {}, {}
+
     def start(self, index: int) -> None:
-        properties = JAVA | {
+        jars, own_properties, own_options = self.client(index)
+        properties = JAVA | own_properties | {
             "bootstrap.servers": self.nodes.bootstrap, "group.id": GROUP,
             "share.acknowledgement.mode": "explicit", "max.poll.records": "20",
             "socket.connection.setup.timeout.ms": "2000", "metadata.max.age.ms": "3000",
         }
         names = [f"worker-{index}-{each}" for each in range(WORKERS_PER_PROCESS)]
-        options = {"topic": TOPIC, "names": names, "properties": properties}
-        command = java_command(f"{TOOLS}/java/*:{TOOLS}/java-member", "Workers")
+        options = {"topic": TOPIC, "names": names, "properties": properties, **own_options}
+        command = java_command(f"{TOOLS}/{jars}/*:{TOOLS}/java-member", "Workers")
         with self.lines.path.open("ab") as output, self.log.open("ab") as log:
             process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=log)
         self.processes[index] = process
@@ -109,6 +117,17 @@ class Workers:
         self.update()
         names = {e.worker for e in self.events if e.kind == ACCEPTED and e.offset >= offset}
         check(len(names) >= count, f"only {sorted(names)} accepted records from offset {offset}")
+
+
+class MixedWorkers(Workers):
+    """Workers that reject some records. Process 0 has the client of Kafka 4.1.1. The others have
+    that of 4.4.0, and use the record limit and lock renewal."""
+
+    def client(self, index: int) -> tuple[str, dict[str, str], dict[str, int]]:
+        rejects = {"rejects": REJECTED.start}
+        if index == 0:
+            return "java", {}, rejects
+        return "kafka", {"share.acquire.mode": "record_limit"}, rejects | {"renews": 10}
 
 
 def check_history(events: list[Event], count: int) -> None:

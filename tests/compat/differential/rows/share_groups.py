@@ -10,6 +10,7 @@ from differential.share import (
     OPEN,
     REJECT,
     RELEASE,
+    RENEW,
     Fields,
     Member,
     Queue,
@@ -92,11 +93,10 @@ fetches.play("with acknowledgements", lambda q: q.holder().fetch_nothing((0, 4, 
 @fetches.conversation
 def the_delivery_count_limit(queue: Queue) -> None:
     member = queue.holder()
-    for _ in range(4):
-        member.acknowledge((0, 4, [RELEASE]))
+    # The fourth delivery has half of the records, and the fifth has one.
+    for last in (4, 4, 4, 1, 0):
+        member.acknowledge((0, last, [RELEASE]))
         member.fetch()
-    member.acknowledge((0, 4, [RELEASE]))
-    member.fetch_nothing()
 
 
 @fetches.conversation
@@ -105,6 +105,22 @@ def a_closed_session_releases_its_records(queue: Queue) -> None:
     member.acknowledge((0, 0, [ACCEPT]), ShareSessionEpoch=CLOSE)
     queue.member().fetch()
     member.fetch()
+
+
+fetches.play("no bytes", lambda q: q.member().fetch_nothing(MaxBytes=0, MinBytes=0))
+
+RENEWAL = {"IsRenewAck": True, "MaxWaitMs": 0, "MinBytes": 0, "MaxBytes": 0, "MaxRecords": 0}
+newer_fetches = Rows("ShareFetch", since=2)
+newer_fetches.request("a renewal", lambda q: q.holder().fetch_body((0, 4, [RENEW]), **RENEWAL))
+newer_fetches.request("a renewal that asks for records", lambda q: q.holder().fetch_body(
+    (0, 4, [RENEW]), IsRenewAck=True))
+
+
+@newer_fetches.conversation
+def a_record_limit(queue: Queue) -> None:
+    member = queue.member()
+    for count in (2, 1, 5):
+        member.fetch(ShareAcquireMode=1, MaxRecords=count, BatchSize=1)
 
 
 acknowledges.request("without a session", lambda q: Member(q).acknowledge_body(
@@ -130,6 +146,7 @@ for name, batches in {
     "too few types": [(0, 3, [ACCEPT, RELEASE])],
     "no types": [(0, 3, [])],
     "type 9": [(0, 3, [9])],
+    "a renewal without its flag": [(0, 3, [RENEW])],
     "the last offset before the first": [(3, 1, [RELEASE])],
     "overlapping batches": [(0, 2, [RELEASE]), (1, 3, [RELEASE])],
     "after the records in flight": [(7, 8, [ACCEPT])],
@@ -151,6 +168,20 @@ def the_records_of_another_member(queue: Queue) -> None:
     queue.call("ShareFetch", other.fetch_body(MaxWaitMs=0))
     other.acknowledge((0, 4, [ACCEPT]))
     holder.acknowledge((0, 4, [ACCEPT]))
+
+
+@Rows("ShareAcknowledge", since=2).conversation
+def renewals(queue: Queue) -> None:
+    member = queue.holder()
+    member.acknowledge((0, 3, [RENEW, ACCEPT, RENEW, RENEW]), IsRenewAck=True)
+    member.acknowledge((1, 1, [RENEW]), IsRenewAck=True)
+    member.acknowledge((0, 0, [ACCEPT]))
+
+
+@Rows("ShareAcknowledge", since=2).conversation
+def a_group_without_renewals(queue: Queue) -> None:
+    queue.configure("share.renew.acknowledge.enable", "false")
+    queue.holder().acknowledge((0, 4, [RENEW]), IsRenewAck=True)
 
 
 # ---- The share state APIs ----
@@ -227,3 +258,10 @@ for api, body in {
 def delivery_resumes_at_the_new_offset(queue: Queue) -> None:
     queue.ask("AlterShareGroupOffsets", alteration(queue.emptied(), queue.topic))
     queue.member().fetch()
+
+
+@Rows("DescribeShareGroupOffsets", since=1).conversation
+def lag_omits_finished_records(queue: Queue) -> None:
+    queue.holder().acknowledge((1, 3, [ACCEPT, RELEASE, REJECT]))
+    queue.ask("DescribeShareGroupOffsets", offsets(queue, None))
+    queue.ask(SUMMARIZE, queue.partition())
