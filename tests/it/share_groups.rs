@@ -118,9 +118,9 @@ fn members_share_partitions_and_keep_them_after_a_kill() {
     let data = directory();
     let mut broker = BrokerProcess::start(data.path(), SMALL);
     let wire = &mut broker.connect();
-    assigned(wire, "a", 0, &[]);
+    let joined = assigned(wire, "a", 0, &[]);
     let topic = create(wire, "t", 1, &[]);
-    let first = assigned(wire, "a", 1, &[0]);
+    let first = assigned(wire, "a", joined, &[0]);
     let second = assigned(wire, "b", 0, &[0]);
     set(wire, (32, "g"), "share.heartbeat.interval.ms", "7000");
     broker.kill();

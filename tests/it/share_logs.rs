@@ -34,7 +34,7 @@ fn the_first_fetch_chooses_a_start_offset_that_survives_a_restart() {
         ("by_duration:PT2H", 1),
         ("by_duration:PT1M", 2),
     ];
-    let mut topics = Vec::new();
+    let (mut topics, mut connected) = (Vec::new(), Vec::new());
     for (index, (strategy, _)) in cases.iter().enumerate() {
         let topic = create(&mut wire, &format!("t{index}"), 1, &[]);
         for hours in [3, 1] {
@@ -43,7 +43,10 @@ fn the_first_fetch_chooses_a_start_offset_that_survives_a_restart() {
         }
         set(&mut wire, GROUP_RESOURCE, OFFSET_RESET, strategy);
         initialize(&mut wire, &topic, 1);
-        Worker::new(broker.connect(), "a", &topic).take_now();
+        let mut worker = Worker::new(broker.connect(), &format!("m{index}"), &topic);
+        worker.take_now();
+        // A lost connection would count as a delivery.
+        connected.push(worker);
         let pages = broker.info().metrics_address.unwrap();
         eventually("the share partition is loaded", || {
             (scrape(pages, "").partitions.len() > index).then_some(())
