@@ -208,36 +208,16 @@ PURPOSE = (
         "a rejected entity is unchanged; Kafka applies its first entry",
     ),
     Difference(
-        rows("ShareFetch", "an unknown topic"), r"0\.",
-        "UNKNOWN_TOPIC_ID for the partition, not UNKNOWN_SERVER_ERROR for the request",
-    ),
-    Difference(
-        rows("ShareFetch", "the delivery count limit", "with each grant"),
-        r"(9|0\.(All|Read))\.Responses$",
+        rows("ShareFetch", "no bytes", "with each grant"), r"0(\.(All|Read))?\.Responses$",
         "every partition that a request names is in its response; Kafka may omit an empty one",
-    ),
-    Difference(
-        rows("AlterShareGroupOffsets", "an unknown group", "a group with a member",
-             "a classic group", "any: bytes after the body", "any: unknown tagged fields"),
-        r"0\.ErrorCode$", "Kafka 4.1.1 reports success for a request that it does not apply",
-    ),
-    Difference(
-        rows("AlterShareGroupOffsets", "an empty group", "delivery resumes at the new offset",
-             "with each grant"),
-        r"0\.((All|Read)\.)?Responses$|1\.",
-        "the offsets are changed; Kafka 4.1.1 responds without partitions and changes nothing",
     ),
     Difference(
         rows("AlterShareGroupOffsets", "with each grant"), r"0\.groups\..*\.TopicId$",
         "a denial does not reveal the topic's ID",
     ),
     Difference(
-        rows("ShareAcknowledge", "releasing"), r"2\..*\.AcquiredRecords\.(0\.LastOffset$|[1-4]$)",
+        rows("ShareFetch", "a record limit"), r"2\..*\.AcquiredRecords\.(0\.LastOffset|1)$",
         "adjacent records with the same delivery count are one range",
-    ),
-    Difference(
-        rows("ShareFetch", "a closed session releases its records"), r"1\..*Records\.",
-        "the records are available at once; Kafka's next fetch returned none",
     ),
 )
 # Nothing is to be mended.
