@@ -165,6 +165,11 @@ pub(crate) fn key(name: &str) -> Option<&'static Key> {
 /// Checks one setting by itself and returns its value as it is stored: trimmed text, or a plain
 /// decimal number.
 pub(crate) fn normalize(name: &str, text: &str) -> Result<String, String> {
+    if let "share.assignment.interval.ms" | "share.assignor.offload.enable" = name {
+        return Err(format!(
+            "Unsupported group config name: {name}; assignments are computed at once"
+        ));
+    }
     let Some(key) = key(name) else {
         return Err(match streams::UNSUPPORTED.contains(&name) {
             true => format!("Unsupported group config name: {name}; it is internal to Kafka"),
