@@ -41,7 +41,8 @@ class Event(NamedTuple):
 class Feed:
     """Produces consecutive numbers from 0, so each record's value is its offset."""
 
-    def __init__(self, nodes: Nodes) -> None:
+    def __init__(self, nodes: Nodes, period_s: float = PERIOD_S) -> None:
+        self.period_s = period_s
         own = {"bootstrap.servers": nodes.bootstrap, "log_level": 0, "linger.ms": 0}
         # Batches are acquired whole, so small ones spread a backlog over the workers.
         self.producer = Producer(PRODUCER | LIBRDKAFKA | own | {"batch.num.messages": 20})
@@ -52,7 +53,7 @@ class Feed:
         self.thread.start()
 
     def run(self) -> None:
-        while not self.stopping.wait(PERIOD_S):
+        while not self.stopping.wait(self.period_s):
             self.producer.produce(TOPIC, str(self.count), partition=0, on_delivery=self.delivered)
             self.count += 1
             self.producer.poll(0)

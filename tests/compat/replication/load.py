@@ -72,7 +72,7 @@ class Lines:
 
 
 class Producer:
-    def __init__(self, name: str, nodes: Nodes) -> None:
+    def __init__(self, name: str, nodes: Nodes, period_ms: int) -> None:
         command, properties = PRODUCERS[name]
         self.name = name
         self.log = nodes.directory / f"producer-{name}.log"
@@ -80,7 +80,7 @@ class Producer:
         self.acks: list[Ack] = []
         self.latest_sent_ms = [0] * PARTITION_COUNT
         options = {
-            "name": name, "topic": TOPIC, "partitions": PARTITION_COUNT, "period_ms": PERIOD_MS,
+            "name": name, "topic": TOPIC, "partitions": PARTITION_COUNT, "period_ms": period_ms,
             "padding": PADDING,
             "properties": PRODUCER | properties | nodes.client_properties(name),
         }
@@ -140,11 +140,11 @@ class Load:
         self.producers: list[Producer] = []
         self.consumers: list[Consumer] = []
 
-    def start(self) -> None:
+    def start(self, period_ms: int = PERIOD_MS) -> None:
         # The smallest segments that Kafka allows, so that they roll during the faults.
         self.nodes.create_topic(TOPIC, PARTITION_COUNT, {"segment.bytes": str(1 << 20)})
         self.nodes.admit_clients(TOPIC)
-        self.producers.extend(Producer(name, self.nodes) for name in PRODUCERS)
+        self.producers.extend(Producer(name, self.nodes, period_ms) for name in PRODUCERS)
         self.consumers.extend(Consumer(name, self.nodes) for name in CONSUMERS)
 
     def update(self) -> None:
