@@ -7,6 +7,7 @@ Every name that the restricted user must not see starts with `hidden-`, and ever
 import base64
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -61,8 +62,8 @@ class Client:
             response = connection.getresponse()
             lines = response.headers.get_all("set-cookie", [])
             self.cookies.update(line.split(";")[0].split("=") for line in lines)
-            self.location = response.headers.get("location", "")
-            return response.status, response.read().decode(errors="replace")
+            self.location = location = response.headers.get("location", "")
+            return response.status, location + response.read().decode(errors="replace")
 
     def json(self, path: str, form: dict[str, str] | None = None) -> Any:
         status, text = self.send(f"/api{path}", form)
@@ -78,7 +79,7 @@ class Client:
 
 def produce(producer: Producer, topic: str, values: list[str]) -> None:
     key = SECRET if topic == LOGINS else json.dumps({"id": 7, "email": SECRET})
-    headers = {"E-Mail": SECRET, "context": PERSON, "binary": f"\0{SECRET}", "source": "shop"}
+    headers = {"E-Mail": SECRET, "context": PERSON, "binary": f"\1{SECRET}", "source": "shop"}
     for value in values:
         producer.produce(topic, value, key, partition=0, headers=headers)
     check_equal(producer.flush(TIMEOUT_S), 0, "undelivered records")
@@ -144,16 +145,19 @@ def leaks(client: Client, target: str) -> set[str]:
     """Returns the forbidden text in a response, except what the request itself holds."""
     status, text = client.send(target)
     check(status != 500, f"{target} failed")
-    return {each for each in FORBIDDEN.findall(text + client.location) if each not in target}
+    return {each for each in FORBIDDEN.findall(text) if each not in target}
 
 
 def read_every_route(user: Client, admin: Client, rule: str) -> None:
     names = ("cluster", "topic", "group", "rule", "pattern", "silence", "writer")
     seen = leaks(admin, f"{CLUSTER}/messages?topic={PEOPLE}&view=hex")
-    for target in targets(rule):
-        seen |= leaks(admin, f"/api{target}")
-        for prefix in ("", "/api"):
-            check_equal(leaks(user, prefix + target), set(), f"leaks of {prefix}{target}")
+    pages = targets(rule)
+    data = [f"/api{page}" for page in pages]
+    control = [it for it in data if PEOPLE in it or "internal" in it or "/schemas" in it]
+    with ThreadPoolExecutor(4) as pool:
+        seen.update(*pool.map(lambda it: leaks(admin, it), control))
+        found = pool.map(lambda it: (it, leaks(user, it)), pages + data)
+        check_equal([each for each in found if each[1]], [], "leaks")
     # The same requests return everything to an admin, so the search can find a leak.
     check_equal({f"hidden-{it}" for it in names}.union(SECRET_FORMS) - seen, set(), "unseen text")
     for topic, status in ((HIDDEN, 404), (LEDGER, 403), ("__consumer_offsets", 404)):
@@ -247,6 +251,8 @@ def follow_the_tail(user: User, producer: Producer) -> None:
 def take_pictures(user: User) -> None:
     pages = {name: f"{CLUSTER}/{name}" for name in ("topics", "consumers", "sql")}
     pages |= {"ledger": f"{CLUSTER}/topics/{LEDGER}", "account": "/account", "alerts": "/alerts"}
+    pages |= {name: f"/alerts/{name}s/new" for name in ("rule", "silence")}
+    pages |= {"slow": f"{CLUSTER}/latency?tab=slow", "history": "/alerts/history"}
     user.tour("access", pages | {"dashboard": CLUSTER, "rules": "/alerts/rules"})
     sign_on(user, "/", {"sub": "3", "email": "staff@example.com", "groups": "staff"})
     user.shoot("access-no-permission")
