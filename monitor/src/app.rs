@@ -13,6 +13,7 @@ use crate::alerts::{self, Alerts};
 use crate::auth::{self, Auth};
 use crate::cluster::{ClientSettings, Cluster};
 use crate::config::{ClusterConfig, Config};
+use crate::decode::Codecs;
 use crate::history::{self, History};
 use crate::store::{Location, Store, StoreError};
 use crate::web;
@@ -28,6 +29,7 @@ pub(crate) struct App {
     pub(crate) alerts: Alerts,
     /// By cluster name.
     histories: BTreeMap<String, History>,
+    pub(crate) codecs: BTreeMap<String, Arc<Codecs>>,
 }
 
 impl App {
@@ -43,6 +45,9 @@ impl App {
     async fn prepare_database(&self) -> Result<(), StoreError> {
         self.store.migrate().await?;
         alerts::add_default_rules(&self.config, &self.store).await?;
+        for codecs in self.codecs.values() {
+            codecs.load_formats(&self.store).await?;
+        }
         auth::create_first_user(self).await?;
         self.alerts.load(&self.store).await
     }
@@ -62,6 +67,7 @@ impl Monitor {
         config.check()?;
         Location::load(&config.database)?;
         web::tls::load(config)?;
+        load_codecs(config)?;
         let mut clusters = config.clusters.iter();
         clusters.try_for_each(|cluster| ClientSettings::load(cluster).map(drop))
     }
@@ -90,6 +96,7 @@ impl Monitor {
         let store = Store::open(&config.database)?;
         let start = |cluster: &ClusterConfig| Cluster::start(cluster.clone(), config.interval());
         let app = Arc::new(App {
+            codecs: load_codecs(&config)?,
             clusters: config.clusters.iter().map(start).collect::<Result<_>>()?,
             store,
             auth: Auth::new(&config),
@@ -144,6 +151,11 @@ impl Drop for Monitor {
     fn drop(&mut self) {
         self.app.clusters.iter().for_each(|cluster| cluster.stop());
     }
+}
+
+fn load_codecs(config: &Config) -> Result<BTreeMap<String, Arc<Codecs>>> {
+    let load = |it: &ClusterConfig| Ok((it.name.clone(), Arc::new(Codecs::new(it)?)));
+    config.clusters.iter().map(load).collect()
 }
 
 /// Notices an outage of the database, and its end.

@@ -79,9 +79,67 @@ pub struct ClusterConfig {
     /// Kafka client properties, which override those of the file.
     #[serde(default, deserialize_with = "properties")]
     pub properties: BTreeMap<String, String>,
+    #[serde(default)]
+    pub schema_registry: Option<SchemaRegistryConfig>,
+    /// Directories of `.proto` files, single `.proto` files and descriptor sets.
+    #[serde(default)]
+    pub protobuf_paths: Vec<PathBuf>,
     /// Whether Kafka-Eagle's file describes the cluster. Such a file often names no brokers.
     #[serde(skip)]
     pub is_from_eagle: bool,
+}
+
+/// A Confluent-compatible schema registry.
+#[derive(Clone, Default, Deserialize, PartialEq)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SchemaRegistryConfig {
+    /// The servers of one registry.
+    #[serde(deserialize_with = "list")]
+    pub url: Vec<String>,
+    /// For basic authentication.
+    pub username: Option<String>,
+    #[serde(deserialize_with = "password")]
+    pub password: Option<String>,
+    /// A bearer token.
+    #[serde(deserialize_with = "password")]
+    pub token: Option<String>,
+    /// PEM certificates to trust instead of the system's.
+    pub tls_ca: Option<PathBuf>,
+    /// A PEM client certificate, with its key unless `tls_key` has that.
+    pub tls_certificate: Option<PathBuf>,
+    pub tls_key: Option<PathBuf>,
+}
+
+impl SchemaRegistryConfig {
+    /// Takes URLs separated by commas or white space.
+    pub fn new(urls: &str) -> SchemaRegistryConfig {
+        SchemaRegistryConfig {
+            url: split(urls).collect(),
+            ..SchemaRegistryConfig::default()
+        }
+    }
+
+    fn check(&self) -> Result<()> {
+        ensure!(
+            (1..=8).contains(&self.url.len()) && self.url.iter().all(|it| http_url(it).is_some()),
+            "url must be 1 to 8 URLs like http://HOST:8081"
+        );
+        let has_user = self.username.is_some();
+        ensure!(
+            has_user == self.password.is_some(),
+            "set both username and password, or neither"
+        );
+        ensure!(
+            !has_user || self.token.is_none(),
+            "set either username or token"
+        );
+        ensure!(
+            self.tls_key.is_none() || self.tls_certificate.is_some(),
+            "tls_key needs tls_certificate"
+        );
+        Ok(())
+    }
 }
 
 impl Default for Config {
@@ -245,6 +303,9 @@ impl ClusterConfig {
         for server in &self.bootstrap_servers {
             BrokerAddress::parse(server)?;
         }
+        if let Some(registry) = &self.schema_registry {
+            registry.check().context("schema_registry")?;
+        }
         match self.metrics_urls.iter().find(|url| http_url(url).is_none()) {
             Some(url) => bail!("metrics URL {url:?} must be like http://HOST:9640"),
             None => Ok(()),
@@ -271,7 +332,7 @@ pub(crate) fn http_url(text: &str) -> Option<Url> {
 }
 
 /// Decodes UTF-8, or the UTF-16 with a byte order mark that Windows tools write.
-fn decode(bytes: Vec<u8>) -> Result<String> {
+pub(crate) fn decode(bytes: Vec<u8>) -> Result<String> {
     let unit = match bytes.get(..2) {
         Some([0xff, 0xfe]) => u16::from_le_bytes,
         Some([0xfe, 0xff]) => u16::from_be_bytes,

@@ -1,5 +1,7 @@
 //! `--demo`: a temporary cluster with the traffic of a small shop.
 
+mod schemas;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -11,12 +13,12 @@ use ringlog::client::{
     ProducerOptions, ProducerRecord,
 };
 use ringlog::io::{Reactor, ReactorOptions, StopSignal};
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::alerts::{Rule, RuleKind, Setting};
 use crate::store::new_id;
-use crate::{ClusterConfig, Monitor};
+use crate::{ClusterConfig, Monitor, SchemaRegistryConfig};
 
 const TICK: Duration = Duration::from_millis(500);
 
@@ -40,6 +42,8 @@ const TOPICS: &[(&str, i32, f64)] = &[
     ("page-views", 6, 350.0),
     ("inventory", 3, 25.0),
     ("shipments", 3, 10.0),
+    ("reviews", 1, 8.0),
+    ("refunds", 1, 4.0),
 ];
 
 /// The group, its topic, and the most records that this member takes per tick.
@@ -55,6 +59,7 @@ const MEMBERS: &[(&str, &str, usize)] = &[
 /// Three brokers in child processes, with producers and consumers. Dropping it removes them.
 pub struct Demo {
     stop: StopSignal,
+    registry: schemas::Registry,
     // Dropped before the directory.
     brokers: LocalCluster,
     directory: TempDir,
@@ -88,13 +93,17 @@ impl Demo {
         drop(ringlog::io::start(options, body)?);
         Ok(Demo {
             stop,
+            registry: schemas::Registry::start()?,
             brokers,
             directory,
         })
     }
 
     pub fn cluster(&self) -> ClusterConfig {
-        ClusterConfig::new("demo", &self.brokers.bootstrap_servers())
+        ClusterConfig {
+            schema_registry: Some(SchemaRegistryConfig::new(&self.registry.url)),
+            ..ClusterConfig::new("demo", &self.brokers.bootstrap_servers())
+        }
     }
 
     /// Returns the URL of a database that is removed with the cluster.
@@ -171,6 +180,7 @@ async fn produce(client: &Client, (name, partitions, mean): (&str, i32, f64)) ->
         key: b"content-type",
         value: Some(b"application/json"),
     }];
+    let generator = schemas::Generator::new(name)?;
     let mut phase = random.f64() * 6.0;
     let mut previous = Instant::now();
     loop {
@@ -180,12 +190,14 @@ async fn produce(client: &Client, (name, partitions, mean): (&str, i32, f64)) ->
         let wave = 1.0 + 0.3 * phase.sin() + 0.15 * (phase * 2.7).sin();
         let mut last = None;
         for _ in 0..(mean * wave * seconds + random.f64()) as usize {
-            let (key, value) = record(name, &mut random);
-            let value = value.to_string();
+            let (key, value) = match &generator {
+                Some(generator) => generator.record(&mut random)?,
+                None => record(name, &mut random),
+            };
             let record = ProducerRecord {
-                key: Some(key.as_bytes()),
-                value: Some(value.as_bytes()),
-                headers: &headers,
+                key: Some(&key),
+                value: Some(&value),
+                headers: if generator.is_some() { &[] } else { &headers },
                 ..ProducerRecord::default()
             };
             last = Some(topic.send(&record).await?);
@@ -197,7 +209,7 @@ async fn produce(client: &Client, (name, partitions, mean): (&str, i32, f64)) ->
     }
 }
 
-fn record(topic: &str, random: &mut Rng) -> (String, Value) {
+fn record(topic: &str, random: &mut Rng) -> (Vec<u8>, Vec<u8>) {
     let customer = format!("customer-{}", random.u32(1..500));
     let (order, sku) = (random.u32(100_000..999_999), random.u32(1..200));
     let (amount, count) = (f64::from(random.u32(300..30_000)) / 100.0, random.u32(1..6));
@@ -219,7 +231,7 @@ fn record(topic: &str, random: &mut Rng) -> (String, Value) {
         "inventory" => json!({ "sku": sku, "stock": count * 20 }),
         _ => json!({ "order": order, "country": country, "parcels": count }),
     };
-    (customer, value)
+    (customer.into(), value.to_string().into())
 }
 
 async fn consume(client: &Client, (group, topic, batch): (&str, &str, usize)) -> Result<()> {

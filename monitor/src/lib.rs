@@ -3,6 +3,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `cluster` | The client's thread, and a snapshot of each cluster that pages read |
+//! | `decode` | Avro, Protobuf and other binary formats, and the schema registry client |
 //! | `records` | Searches of a topic, and the text and export formats of records |
 //! | `sql` | Read-only SQL over topics |
 //! | `store` | The monitor's database: SQLite, MySQL or PostgreSQL |
@@ -23,6 +24,7 @@ mod auth;
 mod clock;
 pub mod cluster;
 mod config;
+mod decode;
 mod demo;
 mod eagle;
 mod history;
@@ -36,5 +38,5 @@ mod web;
 
 pub use app::Monitor;
 pub use auth::reset_password;
-pub use config::{ClusterConfig, Config};
+pub use config::{ClusterConfig, Config, SchemaRegistryConfig};
 pub use demo::Demo;

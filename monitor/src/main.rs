@@ -8,7 +8,7 @@ use anyhow::{Result, bail, ensure};
 use clap::Parser;
 use ringlog::cli::{LocalCluster, escape_control, parse_arguments};
 use ringlog_monitor::cluster::bootstrap_servers_in;
-use ringlog_monitor::{ClusterConfig, Config, Demo, Monitor};
+use ringlog_monitor::{ClusterConfig, Config, Demo, Monitor, SchemaRegistryConfig};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
@@ -44,6 +44,12 @@ struct Arguments {
     /// Metrics listeners of Ringlog brokers, if the monitor does not find them itself
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     metrics_url: Vec<String>,
+    /// Confluent-compatible schema registry, to decode Avro, Protobuf and JSON Schema
+    #[arg(long, value_name = "URL", conflicts_with = "demo")]
+    schema_registry: Option<String>,
+    /// Directory of .proto files, one such file or a descriptor set; can be repeated
+    #[arg(long, value_name = "PATH", conflicts_with = "demo")]
+    protobuf: Vec<PathBuf>,
     /// Address of the web server [default: 127.0.0.1:8048]
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
@@ -77,6 +83,19 @@ impl Arguments {
             (None, Some(path)) => bootstrap_servers_in(path),
             (servers, _) => Ok(servers.clone()),
         }
+    }
+
+    fn add_schema_sources(&self, config: &mut Config) -> Result<()> {
+        if let Some(urls) = &self.schema_registry {
+            let [cluster] = &mut config.clusters[..] else {
+                bail!("with several clusters, set schema_registry in the configuration file");
+            };
+            cluster.schema_registry = Some(SchemaRegistryConfig::new(urls));
+        }
+        for cluster in &mut config.clusters {
+            cluster.protobuf_paths.extend_from_slice(&self.protobuf);
+        }
+        Ok(())
     }
 
     fn config(&self) -> Result<Config> {
@@ -150,6 +169,7 @@ fn main() -> ExitCode {
 #[tokio::main(worker_threads = 4)]
 async fn run(arguments: &Arguments) -> Result<()> {
     let mut config = arguments.config()?;
+    arguments.add_schema_sources(&mut config)?;
     if arguments.check {
         Monitor::check(&config)?;
         for cluster in &config.clusters {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use reqwest::{Client, RequestBuilder, StatusCode, redirect};
+use reqwest::{Client, ClientBuilder, RequestBuilder, StatusCode, redirect};
 use url::{Host, Url};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,6 +19,14 @@ pub(crate) fn is_loopback(url: &Url) -> bool {
 /// Returns a client for one URL. It does not follow redirects, so a request reaches only the
 /// configured target. With `may_use_proxy`, it honours `HTTPS_PROXY` and the like.
 pub(crate) fn client(url: &Url, may_use_proxy: bool) -> Result<Client> {
+    Ok(builder(url, may_use_proxy).build()?)
+}
+
+/// As [`client`], for further settings.
+pub(crate) fn builder(url: &Url, may_use_proxy: bool) -> ClientBuilder {
+    // It fails only if a provider is installed already.
+    #[allow(deprecated, reason = "ring lacks only post-quantum key exchange")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
     let mut builder = Client::builder()
         .user_agent(concat!("ringlog-monitor/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
@@ -30,7 +38,7 @@ pub(crate) fn client(url: &Url, may_use_proxy: bool) -> Result<Client> {
         // Plain HTTP must work on a host without CA certificates.
         builder = builder.tls_certs_only([]);
     }
-    Ok(builder.build()?)
+    builder
 }
 
 /// Returns the response's status and text. Errors omit the URL, which can hold a token.

@@ -34,7 +34,8 @@ impl TryFrom<String> for FieldPath {
 
 /// Splits a name at its dots, and makes `cardNumber`, `card_number` and `Card-Number` equal.
 fn segments(name: &str) -> impl Iterator<Item = String> {
-    let is_separator = |c: char| c == '_' || c == '-' || c.is_whitespace();
+    // The name of a Protobuf extension is in brackets.
+    let is_separator = |c: char| "_-[]".contains(c) || c.is_whitespace();
     (name.split('.')).map(move |it| it.replace(is_separator, "").to_lowercase())
 }
 
@@ -49,17 +50,17 @@ impl Mask {
     const MASKED: &str = "***";
     pub(super) const WITHHELD: &str = "(withheld: cannot be masked)";
 
-    /// Returns what to show instead of a key.
-    pub(crate) fn key(&self, content: &[u8]) -> String {
+    /// Returns what to show instead of a key. `text` is `None` for data that is not decoded.
+    pub(crate) fn key(&self, text: Option<&str>) -> String {
         if self.hides_key {
             return Mask::MASKED.to_owned();
         }
-        or_withheld(Payload::text(content).and_then(|it| self.text(it)))
+        or_withheld(text.and_then(|it| self.text(it)))
     }
 
     /// Returns what to show instead of a value, or `None` if only keys are masked.
-    pub(crate) fn value(&self, content: &[u8]) -> Option<String> {
-        let masked = || or_withheld(Payload::text(content).and_then(|it| self.document(it)));
+    pub(crate) fn value(&self, text: Option<&str>) -> Option<String> {
+        let masked = || or_withheld(text.and_then(|it| self.document(it)));
         (!self.fields.is_empty()).then(masked)
     }
 

@@ -6,6 +6,7 @@ use super::settings::{Names, Principal};
 use super::{Level, Mask, MaskRule, Permission};
 use crate::cluster::Group;
 use crate::config::Config;
+use crate::decode::subject_topic;
 use crate::store::Role;
 
 /// The default allows nothing.
@@ -104,6 +105,11 @@ impl ClusterRights {
 
     pub(crate) fn sees(&self, topic: &str) -> bool {
         self.topic(topic) > Level::Hidden
+    }
+
+    /// A schema subject that is not named after a topic can belong to any.
+    pub(crate) fn sees_subject(&self, subject: &str) -> bool {
+        subject_topic(subject).map_or(self.sees_all(), |topic| self.sees(topic))
     }
 
     pub(crate) fn reads(&self, topic: &str) -> bool {

@@ -174,7 +174,9 @@ fn sample(random: &mut Rng, depth: usize) -> [Value; 2] {
         return [leaf.clone(), leaf];
     }
     let ([a, x], [b, y]) = (sample(random, depth - 1), sample(random, depth - 1));
-    let name = random.choice(["email", "E-Mail", "card.number"]).unwrap();
+    let name = random
+        .choice(["email", "E-Mail", "[shop.email]", "card.number"])
+        .unwrap();
     match random.u8(..4) {
         0 => [json!([a, b]), json!([x, y])],
         1 => [json!({ "a": a, name: b }), json!({ "a": x, name: "***" })],

@@ -15,9 +15,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::shared;
-use crate::cluster::{Record, Snapshot, Topic};
+use crate::cluster::{Snapshot, Topic};
+use crate::decode::{Choice, Format};
 use crate::records::{
-    self, Cursor, Field, Filter, JsonRecord, Order, Page, Payload, Reader, Search, Start, browse,
+    self, Cursor, Field, Filter, JsonRecord, Order, Page, Part, Payload, Reader, Rendered, Search,
+    Start, browse,
 };
 use crate::web::{Context, Error, Key, Result, Routes, Table, format};
 
@@ -149,6 +151,41 @@ impl Preview {
 }
 
 impl BrowsePage<'_> {
+    fn content<'p>(&self, part: &'p Part) -> &'p [u8] {
+        match self.view {
+            View::Hex => &part.bytes,
+            _ => part.content(),
+        }
+    }
+
+    /// Returns whether a test record should be encoded with a schema by default.
+    fn has_schema(&self) -> bool {
+        let values = self.page.records.iter().filter_map(|it| it.value.as_ref());
+        let mut formats = values.filter_map(Part::decoded).map(|it| it.format);
+        formats.any(|it| matches!(it, Format::Avro | Format::Protobuf | Format::JsonSchema))
+    }
+
+    /// Returns each format that the key or the value can have, its label and whether it is chosen.
+    fn choices(&self, field: Field) -> Vec<(Choice, String, bool)> {
+        let format = self.cx.codecs().format(&self.topic.name);
+        let chosen = if field == Field::Key {
+            format.key
+        } else {
+            format.value
+        };
+        let options = self.cx.codecs().choices().into_iter().map(|choice| {
+            let label = match &choice {
+                Choice::Auto => self.cx.t("schemas.auto"),
+                Choice::Raw => self.cx.t("schemas.raw"),
+                Choice::Registry => self.cx.t("schemas.registry"),
+                other => other.to_string(),
+            };
+            let is_chosen = choice == chosen;
+            (choice, label, is_chosen)
+        });
+        options.collect()
+    }
+
     fn shown(&self, field: Field, bytes: &[u8]) -> Shown {
         let size_max = SHOWN_BYTES_MAX / self.page.records.len().max(1);
         let (text, is_cut) = (Payload::text(bytes), bytes.len() > size_max);
@@ -197,7 +234,7 @@ impl BrowsePage<'_> {
         }
     }
 
-    fn headers(&self, record: &Record) -> Vec<(String, Option<String>)> {
+    fn headers(&self, record: &Rendered) -> Vec<(String, Option<String>)> {
         let headers = record.headers.iter().take(HEADERS_SHOWN_MAX);
         let headers = headers.map(|(key, value)| {
             let key = String::from_utf8_lossy(&key[..key.len().min(PREVIEW_BYTES_MAX)]);
@@ -207,11 +244,15 @@ impl BrowsePage<'_> {
         headers.collect()
     }
 
-    fn record_link(&self, record: &Record, page: &str) -> String {
+    fn record_link(&self, record: &Rendered, page: &str) -> String {
         let (topic, partition, offset) = (&self.topic.name, record.partition, record.offset);
         let place = format!("topic={topic}&partition={partition}&offset={offset}");
         self.cx
             .link(format!("/messages{page}?{place}&order=oldest&limit=1"))
+    }
+
+    fn format_link(&self) -> String {
+        self.cx.topic_link(&self.topic.name) + "/format"
     }
 
     fn next_link(&self) -> Option<String> {
@@ -263,7 +304,7 @@ async fn show(cx: Context) -> Result<Response> {
         shared::topic(&snapshot, cx.param("topic"))?,
         cx.params::<Query>()?,
     );
-    let mut reader = Reader::new(&cx.cluster, topic, query.committed);
+    let mut reader = cx.reader(topic, query.committed);
     let found = async { Ok::<_, Error>(browse(&mut reader, query.search(&cx)?).await?) }.await;
     if cx.is_api {
         let page = found?;
@@ -311,7 +352,7 @@ async fn download(cx: Context) -> Result<Response> {
         time_max: cx.app.config.search_time(),
         ..Search::default()
     };
-    let page = browse(&mut Reader::new(&cx.cluster, topic, false), search).await?;
+    let page = browse(&mut cx.reader(topic, false), search).await?;
     let name = format!("{}-{partition}-{offset}", topic.name);
     let record = page.records.into_iter().find(|it| it.offset == offset);
     let value = record
@@ -321,7 +362,7 @@ async fn download(cx: Context) -> Result<Response> {
     Ok(attachment(
         &(name + ".bin"),
         "application/octet-stream",
-        value,
+        value.bytes,
     ))
 }
 
@@ -376,7 +417,7 @@ async fn export(cx: Context) -> Result<Response> {
         _ => return Err(Error::invalid("error.malformed").with("format")),
     };
     let mut export = Export {
-        reader: Reader::new(&cx.cluster, topic, query.committed),
+        reader: cx.reader(topic, query.committed),
         search: Some(query.search(&cx)?),
         is_csv: extension == "csv",
         remaining: query

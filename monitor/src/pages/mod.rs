@@ -9,6 +9,7 @@ mod latency;
 mod messages;
 mod metrics;
 mod routes;
+mod schemas;
 mod security;
 mod settings;
 mod shared;

@@ -12,6 +12,7 @@ pub(crate) fn routes() -> Routes {
         .merge(super::latency::routes())
         .merge(super::messages::routes())
         .merge(super::metrics::routes())
+        .merge(super::schemas::routes())
         .merge(super::security::routes())
         .merge(super::sign_on::routes())
         .merge(super::sql::routes())

@@ -1,8 +1,11 @@
 //! What the pages about a cluster have in common.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
 use crate::cluster::{CatchUp, Group, Rate, Snapshot, Topic};
+use crate::decode::{Codecs, TopicDecoder};
+use crate::records::{Reader, Renderer};
 use crate::web::format::{self, Number};
 use crate::web::{Context, Error, Result};
 
@@ -63,6 +66,22 @@ pub(super) struct Label {
 }
 
 impl Context {
+    pub(super) fn codecs(&self) -> &Arc<Codecs> {
+        &self.app.codecs[self.cluster.name()]
+    }
+
+    /// Another Protobuf type would give masked fields other names.
+    pub(super) fn can_override_format(&self, topic: &str) -> bool {
+        self.can_change() && self.cluster.rights.mask(topic).is_none()
+    }
+
+    /// Opens a topic's records for this user. Pages have no other way to read records.
+    pub(super) fn reader(&self, topic: &Topic, is_committed_only: bool) -> Reader {
+        let decoder = TopicDecoder::new(self.codecs(), &topic.name);
+        let renderer = Renderer::new(decoder, self.cluster.rights.mask(&topic.name));
+        Reader::new(&self.cluster, topic, is_committed_only, renderer)
+    }
+
     /// Returns `key`, unless a list is empty only because the cluster has never responded.
     pub(super) fn empty_key(&self, key: &'static str) -> &'static str {
         match self.cluster.snapshot().taken_at {

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::messages::attachment;
 use super::shared;
 use crate::clock::now_ms;
+use crate::cluster::Topic;
 use crate::records::csv_line;
 use crate::sql::{self, Limit, Outcome, QUERY_SIZE_MAX, SqlError};
 use crate::store::SavedQuery;
@@ -161,7 +162,12 @@ impl From<SqlError> for Error {
 
 async fn run(cx: &Context, rows_max: usize) -> Result<Outcome> {
     let (query, is_committed_only) = (cx.param("query"), cx.param("committed") == "true");
-    Ok(sql::run(&cx.cluster, query, rows_max, is_committed_only).await?)
+    let owned = cx.clone();
+    let open = move |topic: &Topic| {
+        let may_read = owned.cluster.rights.reads(&topic.name);
+        may_read.then(|| owned.reader(topic, is_committed_only))
+    };
+    Ok(sql::run(&cx.cluster, query, rows_max, open).await?)
 }
 
 async fn remember(cx: &Context, result: &Result<Outcome>) {

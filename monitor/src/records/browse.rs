@@ -14,8 +14,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::filter::Filter;
-use super::reader::{Ranges, Reader, Renderer};
-use crate::cluster::{Fetched, KafkaError, Record};
+use super::reader::{Ranges, Reader};
+use super::render::{RENDER_TIME_MAX, Rendered, Renderer};
+use crate::cluster::{Fetched, KafkaError};
 
 /// A page starts no further fetch after this many bytes of matches.
 const KEPT_BYTES_MAX: usize = 8 << 20;
@@ -88,7 +89,7 @@ pub(crate) struct Search {
 
 #[derive(Debug, Default)]
 pub(crate) struct Page {
-    pub(crate) records: Vec<Record>,
+    pub(crate) records: Vec<Rendered>,
     /// `None` if the search is finished.
     pub(crate) next: Option<Cursor>,
     /// The end offsets when the search began.
@@ -104,7 +105,7 @@ struct Lane {
     /// The offsets that are neither in `matches` nor rejected.
     unread: Range<Offset>,
     /// In the order of the search.
-    matches: VecDeque<Record>,
+    matches: VecDeque<Rendered>,
     /// The top of `unread`, while a backward search reads it forwards.
     window: Option<Window>,
     window_span: i64,
@@ -114,11 +115,10 @@ struct Window {
     /// The offset from which `matches` is complete.
     start: Offset,
     position: Offset,
-    matches: VecDeque<Record>,
+    matches: VecDeque<Rendered>,
 }
 
 struct Scan {
-    renderer: Renderer,
     search: Search,
     lanes: BTreeMap<PartitionIndex, Lane>,
     window_span_max: i64,
@@ -140,10 +140,11 @@ pub(crate) async fn browse(reader: &mut Reader, search: Search) -> Result<Page, 
             break;
         }
         let fetched = reader.fetch(&positions).await?;
+        let (renderer, until) = (reader.renderer.clone(), Instant::now() + RENDER_TIME_MAX);
         let absorb = move || {
             let mut has_read = false;
             for fetched in &fetched {
-                has_read |= scan.absorb(fetched)?;
+                has_read |= scan.absorb(fetched, &renderer, until)?;
             }
             Ok::<_, KafkaError>((scan, has_read))
         };
@@ -190,7 +191,6 @@ impl Scan {
             (index, lane)
         });
         Ok(Scan {
-            renderer: reader.renderer.clone(),
             lanes: lanes.collect(),
             search,
             window_span_max,
@@ -240,7 +240,12 @@ impl Scan {
     }
 
     /// Reads the batches of one partition. Returns whether its position has moved.
-    fn absorb(&mut self, fetched: &Fetched) -> Result<bool, KafkaError> {
+    fn absorb(
+        &mut self,
+        fetched: &Fetched,
+        renderer: &Renderer,
+        until: Instant,
+    ) -> Result<bool, KafkaError> {
         let Some(lane) = self.lanes.get_mut(&fetched.partition) else {
             return Ok(false);
         };
@@ -248,11 +253,12 @@ impl Scan {
         let next = fetched.read(|record| {
             let is_over = self.kept_bytes >= KEPT_BYTES_MAX;
             let has_enough = lane.matches.len() >= limit || (is_over && !lane.matches.is_empty());
-            if record.offset >= end || has_enough {
+            let is_late = record.offset > fetched.fetch_offset && Instant::now() >= until;
+            if record.offset >= end || has_enough || is_late {
                 return ControlFlow::Break(());
             }
             self.page.scanned += 1;
-            let record = self.renderer.render(fetched.partition, record);
+            let record = renderer.render(fetched.partition, record);
             if self.search.filter.matches(&record) {
                 self.kept_bytes += record.size();
                 match &mut lane.window {
@@ -302,7 +308,7 @@ impl Lane {
 
 impl Window {
     /// Adds a match, and drops the oldest one if there is no room. Returns the bytes freed.
-    fn push(&mut self, record: Record, limit: usize, is_over: bool) -> usize {
+    fn push(&mut self, record: Rendered, limit: usize, is_over: bool) -> usize {
         let is_full = is_over || self.matches.len() >= limit;
         let dropped = self.matches.pop_front_if(|_| is_full);
         self.matches.push_back(record);

@@ -6,9 +6,10 @@ use ringlog::types::{Offset, PartitionIndex, Timestamp};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::render::{Part, Rendered};
 use super::text::{Encoding, Payload};
 use super::time::time_text;
-use crate::cluster::Record;
+use crate::decode::Decoded;
 
 /// The byte order mark makes Excel read the file as UTF-8.
 pub(crate) const CSV_HEADER: &str = "\u{feff}partition,offset,timestamp,time,key,value,headers\r\n";
@@ -19,8 +20,8 @@ pub(crate) struct JsonRecord<'a> {
     partition: PartitionIndex,
     offset: Offset,
     timestamp: Timestamp,
-    key: Option<Payload<'a>>,
-    value: Option<Payload<'a>>,
+    key: Option<JsonPart<'a>>,
+    value: Option<JsonPart<'a>>,
     headers: Vec<JsonHeader<'a>>,
 }
 
@@ -30,8 +31,26 @@ struct JsonHeader<'a> {
     value: Option<Payload<'a>>,
 }
 
+#[derive(Serialize)]
+struct JsonPart<'a> {
+    #[serde(flatten)]
+    stored: Payload<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decoded: Option<&'a Decoded>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decode_error: Option<&'a str>,
+}
+
+fn json_part(part: &Part) -> JsonPart<'_> {
+    JsonPart {
+        stored: Payload::new(&part.bytes),
+        decoded: part.decoded(),
+        decode_error: part.error(),
+    }
+}
+
 impl JsonRecord<'_> {
-    pub(crate) fn new(record: &Record) -> JsonRecord<'_> {
+    pub(crate) fn new(record: &Rendered) -> JsonRecord<'_> {
         let headers = record.headers.iter().map(|(key, value)| JsonHeader {
             key: String::from_utf8_lossy(key),
             value: value.as_deref().map(Payload::new),
@@ -40,29 +59,30 @@ impl JsonRecord<'_> {
             partition: record.partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: record.key.as_deref().map(Payload::new),
-            value: record.value.as_deref().map(Payload::new),
+            key: record.key.as_ref().map(json_part),
+            value: record.value.as_ref().map(json_part),
             headers: headers.collect(),
         }
     }
 }
 
 /// Returns a line under [`CSV_HEADER`]. Binary data has the prefix `base64:`.
-pub(crate) fn csv_record(record: &Record) -> String {
-    let text = |bytes: &Option<Vec<u8>>| match bytes.as_deref().map(Payload::new) {
+pub(crate) fn csv_record(record: &Rendered) -> String {
+    let text = |bytes: Option<&[u8]>| match bytes.map(Payload::new) {
         None => Value::Null,
         Some(payload) if payload.encoding == Encoding::Utf8 => payload.data.into(),
         Some(payload) => format!("base64:{}", payload.data).into(),
     };
     let headers = record.headers.iter();
-    let headers = headers.map(|(key, value)| json!([String::from_utf8_lossy(key), text(value)]));
+    let headers =
+        headers.map(|(key, value)| json!([String::from_utf8_lossy(key), text(value.as_deref())]));
     csv_line(&[
         record.partition.into(),
         record.offset.into(),
         record.timestamp.into(),
         time_text(record.timestamp).map(|utc| utc + "Z").into(),
-        text(&record.key),
-        text(&record.value),
+        text(record.key.as_ref().map(Part::content)),
+        text(record.value.as_ref().map(Part::content)),
         Value::Array(headers.collect()),
     ])
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use regex_lite::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::Record;
+use super::render::{Part, Rendered};
 
 const PATTERN_SIZE_MAX: usize = 1000;
 
@@ -61,17 +61,16 @@ impl Filter {
         Ok(Filter { pattern, field })
     }
 
-    pub(super) fn matches(&self, record: &Record) -> bool {
+    pub(super) fn matches(&self, record: &Rendered) -> bool {
         if matches!(self.pattern, Pattern::Everything) {
             return true;
         }
         let searches = |field| self.searches(field);
         let mut headers = record.headers.iter();
-        (searches(Field::Key) && self.is_in(record.key.as_deref()))
-            || (searches(Field::Value) && self.is_in(record.value.as_deref()))
+        (searches(Field::Key) && self.is_in(record.key.as_ref().map(Part::content)))
+            || (searches(Field::Value) && self.is_in(record.value.as_ref().map(Part::content)))
             || (searches(Field::Headers)
-                && headers
-                    .any(|it| self.is_in(Some(it.0.as_slice())) || self.is_in(it.1.as_deref())))
+                && headers.any(|it| self.is_in(Some(&it.0)) || self.is_in(it.1.as_deref())))
     }
 
     /// Returns the bytes of the first match in the text of a field.

@@ -4,6 +4,7 @@ mod browse;
 mod export;
 mod filter;
 mod reader;
+mod render;
 mod text;
 mod time;
 
@@ -11,5 +12,6 @@ pub(crate) use browse::{Cursor, Order, Page, Search, Start, browse};
 pub(crate) use export::{CSV_HEADER, JsonRecord, csv_line, csv_record};
 pub(crate) use filter::{Field, Filter};
 pub(crate) use reader::{Ranges, Reader};
+pub(crate) use render::{Part, RENDER_TIME_MAX, Rendered, Renderer};
 pub(crate) use text::{Payload, hex_dump, indent_json, parse_hex};
 pub(crate) use time::{ZONE_STARTS, parse_time, time_text};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use futures_util::future::try_join;
 use ringlog::types::{Offset, PartitionIndex};
 
-use crate::access::{ClusterView, Mask};
+use super::render::Renderer;
 use crate::cluster::{
-    Cluster, EARLIEST, FetchLimits, Fetched, KafkaError, LAST_STABLE, LATEST, Record, Topic,
+    Cluster, EARLIEST, FetchLimits, Fetched, KafkaError, LAST_STABLE, LATEST, Topic,
 };
 
 /// The first fetch is small, because most pages need few records. Each later one is twice as large.
@@ -23,37 +23,20 @@ pub(crate) struct Reader {
     cluster: Arc<Cluster>,
     topic: Topic,
     limits: FetchLimits,
-    pub(crate) renderer: Renderer,
-}
-
-/// Converts stored records to what one user may see. Filters and SQL run on its result.
-#[derive(Clone)]
-pub(crate) struct Renderer(Option<Mask>);
-
-impl Renderer {
-    pub(crate) fn render(
-        &self,
-        partition: PartitionIndex,
-        record: &ringlog::batch::Record<'_>,
-    ) -> Record {
-        let mut record = Record::copy(partition, record);
-        if let Some(mask) = &self.0 {
-            record.key = record.key.map(|it| mask.key(&it).into_bytes());
-            record.value = record
-                .value
-                .map(|it| mask.value(&it).map_or(it, String::into_bytes));
-            mask.apply_to_headers(&mut record.headers);
-        }
-        record
-    }
+    pub(crate) renderer: Arc<Renderer>,
 }
 
 impl Reader {
-    pub(crate) fn new(cluster: &ClusterView, topic: &Topic, is_committed_only: bool) -> Reader {
+    pub(crate) fn new(
+        cluster: &Arc<Cluster>,
+        topic: &Topic,
+        is_committed_only: bool,
+        renderer: Renderer,
+    ) -> Reader {
         Reader {
             cluster: Arc::clone(cluster),
             topic: topic.clone(),
-            renderer: Renderer(cluster.rights.mask(&topic.name)),
+            renderer: Arc::new(renderer),
             limits: FetchLimits {
                 partition_bytes: PARTITION_BYTES_MIN,
                 total_bytes: FETCH_BYTES_MAX,

@@ -18,9 +18,8 @@ use tokio::sync::Semaphore;
 use super::bounds::comparable_time;
 use super::source::{Source, TopicSource};
 use super::table;
-use crate::access::ClusterView;
-use crate::cluster::{KafkaError, Record};
-use crate::records::{Reader, parse_time};
+use crate::cluster::{Cluster, KafkaError, Topic};
+use crate::records::{Reader, Rendered, parse_time};
 
 pub(crate) const QUERY_SIZE_MAX: usize = 8000;
 
@@ -71,6 +70,8 @@ pub(crate) struct Outcome {
     pub(crate) limited_by: Option<Limit>,
     /// The first records that had a part above the size limit.
     pub(crate) oversized_records: Vec<RecordId>,
+    /// Scanned records whose key or value could not be decoded.
+    pub(crate) undecoded_records: u64,
     /// The result's columns that are a topic's `time`.
     #[serde(skip)]
     time_columns: Vec<usize>,
@@ -138,10 +139,12 @@ impl Meter {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn count(&self, records: &[Record]) {
+    pub(super) fn count(&self, records: &[Rendered]) {
         let outcome = &mut self.state().0;
         outcome.scanned_records += records.len() as u64;
-        outcome.scanned_bytes += records.iter().map(Record::data_size).sum::<usize>() as u64;
+        let has_error = |it: &&Rendered| it.parts().any(|part| part.error().is_some());
+        outcome.undecoded_records += records.iter().filter(has_error).count() as u64;
+        outcome.scanned_bytes += records.iter().map(Rendered::data_size).sum::<usize>() as u64;
     }
 
     /// Returns false, and marks the result as incomplete, once a scan limit has been reached.
@@ -155,7 +158,7 @@ impl Meter {
         outcome.limited_by.is_none()
     }
 
-    pub(super) fn omit(&self, topic: &str, record: &Record) {
+    pub(super) fn omit(&self, topic: &str, record: &Rendered) {
         let listed = &mut self.state().0.oversized_records;
         let id = RecordId {
             topic: topic.to_owned(),
@@ -187,14 +190,14 @@ impl Meter {
 
 /// Runs a query over the cluster's topics, and returns at most `rows` rows.
 pub(crate) async fn run(
-    cluster: &ClusterView,
+    cluster: &Arc<Cluster>,
     query: &str,
     rows: usize,
-    is_committed_only: bool,
+    open: impl Fn(&Topic) -> Option<Reader> + Send + 'static,
 ) -> Result<Outcome, SqlError> {
     let turn = tokio::time::timeout(SCAN_TIME_MAX, TURNS.acquire()).await;
     let turn = turn.map_err(|_| SqlError::Busy)?;
-    let (cluster, query, runtime) = (cluster.clone(), query.to_owned(), Handle::current());
+    let (cluster, query, runtime) = (Arc::clone(cluster), query.to_owned(), Handle::current());
     let limits = Limits {
         rows,
         scan_bytes: SCAN_BYTES_MAX,
@@ -206,12 +209,8 @@ pub(crate) async fn run(
             return Err(SqlError::Kafka(KafkaError::Unavailable(error.clone())));
         }
         execute(&query, limits, &|name| {
-            let topic = snapshot
-                .topics
-                .get(name)
-                .filter(|_| cluster.rights.reads(name))?;
             Some(Box::new(TopicSource {
-                reader: Reader::new(&cluster, topic, is_committed_only),
+                reader: open(snapshot.topics.get(name)?)?,
                 runtime: runtime.clone(),
                 known: Default::default(),
             }))
@@ -250,6 +249,7 @@ pub(super) fn execute(query: &str, limits: Limits, open: Open<'_>) -> Result<Out
         milliseconds: meter.started.elapsed().as_millis() as u64,
         limited_by: used.limited_by.or(result.limited_by).or(omitted),
         oversized_records: used.oversized_records,
+        undecoded_records: used.undecoded_records,
         ..result
     })
 }

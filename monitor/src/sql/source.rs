@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::time::Instant;
 
 use ringlog::types::{Offset, PartitionIndex, Timestamp};
 use tokio::runtime::Handle;
 
-use crate::cluster::{KafkaError, Record};
-use crate::records::{Ranges, Reader};
+use crate::cluster::KafkaError;
+use crate::records::{RENDER_TIME_MAX, Ranges, Reader, Rendered};
 
 /// Bounds the decoded records of one read, apart from one record of each partition.
 const READ_BYTES_MAX: usize = 8 << 20;
@@ -26,7 +27,7 @@ pub(super) trait Source: Send {
     ) -> Result<BTreeMap<PartitionIndex, Offset>, KafkaError>;
 
     /// Returns some records from the starts of the ranges, and advances the ranges past them.
-    fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Record>, KafkaError>;
+    fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Rendered>, KafkaError>;
 }
 
 /// A topic of a cluster.
@@ -56,19 +57,21 @@ impl Source for TopicSource {
         self.runtime.block_on(self.reader.offsets(partitions, time))
     }
 
-    fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Record>, KafkaError> {
+    fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Rendered>, KafkaError> {
         let positions = ranges.iter().map(|(index, range)| (*index, range.start));
         let fetch = self
             .runtime
             .block_on(self.reader.fetch(&positions.collect()));
         let (mut records, mut size, mut has_advanced) = (Vec::new(), 0, false);
+        let until = Instant::now() + RENDER_TIME_MAX;
         for fetched in fetch? {
             let Some(range) = ranges.get_mut(&fetched.partition) else {
                 continue;
             };
             let count = records.len();
             let next = fetched.read(|record| {
-                if record.offset >= range.end || (size >= READ_BYTES_MAX && records.len() > count) {
+                let is_spent = size >= READ_BYTES_MAX || Instant::now() >= until;
+                if record.offset >= range.end || (is_spent && records.len() > count) {
                     return ControlFlow::Break(());
                 }
                 let record = self.reader.renderer.render(fetched.partition, record);

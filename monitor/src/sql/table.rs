@@ -17,12 +17,13 @@ use serde::de::IgnoredAny;
 use super::bounds::{self, Bounds};
 use super::engine::{Meter, VALUE_BYTES_MAX};
 use super::source::Source;
-use crate::cluster::{KafkaError, Record};
-use crate::records::{Payload, Ranges, time_text};
+use crate::cluster::KafkaError;
+use crate::records::{Part, Payload, Ranges, Rendered, time_text};
 
 const SCHEMA: &CStr = c"CREATE TABLE x(\"partition\" INTEGER, \"offset\" INTEGER, \
     time UTC_TEXT COLLATE instant, \"key\" TEXT, value TEXT, headers TEXT, \
-    timestamp INTEGER HIDDEN, json TEXT HIDDEN, size INTEGER HIDDEN)";
+    timestamp INTEGER HIDDEN, json TEXT HIDDEN, size INTEGER HIDDEN, \
+    raw_key BLOB HIDDEN, raw_value BLOB HIDDEN, decode_error TEXT HIDDEN)";
 /// The declared type and the collation of the column `time`.
 pub(super) const TIME_TYPE: &str = "UTC_TEXT";
 pub(super) const TIME_COLLATION: &str = "instant";
@@ -35,6 +36,9 @@ const VALUE: c_int = 4;
 const HEADERS: c_int = 5;
 pub(super) const TIMESTAMP: c_int = 6;
 const JSON: c_int = 7;
+const RAW_KEY: c_int = 9;
+const RAW_VALUE: c_int = 10;
+const DECODE_ERROR: c_int = 11;
 
 /// Timestamps need not rise with offsets, so one late record does not end a scan with an upper
 /// time bound. This many in a row end the scan of their partition.
@@ -121,7 +125,7 @@ struct Cursor {
     topic: Topic,
     unread: Ranges,
     /// The first is the current row.
-    records: VecDeque<Record>,
+    records: VecDeque<Rendered>,
     time_max: Timestamp,
     late_counts: BTreeMap<PartitionIndex, usize>,
 }
@@ -151,7 +155,7 @@ impl Cursor {
     }
 
     /// Returns `None` for bytes that would make SQLite fail the query, and reports their record.
-    fn fitting<'a>(&self, record: &Record, bytes: Option<&'a [u8]>) -> Option<&'a [u8]> {
+    fn fitting<'a>(&self, record: &Rendered, bytes: Option<&'a [u8]>) -> Option<&'a [u8]> {
         if bytes?.len() <= VALUE_BYTES_MAX as usize {
             return bytes;
         }
@@ -159,7 +163,7 @@ impl Cursor {
         None
     }
 
-    fn record(&self) -> Result<&Record> {
+    fn record(&self) -> Result<&Rendered> {
         self.records.front().ok_or(Error::QueryReturnedNoRows)
     }
 }
@@ -202,24 +206,27 @@ unsafe impl VTabCursor for Cursor {
 
     fn column(&self, context: &mut Context, column: c_int) -> Result<()> {
         let record = self.record()?;
-        let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len) as i64;
+        let (key, value) = (record.key.as_ref(), record.value.as_ref());
         let fitting = |bytes| self.fitting(record, bytes);
         match column {
             PARTITION => context.set_result(record.partition),
             OFFSET => context.set_result(record.offset),
             TIME => context.set_result(time_text(record.timestamp)),
-            KEY => context.set_result(text_or_blob(fitting(record.key.as_deref()))),
-            VALUE => context.set_result(text_or_blob(fitting(record.value.as_deref()))),
+            KEY => context.set_result(text_or_blob(fitting(key.map(Part::content)))),
+            VALUE => context.set_result(text_or_blob(fitting(value.map(Part::content)))),
             HEADERS => {
                 let text = headers(record);
                 context.set_result(text_or_blob(self.fitting(record, Some(text.as_bytes()))))
             }
             TIMESTAMP => context.set_result(record.timestamp),
             JSON => {
-                let text = fitting(record.value.as_deref()).and_then(Payload::text);
+                let text = fitting(value.map(Part::content)).and_then(Payload::text);
                 context.set_result(text.filter(|it| serde_json::from_str::<IgnoredAny>(it).is_ok()))
             }
-            _ => context.set_result(size(&record.key) + size(&record.value)),
+            RAW_KEY => context.set_result(fitting(key.map(|it| &it.bytes[..]))),
+            RAW_VALUE => context.set_result(fitting(value.map(|it| &it.bytes[..]))),
+            DECODE_ERROR => context.set_result(record.parts().filter_map(Part::error).last()),
+            _ => context.set_result(record.parts().map(|it| it.bytes.len() as i64).sum::<i64>()),
         }
     }
 
@@ -239,7 +246,7 @@ fn text_or_blob(bytes: Option<&[u8]>) -> ToSqlOutput<'_> {
 }
 
 /// Returns a JSON object. Of headers with the same key, it has the last.
-fn headers(record: &Record) -> String {
+fn headers(record: &Rendered) -> String {
     let entries = record.headers.iter().map(|(key, value)| {
         let value = value.as_deref().map(String::from_utf8_lossy);
         (String::from_utf8_lossy(key).into_owned(), value.into())

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::engine::{Limit, Limits, Outcome, SqlError, execute};
 use super::source::Source;
 use super::table::LATE_RECORDS_MAX;
-use crate::cluster::{KafkaError, Record};
-use crate::records::{Ranges, time_text};
+use crate::cluster::KafkaError;
+use crate::records::{Part, Ranges, Rendered, time_text};
 
 const LIMITS: Limits = Limits {
     rows: 10_000,
@@ -24,19 +24,20 @@ const HUGE_OFFSET: Offset = 999_998;
 struct Fake(Offset);
 
 /// Timestamps rise by a second, but every seventh record is a minute ahead.
-fn record(partition: PartitionIndex, offset: Offset) -> Record {
-    Record {
+fn record(partition: PartitionIndex, offset: Offset) -> Rendered {
+    Rendered {
         partition,
         offset,
         timestamp: offset * 1000 + if offset % 7 == 3 { 60_000 } else { 0 },
-        key: Some(format!("k{}", offset % 2).into_bytes()),
+        key: Some(format!("k{}", offset % 2).into_bytes().into()),
         value: match offset {
             0 => None,
             1 => Some(vec![0, 255]),
             2 => Some(b"plain".to_vec()),
             HUGE_OFFSET => Some(vec![b'x'; 8 << 20]),
             _ => Some(format!(r#"{{"n":{offset},"tags":["a","b"]}}"#).into_bytes()),
-        },
+        }
+        .map(Part::from),
         headers: vec![(b"trace".to_vec(), Some(b"t".to_vec()))],
     }
 }
@@ -57,7 +58,7 @@ impl Source for Fake {
         Ok(offsets.collect())
     }
 
-    fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Record>, KafkaError> {
+    fn read(&mut self, ranges: &mut Ranges) -> Result<Vec<Rendered>, KafkaError> {
         let mut records = Vec::new();
         for (index, range) in ranges {
             records.extend(range.by_ref().take(10).map(|offset| record(*index, offset)));

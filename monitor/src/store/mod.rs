@@ -3,6 +3,7 @@
 mod alerts;
 mod audit;
 mod connection;
+mod formats;
 mod location;
 mod migrations;
 mod queries;

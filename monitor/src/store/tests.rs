@@ -7,6 +7,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::row::sql;
 use super::*;
 use crate::alerts::{Alert, Channel, Rule, Setting, Settings, Silence};
+use crate::decode::{Choice, TopicFormat};
 
 /// Text that quoting, encodings and collations get wrong.
 const AWKWARD: &str = "Ä'\"\\ ?$1 %_! 中文 🦀; --";
@@ -24,7 +25,7 @@ async fn open_empty() -> (Store, TempDir, MutexGuard<'static, ()>) {
     let url = std::env::var("RINGLOG_MONITOR_TEST_DATABASE").unwrap_or(file);
     let store = Store::open(&url).unwrap();
     let tables = "schema users sessions audit queries samples alert_settings alerts \
-                  identities clusters";
+                  identities clusters topic_formats";
     for table in tables.split(' ') {
         let drop = sql!(format!("DROP TABLE IF EXISTS monitor_{table}"));
         store.query_unchecked(drop).await.unwrap();
@@ -87,6 +88,12 @@ async fn a_database_of_schema_1_keeps_its_users_sessions_and_rules() {
     assert_eq!(store.known_clusters().await.unwrap(), ["集群"]);
     let rules = store.alert_settings().await.unwrap().rules;
     assert_eq!((rules.len(), rules[&1].name.as_str()), (2, "old"));
+    let format = TopicFormat {
+        key: Choice::Uuid,
+        value: Choice::Auto,
+    };
+    store.save_topic_format("集群", "t", &format).await.unwrap();
+    assert!(store.topic_formats("集群").await.unwrap()["t"].key == format.key);
 }
 
 #[tokio::test]

@@ -264,7 +264,7 @@ impl Context {
         let link = format!("/clusters/{}", encode(cluster));
         match self.section() {
             section @ ("brokers" | "topics" | "messages" | "sql" | "consumers" | "metrics"
-            | "latency" | "security") => format!("{link}/{section}"),
+            | "latency" | "schemas" | "security") => format!("{link}/{section}"),
             _ => link,
         }
     }

@@ -23,6 +23,7 @@ const CATALOGUES: &[(&str, &str)] = catalogues![
     "messages",
     "metrics",
     "nav",
+    "schemas",
     "security",
     "sql",
     "topics",

@@ -177,6 +177,7 @@ async fn the_sample_of_each_schema_opens() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     check_sample(&root.join("../tests/data/monitor-1.db")).await;
     check_sample(&root.join("../tests/data/monitor-2.db")).await;
+    check_sample(&root.join("../tests/data/monitor-3.db")).await;
 }
 
 /// With `RINGLOG_SAMPLE=FILE`, this keeps the database as a sample.

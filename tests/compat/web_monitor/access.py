@@ -23,7 +23,7 @@ from driver.broker import free_port
 from driver.records import check, check_equal
 from web_monitor.browser import CLUSTER, User
 from web_monitor.environment import ROOT
-from web_monitor.identity import Claims, Provider
+from web_monitor.identity import Claims, JsonHandler, Provider
 from web_monitor.journey import Journey
 from web_monitor.servers import TIMEOUT_S, Monitor, metrics_urls, receiving, wait_for
 
@@ -38,10 +38,30 @@ PEOPLE, LOGINS, LEDGER, HIDDEN = "crm-people", "crm-logins", "ledger", "hidden-t
 TOPICS = [PEOPLE, LOGINS, LEDGER, HIDDEN]
 GROUPS = {"mailer": [PEOPLE], "auditor": [LEDGER], "hidden-group": [PEOPLE, HIDDEN]}
 PERSON = json.dumps({"city": "Lisbon", "email": SECRET, "card": {"number": SECRET}})
-MASKABLE = [PERSON, json.dumps({"email": SECRET, "before": PERSON})]
-# Text, truncated JSON and Avro.
-UNMASKABLE = [SECRET, PERSON[:-1], f"\0\0\0\0\x09\x30{SECRET}"]
+FIELDS = [{"name": name, "type": "string"} for name in ("city", "email")]
+AVRO = {"type": "record", "name": "Person", "fields": FIELDS}
+PROTO = 'syntax = "proto3"; message Person { string city = 1; string email = 2; }'
+SCHEMAS = [
+    {"subject": f"{PEOPLE}-value", "schema": json.dumps(AVRO)},
+    {"subject": f"{LOGINS}-value", "schema": PROTO, "schemaType": "PROTOBUF"},
+    {"subject": f"{HIDDEN}-value", "schema": json.dumps(AVRO | {"doc": "hidden-schema"})},
+]
+# JSON, Avro and Protobuf; then text, truncated JSON, truncated Avro and an unknown schema.
+MASKABLE = [PERSON, f"\0\0\0\0\1\x0cLisbon\x30{SECRET}", f"\0\0\0\0\2\0\n\6Lisbon\x12\x18{SECRET}"]
+UNMASKABLE = [SECRET, PERSON[:-1], MASKABLE[1][:-1], f"\0\0\0\0\x09{SECRET}"]
 SUPPORT = {"sub": "1", "preferred_username": "Support", "groups": ["support", "staff"]}
+
+
+class Registry(JsonHandler):
+    def do_GET(self) -> None:
+        pages: dict[str, object] = {"/subjects": [each["subject"] for each in SCHEMAS]}
+        for number, schema in enumerate(SCHEMAS, 1):
+            full, versions = schema | {"id": number, "version": 1}, f"{schema['subject']}/versions"
+            pages |= {f"/subjects/{versions}/{each}": full for each in (1, "latest")}
+            pages |= {f"/subjects/{versions}": [1], f"/schemas/ids/{number}": full}
+            pages[f"/schemas/ids/{number}/versions"] = [full]
+        page = pages.get(urlsplit(self.path).path)
+        self.respond(page or {"error_code": 40403, "message": "not found"}, 200 if page else 404)
 
 
 class Client:
@@ -126,12 +146,13 @@ def sql(query: str) -> str:
 def targets(rule: str) -> list[str]:
     """Returns requests for every route, with each subject and view that it takes."""
     topics, found = [*TOPICS, "__consumer_offsets"], []
-    views = ["live=true", "view=hex&format=csv&offset=1", "view=text&offset=4"]
-    columns = "*, json, hex(value)"
+    views = ["live=true", "view=hex&format=csv&offset=1", "view=text&offset=6"]
+    columns = "*, json, raw_value, hex(value)"
     queries = {
         "Records": [f"topic={topic}&{view}" for topic in topics for view in views],
         "Group": [f"id={it}&to=earliest&topic={topic}" for it in GROUPS for topic in ("", HIDDEN)],
         "sql": [sql(f'SELECT {columns} FROM "{topic}"') for topic in topics if topic != HIDDEN],
+        "schemas": [f"name={it['subject']}" for it in SCHEMAS] + ["id=1", "id=3"],
         "latency": ["tab=slow"],
     }
     for route, scope in ROUTES:
@@ -149,7 +170,7 @@ def leaks(client: Client, target: str) -> set[str]:
 
 
 def read_every_route(user: Client, admin: Client, rule: str) -> None:
-    names = ("cluster", "topic", "group", "rule", "pattern", "silence", "writer")
+    names = ("cluster", "topic", "group", "rule", "pattern", "silence", "schema", "writer")
     seen = leaks(admin, f"{CLUSTER}/messages?topic={PEOPLE}&view=hex")
     pages = targets(rule)
     data = [f"/api{page}" for page in pages]
@@ -170,9 +191,10 @@ def read_every_route(user: Client, admin: Client, rule: str) -> None:
         check_equal(len(user.json(f"{CLUSTER}/messages?{query}")["records"]), matches, text)
     query = sql(f"""SELECT sum(json->>'email' = '***'), sum(key || value || headers LIKE '%zz%')
                     FROM "{PEOPLE}" """)
-    check_equal(user.json(f"{CLUSTER}/sql?{query}")["result"]["rows"], [[2, 0]], "SQL conditions")
+    check_equal(user.json(f"{CLUSTER}/sql?{query}")["result"]["rows"], [[3, 0]], "SQL conditions")
     for path in ("/alerts", "/alerts/history", f"{CLUSTER}/consumers"):
         check("mailer" in str(user.json(path)), f"{path} lacks the user's own group")
+    user.json(f"{CLUSTER}/schemas/subject?name={PEOPLE}-value")
 
 
 def change_every_route(user: Client, rule: str) -> None:
@@ -186,10 +208,13 @@ def change_every_route(user: Client, rule: str) -> None:
             path = f"/api{fill(route, rule, topic)}?id={group}"
             status = user.send(path, {"name": topic})[0]
             check(status in (403, 404), f"POST {path} returned {status}")
+    hidden_subject = {"format": "schema", "subject": f"{HIDDEN}-value", "value": "{}"}
     reset = f"{CLUSTER}/consumers/reset?id=mailer"
     for path, form, status in (
         (reset, {"confirm": "mailer", "offsets": f"{LEDGER}:0:0"}, 403),
         (reset, {"confirm": "mailer", "offsets": f"{PEOPLE}:0:0"}, 200),
+        (f"{CLUSTER}/topics/{PEOPLE}/format", {"key": "raw", "value": "raw"}, 403),
+        (f"{CLUSTER}/topics/{PEOPLE}/records", hidden_subject, 404),
         (f"{CLUSTER}/topics/{LOGINS}/records", {"value": "{}"}, 200),
     ):
         check_equal(user.send(f"/api{path}", form)[0], status, f"POST {path}")
@@ -249,7 +274,7 @@ def follow_the_tail(user: User, producer: Producer) -> None:
 
 
 def take_pictures(user: User) -> None:
-    pages = {name: f"{CLUSTER}/{name}" for name in ("topics", "consumers", "sql")}
+    pages = {name: f"{CLUSTER}/{name}" for name in ("topics", "consumers", "schemas", "sql")}
     pages |= {"ledger": f"{CLUSTER}/topics/{LEDGER}", "account": "/account", "alerts": "/alerts"}
     pages |= {name: f"/alerts/{name}s/new" for name in ("rule", "silence")}
     pages |= {"slow": f"{CLUSTER}/latency?tab=slow", "history": "/alerts/history"}
@@ -262,12 +287,13 @@ def take_pictures(user: User) -> None:
 
 def start_monitor(journey: Journey, stack: ExitStack) -> Monitor:
     nodes = journey.nodes
-    provider = stack.enter_context(receiving(Provider))
+    provider, registry = (stack.enter_context(receiving(each)) for each in (Provider, Registry))
     Provider.rotate_key(nodes.directory)
     config, port = nodes.directory / "access.toml", free_port()
     config.write_text(Template(Path(__file__).with_suffix(".toml").read_text()).substitute(
         url=f"http://127.0.0.1:{port}", issuer=f"http://localhost:{provider.port}",
-        bootstrap=nodes.bootstrap, metrics=",".join(metrics_urls(nodes)),
+        registry=f"http://127.0.0.1:{registry.port}", bootstrap=nodes.bootstrap,
+        metrics=",".join(metrics_urls(nodes)),
     ))
     return stack.enter_context(Monitor(journey.monitor.binary, nodes, "-c", config, port=port))
 

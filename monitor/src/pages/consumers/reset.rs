@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::views::group;
 use crate::cluster::{Group, Snapshot, Topic};
 use crate::pages::shared;
-use crate::records::{Reader, parse_time};
+use crate::records::parse_time;
 use crate::web::{Context, Error, Input, Key, Result, Table, format};
 
 #[derive(Clone, Copy, Deserialize)]
@@ -158,7 +158,7 @@ async fn plan(
     target: Target,
     committed: &BTreeMap<TopicPartition, GroupOffset>,
 ) -> Result<Vec<Step>> {
-    let reader = Reader::new(&cx.cluster, topic, false);
+    let reader = cx.reader(topic, false);
     let by_time = match target {
         Target::Time(time) => reader.offsets(&partitions, time).await?,
         _ => BTreeMap::new(),

@@ -1,6 +1,7 @@
 //! The Topics section.
 
 mod changes;
+mod format;
 mod send;
 mod views;
 

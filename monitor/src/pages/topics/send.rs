@@ -11,6 +11,7 @@ use ringlog::types::PartitionIndex;
 use serde::Deserialize;
 
 use super::changes::user_topic;
+use crate::decode::{Choice, Target};
 use crate::records::parse_hex;
 use crate::web::{Context, Error, Input, Result, format};
 
@@ -30,6 +31,8 @@ enum Format {
     Json,
     /// Both the key and the value are hexadecimal.
     Hex,
+    /// JSON that is encoded in the topic's format, or with the latest schema of a subject.
+    Schema,
     /// A tombstone.
     Null,
 }
@@ -41,6 +44,10 @@ pub(super) struct Form {
     value: String,
     #[serde(default)]
     format: Format,
+    /// `auto` is the topic's key format, or else its key subject.
+    key_format: Option<Choice>,
+    subject: Option<String>,
+    message_type: Option<String>,
     /// One `key=value` on each line.
     #[serde(default)]
     headers: String,
@@ -57,11 +64,55 @@ struct Outgoing {
 }
 
 impl Form {
-    fn parse(self) -> Result<Outgoing> {
-        let bytes = |text: &str| match self.format {
+    async fn encode_key(&self, cx: &Context, topic: &str) -> Result<Option<Vec<u8>>> {
+        let (Some(key), Some(choice)) = (&self.key, &self.key_format) else {
+            return self.key.as_deref().map(|it| self.bytes(it)).transpose();
+        };
+        let target = Target {
+            choice: match choice {
+                Choice::Auto => cx.codecs().format(topic).key,
+                other => other.clone(),
+            },
+            subject: format!("{topic}-key"),
+            message_type: None,
+        };
+        let encoded = cx.codecs().encode(target, key.clone()).await.map(Some);
+        encoded.map_err(|error| Error::invalid("schemas.key_rule").with(format!("{error:#}")))
+    }
+
+    async fn encode_value(&self, cx: &Context, topic: &str) -> Result<Option<Vec<u8>>> {
+        let (choice, subject) = match (self.format, &self.subject) {
+            (Format::Null, _) => return Ok(None),
+            (Format::Schema, Some(subject)) if !cx.cluster.rights.sees_subject(subject) => {
+                return Err(Error::not_found(subject));
+            }
+            (Format::Schema, Some(subject)) => (Choice::Registry, subject.clone()),
+            (Format::Schema, None) => (cx.codecs().format(topic).value, format!("{topic}-value")),
+            _ => return self.bytes(&self.value).map(Some),
+        };
+        let target = Target {
+            choice,
+            subject,
+            message_type: self.message_type.clone(),
+        };
+        let encoded = cx
+            .codecs()
+            .encode(target, self.value.clone())
+            .await
+            .map(Some);
+        encoded.map_err(|error| Error::invalid("schemas.value_rule").with(format!("{error:#}")))
+    }
+
+    fn bytes(&self, text: &str) -> Result<Vec<u8>> {
+        match self.format {
             Format::Hex => parse_hex(text).ok_or(Error::invalid("topics.hex_rule")),
             _ => Ok(text.as_bytes().to_vec()),
-        };
+        }
+    }
+
+    async fn parse(self, cx: &Context, topic: &str) -> Result<Outgoing> {
+        let key = self.encode_key(cx, topic).await?;
+        let value = self.encode_value(cx, topic).await?;
         if self.format == Format::Json {
             let parsed = serde_json::from_str::<serde::de::IgnoredAny>(&self.value);
             parsed.map_err(|error| Error::invalid("topics.json_rule").with(error))?;
@@ -72,15 +123,14 @@ impl Form {
             None => Err(Error::invalid("topics.line_rule").with(line)),
         });
         let copies = self.copies.unwrap_or(1);
-        let size = self.key.as_ref().map_or(0, String::len) + self.value.len() + self.headers.len();
+        let size = key.iter().chain(&value).map(Vec::len).sum::<usize>() + self.headers.len();
         if !(1..=COPIES_MAX).contains(&copies) || copies * size > TOTAL_BYTES_MAX {
             let error = Error::invalid("topics.copies_rule").with(format::count(COPIES_MAX));
             return Err(error.with(format::bytes(TOTAL_BYTES_MAX)));
         }
-        let value = (self.format != Format::Null).then(|| bytes(&self.value));
         Ok(Outgoing {
-            key: self.key.as_deref().map(bytes).transpose()?,
-            value: value.transpose()?,
+            key,
+            value,
             headers: headers.collect::<Result<_>>()?,
             partition: self.partition,
             copies,
@@ -89,7 +139,8 @@ impl Form {
 }
 
 pub(super) async fn send(cx: Context, Input(form): Input<Form>) -> Result<Response> {
-    let (topic, outgoing) = (user_topic(&cx)?, form.parse()?);
+    let topic = user_topic(&cx)?;
+    let outgoing = form.parse(&cx, &topic.name).await?;
     let (name, copies) = (topic.name.clone(), outgoing.copies);
     let send = async move |client: Client| produce(&client, &name, &outgoing).await;
     let send = async { Ok(cx.cluster.run(send).await?) };

@@ -26,6 +26,7 @@ pub(in crate::pages) fn routes() -> Routes {
         .route(&path("/configuration"), configuration)
         .route(&path("/partitions"), post(changes::grow))
         .route(&path("/records"), post(send::send))
+        .route(&path("/format"), post(super::format::save))
         .route(&path("/empty"), post(changes::empty))
         .route(&path("/delete"), post(changes::delete))
 }

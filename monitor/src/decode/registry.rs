@@ -1,0 +1,292 @@
+//! A read-only client of a Confluent-compatible schema registry.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use reqwest::{Certificate, Client, Identity, header};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use url::Url;
+
+use super::cache::Cache;
+use super::schema::{Definition, Schema, SchemaId, SchemaType};
+use crate::config::{SchemaRegistryConfig, read_file};
+use crate::outbound;
+
+const RESPONSE_SIZE_MAX: usize = 8 << 20;
+const MESSAGE_LENGTH_MAX: usize = 200;
+
+/// Limits of one schema with all its references.
+const SCHEMA_SIZE_MAX: usize = 2 << 20;
+const REFERENCES_MAX: usize = 100;
+const LOAD_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// An ID changes its meaning only if the registry is recreated.
+const SCHEMA_AGE_MAX: Duration = Duration::from_secs(300);
+const SUMMARY_AGE_MAX: Duration = Duration::from_secs(30);
+const FAILURE_AGE_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum RegistryError {
+    #[error("not found in the schema registry")]
+    NotFound,
+    #[error("the schema registry is unavailable: {0}")]
+    Unavailable(String),
+    #[error("the schema registry denied access ({0}); check the credentials in schema_registry")]
+    Denied(String),
+    #[error("the schema registry's response is unusable: {0}")]
+    Response(String),
+    #[error("the schema is invalid: {0}")]
+    Invalid(String),
+}
+
+type Result<T> = std::result::Result<T, RegistryError>;
+
+/// One version of a subject.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Version {
+    pub(crate) id: i32,
+    pub(crate) version: i32,
+    #[serde(flatten)]
+    pub(crate) definition: Definition,
+}
+
+/// The latest version of a subject, without its text.
+#[derive(Clone, Copy, Deserialize, Serialize)]
+pub(crate) struct Summary {
+    pub(crate) id: i32,
+    pub(crate) version: i32,
+    #[serde(default, alias = "schemaType")]
+    pub(crate) schema_type: SchemaType,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Usage {
+    pub(crate) subject: String,
+    pub(crate) version: i32,
+}
+
+/// Returns the topic of a subject that follows the default naming strategy.
+pub(crate) fn subject_topic(subject: &str) -> Option<&str> {
+    subject
+        .strip_suffix("-value")
+        .or(subject.strip_suffix("-key"))
+}
+
+pub(crate) struct Registry {
+    config: SchemaRegistryConfig,
+    servers: Vec<(Url, Client)>,
+    /// The index of the server to try first.
+    preferred: AtomicUsize,
+    outage: Cache<(), RegistryError>,
+    schemas: Cache<SchemaId, Arc<Schema>>,
+    failures: Cache<SchemaId, RegistryError>,
+    summaries: Cache<String, Option<Summary>>,
+}
+
+impl Registry {
+    /// Reads the certificates, but does not connect.
+    pub(super) fn new(config: &SchemaRegistryConfig) -> anyhow::Result<Registry> {
+        let mut servers = Vec::new();
+        for url in &config.url {
+            let url = Url::parse(url)?;
+            let mut builder = outbound::builder(&url, true);
+            if let Some(path) = &config.tls_ca {
+                let trusted = Certificate::from_pem_bundle(&read_file(path)?).unwrap_or_default();
+                ensure!(
+                    !trusted.is_empty(),
+                    "{} has no PEM certificate",
+                    path.display()
+                );
+                builder = builder.tls_certs_only(trusted);
+            }
+            if config.tls_certificate.is_some() {
+                let files = config.tls_certificate.iter().chain(&config.tls_key);
+                let files: Vec<_> = files
+                    .map(|it| read_file(it))
+                    .collect::<anyhow::Result<_>>()?;
+                let identity = Identity::from_pem(&files.join(&b'\n'));
+                let rule = "tls_certificate and tls_key must be unencrypted PEM";
+                builder = builder.identity(identity.context(rule)?);
+            }
+            servers.push((url, builder.build()?));
+        }
+        Ok(Registry {
+            config: config.clone(),
+            servers,
+            preferred: AtomicUsize::new(0),
+            outage: Cache::default(),
+            schemas: Cache::default(),
+            failures: Cache::default(),
+            summaries: Cache::default(),
+        })
+    }
+
+    pub(crate) async fn subjects(&self) -> Result<Vec<String>> {
+        self.get(&["subjects"], None).await
+    }
+
+    pub(crate) async fn versions(&self, subject: &str) -> Result<Vec<i32>> {
+        self.get(&["subjects", subject, "versions"], None).await
+    }
+
+    /// Also finds a soft-deleted version, which old records can still need.
+    pub(crate) async fn version(&self, subject: &str, version: i32) -> Result<Version> {
+        let path = ["subjects", subject, "versions", &version.to_string()];
+        self.get(&path, Some("deleted=true")).await
+    }
+
+    pub(crate) async fn usages(&self, id: i32) -> Result<Vec<Usage>> {
+        self.get(&["schemas", "ids", &id.to_string(), "versions"], None)
+            .await
+    }
+
+    pub(super) async fn latest(&self, subject: &str) -> Result<Summary> {
+        self.get(&["subjects", subject, "versions", "latest"], None)
+            .await
+    }
+
+    /// As [`Registry::latest`], but cached. Returns `None` if the subject does not exist.
+    pub(crate) async fn summary(&self, subject: String) -> Result<Option<Summary>> {
+        if let Some(summary) = self.summaries.get_recent(&subject, SUMMARY_AGE_MAX) {
+            return Ok(summary);
+        }
+        let summary = match self.latest(&subject).await {
+            Ok(summary) => Some(summary),
+            Err(RegistryError::NotFound) => None,
+            Err(error) => self.summaries.get(&subject).ok_or(error)?,
+        };
+        let size = subject.len();
+        self.summaries.insert(subject, summary, size);
+        Ok(summary)
+    }
+
+    pub(super) fn cached_schema(&self, id: SchemaId) -> Option<Arc<Schema>> {
+        self.schemas.get(&id)
+    }
+
+    /// Keeps using a cached schema while the registry is unavailable.
+    pub(super) async fn schema(&self, id: SchemaId) -> Result<Arc<Schema>> {
+        if let Some(schema) = self.schemas.get_recent(&id, SCHEMA_AGE_MAX) {
+            return Ok(schema);
+        }
+        if let Some(error) = self.failures.get_recent(&id, FAILURE_AGE_MAX) {
+            return Err(error);
+        }
+        let loaded = tokio::time::timeout(LOAD_TIME_MAX, self.load(id)).await;
+        let too_slow = RegistryError::Unavailable("loading the schema took too long".to_owned());
+        let result = match loaded.unwrap_or(Err(too_slow)) {
+            Err(error @ RegistryError::Unavailable(_)) => self.schemas.get(&id).ok_or(error),
+            other => other.map(Arc::new),
+        };
+        match &result {
+            Ok(schema) => self.schemas.insert(id, Arc::clone(schema), schema.size),
+            Err(error) => self.failures.insert(id, error.clone(), 0),
+        }
+        result
+    }
+
+    async fn load(&self, id: SchemaId) -> Result<Schema> {
+        let (kind, id) = match id {
+            SchemaId::Number(id) => ("ids", id.to_string()),
+            SchemaId::Guid(guid) => ("guids", guid.to_string()),
+        };
+        let root: Definition = self.get(&["schemas", kind, &id], None).await?;
+        let schema_type = root.schema_type;
+        let mut texts = self.with_references(root).await?;
+        let text = texts.pop().unwrap_or_default().1;
+        let compile = move || Schema::compile(schema_type, &text, &texts);
+        let compiled = tokio::task::spawn_blocking(compile).await;
+        let compiled = compiled.unwrap_or_else(|error| Err(error.into()));
+        compiled.map_err(|error| RegistryError::Invalid(shorten(&format!("{error:#}"))))
+    }
+
+    /// Returns the names and texts of a schema's references, each after those that it uses, and
+    /// then the schema itself.
+    async fn with_references(&self, root: Definition) -> Result<Vec<(String, String)>> {
+        if root.schema_type == SchemaType::Json {
+            // JSON is readable without its schema.
+            return Ok(Vec::new());
+        }
+        let (mut size, mut seen, mut texts) = (root.schema.len(), BTreeSet::new(), Vec::new());
+        let mut stack = vec![(String::new(), root)];
+        while let Some((_, top)) = stack.last() {
+            if size > SCHEMA_SIZE_MAX || seen.len() > REFERENCES_MAX {
+                let message = format!("it exceeds 2 MiB or {REFERENCES_MAX} references");
+                return Err(RegistryError::Invalid(message));
+            }
+            let mut references = top.references.iter().flatten();
+            let Some(next) = references.find(|it| seen.insert(it.name.clone())).cloned() else {
+                texts.extend(stack.pop().map(|(name, it)| (name, it.schema)));
+                continue;
+            };
+            let found = self.version(&next.subject, next.version).await;
+            if let Err(RegistryError::NotFound) = found {
+                let message = format!("version {} of {} is missing", next.version, next.subject);
+                return Err(RegistryError::Invalid(shorten(&message)));
+            }
+            let definition = found?.definition;
+            size += definition.schema.len();
+            stack.push((next.name, definition));
+        }
+        Ok(texts)
+    }
+
+    /// Tries each server once. After all have failed, requests fail at once for a short time.
+    async fn get<T: DeserializeOwned>(&self, path: &[&str], query: Option<&str>) -> Result<T> {
+        if let Some(error) = self.outage.get_recent(&(), FAILURE_AGE_MAX) {
+            return Err(error);
+        }
+        let (first, count) = (self.preferred.load(Ordering::Relaxed), self.servers.len());
+        let mut cause = String::new();
+        for index in first..first + count {
+            match self.get_from(index % count, path, query).await {
+                Err(RegistryError::Unavailable(message)) => cause = message,
+                other => {
+                    let parsed = serde_json::from_str(&other?);
+                    return parsed.map_err(|it| RegistryError::Response(shorten(&it.to_string())));
+                }
+            }
+            self.preferred.store((index + 1) % count, Ordering::Relaxed);
+        }
+        let error = RegistryError::Unavailable(cause);
+        self.outage.insert((), error.clone(), 0);
+        Err(error)
+    }
+
+    async fn get_from(&self, server: usize, path: &[&str], query: Option<&str>) -> Result<String> {
+        let (mut url, client) = self.servers[server].clone();
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.pop_if_empty().extend(path);
+        }
+        url.set_query(query);
+        let types = "application/vnd.schemaregistry.v1+json, application/json";
+        let mut request = client.get(url).header(header::ACCEPT, types);
+        if let Some(token) = &self.config.token {
+            request = request.bearer_auth(token);
+        } else if let Some(name) = &self.config.username {
+            request = request.basic_auth(name, self.config.password.as_ref());
+        }
+        let sent = outbound::send(request, RESPONSE_SIZE_MAX).await;
+        let (status, body) = sent.map_err(|it| RegistryError::Unavailable(it.to_string()))?;
+        match status.as_u16() {
+            200 => Ok(body),
+            404 => Err(RegistryError::NotFound),
+            401 | 403 => Err(RegistryError::Denied(status.to_string())),
+            429 | 502..=504 => Err(RegistryError::Unavailable(status.to_string())),
+            _ => {
+                let body: Value = serde_json::from_str(&body).unwrap_or_default();
+                let message = format!("{status} {}", body["message"].as_str().unwrap_or_default());
+                Err(RegistryError::Response(shorten(message.trim_end())))
+            }
+        }
+    }
+}
+
+fn shorten(message: &str) -> String {
+    message.chars().take(MESSAGE_LENGTH_MAX).collect()
+}
