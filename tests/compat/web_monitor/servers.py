@@ -89,7 +89,7 @@ class Monitor:
         self, binary: Path, nodes: Nodes, *options: str | Path, certificate: Path | None = None,
         port: int = 0,
     ) -> None:
-        """With `certificate`, it serves HTTPS. With that or `port`, `options` must name the cluster."""
+        """`certificate` enables HTTPS. With it or `port`, `options` must name the cluster."""
         address, scheme = f"127.0.0.1:{port or free_port()}", "https" if certificate else "http"
         self.binary = binary
         self.url = f"{scheme}://{address}"
