@@ -36,11 +36,17 @@ async fn the_sql_and_api_examples_return_rows() {
     let path = between(include_str!("../../../docs/monitor.md"), "\"$API/", "\"");
     let has_groups = |page: &Value| page["groups"]["rows"][0].is_object();
     admin.json_when(&format!("/{path}"), has_groups).await;
-    let query = between(
+    for page in [
         include_str!("../../../docs/monitor-pages.md"),
-        "```sql",
-        "```",
-    );
+        include_str!("../../../docs/monitor-decoding.md"),
+    ] {
+        for rest in page.split("```sql").skip(1) {
+            check_query(&admin, between(rest, "", "```")).await;
+        }
+    }
+}
+
+async fn check_query(admin: &Visitor, query: &str) {
     let query = serde_urlencoded::to_string([("query", query)]).unwrap();
     let row = eventually("rows", async || {
         let response = admin.get(&format!("/api/clusters/demo/sql?{query}")).await;

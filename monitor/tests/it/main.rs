@@ -4,6 +4,7 @@ mod access;
 mod alerts;
 mod command;
 mod database;
+mod decoding;
 mod demo;
 mod harness;
 mod https;
