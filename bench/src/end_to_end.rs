@@ -258,6 +258,7 @@ pub(crate) async fn run_member(reactor: &Reactor, plan: &ProducePlan, group: &Gr
             topic: &group.topic,
             partition_count: group.checkers.len(),
             member_count: group.member_count,
+            poll_timeout: plan.idle_interval().unwrap_or(POLL_TIMEOUT),
         };
         group_consume::join(&client, &plan.state, consumer, membership).await?;
         read(&client, consumer, plan, group).await
@@ -288,6 +289,7 @@ async fn read(
     let measured_from = Monotonic(0) + plan.warmup;
     let mut tally = Tally::new();
     let mut progress = (0, reactor.now());
+    let poll_timeout = plan.idle_interval().unwrap_or(POLL_TIMEOUT);
     let mut is_paused = false;
     while !group.is_aborted.load(Ordering::Acquire) {
         if plan.state.is_paused() && group.ending.get().is_none() {
@@ -296,7 +298,7 @@ async fn read(
         } else if std::mem::take(&mut is_paused) {
             consumer.resume(&consumer.paused())?;
         }
-        let records = consumer.poll(POLL_TIMEOUT).await?;
+        let records = consumer.poll(poll_timeout).await?;
         let now = reactor.now();
         (group.consumed_count).fetch_add(records.len() as u64, Ordering::AcqRel);
         plan.state.add_consumed(records.len() as u64);

@@ -98,6 +98,7 @@ pub(crate) async fn read(
         topic,
         partition_count: partitions.len(),
         member_count: plan.reading.args.consumers,
+        poll_timeout: POLL_TIMEOUT,
     };
     join(&client, &plan.state, consumer, membership).await?;
     let timeout = client.options().api_timeout;
@@ -137,6 +138,7 @@ pub(crate) struct Membership<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition_count: usize,
     pub(crate) member_count: usize,
+    pub(crate) poll_timeout: Duration,
 }
 
 /// Waits until this member has its share of the partitions, and then for the other threads.
@@ -155,7 +157,7 @@ pub(crate) async fn join(
     let deadline = reactor.now() + timeout;
     let mut is_ready = false;
     while !state.is_started() {
-        consumer.poll(POLL_TIMEOUT).await?;
+        consumer.poll(membership.poll_timeout).await?;
         if !is_ready && gate.has_joined.get() && share.contains(&consumer.assignment().len()) {
             is_ready = true;
             state.set_ready();

@@ -18,7 +18,7 @@ use crate::timeline::{Sampler, TimelinePoint};
 /// How often the main thread looks: bounds what is lost of the CPU time of threads that end.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a waiting thread checks the shared state.
-const POLL_INTERVAL: Duration = Duration::from_millis(1);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Length of the windows whose rates a report gives.
 const WINDOW: Duration = Duration::from_secs(1);
 
@@ -162,9 +162,13 @@ impl LoadState {
 
     /// Reports the thread as ready, and waits until all are.
     pub(crate) async fn wait_for_start(&self, reactor: &Reactor) {
+        self.poll_for_start(reactor, POLL_INTERVAL).await;
+    }
+
+    pub(crate) async fn poll_for_start(&self, reactor: &Reactor, interval: Duration) {
         self.set_ready();
         while !self.is_started() {
-            reactor.sleep(POLL_INTERVAL).await;
+            reactor.sleep(interval).await;
         }
     }
 

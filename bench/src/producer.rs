@@ -18,7 +18,7 @@ use ringlog::types::{Monotonic, Timestamp};
 use crate::client_threads::Results;
 use crate::clients::{self, failed};
 use crate::latency_log::LatencyLog;
-use crate::load::LoadState;
+use crate::load::{LoadState, POLL_INTERVAL};
 use crate::options::THREAD_COUNT_MAX;
 use crate::payload::{PayloadWriter, next_random};
 use crate::payload_pool::PayloadPool;
@@ -30,6 +30,7 @@ const LOOK_AFTER: u64 = 32;
 /// With a fixed rate, records are due in bursts at these intervals: waiting for each record on its
 /// own would cost more than sending it.
 const BURST_INTERVAL: Duration = Duration::from_micros(250);
+const SHARED_IDLE_INTERVAL: Duration = Duration::from_millis(100);
 /// The most bursts that a producer without a due record sleeps through.
 const SKIPPED_BURSTS_MAX: u64 = 200;
 /// Bytes of a record in a batch besides key and value, about.
@@ -75,6 +76,15 @@ impl ProducePlan {
     /// Returns whether each value carries the time at which it was due.
     pub(crate) fn is_stamped(&self) -> bool {
         self.group_count > 0
+    }
+
+    /// Returns how often an idle client wakes up, if the usual intervals of so many clients would
+    /// saturate the threads that they share.
+    pub(crate) fn idle_interval(&self) -> Option<Duration> {
+        let count = self
+            .producer_count
+            .max(self.group_count * self.member_count);
+        (count > THREAD_COUNT_MAX).then_some(SHARED_IDLE_INTERVAL)
     }
 
     pub(crate) fn client_count(&self) -> usize {
@@ -238,7 +248,8 @@ pub(crate) async fn produce(
         initialized.context("cannot initialize transactions")?;
     }
     let topic = producer.topic(name).await.map_err(failed)?;
-    plan.state.wait_for_start(reactor).await;
+    let interval = plan.idle_interval().unwrap_or(POLL_INTERVAL);
+    plan.state.poll_for_start(reactor, interval).await;
     let started = plan.state.started(reactor);
     tally.borrow_mut().measured_from = started + plan.warmup;
     let mut generator = Generator::new(reactor, plan, index, topic, partition_count);
@@ -404,7 +415,7 @@ impl Generator<'_> {
     ) -> (u64, Monotonic) {
         let (plan, mut head_start) = (self.plan, 0.0);
         // Many slow producers must neither send all at once nor wake up for empty bursts.
-        if plan.producer_count > THREAD_COUNT_MAX && self.committer.is_none() {
+        if plan.idle_interval().is_some() && self.committer.is_none() {
             head_start = self.index as f64 / plan.producer_count as f64;
             let next_s = ((sent_count + 1) as f64 - head_start) / rate;
             let empty_count = ((next_s / BURST_INTERVAL.as_secs_f64()).ceil() - 1.0) as u64;

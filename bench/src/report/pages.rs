@@ -57,13 +57,14 @@ impl Report for ProduceReport {
             Some(_) => "End-to-end benchmark",
             None => "Produce benchmark",
         };
-        let facts = [
+        let mut facts = Vec::from_iter(self.workload.as_ref().map(ToString::to_string));
+        facts.extend([
             settings.partitions_text(),
             format!("{}-byte records", settings.record_size),
             format!("acks={}", settings.acks),
             mode_text(self.mode).to_owned(),
             self.offered_text(),
-        ];
+        ]);
         let mut page = sections::new_page(title, &facts);
         page.warnings(&warnings(self.verified.as_ref(), &self.warnings));
         page.figures(self.figures());
