@@ -15,7 +15,7 @@ START_TIMEOUT_S = 120
 STOP_TIMEOUT_S = 60
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 # The options of `format` that enable share groups.
-SHARE_GROUPS = ("--feature", "share.version=1")
+SHARE_GROUPS = ("--feature", "share.version=2")
 
 
 def java(main, *arguments):
