@@ -148,8 +148,8 @@ PURPOSE = (
         r"[01]\.", "repetition is limited by the compiled size, not by RE2's syntax rules",
     ),
     Difference(
-        rows("ConsumerGroupHeartbeat", "wrong epochs"), r"6\.",
-        "a known member may rejoin with epoch 0, as a fenced client does; Kafka fences it again",
+        rows("WriteTxnMarkers", "transaction version 2, delayed"), r"0\..*\.ErrorCode$",
+        "a delayed duplicate of a marker succeeds without effect; Kafka rejects it",
     ),
     Difference(
         rows("ConsumerGroupHeartbeat", "a regex matches whole names"), r"4\.Topics\.id of <ba>$",

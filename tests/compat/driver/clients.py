@@ -297,6 +297,14 @@ class Kcat(Client):
         return self.parse(waiting.rest())
 
 
+def reference_classpath():
+    """The clients and tools of the reference Kafka, and the test programs."""
+    # Unlike Log4j, the simple logger follows each redirection of the tools' output.
+    jars = [each for each in TOOLS.glob("kafka/*.jar") if "slf4j-impl" not in each.name]
+    jars += TOOLS.glob("java/slf4j-simple-*.jar")
+    return ":".join(map(str, [*jars, TOOLS / "java-member"]))
+
+
 class Java(Client):
     """Kafka's own command line tools, from its Maven artifacts."""
 
@@ -323,7 +331,7 @@ class Java(Client):
     def core_tool(self, tool, *arguments):
         """A tool that stands in the broker's jar and needs what is beside it."""
         command = self.command(tool, *arguments)
-        command[command.index("-cp") + 1] = f"{TOOLS / 'kafka'}/*"
+        command[command.index("-cp") + 1] = reference_classpath()
         return process.run(command).decode()
 
     def at(self):

@@ -374,7 +374,7 @@ def java_tools(bed, java):
 def java_configs(bed, java):
     """ConfigCommand: a topic's config is set, shown, refused and taken back."""
     topic = bed.topic("configs")
-    command = ("kafka.admin.ConfigCommand", *java.at(), "--entity-type", "topics",
+    command = ("org.apache.kafka.tools.ConfigCommand", *java.at(), "--entity-type", "topics",
                "--entity-name", topic)
     said = java.core_tool(*command, "--alter", "--add-config", "retention.ms=123456")
     check(f"Completed updating config for topic {topic}" in said, f"it said {said}")

@@ -7,7 +7,7 @@ from typing import Any
 from confluent_kafka import Consumer, TopicPartition
 
 from driver import process
-from driver.clients import TOOLS
+from driver.clients import reference_classpath
 from driver.cluster import TIMEOUT_S, eventually
 from driver.records import check, check_equal
 from group.group import PARTITION_COUNT, Group
@@ -18,7 +18,7 @@ OFFSETS_PARTITION_COUNT = 50
 
 
 def tool(group: Group, main: str, *arguments: object) -> str:
-    classpath = f"{TOOLS}/java/*:{TOOLS}/kafka/*"
+    classpath = reference_classpath()
     command = java_command(classpath, main, "--bootstrap-server", group.cluster.address, *arguments)
     return process.run(command).decode()
 
@@ -74,7 +74,7 @@ def group_configs(group: Group) -> Iterator[None]:
     """kafka-configs sets, shows, rejects and deletes a group's setting."""
     def configs(*arguments: str) -> str:
         entity = "--entity-type", "groups", "--entity-name", group.name
-        return tool(group, "kafka.admin.ConfigCommand", *entity, *arguments)
+        return tool(group, "org.apache.kafka.tools.ConfigCommand", *entity, *arguments)
 
     key = "consumer.session.timeout.ms"
     configs("--alter", "--add-config", f"{key}=50000")

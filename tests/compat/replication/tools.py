@@ -6,7 +6,7 @@ import threading
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-from driver.clients import TOOLS
+from driver.clients import reference_classpath
 from driver.nodes import Nodes
 from driver.process import TIMEOUT_S
 from driver.records import check
@@ -33,10 +33,7 @@ class ToolRunner(ABC):
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.transcript = directory / "tools.log"
-        # Unlike Log4j, the simple logger follows each redirection of the tools' output.
-        jars = [each for each in TOOLS.glob("kafka/*.jar") if "slf4j-impl" not in each.name]
-        jars += TOOLS.glob("java/slf4j-simple-*.jar")
-        classpath = ":".join(map(str, [*jars, TOOLS / "java-member"]))
+        classpath = reference_classpath()
         with self.transcript.open("ab") as log:
             self.process = subprocess.Popen(
                 java_command(classpath, "Tools"), stdin=subprocess.PIPE, stdout=subprocess.PIPE,

@@ -12,7 +12,7 @@ import threading
 import time
 from pathlib import Path
 
-from driver.clients import HERE, TOOLS
+from driver.clients import HERE, TOOLS, reference_classpath
 from driver.process import TIMEOUT_S
 from group.members import PYTHON, java_command
 from secure.settings import Login
@@ -20,7 +20,7 @@ from secure.tokens import Provider
 
 COMMANDS = {
     # The OAuth login needs jose4j, which comes with the broker.
-    "java": java_command(f"{TOOLS}/java/*:{TOOLS}/kafka/*:{TOOLS}/java-member", "RoundTrip"),
+    "java": java_command(reference_classpath(), "RoundTrip"),
     "librdkafka": [PYTHON, HERE / "confluent" / "round_trip.py"],
     "franz-go": [TOOLS / "franz", "round-trip"],
     "kafka-python": [PYTHON, HERE / "kafka_python" / "round_trip.py"],
