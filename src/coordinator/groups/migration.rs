@@ -137,6 +137,9 @@ impl Membership {
             && let Membership::Consumer(group) = self
         {
             group.update_epoch(context, true);
+            if group.members.is_empty() {
+                group.update_target(context);
+            }
         }
     }
 

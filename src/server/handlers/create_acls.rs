@@ -86,6 +86,11 @@ fn validate(creation: &AclCreation) -> Checked<Acl> {
              principal type from the principal name)"
         )));
     }
+    if acl.host.is_empty() {
+        return Err(Rejection::invalid(
+            "The host is empty. Use * for all hosts.",
+        ));
+    }
     if let Some(Err(reason)) = AddressRange::parse(&acl.host) {
         let message = format!("Invalid CIDR notation '{}': {reason}", acl.host);
         return Err(Rejection::invalid(message));

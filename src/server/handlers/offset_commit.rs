@@ -110,17 +110,19 @@ pub(super) fn with_error(
 
 /// Lists the rejected partitions first, as Kafka does, and each of their topics once.
 pub(super) fn merge(
-    mut topics: Vec<OffsetCommitResponseTopic>,
+    rejected: Vec<OffsetCommitResponseTopic>,
     accepted: Vec<OffsetCommitResponseTopic>,
 ) -> Vec<OffsetCommitResponseTopic> {
-    let names = topics
-        .iter()
-        .enumerate()
-        .map(|(at, topic)| (topic.name.clone(), at));
-    let positions: std::collections::BTreeMap<_, _> = names.collect();
-    for topic in accepted {
-        match positions.get(&topic.name) {
-            Some(&at) => topics[at].partitions.extend(topic.partitions),
+    if rejected.is_empty() {
+        return accepted;
+    }
+    let mut topics: Vec<OffsetCommitResponseTopic> = Vec::new();
+    let mut positions = std::collections::BTreeMap::new();
+    for topic in rejected.into_iter().chain(accepted) {
+        let key = (topic.topic_id, topic.name.clone());
+        let at = *positions.entry(key).or_insert(topics.len());
+        match topics.get_mut(at) {
+            Some(first) => first.partitions.extend(topic.partitions),
             None => topics.push(topic),
         }
     }

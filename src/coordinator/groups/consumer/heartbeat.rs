@@ -277,7 +277,14 @@ impl ConsumerGroup {
             self.insert(id.clone(), member);
             self.store_member(context, id);
         }
-        let has_changed = self.set_metadata(context, id, metadata);
+        let assignor = self
+            .members
+            .get(id)
+            .and_then(|it| it.metadata.assignor.as_ref());
+        let preferred =
+            (assignor != metadata.assignor.as_ref()).then(|| self.assignor(context.settings()));
+        let has_changed = self.set_metadata(context, id, metadata)
+            || preferred.is_some_and(|before| before != self.assignor(context.settings()));
         self.update_epoch(context, has_changed);
         self.update_target(context);
         Ok(())

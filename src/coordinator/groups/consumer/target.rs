@@ -61,7 +61,8 @@ impl ConsumerGroup {
         let has_new_matches = self.resolve_regexes(context, is_stale);
         let hash = metadata_hash(&self.existing_topics(&context.shared.image));
         if has_changed || has_new_matches || hash != self.metadata_hash {
-            self.epoch = self.epoch.saturating_add(1);
+            // As in Kafka, epoch 1 stands for the new group without members.
+            self.epoch = self.epoch.max(1).saturating_add(1);
             self.metadata_hash = hash;
             context.rebalance_count += 1;
             context.write(record::group_epoch(context.group_id, self.epoch, hash));
@@ -131,7 +132,7 @@ impl ConsumerGroup {
     }
 
     /// Computes the target assignment if the group epoch has passed it.
-    pub(super) fn update_target(&mut self, context: &mut Context<'_>) {
+    pub(in crate::coordinator::groups) fn update_target(&mut self, context: &mut Context<'_>) {
         if self.target_epoch >= self.epoch {
             return;
         }

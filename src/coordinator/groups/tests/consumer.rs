@@ -13,10 +13,10 @@ const SESSION_MS: i32 = 45_000;
 /// Member `a` has been told to keep the returned partitions, and `b` waits for the others.
 fn revoking() -> (Harness, Vec<i32>) {
     let mut it = Harness::new(&[]);
-    assert_eq!(it.beat(beat("a", 0, &[])), Ok((1, Some(ALL.to_vec()))));
-    assert_eq!(it.beat(beat("b", 0, &[])), Ok((2, Some(vec![]))));
-    let (epoch, kept) = it.beat(beat("a", 1, &ALL)).unwrap();
-    assert_eq!((epoch, kept.as_ref().map(Vec::len)), (1, Some(2)));
+    assert_eq!(it.beat(beat("a", 0, &[])), Ok((2, Some(ALL.to_vec()))));
+    assert_eq!(it.beat(beat("b", 0, &[])), Ok((3, Some(vec![]))));
+    let (epoch, kept) = it.beat(beat("a", 2, &ALL)).unwrap();
+    assert_eq!((epoch, kept.as_ref().map(Vec::len)), (2, Some(2)));
     (it, kept.unwrap())
 }
 
@@ -24,37 +24,58 @@ fn revoking() -> (Harness, Vec<i32>) {
 fn partitions_move_only_after_they_are_revoked() {
     let (mut it, kept) = revoking();
     it.restart();
-    assert_eq!(it.beat(beat("a", 1, &ALL)), Ok((1, None)));
-    assert_eq!(it.beat(beat("b", 2, &[])), Ok((2, None)));
+    assert_eq!(it.beat(beat("a", 2, &ALL)), Ok((2, None)));
+    assert_eq!(it.beat(beat("b", 3, &[])), Ok((3, None)));
     assert_eq!(it.state(), "consumer Reconciling");
-    assert_eq!(it.beat(beat("a", 1, &kept)), Ok((2, None)));
+    assert_eq!(it.beat(beat("a", 2, &kept)), Ok((3, None)));
     let moved = ALL.into_iter().filter(|it| !kept.contains(it)).collect();
-    assert_eq!(it.beat(beat("b", 2, &[])), Ok((2, Some(moved))));
+    assert_eq!(it.beat(beat("b", 3, &[])), Ok((3, Some(moved))));
     assert_eq!(it.state(), "consumer Stable");
     assert_eq!(
-        it.beat(beat("a", 1, &kept)),
-        Ok((2, None)),
+        it.beat(beat("a", 2, &kept)),
+        Ok((3, None)),
         "a lost response"
     );
-    assert_eq!(it.beat(beat("a", 1, &ALL)), Err(FencedMemberEpoch));
-    assert_eq!(it.beat(beat("a", 3, &kept)), Err(FencedMemberEpoch));
+    assert_eq!(it.beat(beat("a", 2, &ALL)), Err(FencedMemberEpoch));
+    assert_eq!(it.beat(beat("a", 4, &kept)), Err(FencedMemberEpoch));
     assert_eq!(it.commit(commit("a", 1, "t", 1)), Err(StaleMemberEpoch));
-    assert_eq!(it.commit(commit("a", 2, "t", 1)), Ok(()));
+    assert_eq!(it.commit(commit("a", 3, "t", 1)), Ok(()));
     assert_eq!(
         it.beat(beat("a", 0, &[])),
-        Ok((2, Some(kept))),
+        Ok((3, Some(kept))),
         "a fenced member rejoins"
     );
+}
+
+#[test]
+fn an_earlier_epoch_commits_only_partitions_held_since_then() {
+    let (mut it, kept) = revoking();
+    let moved = ALL.into_iter().find(|it| !kept.contains(it)).unwrap();
+    let of = |epoch, partition| {
+        let mut request = commit("a", epoch, "t", 1);
+        request.topics[0].partitions[0].partition_index = partition;
+        request
+    };
+    assert_eq!(it.beat(beat("a", 2, &kept)), Ok((3, None)));
+    assert_eq!(it.commit(of(2, kept[0])), Ok(()));
+    assert_eq!(it.commit(of(2, moved)), Err(StaleMemberEpoch));
+    it.beat(beat("b", -1, &[])).unwrap();
+    assert_eq!(it.beat(beat("a", 3, &kept)), Ok((4, Some(ALL.to_vec()))));
+    assert_eq!(it.commit(of(2, kept[0])), Ok(()));
+    assert_eq!(it.commit(of(3, moved)), Err(StaleMemberEpoch));
+    it.restart();
+    assert_eq!(it.commit(of(3, moved)), Err(StaleMemberEpoch));
+    assert_eq!(it.commit(of(4, moved)), Ok(()));
 }
 
 #[test]
 fn a_member_that_does_not_revoke_is_removed() {
     let (mut it, kept) = revoking();
     it.pass(REBALANCE_MS - 1);
-    assert_eq!(it.beat(beat("a", 1, &ALL)), Ok((1, Some(kept))));
+    assert_eq!(it.beat(beat("a", 2, &ALL)), Ok((2, Some(kept))));
     it.pass(1);
-    assert_eq!(it.beat(beat("a", 1, &ALL)), Err(UnknownMemberId));
-    assert_eq!(it.beat(beat("b", 2, &[])), Ok((3, Some(ALL.to_vec()))));
+    assert_eq!(it.beat(beat("a", 2, &ALL)), Err(UnknownMemberId));
+    assert_eq!(it.beat(beat("b", 3, &[])), Ok((4, Some(ALL.to_vec()))));
     it.pass(SESSION_MS);
     assert_eq!(it.state(), "consumer Empty");
 }
@@ -64,11 +85,11 @@ fn an_assignment_is_repeated_until_the_member_reports_it() {
     let (mut it, kept) = revoking();
     let retry = |epoch| beat("a", epoch, &[]).with_topic_partitions(None);
     it.pass(9_999);
-    assert_eq!(it.beat(retry(1)), Ok((1, None)));
-    it.pass(1);
-    assert_eq!(it.beat(retry(1)), Ok((1, Some(kept.clone()))));
-    assert_eq!(it.beat(beat("a", 1, &kept)), Ok((2, None)));
     assert_eq!(it.beat(retry(2)), Ok((2, None)));
+    it.pass(1);
+    assert_eq!(it.beat(retry(2)), Ok((2, Some(kept.clone()))));
+    assert_eq!(it.beat(beat("a", 2, &kept)), Ok((3, None)));
+    assert_eq!(it.beat(retry(3)), Ok((3, None)));
 }
 
 #[test]
@@ -79,8 +100,8 @@ fn a_static_member_returns_without_a_rebalance() {
     assert_eq!(it.beat(of_i("b", 0)), Err(UnreleasedInstanceId));
     assert_eq!(it.beat(of_i("a", -2)), Ok((-2, None)));
     it.restart();
-    assert_eq!(it.beat(of_i("b", 0)), Ok((1, Some(ALL.to_vec()))));
-    assert_eq!(it.beat(of_i("a", 1)), Err(FencedInstanceId));
+    assert_eq!(it.beat(of_i("b", 0)), Ok((2, Some(ALL.to_vec()))));
+    assert_eq!(it.beat(of_i("a", 2)), Err(FencedInstanceId));
 }
 
 #[test]
@@ -89,9 +110,9 @@ fn a_static_member_does_not_inherit_its_predecessors_subscription() {
     it.create_topic("other", TopicId([2; 16]), 1);
     let of_i = |id, epoch| beat(id, epoch, &[]).with_instance_id(Some(text("i")));
     let with_regex = of_i("a", 0).with_subscribed_topic_regex(Some(text("oth.*")));
-    assert_eq!(it.beat(with_regex), Ok((1, Some(vec![0, 1, 2, 3, 0]))));
+    assert_eq!(it.beat(with_regex), Ok((2, Some(vec![0, 1, 2, 3, 0]))));
     it.beat(of_i("a", -2)).unwrap();
-    assert_eq!(it.beat(of_i("b", 0)), Ok((2, Some(ALL.to_vec()))));
+    assert_eq!(it.beat(of_i("b", 0)), Ok((3, Some(ALL.to_vec()))));
 }
 
 #[test]
@@ -104,13 +125,13 @@ fn a_regex_matches_whole_names_and_follows_the_topics() {
     for invalid in ["(", "a)|(b", "(a{1000}){1000}"] {
         assert_eq!(it.beat(with(invalid)), Err(InvalidRegularExpression));
     }
-    assert_eq!(it.beat(with("ba|x")), Ok((1, Some(vec![]))));
+    assert_eq!(it.beat(with("ba|x")), Ok((2, Some(vec![]))));
     it.create_topic("bad", TopicId([2; 16]), 3);
-    assert_eq!(it.beat(beat("a", 1, &[])), Ok((1, None)));
+    assert_eq!(it.beat(beat("a", 2, &[])), Ok((2, None)));
     it.create_topic("ba", TopicId([3; 16]), 2);
-    assert_eq!(it.beat(beat("a", 1, &[])), Ok((2, Some(vec![0, 1]))));
+    assert_eq!(it.beat(beat("a", 2, &[])), Ok((3, Some(vec![0, 1]))));
     it.delete_topic(TopicId([3; 16]));
-    assert_eq!(it.beat(beat("a", 2, &[])), Ok((3, Some(vec![]))));
+    assert_eq!(it.beat(beat("a", 3, &[])), Ok((4, Some(vec![]))));
 }
 
 #[test]

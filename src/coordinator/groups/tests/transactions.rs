@@ -90,7 +90,7 @@ fn consumer_members_are_fenced_by_their_epoch() {
     let (epoch, _) = it.beat(beat("a", 0, &[])).unwrap();
     it.api_version = 3;
     let by = |id: &str, epoch| commit(id, epoch, "t", 1);
-    assert_eq!(it.commit_in(7, by("a", epoch + 1)), Err(IllegalGeneration));
+    assert_eq!(it.commit_in(7, by("a", epoch + 1)), Err(StaleMemberEpoch));
     assert_eq!(it.commit_in(7, by("b", epoch)), Err(UnknownMemberId));
     assert_eq!(it.commit_in(7, by("a", epoch)), Ok(()));
     assert_eq!(it.commit_in(7, by("", -1)), Ok(()));

@@ -126,7 +126,7 @@ impl Classic<'_> {
             ResponseError::RebalanceInProgress => self.member.link.back_off().await,
             ResponseError::IllegalGeneration => self.member.lose_partitions(),
             ResponseError::UnknownMemberId | ResponseError::FencedInstanceId => {
-                self.member.fenced().await;
+                self.member.fenced(error).await;
                 self.member.forget_membership();
             }
             _ => return self.member.link.failed(api, error).await,

@@ -144,7 +144,7 @@ impl Consumer<'_> {
                 self.member.link.sleep_about(HEARTBEAT_INTERVAL_MS).await;
             }
             Some(error) if is_fencing(error) && !is_joining => {
-                self.member.fenced().await;
+                self.member.fenced(error).await;
                 // Clients differ in whether they rejoin with the same ID.
                 match self.member.link.one_in(2) {
                     true => self.member.forget_epoch(),
@@ -209,7 +209,7 @@ impl Consumer<'_> {
         };
         match ResponseError::try_from_code(response.error_code) {
             None => self.member.left(Fence::Durable).await,
-            Some(error) if is_fencing(error) => self.member.fenced().await,
+            Some(error) if is_fencing(error) => self.member.fenced(error).await,
             Some(error) => {
                 self.member
                     .link

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 
 use super::link::Link;
@@ -43,6 +44,8 @@ pub(super) enum Fence {
     Durable,
     /// As in Kafka, an error response or a classic member's removal may precede the write.
     UntilRestart,
+    /// Only the epoch is outdated. A consumer group accepts it from the partition's owner.
+    UnlessOwner,
 }
 
 /// One run of a consumer process, from its start until it leaves or crashes.
@@ -214,7 +217,12 @@ impl Member {
                 epoch: self.previous_epoch,
                 ..self.membership.clone()
             };
-            self.commit_as_fenced(&outdated, Fence::Durable).await;
+            let fence = if self.has_group_epoch {
+                Fence::Durable
+            } else {
+                Fence::UnlessOwner
+            };
+            self.commit_as_fenced(&outdated, fence).await;
         }
         if let Some(predecessor) = self.predecessor.take()
             && predecessor.rollback_count == self.rollback_count
@@ -247,15 +255,37 @@ impl Member {
     pub(super) async fn commit_as_fenced(&mut self, fenced: &Membership, fence: Fence) {
         let life = self.link.sent_in_life;
         let keys = [(LASTING_TOPIC.to_owned(), 0)];
-        let Some((fate, _)) = self.commit_as(fenced, &keys).await else {
+        let Some((fate, window)) = self.commit_as(fenced, &keys).await else {
             return;
         };
-        if fence == Fence::Durable || life == self.link.cast.ledger.life.get() {
+        if fence == Fence::UnlessOwner && fate == Fate::Acknowledged {
+            self.accepted_as_owner(window);
+        } else if fence == Fence::Durable || life == self.link.cast.ledger.life.get() {
             self.link.check(check_fenced_commit(fenced, fate));
         }
         if fate == Fate::Rejected {
             self.link.reached(State::FencedCommitRejected);
         }
+    }
+
+    /// Checks that no other member owned the partition of an accepted commit with an old epoch.
+    fn accepted_as_owner(&self, window: Window) {
+        let alive = self.link.cast.ledger.topics.borrow().alive();
+        let is_lasting = |id: &TopicId| self.link.name_of(*id).as_deref() == Some(LASTING_TOPIC);
+        let Some(topic_id) = alive.into_iter().find(is_lasting) else {
+            return;
+        };
+        let names = [Topic::Id(topic_id), Topic::Name(LASTING_TOPIC.to_owned())];
+        let held = names.into_iter().find_map(|it| *self.owned.get(&(it, 0))?);
+        let lease = held.unwrap_or_else(|| {
+            let member = format!("{} (with an old epoch)", self.membership.member_id);
+            self.link
+                .checker()
+                .owners
+                .assigned((topic_id, 0), member, window)
+        });
+        let accepted = self.link.checker().owners.accepted(lease, window.sent);
+        self.link.check(accepted);
     }
 
     async fn commit_as(
@@ -276,13 +306,17 @@ impl Member {
     }
 
     /// Handles a response which says that the coordinator no longer accepts this member.
-    pub(super) async fn fenced(&mut self) {
+    pub(super) async fn fenced(&mut self, error: ResponseError) {
         if self.membership.epoch > 0 {
             self.link.reached(State::MemberFenced);
         }
         self.lose_partitions();
         let fenced = self.membership.clone();
-        self.commit_as_fenced(&fenced, Fence::UntilRestart).await;
+        let fence = match error {
+            ResponseError::FencedMemberEpoch => Fence::UnlessOwner,
+            _ => Fence::UntilRestart,
+        };
+        self.commit_as_fenced(&fenced, fence).await;
     }
 
     /// Handles the acknowledgement of a request to leave.
