@@ -165,7 +165,9 @@ pub(crate) fn key(name: &str) -> Option<&'static Key> {
 /// Checks one setting by itself and returns its value as it is stored: trimmed text, or a plain
 /// decimal number.
 pub(crate) fn normalize(name: &str, text: &str) -> Result<String, String> {
-    if let "share.assignment.interval.ms" | "share.assignor.offload.enable" = name {
+    if let Some(("consumer" | "share", "assignment.interval.ms" | "assignor.offload.enable")) =
+        name.split_once('.')
+    {
         return Err(format!(
             "Unsupported group config name: {name}; assignments are computed at once"
         ));
@@ -225,37 +227,45 @@ pub(crate) fn validate(broker: &Settings, wanted: &Overrides) -> Result<Override
     Ok(overrides)
 }
 
-/// Describes every key. As in Kafka, a value that comes from the broker counts as a default. The
-/// public [`ConfigSource`] has no variant for groups, so the group's own values have the source
+/// Describes every key, with the broker key that it overrides among its synonyms. The public
+/// [`ConfigSource`] has no variant for groups, so the group's own values have the source
 /// [`ConfigSource::Topic`], which the caller translates.
 pub(crate) fn describe(broker: &Settings, overrides: &Overrides) -> Vec<Described> {
-    let numbers =
-        number_keys().map(|row| (&row.key, Some(row.value(broker, overrides).to_string())));
-    let tags = broker
-        .list("group.streams.rack.aware.assignment.tags")
-        .join(",");
-    let texts = text_keys().map(|key| {
-        let own = overrides.get(key.name).map(String::as_str);
-        let default = key
-            .default
-            .or((key.name == streams::TAGS).then_some(tags.as_str()));
-        (key, own.or(default).map(str::to_owned))
+    const BROKER_TAGS: &str = "group.streams.rack.aware.assignment.tags";
+    let numbers = number_keys().map(|row| {
+        let value = broker.number(row.default).to_string();
+        (&row.key, Some((row.default, value)))
     });
-    let described = numbers.chain(texts).map(|(key, value)| {
-        let source = match overrides.contains_key(key.name) {
-            true => ConfigSource::Topic,
-            false => ConfigSource::Default,
+    let tags = || (BROKER_TAGS, broker.list(BROKER_TAGS).join(","));
+    let texts = text_keys().map(|key| (key, (key.name == streams::TAGS).then(tags)));
+    let described = numbers.chain(texts).map(|(key, inherited)| {
+        let mut synonyms = Vec::new();
+        let mut add = |name, value, source| {
+            synonyms.push(DescribedSynonym {
+                name,
+                value,
+                source,
+            })
         };
-        let synonym = DescribedSynonym {
-            name: key.name,
-            value: value.clone(),
-            source,
+        if let Some(own) = overrides.get(key.name) {
+            add(key.name, Some(own.clone()), ConfigSource::Topic);
+        }
+        match inherited {
+            Some((name, value)) if broker.is_set(name) => {
+                add(name, Some(value), ConfigSource::StaticBroker)
+            }
+            Some((name, value)) => add(name, Some(value), ConfigSource::Default),
+            None => {}
+        }
+        let (value, source) = match synonyms.first() {
+            Some(first) => (first.value.clone(), first.source),
+            None => (key.default.map(str::to_owned), ConfigSource::Default),
         };
         Described {
             key,
             value,
             source,
-            synonyms: vec![synonym],
+            synonyms,
         }
     });
     described.collect()
