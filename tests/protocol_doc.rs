@@ -124,7 +124,7 @@ fn head(path: &str) -> String {
 }
 
 fn versions(row: &ApiSpec) -> String {
-    match (row.served.min, row.decoded.max) {
+    match (row.served.min, row.served.max) {
         (min, max) if min == max => min.to_string(),
         (min, max) => format!("{min}-{max}"),
     }
@@ -135,7 +135,7 @@ fn every_handler_header_matches_the_table() {
     for row in APIS {
         let path = handler_path(row.name);
         let header = head(&path);
-        let (min, max) = (row.served.min, row.decoded.max);
+        let (min, max) = (row.served.min, row.served.max);
         let range = match min == max {
             true => format!("version {min}"),
             false => format!("versions {min}-{max}"),

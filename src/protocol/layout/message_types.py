@@ -78,11 +78,20 @@ def message_module(message: Definition) -> str:
     return f"//! {name}.\n//!\n{NOTICE}\n{imports}\nuse super::codec;\n\n{body}"
 
 
+def export(module: str, name: str) -> str:
+    line = f"pub(crate) use {module}::{name};"
+    if len(line) <= 100:
+        return f"{line}\n"
+    # rustfmt cannot break a path.
+    alias = "_".join(module.split("_")[-3:])
+    return f"use {module} as {alias};\npub(crate) use {alias}::{name};\n"
+
+
 def generate(jar: zipfile.ZipFile, apis: list[str]) -> dict[str, str]:
     """Returns the unformatted source of every file, by file name."""
     names = {snake_case(api + side): api + side for api in apis for side in ("Request", "Response")}
     files = {f"{module}.rs": message_module(load(jar, name)) for module, name in names.items()}
     modules = "".join(f"pub(crate) mod {module};\n" for module in names)
-    exports = "".join(f"pub(crate) use {module}::{name};\n" for module, name in names.items())
+    exports = "".join(export(module, name) for module, name in names.items())
     files["mod.rs"] = f"{MODULE_DOC}{NOTICE}\nmod codec;\n{modules}\n{exports}"
     return files

@@ -94,7 +94,7 @@ def an_earlier_epoch_of_the_owner(group: Group) -> None:
     with group.setup():
         a.heartbeat(SubscribedTopicNames=[group.topic, added])
     assert a.epoch > earlier
-    topics = [{"Name": name, "Partitions": [{"PartitionIndex": 0}]} for name in (group.topic, added)]
+    topics = [{"Name": it, "Partitions": [{"PartitionIndex": 0}]} for it in (group.topic, added)]
     for epoch in (earlier - 1, earlier, a.epoch):
         a.commit(GenerationIdOrMemberEpoch=epoch, Topics=topics[:1])
         a.commit(GenerationIdOrMemberEpoch=epoch, Topics=topics)
