@@ -39,6 +39,8 @@ struct Shared {
     relocated: BTreeSet<TopicIdPartition>,
     /// Directories whose format version allows journals.
     allowed: BTreeSet<PathBuf>,
+    /// The directories of logs that failed to open, or whose batches were saved in a file.
+    unopened: BTreeSet<PathBuf>,
     are_logs_open: bool,
 }
 
@@ -126,6 +128,20 @@ impl Journals {
         for entry in self.locked().entries(directory, partition) {
             entry.path = Some(path.to_owned());
         }
+        self.add_unopened(path);
+    }
+
+    pub(super) fn add_unopened(&self, log: &Path) {
+        self.locked().unopened.insert(log.to_owned());
+    }
+
+    /// Returns the logs in `directory` that may have saved batches.
+    pub(super) fn unopened(&self, directory: &Path) -> Vec<PathBuf> {
+        let shared = self.locked();
+        let logs = shared.unopened.iter();
+        logs.filter(|log| log.parent() == Some(directory))
+            .cloned()
+            .collect()
     }
 
     /// Notes that every shard has opened the logs that it has at startup.

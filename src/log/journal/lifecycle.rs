@@ -270,7 +270,7 @@ impl LogDirectory {
     pub(crate) async fn close_journals(&self) -> Result<(), LogError> {
         let removed = self.remove_journals().await;
         let closed = match removed.inspect_err(|error| self.fail_if_flush(error)) {
-            Ok(true) => self.set_journal_format(false).await,
+            Ok(true) if !self.has_saved_batches().await => self.set_journal_format(false).await,
             kept => kept.map(drop),
         };
         match closed {

@@ -155,6 +155,7 @@ impl LogDirectory {
     }
 
     async fn keep_unreplayed(&self, log: &Path, mut batches: Vec<Bytes>) -> Result<(), LogError> {
+        self.journals().add_unopened(log);
         batches.extend(self.read_unreplayed(log).await?);
         let ordered = order_batches(batches, Offset::MIN);
         let batches: Vec<_> = ordered.into_iter().map(|(_, bytes)| bytes).collect();
@@ -168,6 +169,22 @@ impl LogDirectory {
             "the partition is not open, so its batches from the journal were saved in this file; \
              they are replayed when it opens");
         Ok(())
+    }
+
+    /// Returns whether a log may still have saved batches, which older releases would ignore.
+    pub(super) async fn has_saved_batches(&self) -> bool {
+        for log in self.journals().unopened(self.path()) {
+            if !self
+                .read_unreplayed(&log)
+                .await
+                .is_ok_and(|it| it.is_empty())
+            {
+                tracing::warn!(path = %log.display(), "older releases cannot open the log \
+                     directory until this partition has replayed its saved batches");
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns the batches that an earlier startup saved in the directory of a log.

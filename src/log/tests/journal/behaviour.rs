@@ -117,6 +117,12 @@ fn a_log_that_cannot_open_keeps_its_batches_for_later() {
         journals.logs_opened();
         directory.stop().await.unwrap();
         directory.close_journals().await.unwrap();
+        let properties = Path::new(DIRECTORY).join("meta.properties");
+        let properties = disk.read_file(&properties, 4096).await.unwrap();
+        assert!(
+            crate::log_state::has_journal(&String::from_utf8_lossy(&properties)),
+            "an older release would ignore the saved batches"
+        );
         disk.write_file(&path, text).await.unwrap();
     });
     let names = sim.files(MachineId::FIRST, Path::new(DIRECTORY)).concat();
