@@ -26,7 +26,7 @@ impl ConsumerGroup {
                     metadata.topics.iter().cloned().map(TopicName).collect(),
                 )
                 .with_subscribed_topic_regex(Some(metadata.regex.clone()))
-                .with_assignment(assignment(image, &member.current.assigned))
+                .with_assignment(assignment(image, &member.current.held().collect()))
                 .with_target_assignment(assignment(image, &member.target))
                 .with_member_type(i8::from(!member.is_classic()))
         });
