@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use super::dynamic::DynamicBrokerConfig;
-use super::error::printable;
 
 pub(crate) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
@@ -21,9 +20,11 @@ pub(super) fn check(entries: &[String], log_dirs: &[PathBuf]) -> Result<(), Stri
     if entries.len() > 1 && entries.iter().any(|entry| entry == ALL_DIRECTORIES) {
         return Err("`*` cannot be combined with other entries".to_owned());
     }
-    let is_unknown = |entry: &&String| !log_dirs.iter().any(|log_dir| names(entry, log_dir));
-    match entries.iter().filter(|it| !it.is_empty()).find(is_unknown) {
-        Some(entry) => Err(format!("{} is not in `log.dirs`", printable(entry))),
+    let is_unknown =
+        |entry: &String| !entry.is_empty() && !log_dirs.iter().any(|log_dir| names(entry, log_dir));
+    // The text may come from a config provider, so the message omits it.
+    match entries.iter().position(is_unknown) {
+        Some(index) => Err(format!("entry {} is not in `log.dirs`", index + 1)),
         None => Ok(()),
     }
 }
