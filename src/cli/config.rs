@@ -189,7 +189,8 @@ fn line(target: &AnyTarget, entry: &ConfigEntry) -> String {
         )
     });
     let others: Vec<_> = others.collect();
-    if !others.is_empty() {
+    // Scripts rely on the two columns of a group's line.
+    if !others.is_empty() && !matches!(target, AnyTarget::Group(_)) {
         line.push_str(&format!("\t(overrides {})", others.join(", ")));
     }
     line

@@ -250,12 +250,8 @@ pub(crate) fn describe(broker: &Settings, overrides: &Overrides) -> Vec<Describe
         if let Some(own) = overrides.get(key.name) {
             add(key.name, Some(own.clone()), ConfigSource::Topic);
         }
-        match inherited {
-            Some((name, value)) if broker.is_set(name) => {
-                add(name, Some(value), ConfigSource::StaticBroker)
-            }
-            Some((name, value)) => add(name, Some(value), ConfigSource::Default),
-            None => {}
+        if let Some((name, value)) = inherited {
+            add(name, Some(value), ConfigSource::Default);
         }
         let (value, source) = match synonyms.first() {
             Some(first) => (first.value.clone(), first.source),
