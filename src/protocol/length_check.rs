@@ -12,7 +12,7 @@ use super::lossy_text::{self, RepairedBody};
 /// length is a varint).
 pub(super) const STRING_SIZE_MAX: usize = 0x7fff;
 
-/// How deep structures may nest. The layouts nest five deep; only a mistake in a table gets here.
+/// How deep structures may nest. The layouts nest six deep; only a mistake in a table gets here.
 const DEPTH_MAX: usize = 8;
 
 /// Decoded memory of any body may reach this, bytes.

@@ -31,7 +31,7 @@ const RESPONSE_SIZE_MAX: usize = 16 << 20;
 #[derive(Clone, Default)]
 pub(crate) struct Node {
     /// Empty if the broker's listener was not found.
-    pub(super) url: String,
+    pub(crate) url: String,
     /// The broker's ID, unless the URL is configured.
     pub(crate) found_id: Option<i32>,
     /// Without credentials.

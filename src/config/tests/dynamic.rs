@@ -97,6 +97,9 @@ fn a_level_is_checked_with_the_other_one() {
 #[test]
 fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
     const READ_EACH_TIME: &[&str] = &[
+        "cordoned.log.dirs",
+        "errors.deadletterqueue.auto.create.topics.enable",
+        "errors.deadletterqueue.topic.name.prefix",
         "max.connections",
         "max.connections.per.ip",
         "producer.id.expiration.ms",
@@ -251,7 +254,7 @@ fn every_ineffective_key_is_stored_described_and_warned_about_once() {
         let text = if name.ends_with("enable") {
             "false"
         } else {
-            "7"
+            "700000"
         };
         let set = [(name, text)];
         assert_eq!(before.check(BrokerLevel::Node, &overrides(&set)), Ok(()));

@@ -177,7 +177,11 @@ fn default_limits_allow_any_value_of_kafkas_size_keys() {
     let sizes = table::keys()
         .filter(|key| key.scope == Scope::Broker && !key.own && key.name.ends_with(".bytes"));
     let text: Vec<_> = sizes
-        .map(|key| format!("{}={}", key.name, i32::MAX))
+        .map(|key| match key.name {
+            // Kafka's own maximum.
+            "max.decompressed.message.bytes" => format!("{}={}", key.name, i32::MAX - 8),
+            name => format!("{name}={}", i32::MAX),
+        })
         .collect();
     let config = load(&text.join("\n")).unwrap();
     assert!(config.shard_request_memory_bytes >= i32::MAX as usize);

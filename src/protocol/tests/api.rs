@@ -57,7 +57,7 @@ fn the_table_is_in_order_and_agrees_with_the_crate() {
 #[test]
 fn every_element_takes_a_byte_and_none_nests_deep() {
     fn visit(layout: &Struct, version: i16, flexible: bool, depth: usize) {
-        assert!(depth <= 5, "{} nests {depth} deep", layout.name);
+        assert!(depth <= 6, "{} nests {depth} deep", layout.name);
         let fields = layout
             .fields
             .iter()

@@ -73,7 +73,7 @@ fn what_closes_a_connection() {
         let key = ApiKey::from_code(key).expect("known");
         assert_eq!(error, FrameError::UnsupportedVersion { key, version });
     }
-    for version in [5, -1, i16::MAX] {
+    for version in [6, -1, i16::MAX] {
         let incoming = parse_request(header(18, version)).expect("answered");
         assert_eq!(incoming, Incoming::UnknownApiVersions { correlation_id: 9 });
     }

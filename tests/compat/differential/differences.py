@@ -152,10 +152,6 @@ PURPOSE = (
         "a delayed duplicate of a marker succeeds without effect; Kafka rejects it",
     ),
     Difference(
-        rows("ConsumerGroupHeartbeat", "a regex matches whole names"), r"4\.Topics\.id of <ba>$",
-        "a member that drops its regex loses the matched topics; Kafka keeps them assigned",
-    ),
-    Difference(
         rows("ConsumerGroupHeartbeat", "a static member changes protocol twice"),
         r"[024]\..*(Epoch|GenerationId)$|[567]\.",
         "docs/differences.md: every migration rebalances",

@@ -113,7 +113,7 @@ class World:
 
     def delete_temporary_topics(self) -> None:
         if self.temporary_topics:
-            body = {"TopicNames": self.temporary_topics, "TimeoutMs": 10_000}
+            body = {"TopicNames": sorted(set(self.temporary_topics)), "TimeoutMs": 10_000}
             self.call("DeleteTopics", 5, body)
 
     # ---- asking ----
@@ -167,6 +167,8 @@ class World:
     def topic(self, word="topic", partitions=1, records=(), configs=None, factor=1):
         """Creates a topic, waits until it is led, and writes the batches given to partition 0."""
         name = self.made(self.name(word), partitions, configs, factor)
+        if self.api in ("Produce", "Fetch", "ListOffsets"):
+            self.temporary_topics.append(name)
         self.learn(name)
         for each in records:
             self.write(name, each)

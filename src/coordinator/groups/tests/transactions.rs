@@ -72,7 +72,10 @@ fn a_pending_offset_becomes_visible_only_at_its_commit_marker() {
 fn classic_members_are_fenced_by_their_generation() {
     let mut it = Harness::new(&[]);
     let by = |id: &str, generation| commit(id, generation, "t", 1);
-    assert_eq!(it.commit_in(7, by("a", 1)), Err(IllegalGeneration));
+    for (version, error) in [(5, IllegalGeneration), (6, GroupIdNotFound)] {
+        it.api_version = version;
+        assert_eq!(it.commit_in(7, by("a", 1)), Err(error));
+    }
     assert_eq!(it.state(), "absent");
     let (id, token) = it.start_join();
     it.joined(token);

@@ -206,10 +206,10 @@ limited("over max.message.bytes until compressed", {"max.message.bytes": "1000"}
 limited("over max.message.bytes once decompressed by the broker",
         {"max.message.bytes": "1000", "compression.type": "uncompressed"},
         lambda w: batch(((b"k", b"v" * 3000),), codec=GZIP))
-for size, codec, stored in ((992, GZIP, "producer"), (993, GZIP, "producer"), (993, GZIP, "lz4"),
+for size, codec, target in ((992, GZIP, "producer"), (993, GZIP, "producer"), (993, GZIP, "lz4"),
                             (993, 0, "producer"), (993, 0, "lz4")):
-    limited(f"max.decompressed.message.bytes: {size} bytes in codec {codec}, stored as {stored}",
-            {"max.decompressed.message.bytes": "1000", "compression.type": stored},
+    limited(f"max.decompressed.message.bytes: {size} bytes in codec {codec}, stored as {target}",
+            {"max.decompressed.message.bytes": "1000", "compression.type": target},
             lambda w, s=size, c=codec: batch(((b"k", b"v" * s),) * 2, codec=c))
 wrong("two hours ahead", lambda w: batch(at=NOW + 2 * HOUR_MS))
 wrong("one record two hours ahead", lambda w: batch(THREE, time_deltas=[0, 2 * HOUR_MS, 0]))
