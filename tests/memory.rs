@@ -98,6 +98,11 @@ fn decoding_takes_no_more_than_the_check_says() {
                 null: false,
             };
             for_every_message(|row, direction, version| {
+                // These nest five arrays, so more elements would exceed the memory limit.
+                let mut fill = fill;
+                if row.name.starts_with("StreamsGroup") {
+                    fill.element_count = element_count.min(3);
+                }
                 let body = Bytes::from(row.sample(direction, version, fill).body);
                 let size = body.len();
                 let checked = check(row, direction, version, body).expect("a sound body");

@@ -22,7 +22,7 @@ pub(super) enum Type {
     Only(i16, &'static Type),
     Tagged(u64, &'static Type),
     /// The text that names a classic group's protocol type.
-    ProtocolType,
+    Protocol,
     /// Bytes, which have a version and these fields if the protocol type is `consumer`.
     Consumer(&'static [Field]),
 }
@@ -98,7 +98,7 @@ const OFFSET: &[Field] = &[
     ("topic_id", Tagged(0, &Uuid)),
 ];
 const CLASSIC_GROUP: &[Field] = &[
-    ("protocol_type", ProtocolType),
+    ("protocol_type", Protocol),
     ("generation", I32),
     ("protocol", Text),
     ("leader", Text),

@@ -123,13 +123,13 @@ impl<'a> Reader<'a> {
     fn sized(&mut self, kind: &Type) -> Result<()> {
         let length = match kind {
             _ if self.is_flexible => (self.input.varint()? as i64).wrapping_sub(1),
-            Type::Text | Type::ProtocolType => i16::from_be_bytes(self.input.array()?).into(),
+            Type::Text | Type::Protocol => i16::from_be_bytes(self.input.array()?).into(),
             _ => i32::from_be_bytes(self.input.array()?).into(),
         };
         match kind {
             _ if length < 0 => self.out.raw("null"),
             Type::Text => self.out.value(self.input.text(length)?),
-            Type::ProtocolType => {
+            Type::Protocol => {
                 let name = self.input.text(length)?;
                 self.is_consumer_protocol = name == "consumer";
                 self.out.value(name)
