@@ -20,9 +20,9 @@ SETTINGS = (
 CLIENTS = (JAVA, FRANZ_OLD)
 ENDS = ("commit", "abort", "commit")
 OFFSETS_TOPIC = "__consumer_offsets"
-# Kafka's numbers for the states. An end has a prepared and a complete one.
-EMPTY, ONGOING = 0, 1
-END_STATUSES = {"commit": (2, 4), "abort": (3, 5)}
+# Kafka's names for the states. An end has a prepared and a complete one.
+EMPTY, ONGOING = "Empty", "Ongoing"
+END_STATUSES = {end: (f"Prepare{end.title()}", f"Complete{end.title()}") for end in ENDS}
 
 Dump = Callable[..., str]
 
