@@ -25,15 +25,17 @@ from replication.tools import Tools
 
 WORKER_COUNT = PROCESS_COUNT * WORKERS_PER_PROCESS
 DEAD_LETTERS = "dlq.jobs"
+WITH_DEAD_LETTERS = (
+    ",errors.deadletterqueue.copy.record.enable=true"
+    f",errors.deadletterqueue.topic.name={DEAD_LETTERS}"
+)
 
 
-def create(nodes: Nodes, tools: Tools, name: str) -> None:
+def create(nodes: Nodes, tools: Tools, name: str, more: str = WITH_DEAD_LETTERS) -> None:
     """Creates a topic of one partition, which the group of the same name reads from its start."""
     tools.run(
         f"kafka-configs --alter --entity-type groups --entity-name {name}"
-        " --add-config share.auto.offset.reset=earliest"
-        ",errors.deadletterqueue.copy.record.enable=true"
-        f",errors.deadletterqueue.topic.name={DEAD_LETTERS}"
+        f" --add-config share.auto.offset.reset=earliest{more}"
     )
     nodes.create_topic(name, 1, {})
     eventually(nodes.check_in_sync)
