@@ -11,6 +11,8 @@ import uuid
 import zipfile
 from functools import cache
 
+from kafka.protocol.schemas.load_json import load_json
+
 from driver.clients import TOOLS
 from driver.kafka import VERSION
 
@@ -37,7 +39,11 @@ def versions(text):
 
 
 def definition_of(name: str) -> dict:
-    with zipfile.ZipFile(TOOLS / "kafka" / f"kafka-clients-{VERSION}.jar") as jar:
+    path = TOOLS / "kafka" / f"kafka-clients-{VERSION}.jar"
+    if not path.exists():
+        # The monitor's suite installs no Kafka, and needs only versions that kafka-python has.
+        return load_json(name)
+    with zipfile.ZipFile(path) as jar:
         text = jar.read(f"common/message/{name}.json").decode()
     definition = json.loads(re.sub(r"(?m)^\s*//.*$", "", text))
     common = {each["name"]: each["fields"] for each in definition.get("commonStructs", [])}
