@@ -142,7 +142,7 @@ impl From<String> for DialError {
     }
 }
 
-/// Who has connected to the controller listener.
+/// The peer of a connection to the controller listener.
 pub(super) enum Caller {
     /// Another node, and its principal.
     Node(Box<Socket>, String),
