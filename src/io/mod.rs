@@ -26,6 +26,7 @@ mod net;
 mod options;
 mod reactor;
 pub mod sim;
+pub(crate) mod store;
 mod sync;
 mod task;
 mod thread_clock;

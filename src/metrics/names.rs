@@ -141,6 +141,18 @@ metrics! {
             "Direct writes that extended their file, which needs a kernel worker.";
         ShareDeadLettered, "share_dead_letter_records", Count,
             "Records that were written to dead-letter topics.";
+        RemoteCopiedBytes, "remote_copied_bytes", Bytes, "Batch bytes uploaded to the store.";
+        RemoteCopiedSegments, "remote_copied_segments", Count,
+            "Segments whose upload the store has confirmed.";
+        RemoteExpiredSegments, "remote_expired_segments", Count,
+            "Remote segments that retention or DeleteRecords removed.";
+        RemoteDownloadedBytes, "remote_downloaded_bytes", Bytes,
+            "Batch bytes downloaded from the store, including read-ahead.";
+        FetchedBytesRemote, "fetched_remote_bytes", Bytes, "Bytes served from the store.";
+        RemoteErrors, "remote_errors", Count,
+            "Uploads, downloads and other work on the store that failed.";
+        RemoteCorruptions, "remote_corruptions", Count,
+            "Reads that found an object missing or corrupt.";
     }
 }
 
@@ -204,6 +216,15 @@ metrics! {
             "Most offsets by which a partition's last stable offset is below its high watermark.";
         ShareDeadLettersPending, "share_dead_letter_pending_records", Count,
             "Records that have yet to be written to dead-letter topics.";
+        RemoteSizeBytes, "remote_size_bytes", Bytes,
+            "Size of the remote segments of the partitions led here.";
+        RemoteSegments, "remote_segments", Count, "Remote segments of the partitions led here.";
+        RemoteCopyLagBytes, "remote_copy_lag_bytes", Bytes,
+            "Size of the rolled segments of the partitions led here that await their upload.";
+        RemoteFailingPartitions, "remote_failing_partitions", Count,
+            "Partitions led here whose latest upload, deletion or manifest access failed.";
+        RemoteReadMemoryBytes, "remote_read_memory_bytes", Bytes,
+            "Memory of downloaded records and indexes.";
     }
 }
 

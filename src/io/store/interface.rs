@@ -1,0 +1,106 @@
+//! What tiered storage needs from an object store.
+//!
+//! A key is a relative path with `/` as its separator. A store must be strongly consistent: once a
+//! put or a deletion has returned, every later get and listing reflects it. A put is atomic and
+//! durable. A request that failed, or whose future was dropped, may still take effect later.
+
+use std::future::Future;
+use std::ops::Range;
+use std::panic::RefUnwindSafe;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::io::Reactor;
+
+/// Keys in one deletion, which is S3's limit.
+pub(crate) const DELETED_KEYS_MAX: usize = 1000;
+
+/// Each lane has its own threads, so that uploads do not delay reads or manifests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lane {
+    Read,
+    Copy,
+    Metadata,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum StoreErrorKind {
+    /// The store works, and has no object with that key.
+    NotFound,
+    /// An operator must act: the credentials, permissions, bucket or certificate are wrong.
+    Rejected,
+    /// The object is shorter than the range or larger than the limit, or its contents are invalid.
+    Corrupt,
+    /// The store is down, slow, full or throttling.
+    Unavailable,
+}
+
+/// The message names the operation, the object's URL and the cause, and never a secret.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct StoreError {
+    pub(crate) kind: StoreErrorKind,
+    pub(crate) message: String,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum StoreRequest {
+    /// Stores the concatenation of `chunks`.
+    Put { key: String, chunks: Vec<Bytes> },
+    /// Reads a whole object of at most `size_max` bytes.
+    Get { key: String, size_max: usize },
+    /// Reads exactly these bytes; the range is not empty.
+    GetRange { key: String, range: Range<u64> },
+    /// Lists the first keys below `prefix`, at any depth, that sort after `start_after`. The prefix
+    /// ends in `/`.
+    List {
+        prefix: String,
+        start_after: Option<String>,
+    },
+    /// Lists every first path component of the store that has keys below it. The result may include
+    /// components whose keys have all been deleted.
+    ListTopLevel,
+    /// Deletes at most [`DELETED_KEYS_MAX`] objects, in any order. A missing one is no error.
+    Delete { keys: Vec<String> },
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum StoreResponse {
+    /// For `Put` and `Delete`.
+    Done,
+    /// For `Get` and `GetRange`.
+    Bytes(Bytes),
+    /// For `List`, and with all components in one page for `ListTopLevel`.
+    Keys(KeyPage),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyPage {
+    /// Whole keys, in byte order. Only the last page may be empty.
+    pub(crate) keys: Vec<String>,
+    pub(crate) is_last: bool,
+}
+
+pub(crate) type Pending = Pin<Box<dyn Future<Output = Result<StoreResponse, StoreError>>>>;
+
+/// A store that all shards share. A call never blocks its shard and ends within a bounded time,
+/// including its retries.
+pub(crate) trait StoreBackend: Send + Sync + RefUnwindSafe {
+    /// The store's URL, without credentials and without a trailing slash.
+    fn url(&self) -> &str;
+
+    fn call(&self, reactor: &Reactor, lane: Lane, request: StoreRequest) -> Pending;
+}
+
+pub(crate) type ObjectStore = Arc<dyn StoreBackend>;
+
+impl StoreError {
+    pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> StoreError {
+        StoreError {
+            kind,
+            message: message.into(),
+        }
+    }
+}
