@@ -10,7 +10,6 @@ import http.client
 import json
 import os
 import secrets
-import shutil
 import signal
 import socket
 import subprocess
@@ -101,13 +100,11 @@ class SeaweedFs:
             "-filer", "-filer.localSocket=filer.sock", "-s3", "-s3.localSocket=s3.sock",
             "-s3.config=s3.json", "-s3.iam=false", "-s3.port.iceberg=0", *self.options,
         ]
-        # With its earlier Raft state, the master would wait 15 s before it elects itself. It
-        # learns the volumes from the volume server.
-        shutil.rmtree(self.directory / "data" / f"m{self.ports['master.port']}", ignore_errors=True)
+        # The user's credentials and proxies must not apply.
+        environment = {"HOME": str(self.directory)}
         with self.log.open("ab") as log:
-            # The environment is replaced so that the user's credentials and proxies do not apply.
             self.process = subprocess.Popen(
-                command, cwd=self.directory, env={"HOME": str(self.directory)},
+                command, cwd=self.directory, env=environment,
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log,
             )
         deadline = time.monotonic() + START_TIMEOUT_S
@@ -125,7 +122,9 @@ class SeaweedFs:
             # This fails if the bucket exists.
             with suppress(RequestFailed):
                 self.request("PUT")
-            self.request("PUT", "probe", body=content)
+            # Once it has a volume, a server blocks writes until about 20 s after its startup.
+            for _ in range(2):
+                self.request("PUT", "probe", body=content)
             return self.request("GET", "probe") == content
         except (OSError, http.client.HTTPException, RequestFailed):
             return False
