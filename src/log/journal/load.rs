@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::backlog::Unreplayed;
-use crate::io::{File, IoClass};
+use crate::io::{DirEntry, File, IoClass};
 use crate::log::recovery::cut::remove_files;
 use crate::log::recovery::open::PARTITION_METADATA;
 use crate::log::{LogDirectory, LogError};
@@ -174,11 +174,12 @@ impl LogDirectory {
     /// Returns whether a log may still have saved batches, which older releases would ignore.
     pub(super) async fn has_saved_batches(&self) -> bool {
         for log in self.journals().unopened(self.path()) {
-            if !self
-                .read_unreplayed(&log)
-                .await
-                .is_ok_and(|it| it.is_empty())
-            {
+            let is_saved = |it: &DirEntry| it.name == UNREPLAYED_FILE && it.size > 0;
+            let may_have_batches = match self.disk().list_dir(&log).await {
+                Ok(entries) => entries.iter().any(is_saved),
+                Err(error) => error.kind() != ErrorKind::NotFound,
+            };
+            if may_have_batches {
                 tracing::warn!(path = %log.display(), "older releases cannot open the log \
                      directory until this partition has replayed its saved batches");
                 return true;

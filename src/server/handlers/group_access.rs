@@ -64,9 +64,8 @@ impl Call {
 
     /// Returns the name of the topic with this ID, if it exists.
     pub(super) fn topic_name(&self, topic_id: uuid::Uuid) -> Option<TopicName> {
-        let image = self.node.shard.image();
-        let name = image.topic(from_uuid(topic_id))?.name.to_string();
-        Some(TopicName(name.into()))
+        let copy = |name: &str| TopicName(name.to_owned().into());
+        self.node.shard.with_topic_name(from_uuid(topic_id), copy)
     }
 
     /// Authorizes `operation` on a group and sends the call to its coordinator. It is on its way,

@@ -19,11 +19,8 @@ pub(in crate::coordinator::groups) fn validate_heartbeat(
     image: &MetadataImage,
     request: &Request,
 ) -> Result<(), Failure> {
-    if !image.is_upgrade_finalized() {
-        let message = "Streams groups are unavailable until the upgrade is finalized; run \
-                       `ringlog cluster finalize`.";
-        return Err(Failure::new(UnsupportedVersion, message));
-    }
+    let finalized = image.check_finalized("A streams group");
+    finalized.map_err(|message| Failure::new(UnsupportedVersion, message))?;
     check_fields(request).map_err(|message| Failure::new(InvalidRequest, message))?;
     let checked = request.topology.as_ref().map_or(Ok(()), check_topology);
     checked.map_err(|message| Failure::new(StreamsInvalidTopology, message))
