@@ -14,7 +14,7 @@ use super::inputs::Inputs;
 use super::listener::{self, HostPort, Listener};
 use super::settings::{Settings, Source};
 use super::topic_config::TopicConfig;
-use super::{ScramUser, assignors, cluster_check, loader, security_check, together};
+use super::{ScramUser, assignors, cluster_check, loader, security_check, tiering, together};
 
 /// `metrics.listener`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,6 +116,8 @@ impl BrokerConfig {
         let mut settings = loader::load(inputs)?;
         together::follow_size_keys(&mut settings);
         assignors::normalize(&mut settings);
+        let log_dirs = log_dirs(&settings)?;
+        tiering::check_on_load(&mut settings, &log_dirs)?;
         check_together(&settings)?;
         settings.shard_cpus()?;
         let node_id = int(&settings, "node.id");
@@ -129,7 +131,7 @@ impl BrokerConfig {
             advertised_listeners,
             listeners,
             metrics_listener: metrics_listener(&settings, HostShare::of(&cluster))?,
-            log_dirs: log_dirs(&settings)?,
+            log_dirs,
             num_partitions: int(&settings, "num.partitions"),
             default_replication_factor: int(&settings, "default.replication.factor"),
             auto_create_topics_enable: settings.boolean("auto.create.topics.enable"),

@@ -15,6 +15,7 @@ use super::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
 use super::key::{Key, Kind, Scope, Synonym};
 use super::listener_stores::{STORE_KEYS, StoreKey};
 use super::settings::{Setting, Settings, Source, default_of};
+use super::tiering::RESTORED_FROM;
 use super::topic::TopicSettings;
 use super::value::Value;
 use super::{ineffective, table};
@@ -97,7 +98,7 @@ impl Key {
 
     /// Whether it cannot be changed while the broker runs.
     pub fn is_read_only(&self) -> bool {
-        !self.dynamic && !STORE_KEYS.contains(&self.name)
+        (!self.dynamic && !STORE_KEYS.contains(&self.name)) || self.name == RESTORED_FROM
     }
 }
 

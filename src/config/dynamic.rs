@@ -14,7 +14,7 @@ use super::per_listener::ListenerKey;
 use super::settings::{Setting, Settings, Source, default_of};
 use super::topic_config::TopicConfig;
 use super::value::Value;
-use super::{ineffective, kafka_names, table, together, unknown};
+use super::{ineffective, kafka_names, table, tiering, together, unknown};
 
 /// Why a TLS or SASL key is rejected. The broker's own store keys are validated elsewhere.
 const READ_AT_STARTUP: &str = "TLS and SASL settings are read at startup, except for a listener's \
@@ -253,6 +253,9 @@ fn why_ineffective(name: &str, text: &str) -> Option<&'static str> {
         ineffective::key(name)?;
         return kafka_names::group_of(name).map(|group| group.reason);
     };
+    if tiering::POOL_SIZE_KEYS.contains(&name) {
+        return Some("the pool is sized at startup, from the static configuration");
+    }
     match key.support {
         Support::Stored(reason) if Value::parse(key, text).ok() != default_of(key) => Some(reason),
         _ => None,

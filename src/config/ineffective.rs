@@ -7,7 +7,6 @@
 use super::kafka_names;
 use super::key::{Key, Kind, Valid};
 
-const LONG_MAX: &str = "9223372036854775807";
 const INT_MAX: &str = "2147483647";
 
 /// The keys that also have the form `listener.name.<listener>.<key>`.
@@ -68,39 +67,9 @@ pub(super) static KEYS: &[Key] = &[
     any("num.replica.fetchers", Kind::Int, "1"),
     at_least("remote.fetch.max.wait.ms", Kind::Int, "500", 1),
     at_least(
-        "remote.list.offsets.request.timeout.ms",
-        Kind::Long,
-        "30000",
-        1,
-    ),
-    at_least(
         "remote.log.index.file.cache.total.size.bytes",
         Kind::Long,
         "1073741824",
-        1,
-    ),
-    at_least(
-        "remote.log.manager.copier.thread.pool.size",
-        Kind::Int,
-        "10",
-        1,
-    ),
-    at_least(
-        "remote.log.manager.copy.max.bytes.per.second",
-        Kind::Long,
-        LONG_MAX,
-        1,
-    ),
-    at_least(
-        "remote.log.manager.expiration.thread.pool.size",
-        Kind::Int,
-        "10",
-        1,
-    ),
-    at_least(
-        "remote.log.manager.fetch.max.bytes.per.second",
-        Kind::Long,
-        LONG_MAX,
         1,
     ),
     at_least(
@@ -115,5 +84,4 @@ pub(super) static KEYS: &[Key] = &[
         "2",
         1,
     ),
-    at_least("remote.log.reader.threads", Kind::Int, "10", 1),
 ];

@@ -66,6 +66,7 @@ const TLS_PROVIDERS: &str = "Java's TLS options";
 const KERBEROS: &str = "Kerberos";
 const SASL_LOGIN: &str = "SASL login options";
 const DELEGATION_TOKENS: &str = "Delegation tokens";
+pub(super) const STORAGE_PLUGINS: &str = "Tiered storage plugins";
 const QUOTAS: &str = "Other quotas";
 const REMOVED: &str = "Removed from Kafka";
 const OLD_ADDRESSES: &str = "Legacy addresses";
@@ -409,10 +410,6 @@ pub static GROUPS: &[Group] = &[
             "controller.quota.window.num",
             "controller.quota.window.size.seconds",
             "max.connection.creation.rate",
-            "remote.log.manager.copy.quota.window.num",
-            "remote.log.manager.copy.quota.window.size.seconds",
-            "remote.log.manager.fetch.quota.window.num",
-            "remote.log.manager.fetch.quota.window.size.seconds",
             "replication.quota.window.num",
             "replication.quota.window.size.seconds",
         ],
@@ -436,36 +433,46 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Tiered storage",
-        rest: Rest::NotBuilt,
-        reason: "tiered storage is not implemented",
+        title: STORAGE_PLUGINS,
+        rest: Rest::NotNeeded,
+        reason: "Ringlog cannot load Java classes, and `remote.log.storage.url` selects its \
+                 built-in store",
         names: &[
-            "follower.fetch.last.tiered.offset.enable",
-            "remote.fetch.max.wait.ms",
-            "remote.list.offsets.request.timeout.ms",
-            "remote.log.index.file.cache.total.size.bytes",
-            "remote.log.index.file.cache.ttl.ms",
-            "remote.log.manager.copier.thread.pool.size",
-            "remote.log.manager.copy.max.bytes.per.second",
-            "remote.log.manager.expiration.thread.pool.size",
-            "remote.log.manager.fetch.max.bytes.per.second",
-            "remote.log.manager.follower.thread.pool.size",
-            "remote.log.manager.task.interval.ms",
-            "remote.log.manager.task.retry.backoff.max.ms",
-            "remote.log.manager.task.retry.backoff.ms",
-            "remote.log.manager.task.retry.jitter",
-            "remote.log.manager.thread.pool.size",
             "remote.log.metadata.custom.metadata.max.bytes",
             "remote.log.metadata.manager.class.name",
             "remote.log.metadata.manager.class.path",
             "remote.log.metadata.manager.impl.prefix",
             "remote.log.metadata.manager.listener.name",
-            "remote.log.reader.max.pending.tasks",
-            "remote.log.reader.threads",
             "remote.log.storage.manager.class.name",
             "remote.log.storage.manager.class.path",
             "remote.log.storage.manager.impl.prefix",
-            "remote.log.storage.system.enable",
+        ],
+    },
+    Group {
+        title: "Tiered storage tuning",
+        rest: Rest::NotNeeded,
+        reason: "fetches never wait for the store, indexes are cached only in memory, and a new \
+                 replica starts at the leader's local log start offset",
+        names: &[
+            "follower.fetch.last.tiered.offset.enable",
+            "remote.fetch.max.wait.ms",
+            "remote.log.index.file.cache.total.size.bytes",
+            "remote.log.index.file.cache.ttl.ms",
+        ],
+    },
+    Group {
+        title: "Tiered storage scheduling",
+        rest: Rest::NotNeeded,
+        reason: "Ringlog schedules its requests to the store and smooths their rates by itself",
+        names: &[
+            "remote.log.manager.copy.quota.window.num",
+            "remote.log.manager.copy.quota.window.size.seconds",
+            "remote.log.manager.fetch.quota.window.num",
+            "remote.log.manager.fetch.quota.window.size.seconds",
+            "remote.log.manager.follower.thread.pool.size",
+            "remote.log.manager.task.retry.jitter",
+            "remote.log.manager.thread.pool.size",
+            "remote.log.reader.max.pending.tasks",
         ],
     },
     Group {

@@ -16,7 +16,7 @@ use super::providers::{self, Providers, Unlisted, Unresolved};
 use super::security::{AUTHORIZER, PROTOCOL_MAP};
 use super::settings::{Setting, Settings, Source, default_of};
 use super::value::Value;
-use super::{environment, images, logins, properties, table, unknown, zookeeper};
+use super::{environment, images, logins, properties, table, tiering, unknown, zookeeper};
 
 /// Shown in place of a value that may be a secret.
 const HIDDEN: &str = "[hidden]";
@@ -56,6 +56,9 @@ pub(super) fn load(inputs: Inputs<'_>) -> Result<Settings, ConfigErrors> {
             Ok(()) => {}
             Err(error) if table::is_cluster_key(&entry.name) => {
                 loader.settings.add_invalid_cluster_value(*error);
+            }
+            Err(error) if table::is_kafka_store_key(&entry.name) => {
+                loader.settings.add_invalid_store_value(*error);
             }
             Err(error) if matters_only_with_security(entry) => {
                 loader.settings.add_invalid_security_value(*error);
@@ -288,10 +291,8 @@ impl Loader {
 
     fn set(&mut self, key: &'static Key, entry: &Entry, providers: &Providers<'_>) -> Applied {
         let Entry { place, name, .. } = entry;
-        let shown = match key.is_sensitive() {
-            true => HIDDEN,
-            false => &entry.text,
-        };
+        let is_secret = key.is_sensitive() || tiering::may_hold_credentials(key.name, &entry.text);
+        let shown = if is_secret { HIDDEN } else { &entry.text };
         let resolved = self.resolved(entry, shown, providers)?;
         let text = resolved.as_deref().unwrap_or(&entry.text).trim();
         if means_unset(key, text) {
@@ -366,6 +367,9 @@ impl Loader {
             if !entry.text.trim().is_empty() {
                 let text = format!("{place}: `{name}` has no effect: {reason}");
                 self.settings.warn(text);
+                if group.title == kafka_names::STORAGE_PLUGINS {
+                    self.settings.mark_storage_plugin();
+                }
             }
             return Ok(());
         }

@@ -71,6 +71,7 @@ mod streams;
 pub mod table;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod together;
 mod topic;
 mod topic_config;
@@ -107,6 +108,10 @@ pub use settings::{Setting, Settings, Source};
 pub(crate) use shard_cpus::ShardCpus;
 pub(crate) use share::{DeadLetterTopic, ShareGroupSettings, ShareOffsetReset, ShareSettings};
 pub(crate) use streams::{STREAMS_ASSIGNOR, StreamsSettings};
+pub(crate) use tiering::{
+    REMOTE_STORAGE_ENABLE, RESTORED_FROM, RemoteSettings, RestoreSource, STORE_URL, StoreLocation,
+    StoreSettings, TieringConfig, check_tiering, has_store,
+};
 pub(crate) use topic::TopicSettings;
 pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType};
 pub use topic_config::TopicConfig;

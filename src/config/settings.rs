@@ -46,6 +46,10 @@ pub struct Settings {
     invalid_cluster_values: Vec<ConfigError>,
     /// The security keys that were not applied. They are errors only on a node that uses security.
     invalid_security_values: Vec<ConfigError>,
+    /// Kafka's keys of tiered storage that were not applied. They are errors only with a store.
+    invalid_store_values: Vec<ConfigError>,
+    /// Whether one of Kafka's plugins for tiered storage is configured.
+    has_storage_plugin: bool,
     /// The keys with a listener prefix, by full name. An empty value is `None`.
     per_listener: Arc<BTreeMap<String, (ListenerKey, Setting)>>,
     /// The entries from a JAAS file, for mechanisms that have no `sasl.jaas.config` of their own.
@@ -80,6 +84,8 @@ impl Settings {
             provided: BTreeMap::new(),
             invalid_cluster_values: Vec::new(),
             invalid_security_values: Vec::new(),
+            invalid_store_values: Vec::new(),
+            has_storage_plugin: false,
             per_listener: Arc::default(),
             file_logins: Arc::default(),
             first_metadata: Arc::default(),
@@ -183,6 +189,22 @@ impl Settings {
 
     pub(super) fn invalid_security_values(&self) -> &[ConfigError] {
         &self.invalid_security_values
+    }
+
+    pub(super) fn add_invalid_store_value(&mut self, error: ConfigError) {
+        self.invalid_store_values.push(error);
+    }
+
+    pub(super) fn take_invalid_store_values(&mut self) -> Vec<ConfigError> {
+        std::mem::take(&mut self.invalid_store_values)
+    }
+
+    pub(super) fn mark_storage_plugin(&mut self) {
+        self.has_storage_plugin = true;
+    }
+
+    pub(super) fn has_storage_plugin(&self) -> bool {
+        self.has_storage_plugin
     }
 
     pub(super) fn put_per_listener(&mut self, name: ListenerKey, setting: Setting) {

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use super::settings::{Setting, Settings};
+use super::tiering;
 use super::value::Value;
 
 /// A violated rule.
@@ -39,18 +40,24 @@ pub(super) fn first_mistake(settings: &Settings) -> Option<Mistake> {
         .or_else(|| compaction_lags(settings))
         .or_else(|| nobody_let_in(settings))
         .or_else(|| group_timeouts(settings))
+        .or_else(|| tiering::local_retention_mistake(settings))
 }
 
-/// Checks only the key that takes effect, as Kafka does.
-fn zero_retention(settings: &Settings) -> Option<Mistake> {
+/// Returns the key of the retention time that takes effect.
+pub(super) fn retention_time_key(settings: &Settings) -> Option<&'static str> {
     let names = [
         "log.retention.ms",
         "log.retention.minutes",
         "log.retention.hours",
     ];
-    let name = names
+    names
         .into_iter()
-        .find(|name| settings.number_if_set(name).is_some())?;
+        .find(|name| settings.number_if_set(name).is_some())
+}
+
+/// Checks only the key that takes effect, as Kafka does.
+fn zero_retention(settings: &Settings) -> Option<Mistake> {
+    let name = retention_time_key(settings)?;
     (settings.number(name) == 0).then(|| Mistake {
         name,
         other: name,

@@ -9,6 +9,7 @@ use super::key::{Key, Scope};
 use super::replication::ThrottledReplicas;
 use super::settings::{Setting, Settings, Source, default_of};
 use super::table;
+use super::tiering::TieringConfig;
 use super::value::Value;
 
 /// The size of the largest batch that recovery reads, in bytes. A larger `max.message.bytes` is
@@ -89,6 +90,7 @@ pub(crate) struct TopicSettings {
     /// Age at which a segment is rolled, in the time of its records.
     pub(crate) segment_ms: i64,
     pub(crate) throttled_replicas: ThrottledReplicas,
+    pub(crate) tiering: TieringConfig,
 }
 
 impl TopicSettings {
@@ -169,9 +171,11 @@ impl TopicSettings {
 
     fn from_settings(settings: &Settings) -> TopicSettings {
         let policy = settings.list("cleanup.policy");
+        let tiering = TieringConfig::of(settings);
         TopicSettings {
             cleanup_policy: CleanupPolicy {
-                compact: policy.iter().any(|word| word == "compact"),
+                // The broker's default policy may change after a topic became tiered.
+                compact: !tiering.is_enabled && policy.iter().any(|word| word == "compact"),
                 delete: policy.iter().any(|word| word == "delete"),
             },
             compaction: CompactionConfig::of(settings),
@@ -213,6 +217,7 @@ impl TopicSettings {
             segment_index_bytes: size(settings, "segment.index.bytes"),
             segment_ms: settings.number("segment.ms"),
             throttled_replicas: ThrottledReplicas::of(settings),
+            tiering,
         }
     }
 

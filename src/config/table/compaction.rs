@@ -1,21 +1,12 @@
-//! Keys of compaction and tiered storage. The latter have no effect, but Kafka's clients set them
-//! when they create topics, so they are checked and kept.
+//! Keys of compaction.
 
-use super::super::key::{Key, Kind, Support, Valid, same};
-
-const TIERED: Support = Support::Stored("tiered storage is not implemented");
+use super::super::key::{Key, Kind, Valid, same};
 
 const DELETE_RETENTION_DOC: &str = "How long a compacted topic retains tombstones.";
 const DIRTY_RATIO_DOC: &str =
     "The fraction of a log that must be uncompacted before it is eligible for compaction.";
 const MIN_LAG_DOC: &str = "The minimum time that a record stays uncompacted.";
 const MAX_LAG_DOC: &str = "The maximum time before a record becomes eligible for compaction.";
-const COPY_TIME_DOC: &str = "The age at which a segment is uploaded.";
-const COPY_SIZE_DOC: &str = "The amount of newer data at which a segment is uploaded.";
-const LOCAL_TIME_DOC: &str =
-    "The age at which a tiered segment is deleted from the local disk. -2 uses `retention.ms`.";
-const LOCAL_SIZE_DOC: &str =
-    "The maximum local size of a tiered partition. -2 uses `retention.bytes`.";
 
 pub(super) const KEYS: &[Key] = &[
     Key::broker("log.cleaner.enable", Kind::Boolean)
@@ -103,79 +94,4 @@ pub(super) const KEYS: &[Key] = &[
     .default("9223372036854775807")
     .valid(Valid::AtLeast(1))
     .doc(MAX_LAG_DOC),
-    Key::topic("remote.storage.enable", Kind::Boolean, &[])
-        .default("false")
-        .support(Support::Only(
-            &["false"],
-            "tiered storage is not implemented",
-        ))
-        .doc("Whether old segments move to tiered storage."),
-    Key::topic("remote.log.copy.disable", Kind::Boolean, &[])
-        .default("false")
-        .support(TIERED)
-        .doc("Whether tiered data is read-only."),
-    Key::topic("remote.log.delete.on.disable", Kind::Boolean, &[])
-        .default("false")
-        .support(TIERED)
-        .doc("Whether disabling tiered storage deletes the topic's remote data."),
-    Key::broker("log.local.retention.ms", Kind::Long)
-        .dynamic()
-        .default("-2")
-        .valid(Valid::AtLeast(-2))
-        .support(TIERED)
-        .doc(LOCAL_TIME_DOC),
-    Key::topic(
-        "local.retention.ms",
-        Kind::Long,
-        &[same("log.local.retention.ms")],
-    )
-    .default("-2")
-    .valid(Valid::AtLeast(-2))
-    .support(TIERED)
-    .doc(LOCAL_TIME_DOC),
-    Key::broker("log.local.retention.bytes", Kind::Long)
-        .dynamic()
-        .default("-2")
-        .valid(Valid::AtLeast(-2))
-        .support(TIERED)
-        .doc(LOCAL_SIZE_DOC),
-    Key::topic(
-        "local.retention.bytes",
-        Kind::Long,
-        &[same("log.local.retention.bytes")],
-    )
-    .default("-2")
-    .valid(Valid::AtLeast(-2))
-    .support(TIERED)
-    .doc(LOCAL_SIZE_DOC),
-    Key::broker("log.remote.copy.lag.ms", Kind::Long)
-        .dynamic()
-        .default("0")
-        .valid(Valid::AtLeast(-1))
-        .support(TIERED)
-        .doc(COPY_TIME_DOC),
-    Key::topic(
-        "remote.copy.lag.ms",
-        Kind::Long,
-        &[same("log.remote.copy.lag.ms")],
-    )
-    .default("0")
-    .valid(Valid::AtLeast(-1))
-    .support(TIERED)
-    .doc(COPY_TIME_DOC),
-    Key::broker("log.remote.copy.lag.bytes", Kind::Long)
-        .dynamic()
-        .default("-1")
-        .valid(Valid::AtLeast(-1))
-        .support(TIERED)
-        .doc(COPY_SIZE_DOC),
-    Key::topic(
-        "remote.copy.lag.bytes",
-        Kind::Long,
-        &[same("log.remote.copy.lag.bytes")],
-    )
-    .default("-1")
-    .valid(Valid::AtLeast(-1))
-    .support(TIERED)
-    .doc(COPY_SIZE_DOC),
 ];

@@ -3,7 +3,7 @@
 use super::super::key::{Key, Scope};
 use super::{
     cluster, compaction, fetch, groups, io, log, network, node, retention, security, shard, share,
-    streams, topics, transactions,
+    streams, tiering, topics, transactions,
 };
 
 /// In the order in which documents show them.
@@ -18,7 +18,9 @@ static THEMES: &[Theme] = &[
     theme("Cluster", cluster::KEYS),
     theme("Segments, batches and flushing", log::KEYS),
     theme("Retention", retention::KEYS),
-    theme("Compaction and tiered storage", compaction::KEYS),
+    theme("Compaction", compaction::KEYS),
+    theme("Object store", tiering::STORE_KEYS),
+    theme("Tiered topics", tiering::TOPIC_KEYS),
     theme("Fetching", fetch::KEYS),
     theme("Consumer groups", groups::KEYS),
     theme("Share groups", share::KEYS),

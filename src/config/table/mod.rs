@@ -14,6 +14,7 @@ mod security;
 mod shard;
 mod share;
 mod streams;
+mod tiering;
 mod topics;
 mod transactions;
 
@@ -22,4 +23,5 @@ pub(super) use groups::KEYS as GROUP_KEYS;
 pub use lookup::{Theme, broker_key, keys, themes, topic_key};
 pub(super) use security::{is_security_key, security_keys};
 pub(super) use share::KEYS as SHARE_KEYS;
+pub(super) use tiering::is_kafka_store_key;
 pub(super) use transactions::KEYS as TRANSACTION_KEYS;

@@ -1,0 +1,72 @@
+//! The value of `remote.storage.restored.from`: `DIRECTORY:GENERATION:END0,END1,...`.
+
+use std::fmt;
+use std::str::FromStr;
+
+pub(crate) const RESTORED_FROM: &str = "remote.storage.restored.from";
+
+/// The longest topic name, a dot and a topic ID.
+const DIRECTORY_SIZE_MAX: usize = 249 + 1 + 36;
+
+/// Leaves room for the offsets of new records, and for later generations.
+const NUMBER_MAX: i64 = i64::MAX / 2;
+
+/// The directory of the object store that a restored topic has taken over.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct RestoreSource {
+    /// One path component, directly under the store's URL.
+    pub(crate) directory: String,
+    /// Higher than the generation of every earlier owner of the directory. The first owner has 0.
+    pub(crate) generation: u64,
+    /// The offset at which each restored partition's local log starts. Partitions that were added
+    /// later have no entry, and start at 0.
+    pub(crate) end_offsets: Vec<i64>,
+}
+
+impl FromStr for RestoreSource {
+    /// The reason, in the style of Kafka's `ConfigDef`.
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<RestoreSource, &'static str> {
+        let parts: Vec<&str> = text.trim().splitn(4, ':').collect();
+        let [directory, generation, end_offsets] = parts[..] else {
+            return Err("Value must have the form DIRECTORY:GENERATION:END0,END1,...");
+        };
+        if !is_topic_directory(directory) {
+            return Err("The directory must be a single name of the form TOPIC.TOPIC_ID");
+        }
+        let generation = number(generation).filter(|&generation| generation > 0);
+        let generation = generation.ok_or("The generation must be a number from 1 to 2^62 - 1")?;
+        let end_offsets: Option<Vec<i64>> = end_offsets.split(',').map(number).collect();
+        Ok(RestoreSource {
+            directory: directory.to_owned(),
+            generation: generation.unsigned_abs(),
+            end_offsets: end_offsets
+                .ok_or("Each end offset must be a number from 0 to 2^62 - 1")?,
+        })
+    }
+}
+
+impl fmt::Display for RestoreSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}:", self.directory, self.generation)?;
+        for (index, offset) in self.end_offsets.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "," };
+            write!(f, "{separator}{offset}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Text on both sides of the last dot also rules out `.` and `..`.
+fn is_topic_directory(name: &str) -> bool {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    name.len() <= DIRECTORY_SIZE_MAX
+        && name.bytes().all(is_legal)
+        && (name.rsplit_once('.')).is_some_and(|(topic, id)| !topic.is_empty() && !id.is_empty())
+}
+
+fn number(text: &str) -> Option<i64> {
+    let number = text.parse().ok();
+    number.filter(|number| (0..=NUMBER_MAX).contains(number))
+}
