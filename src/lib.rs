@@ -41,6 +41,7 @@
 //! | 3 | [`fetch_session`] | Incremental fetch sessions and their cache |
 //! | 3 | [`share_partition`] | In-flight records and sessions of share groups (private) |
 //! | 3 | [`metadata`] | Metadata records, images and deltas |
+//! | 3 | [`remote`] | Formats and fencing of partitions in an object store (private) |
 //! | 3 | [`purgatory`] | Delayed produce and fetch operations |
 //! | 3 | [`client`] | Kafka client: connections, producer, fetcher and admin calls |
 //! | 3 | [`http`] | Minimal HTTP server for `/metrics` and `/status` |
@@ -75,6 +76,7 @@ pub mod profile;
 pub mod protocol;
 pub mod purgatory;
 pub(crate) mod quorum;
+pub(crate) mod remote;
 pub mod security;
 pub mod server;
 pub mod shard;

@@ -13,7 +13,7 @@
 //! | `write` | The tail, segment writes, group commit, rolls and recycled files | 1-3, 5, 6 |
 //! | `read`, `zero_copy` | Reads by offset and time, verification, and sending from files | |
 //! | `recovery` | Checkpoints, opening a log, torn writes and corruption, imports | 4, 7-9 |
-//! | `retention` | The log start offset, and removal of files | 9 |
+//! | `retention` | The log start offset, removal of files, and segments for uploads | 9 |
 //! | `cleaner` | Compaction | 11 |
 //! | `replica` | Appends of followers, truncation, moves and quarantine | 7 |
 //! | `aborts` | Aborted transactions | |
@@ -72,6 +72,7 @@ pub use read::read_types::{
     ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset,
 };
 pub use read::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
+pub(crate) use read::time_lookup::{first_of_batch, latest_of_batch};
 pub use read::verification::VerifyPace;
 pub use recovery::adoption::{AdoptionError, KafkasLog, adopt, examine};
 pub use recovery::checkpoint::CHECKPOINT_FILE;

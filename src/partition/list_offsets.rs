@@ -31,7 +31,7 @@ impl OffsetSpec {
             -3 => (OffsetSpec::MaxTimestamp, 7),
             -4 => (OffsetSpec::EarliestLocal, 8),
             -5 => (OffsetSpec::LatestTiered, 9),
-            // Without tiered storage, no offset awaits an upload either.
+            // The same without tiering: no offset awaits an upload either.
             -6 => (OffsetSpec::LatestTiered, 11),
             0.. => (OffsetSpec::Timestamp(timestamp), 0),
             _ => return Err(ErrorCode::UnsupportedVersion),
@@ -85,7 +85,7 @@ impl Leader {
                 offset: end,
                 leader_epoch: self.leader_epoch(),
             }),
-            // Without tiered storage all of the log is local.
+            // The shard looks up what a tiered partition has before its local log.
             OffsetSpec::Earliest | OffsetSpec::EarliestLocal => Ok(OffsetAnswer::Known {
                 offset: log.log_start_offset,
                 leader_epoch: log

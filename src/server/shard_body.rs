@@ -116,6 +116,14 @@ impl BrokerPlan {
         }
     }
 
+    /// For simulations only: replaces the object store.
+    pub(crate) fn with_store(self, store: crate::io::store::ObjectStore) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_store(store),
+            ..self
+        }
+    }
+
     /// For simulations only: records every metadata image that a shard applies.
     pub(crate) fn with_image_log(self, log: ImageLog) -> BrokerPlan {
         BrokerPlan {

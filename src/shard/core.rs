@@ -30,6 +30,7 @@ use super::replication::state::Replication;
 use super::share::{self, registry::Shares};
 use super::startup::lifecycle;
 use super::startup::state::Lifecycle;
+use super::tiering::{self, Tiering};
 use super::transactions::coordinators::{self as transactions, Transactions};
 use crate::batch::Decompressor;
 use crate::config::BrokerConfig;
@@ -73,6 +74,7 @@ pub(super) struct Core {
     pub(super) transactions: Transactions,
     pub(super) lifecycle: Lifecycle,
     pub(super) replication: Replication,
+    pub(super) tiering: Tiering,
     /// Set on shard 0 while the node takes part in a cluster.
     pub(super) cluster: RefCell<Option<Rc<ClusterNode>>>,
 }
@@ -126,6 +128,7 @@ impl Shard {
                     plan.throttles,
                     plan.broken_replication,
                 ),
+                tiering: Tiering::new(reactor, &plan.config, plan.store, plan.remote_rates),
                 cluster: RefCell::new(None),
                 inter_broker: plan.inter_broker,
                 config: plan.config,
@@ -139,6 +142,7 @@ impl Shard {
         reactor
             .spawn(producer_expiry::run(Rc::clone(&core)))
             .detach();
+        reactor.spawn(tiering::run(Rc::clone(&core))).detach();
         reactor.spawn(produce::expire_waiters(core)).detach();
         shard
     }

@@ -50,6 +50,7 @@ impl Core {
         self.set_share_gauges();
         self.set_group_gauges();
         self.set_stable_offset_gauges();
+        self.set_tiering_gauges(&replicas);
         super::replicas::cleaner::set_gauges(self);
         if let Some(load) = self.reactor.load() {
             metrics.set(Gauge::ReactorTasks, gauge(load.tasks));

@@ -16,9 +16,10 @@ use super::fetch::query::{FetchQuery, PartitionRead, RangeChunk, RangeQuery};
 use super::metadata::controller_log::Job;
 use super::metadata::image::OpenedLogs;
 use super::profiling::{ProfileCommand, ProfileReply};
-use super::replicas::describe::{LogSize, Producers};
+use super::replicas::describe::{LogSize, Producers, RemoteLogs};
 use super::replicas::enlistment::Transaction;
 use super::replicas::leader_epochs::EpochEnd;
+use super::replicas::list_offsets::OffsetQuery;
 use super::replicas::moves::{MoveProgress, MoveRequest};
 use super::replicas::produce::Produced;
 use super::replication::condition::{NodeCondition, ShardReport};
@@ -93,7 +94,7 @@ pub(super) enum Request {
         queries: Vec<RangeQuery>,
     },
     ListOffsets {
-        items: Vec<ListOffsetsItem>,
+        items: Vec<OffsetQuery>,
     },
     /// What each log takes: of all logs of the shard (`None`), or of these partitions.
     LogSizes {
@@ -192,7 +193,7 @@ pub(super) enum Reply {
     FetchSession(Option<Box<FetchSession>>),
     Ranges(Vec<Result<RangeChunk, ErrorCode>>),
     ListOffsets(Vec<ListedOffset>),
-    LogSizes(Vec<LogSize>),
+    LogSizes(Vec<LogSize>, RemoteLogs),
     Producers(Vec<Producers>),
     /// Where each log starts now.
     RecordsDeleted(Vec<Result<Offset, ErrorCode>>),

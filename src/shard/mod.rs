@@ -36,6 +36,7 @@ mod replicas;
 mod replication;
 mod share;
 mod startup;
+mod tiering;
 pub(crate) mod transactions;
 
 pub use self::core::Shard;
@@ -58,9 +59,11 @@ pub use message::{
 };
 pub use metadata::state::TopicView;
 pub use plan::ShardPlan;
+pub(crate) use replicas::describe::RemoteLogs;
 pub use replicas::describe::{DescribedLogDir, LogSize};
 pub(crate) use replicas::enlistment::Transaction;
 pub use replicas::leader_epochs::EpochEnd;
+pub(crate) use replicas::list_offsets::OffsetQuery;
 pub(crate) use replicas::moves::MoveProgress;
 pub use replicas::replica::ProduceOutcome;
 pub(crate) use replication::BrokenReplication;

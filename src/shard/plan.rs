@@ -12,9 +12,11 @@ use super::replication::BrokenReplication;
 use super::replication::throttle::Throttles;
 use super::share::session::SessionTable;
 use super::startup::prepare::DirectoryLocks;
+use super::tiering::RemoteRates;
 use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
 use crate::io::MeshBuilder;
+use crate::io::store::{self, ObjectStore};
 use crate::log::{
     BrokenCleaning, BrokenJournal, CleanerResources, Journals, Landmarks, ProducedBytes,
 };
@@ -35,6 +37,8 @@ pub struct ShardPlan {
     pub(super) broken: Broken,
     pub(super) broken_replication: Option<BrokenReplication>,
     pub(super) throttles: Throttles,
+    pub(super) store: Option<ObjectStore>,
+    pub(super) remote_rates: RemoteRates,
     pub(super) landmarks: Landmarks,
     pub(super) image_log: Option<ImageLog>,
     pub(super) published: Published,
@@ -53,6 +57,8 @@ impl ShardPlan {
             transaction_memory: MemoryBudget::new(config.transaction_settings().memory_bytes),
             cleaner: CleanerResources::new(shard_count * config.log_dirs.len()),
             share_sessions: SessionTable::new(config.share_settings().sessions_max),
+            store: config.store_settings().as_ref().map(store::open),
+            remote_rates: RemoteRates::default(),
             config,
             produced_bytes: ProducedBytes::default(),
             journals: Journals::default(),
@@ -84,6 +90,12 @@ impl ShardPlan {
     /// For simulations only: breaks a rule of replication.
     pub(crate) fn with_broken_replication(mut self, broken: Option<BrokenReplication>) -> Self {
         self.broken_replication = broken;
+        self
+    }
+
+    /// For simulations only: replaces the object store.
+    pub(crate) fn with_store(mut self, store: ObjectStore) -> ShardPlan {
+        self.store = Some(store);
         self
     }
 

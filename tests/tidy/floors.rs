@@ -20,6 +20,7 @@ pub(super) const FLOORS: &[(&str, u8)] = &[
     ("log", 3),
     ("metadata", 3),
     ("purgatory", 3),
+    ("remote", 3),
     ("share_partition", 3),
     ("controller", 4),
     ("coordinator", 4),

@@ -380,7 +380,8 @@ async fn search<T: Send + 'static>(
     log.reactor.beside(work).await
 }
 
-fn first_of_batch(
+/// Returns the first record from `log_start_offset` on whose timestamp is wanted.
+pub(crate) fn first_of_batch(
     batch: &BatchView<'_>,
     records: &[u8],
     log_start_offset: Offset,
@@ -396,7 +397,7 @@ fn first_of_batch(
 }
 
 /// The record with the largest timestamp, the first of several; none of them has none.
-fn latest_of_batch(
+pub(crate) fn latest_of_batch(
     batch: &BatchView<'_>,
     records: &[u8],
     log_start_offset: Offset,

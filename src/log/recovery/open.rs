@@ -224,8 +224,7 @@ impl<'a> Opening<'a> {
             let Some(offset) = self.restart.take() else {
                 return Ok(checkpoint);
             };
-            let empty = restart::empty_checkpoint(offset, &self.options.config);
-            restart::complete(self.directory, &self.path, &empty).await?;
+            restart::resume(self.directory, &self.path, offset, &self.options.config).await?;
         }
     }
 

@@ -3,7 +3,8 @@
 //!
 //! The file `OFFSET.restart` commits the restart. Then all segment files are renamed out of use, an
 //! empty segment and a new checkpoint are created, and the file is removed. Recovery repeats these
-//! steps if it finds the file, so a crash leaves either the old log or the empty one.
+//! steps if it finds the file, so a crash leaves either the old log or the empty one. The file
+//! holds the snapshot of the producers that the empty log begins with, if there are any.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -17,13 +18,22 @@ use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
 use crate::log::segment_index::SegmentIndex;
 use crate::log::{LEADER_EPOCH_CHECKPOINT, Log, LogConfig, LogDirectory, LogError};
-use crate::log_state::{LogState, RecoveryCheckpoint};
+use crate::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
 use crate::types::Offset;
 
 impl Log {
     /// Drops all records, producers and epochs. The log then starts and ends at `offset`, durably.
     /// Nothing may be appended until it returns.
     pub(crate) async fn restart_at(&self, offset: Offset) -> Result<(), LogError> {
+        self.restart_with(offset, ProducerState::default()).await
+    }
+
+    /// Like [`Log::restart_at`], but the log then knows `producers`, which are those at `offset`.
+    pub(crate) async fn restart_with(
+        &self,
+        offset: Offset,
+        producers: ProducerState,
+    ) -> Result<(), LogError> {
         let log = &self.inner;
         let _turn = log.replication.rewinding.acquire(1).await;
         log.check_open()?;
@@ -31,20 +41,29 @@ impl Log {
             return Err(truncation::out_of_range(log, offset));
         }
         log.is_truncating.set(true);
-        let restarted = restart(log, offset).await;
+        let restarted = restart(log, offset, producers).await;
         truncation::finish(log);
         restarted.inspect_err(|error| log.directory.fail(error))
     }
 }
 
-async fn restart(log: &Rc<LogInner>, offset: Offset) -> Result<(), LogError> {
+async fn restart(
+    log: &Rc<LogInner>,
+    offset: Offset,
+    producers: ProducerState,
+) -> Result<(), LogError> {
+    if producers.may_have_transactions_from(0) {
+        log.directory.allow_transactions().await?;
+    }
     let _paused = truncation::pause(log).await?;
     let _names = log.names.acquire(1).await;
     let marker = segment_path(&log.path, offset, extension::RESTART);
-    log.space_wait().write_file(&marker, &[]).await?;
+    let snapshot = snapshot_of(&producers).unwrap_or_default();
+    log.space_wait().write_file(&marker, &snapshot).await?;
     tracing::info!(partition = %log.partition, offset, "restarting the log without its records");
     let config = log.config.borrow().clone();
-    let empty = empty_checkpoint(offset, &config);
+    let mut empty = empty_checkpoint(offset, producers, &config);
+    (empty.state.producers.transactions).start_all_ages(log.reactor.now());
     let active = Segment::sealed(offset, 0, offset, log.reactor.wall_clock());
     let cut = Cut {
         segment: Rc::clone(&active),
@@ -73,9 +92,41 @@ async fn restart(log: &Rc<LogInner>, offset: Offset) -> Result<(), LogError> {
     Ok(())
 }
 
-pub(in crate::log) fn empty_checkpoint(offset: Offset, config: &LogConfig) -> RecoveryCheckpoint {
+fn snapshot_of(producers: &ProducerState) -> Option<Vec<u8>> {
+    (!producers.is_empty()).then(|| producers.encode_snapshot())
+}
+
+/// Completes the restart at `offset` that a crash interrupted.
+pub(in crate::log) async fn resume(
+    directory: &LogDirectory,
+    log_path: &Path,
+    offset: Offset,
+    config: &LogConfig,
+) -> Result<(), LogError> {
+    let marker = segment_path(log_path, offset, extension::RESTART);
+    let read = directory.disk().read_file(&marker, SNAPSHOT_SIZE_MAX).await;
+    let producers = match &read.map_err(|error| LogError::io(&marker, error))?[..] {
+        [] => ProducerState::default(),
+        snapshot => ProducerState::decode_snapshot(snapshot).map_err(|error| {
+            let fault = format!("{error}; empty the file to continue without its producer state");
+            LogError::corrupt(&marker, 0, fault)
+        })?,
+    };
+    let empty = empty_checkpoint(offset, producers, config);
+    complete(directory, log_path, &empty).await.map(drop)
+}
+
+fn empty_checkpoint(
+    offset: Offset,
+    mut producers: ProducerState,
+    config: &LogConfig,
+) -> RecoveryCheckpoint {
+    if producers.may_have_transactions_from(0) {
+        producers.transactions.end_offset = offset;
+    }
     RecoveryCheckpoint {
         state: LogState {
+            producers,
             log_start_offset: offset,
             log_end_offset: offset,
             ..LogState::default()
@@ -87,7 +138,7 @@ pub(in crate::log) fn empty_checkpoint(offset: Offset, config: &LogConfig) -> Re
 
 /// Completes a committed restart from whichever step it has reached. Returns the files to remove,
 /// with the sizes from which they may be shrunk.
-pub(in crate::log) async fn complete(
+async fn complete(
     directory: &LogDirectory,
     log_path: &Path,
     empty: &RecoveryCheckpoint,
@@ -133,6 +184,11 @@ pub(in crate::log) async fn complete(
     let create = || disk.open(&path, directory.locked_for_writing(true));
     let created = directory.space_wait().retry(create).await;
     created.map_err(|error| LogError::io(&path, error))?;
+    if let Some(snapshot) = snapshot_of(&empty.state.producers) {
+        // A truncation goes back to it.
+        let path = segment_path(log_path, offset, extension::SNAPSHOT);
+        directory.space_wait().write_file(&path, &snapshot).await?;
+    }
     // This write syncs the directory, which also persists the segment's name.
     let (contents, _) = checkpoint::file_contents(&empty.encode());
     let path = log_path.join(CHECKPOINT_FILE);

@@ -30,34 +30,58 @@ const RENAMED_TOGETHER_MAX: usize = 16;
 /// A segment, and the offset behind it.
 type Bounded = (Rc<Segment>, Offset);
 
+/// `None` is unlimited.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) retention_ms: Option<i64>,
+    pub(super) retention_size: Option<u64>,
+}
+
 /// See [`Log::apply_retention`](crate::log::Log::apply_retention).
 pub(in crate::log) async fn apply(
     log: &Rc<LogInner>,
     high_watermark: Offset,
     now: Timestamp,
 ) -> Result<bool, LogError> {
+    let limits = Limits {
+        retention_ms: log.config.borrow().retention_ms,
+        retention_size: log.config.borrow().retention_size,
+    };
+    match expired_end(log, limits, high_watermark, now).await? {
+        Some(end) => raise_log_start(log, end).await,
+        None => Ok(false),
+    }
+}
+
+/// Returns the end of the last segment that `limits` remove, and rolls it if it is the active one.
+pub(super) async fn expired_end(
+    log: &Rc<LogInner>,
+    limits: Limits,
+    high_watermark: Offset,
+    now: Timestamp,
+) -> Result<Option<Offset>, LogError> {
     log.check_open()?;
     let segments = live_segments(log);
-    let count = count_too_much(log, &segments, high_watermark);
+    let count = count_too_much(limits, &segments, high_watermark);
     let count = count.max(count_deleted(log, &segments, high_watermark));
-    let mut count = add_too_old(log, &segments, count, high_watermark, now).await?;
+    let mut count = add_too_old(log, limits, &segments, count, high_watermark, now).await?;
     if log.directory.is_low_on_space() && log.core.borrow().segments.len() > 1 {
         // Rolling needs space, so the active segment waits until the older ones are gone.
         count = count.min(segments.len() - 1);
     }
     let Some((last, end)) = count.checked_sub(1).and_then(|at| segments.get(at)) else {
-        return Ok(false);
+        return Ok(None);
     };
     log.check_open()?;
     if log.is_truncating.get() || last.is_dropped.get() || *end > log.state.borrow().log_end_offset
     {
-        return Ok(false);
+        return Ok(None);
     }
     let active = Rc::clone(log.core.borrow().active());
     if Rc::ptr_eq(last, &active) {
         if active.end_offset.get() != *end {
             // It was appended to while the others were looked at: those go the next time.
-            return Ok(false);
+            return Ok(None);
         }
         roll::roll(log, &active, now);
         if *end <= log.checkpoint.log_start_offset() {
@@ -65,7 +89,7 @@ pub(in crate::log) async fn apply(
             checkpoint::advance(log).await?;
         }
     }
-    raise_log_start(log, *end).await
+    Ok(Some(*end))
 }
 
 /// The segments that are not wholly below the log's start.
@@ -89,8 +113,8 @@ fn is_deletable((segment, end): &Bounded, high_watermark: Offset) -> bool {
 }
 
 /// How many of the oldest segments the log can be without and still not be below its size.
-fn count_too_much(log: &LogInner, segments: &[Bounded], high_watermark: Offset) -> usize {
-    let Some(retention_size) = log.config.borrow().retention_size else {
+fn count_too_much(limits: Limits, segments: &[Bounded], high_watermark: Offset) -> usize {
+    let Some(retention_size) = limits.retention_size else {
         return 0;
     };
     let size_in_bytes: u64 = segments.iter().map(|(segment, _)| segment.size.get()).sum();
@@ -116,12 +140,13 @@ fn count_deleted(log: &LogInner, segments: &[Bounded], high_watermark: Offset) -
 /// `count` and the segments behind them that are too old.
 async fn add_too_old(
     log: &Rc<LogInner>,
+    limits: Limits,
     segments: &[Bounded],
     mut count: usize,
     high_watermark: Offset,
     now: Timestamp,
 ) -> Result<usize, LogError> {
-    let Some(retention_ms) = log.config.borrow().retention_ms else {
+    let Some(retention_ms) = limits.retention_ms else {
         return Ok(count);
     };
     let is_too_old = |latest| now.saturating_sub(latest) > retention_ms;
@@ -146,7 +171,7 @@ async fn add_too_old(
 }
 
 /// What a segment's age counts from, by the largest timestamp that was found.
-fn latest_time(
+pub(super) fn latest_time(
     segment: &Segment,
     found: Result<Timestamp, LogError>,
 ) -> Result<Timestamp, LogError> {

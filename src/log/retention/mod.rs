@@ -4,3 +4,4 @@ pub(super) mod log_start;
 pub(super) mod lower_layer;
 pub(super) mod removal;
 mod snapshot;
+mod tiering;

@@ -127,7 +127,7 @@ impl MetadataImage {
         ids.filter(|id| !self.topics.contains_key(id)).collect()
     }
 
-    pub(crate) fn deleted_in_order(&self) -> impl Iterator<Item = TopicId> {
+    pub(crate) fn deleted_in_order(&self) -> impl DoubleEndedIterator<Item = TopicId> {
         self.deleted.0.iter().copied()
     }
 

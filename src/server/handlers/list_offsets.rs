@@ -9,20 +9,22 @@
 //! | -1 | End of the readable log | v1 |
 //! | -2 | Log start offset | v1 |
 //! | -3 | Record with the largest timestamp (KIP-734) | v7 |
-//! | -4 | Local log start offset, which equals the log start offset (KIP-405) | v8 |
-//! | -5 | Latest tiered offset, of which there is none (KIP-1005) | v9 |
-//! | -6 | Earliest offset that awaits an upload, of which there is none (KIP-1023) | v11 |
+//! | -4 | Local log start offset (KIP-405) | v8 |
+//! | -5 | Latest tiered offset, or -1 (KIP-1005) | v9 |
+//! | -6 | Earliest offset that awaits an upload; -1 without tiering (KIP-1023) | v11 |
 //!
 //! Consumers see the log up to the high watermark, or up to the last stable offset if their
 //! `isolation_level` (v2) is `read_committed`. A request with a replica ID sees the whole log. An
 //! unknown isolation level gets INVALID_REQUEST.
 //!
 //! As in Kafka, a partition that is listed twice gets a single error before any other check, and a
-//! topic without partitions is omitted from the response. `timeout_ms` applies only to tiered
-//! storage. A lookup on a hung disk returns REQUEST_TIMED_OUT, as a slow tiered storage lookup does
-//! in Kafka (KIP-1075).
+//! topic without partitions is omitted from the response. A lookup on a hung disk returns
+//! REQUEST_TIMED_OUT, as does one in the object store after `timeout_ms` (v10, KIP-1075) or else
+//! `remote.list.offsets.request.timeout.ms`. A new leader of a tiered partition returns
+//! OFFSET_NOT_AVAILABLE for what depends on its manifest, until it has read that.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::partition::{Isolation, OffsetSpec};
 use crate::protocol::CheckedBody;
@@ -33,11 +35,14 @@ use crate::protocol::latest::list_offsets_response::{
 use crate::protocol::latest::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::shard::{ListOffsetsItem, ListedOffset, TopicView};
+use crate::shard::{ListOffsetsItem, ListedOffset, OffsetQuery, TopicView};
 use crate::types::{ErrorCode, TopicIdPartition};
 
 /// From this version on an answer has the leader epoch.
 const LEADER_EPOCH_VERSION_MIN: i16 = 4;
+
+/// The timestamp that asks for the earliest offset that awaits an upload.
+const PENDING_UPLOAD: i64 = -6;
 
 /// The replica id of a consumer.
 const CONSUMER_REPLICA_ID: i32 = -1;
@@ -56,6 +61,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let mut slots = Vec::new();
         let mut counts = counts(&request);
         let isolation = isolation(&request);
+        let timeout_ms = u64::try_from(request.timeout_ms).ok().filter(|&it| it > 0);
+        let timeout = timeout_ms.map(Duration::from_millis);
         for topic in &request.topics {
             let view = call.node.shard.topic_by_name(&topic.name);
             let is_allowed = call.is_authorized(Operation::Describe, Resource::Topic(&topic.name));
@@ -69,7 +76,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                         .and_then(|isolation| item(&call, view.as_ref(), partition, isolation))
                     {
                         Ok(item) => {
-                            items.push(item);
+                            let is_pending_upload = partition.timestamp == PENDING_UPLOAD;
+                            items.push(OffsetQuery {
+                                item,
+                                is_pending_upload,
+                                timeout,
+                            });
                             Slot::Asked
                         }
                         Err(error) => Slot::Refused(error),
@@ -79,7 +91,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 slots.push(slot);
             }
         }
-        let listed = call.node.shard.list_offsets(items).await;
+        let listed = call.node.shard.query_offsets(items).await;
         let mut listed = listed.ok_or(CloseReason::Stopping)?.into_iter();
         let mut slots = slots.into_iter();
         let topics = request.topics.iter().filter_map(|topic| {

@@ -57,7 +57,10 @@ pub(super) fn access(
     {
         return replicate(core, replica, item, sender);
     }
-    let bounds = replica.fetch_bounds(item);
+    let bounds = match replica.tier.is_enabled() {
+        true => tiered_bounds(replica, item),
+        false => replica.fetch_bounds(item),
+    };
     let rack = reader.rack.as_deref().filter(|_| !bounds.ends_the_wait());
     match rack.and_then(|rack| follower_in_rack(core, replica, rack, item.fetch_offset)) {
         None => Access::up_to(replica.read_bound(reader.isolation), bounds),
@@ -67,6 +70,25 @@ pub(super) fn access(
             ..bounds
         }),
     }
+}
+
+/// Checks a consumer's fetch against the whole partition, of which the log is only the end.
+fn tiered_bounds(replica: &Replica, item: &PartitionQuery) -> PartitionRead {
+    let is_serving = replica
+        .leader()
+        .check_serving(item.current_leader_epoch)
+        .is_ok();
+    let mut bounds = match is_serving && replica.is_remote(item.fetch_offset) {
+        true => PartitionRead {
+            is_remote: true,
+            ..replica.offsets(&replica.log().state())
+        },
+        false => replica.fetch_bounds(item),
+    };
+    if !bounds.error.is_error() {
+        bounds.log_start_offset = replica.readable_start().unwrap_or(-1);
+    }
+    bounds
 }
 
 /// A consumer reads from this broker, which does not lead the partition.
@@ -86,7 +108,9 @@ fn read_from_follower(
     if is_committed && divergence(item, &state) != Ok(None) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    let bounds = replica.offsets(&state);
+    let mut bounds = replica.offsets(&state);
+    drop(state);
+    bounds.log_start_offset = replica.readable_start().unwrap_or(-1);
     let end_bound = match isolation {
         Isolation::ReadCommitted => bounds.last_stable_offset,
         _ => bounds.high_watermark,

@@ -1,7 +1,8 @@
 //! Reading the partitions of a fetch on the shard that owns them.
 //!
 //! Each partition takes the first path that has its records: the tail cache, verified pages in the
-//! page cache, a load into the page cache, a direct read.
+//! page cache, a load into the page cache, a direct read. Records below the local log come from
+//! the object store.
 
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
@@ -19,12 +20,14 @@ use crate::log::{
     COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, LogError, ReadBatches, ReadOutcome,
     ReadRequest, ReadSource, Rest, Turn,
 };
-use crate::metrics::{Counter, TrafficCounter};
+use crate::metrics::{Counter, ExtraCounter, TrafficCounter};
 use crate::partition::Isolation;
 use crate::shard::broken_promise::{self, BrokenPromise};
 use crate::shard::core::{Core, ReplyTo};
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::message::Reply;
+use crate::shard::replicas::replica::Replica;
+use crate::shard::tiering;
 use crate::types::{ErrorCode, Monotonic, Offset, ShardId, TopicIdPartition};
 
 /// The state of one partition after everything that needs no waiting.
@@ -61,6 +64,8 @@ struct Target {
     traffic: Rc<TrafficCounter>,
     /// Bytes that an earlier read of the same fetch has added to `traffic`.
     counted_size: usize,
+    /// Records that leave the local log are still in the object store.
+    is_tiered: bool,
 }
 
 /// Reads the items that this shard owns. Partitions on disk are read concurrently. Those on a disk
@@ -119,6 +124,8 @@ async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> Partitio
             }
             read
         }
+        // The local start has passed the offset during the read. The next fetch finds the records.
+        Some(Err(ErrorCode::OffsetOutOfRange)) if cold.target.is_tiered => cold.target.skipped(),
         Some(Err(error)) => cold.target.failed(error),
         None => cold.target.bounds,
     }
@@ -190,6 +197,7 @@ impl<'a> Fetch<'a> {
             committed_from: is_committed.then_some(item.fetch_offset),
             traffic: Rc::clone(&replica.traffic),
             counted_size: item.earlier_size,
+            is_tiered: replica.tier.is_enabled(),
         };
         let Some(size_left) = self.size_left else {
             return Started::Done(target.skipped());
@@ -202,10 +210,51 @@ impl<'a> Fetch<'a> {
                 .min(throttled_size_max.unwrap_or(usize::MAX)),
             end_bound,
         };
+        if target.bounds.is_remote {
+            return Started::Done(self.read_remote(target, &replica, request));
+        }
         match log.read_taking(request, self.taken_left) {
             Ok(ReadOutcome::Batches(batches)) => self.done(target, log, Records::Batches(batches)),
             Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, request),
             Err(error) => Started::Done(target.failed(error.error_code())),
+        }
+    }
+
+    /// Returns records that have been downloaded. Otherwise the download's end wakes the fetch.
+    fn read_remote(
+        &mut self,
+        target: Target,
+        replica: &Rc<Replica>,
+        mut request: ReadRequest,
+    ) -> PartitionRead {
+        let allowance = self.taken_left + self.held_left.get();
+        request.size_max = request.size_max.min(allowance);
+        if allowance == 0 {
+            return target.skipped();
+        }
+        let batches = match tiering::try_read(self.core, replica, request) {
+            Ok(Some(batches)) if !batches.records.is_empty() => batches,
+            Ok(_) => return target.bounds,
+            Err(error) => return target.failed(error),
+        };
+        let size = batches.records.len();
+        self.spend(size);
+        let beyond_taken = size.saturating_sub(self.taken_left);
+        self.held_left.update(|it| it.saturating_sub(beyond_taken));
+        self.taken_left = self.taken_left.saturating_sub(size);
+        count_bytes(
+            self.core,
+            Source::Remote,
+            std::slice::from_ref(&batches.records),
+        );
+        (target.traffic).add_out(size.saturating_sub(target.counted_size));
+        PartitionRead {
+            records: vec![batches.records],
+            aborted: target
+                .committed_from
+                .map_or(Vec::new(), |_| batches.aborted),
+            is_cut_short: true,
+            ..target.bounds
         }
     }
 
@@ -307,7 +356,10 @@ impl<'a> Fetch<'a> {
             let read = read_in_turn(&log, request, turn, hold).await;
             read.map(Records::Batches).map_err(|error| {
                 // Corruption is logged once, where it is found.
-                if !matches!(error, LogError::Corrupt { .. }) {
+                if !matches!(
+                    error,
+                    LogError::Corrupt { .. } | LogError::OffsetOutOfRange { .. }
+                ) {
                     let partition = log.partition();
                     tracing::warn!(%partition, %error, "failed to read from the log");
                 }
@@ -359,13 +411,13 @@ impl Target {
         read.generation = self.generation;
         match records {
             Records::File(records) => {
-                count_bytes(core, ReadSource::Disk, std::slice::from_ref(&records.tail));
+                count_bytes(core, Source::Disk, std::slice::from_ref(&records.tail));
                 read.is_from_disk = true;
                 read.is_cut_short = records.next_offset < self.end_bound;
                 read.file = Some(records);
             }
             Records::Batches(batches) => {
-                count_bytes(core, batches.source, &batches.pieces);
+                count_bytes(core, batches.source.into(), &batches.pieces);
                 let is_from_disk = batches.source == ReadSource::Disk;
                 read.is_from_disk = is_from_disk;
                 read.is_cut_short = batches.size > 0 && batches.next_offset < self.end_bound;
@@ -433,12 +485,29 @@ fn held_or_deferred(batches: ReadBatches, offset: Offset, left: &Cell<usize>) ->
     }
 }
 
+/// Where batches were read. The private successor of [`ReadSource`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::shard) enum Source {
+    Memory,
+    Disk,
+    Remote,
+}
+
+impl From<ReadSource> for Source {
+    fn from(source: ReadSource) -> Source {
+        match source {
+            ReadSource::Memory => Source::Memory,
+            ReadSource::Disk => Source::Disk,
+        }
+    }
+}
+
 /// Counts bytes that are sent from memory by the path that read them.
-pub(in crate::shard) fn count_bytes(core: &Core, source: ReadSource, pieces: &[Bytes]) {
-    let counter = match source {
-        ReadSource::Memory => Counter::FetchedBytesMemory,
-        ReadSource::Disk => Counter::FetchedBytesDirect,
-    };
-    let size: usize = pieces.iter().map(Bytes::len).sum();
-    core.metrics.add(counter, size as u64);
+pub(in crate::shard) fn count_bytes(core: &Core, source: Source, pieces: &[Bytes]) {
+    let size = pieces.iter().map(Bytes::len).sum::<usize>() as u64;
+    match source {
+        Source::Memory => core.metrics.add(Counter::FetchedBytesMemory, size),
+        Source::Disk => core.metrics.add(Counter::FetchedBytesDirect, size),
+        Source::Remote => (core.metrics).add_extra(ExtraCounter::FetchedBytesRemote, size),
+    }
 }

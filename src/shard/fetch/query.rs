@@ -79,6 +79,8 @@ pub(crate) struct PartitionRead {
     /// Whole batches after `records`.
     pub(in crate::shard) rest: Option<DeferredRange>,
     pub(crate) is_from_disk: bool,
+    /// The records are from the object store, or the partition has none because it waits for that.
+    pub(crate) is_remote: bool,
     /// The read ended at a limit, not at the end of the log, so waiting would add nothing.
     pub(crate) is_cut_short: bool,
     /// The log's generation before it was read.
@@ -141,6 +143,7 @@ impl PartitionRead {
             records: Vec::new(),
             rest: None,
             is_from_disk: false,
+            is_remote: false,
             is_cut_short: false,
             generation: 0,
             file: None,

@@ -12,11 +12,13 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::partition_reads::{count_bytes, read_in_turn};
+use super::partition_reads::{Source, count_bytes, read_in_turn};
 use super::query::{DeferredRange, RangeChunk, RangeQuery};
-use crate::log::{Log, ReadBatches, ReadOutcome, ReadRequest, ReadSource};
+use crate::log::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
+use crate::shard::replicas::replica::Replica;
+use crate::shard::tiering;
 use crate::types::{ErrorCode, ShardId};
 
 /// Up to this size, bytes, what is returned is a copy: a slice keeps all that was read with it.
@@ -68,9 +70,8 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<RangeQu
     let reads: Vec<_> = queries
         .into_iter()
         .map(|query| {
-            let log = core.serving(&query.range.partition);
-            let log = log.map(|replica| replica.log().clone());
-            core.reactor.spawn(read(Rc::clone(core), log, query))
+            let replica = core.serving(&query.range.partition);
+            core.reactor.spawn(read(Rc::clone(core), replica, query))
         })
         .collect();
     let finish = async move {
@@ -85,10 +86,11 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<RangeQu
 
 async fn read(
     core: Rc<Core>,
-    log: Result<Log, ErrorCode>,
+    replica: Result<Rc<Replica>, ErrorCode>,
     query: RangeQuery,
 ) -> Result<RangeChunk, ErrorCode> {
-    let log = log?;
+    let replica = replica?;
+    let log = replica.log();
     let RangeQuery { range, size_max } = query;
     let request = ReadRequest {
         offset: range.offset,
@@ -101,16 +103,34 @@ async fn read(
         let generation = range.generation;
         generation.filter(|&generation| !log.is_unchanged_since(generation, offsets))
     };
-    let take = |batches| match changed_since() {
+    if replica.is_remote(range.offset) && changed_since().is_none() {
+        let batches = tiering::read(&core, &replica, request).await?;
+        let batches = batches.ok_or(ErrorCode::RequestTimedOut)?;
+        let batches = ReadBatches {
+            size: batches.records.len(),
+            pieces: vec![batches.records],
+            rest: None,
+            source: ReadSource::Disk,
+            next_offset: batches.next_offset,
+        };
+        return taken(&core, Source::Remote, batches, &range, size_max);
+    }
+    let take = |batches: ReadBatches| match changed_since() {
         Some(generation) => Err(generation),
-        None => Ok(taken(&core, batches, &range, size_max)),
+        None => Ok(taken(
+            &core,
+            batches.source.into(),
+            batches,
+            &range,
+            size_max,
+        )),
     };
     let current = match (changed_since(), log.read(request).map_err(failed)?) {
         (Some(generation), _) => Err(generation),
         (None, ReadOutcome::Batches(batches)) => take(batches),
         (None, ReadOutcome::Cold) => {
             let turn = log.cold_turn(&request).await;
-            let read = read_in_turn(&log, request, turn, take).await;
+            let read = read_in_turn(log, request, turn, take).await;
             read.map_err(failed)?
         }
     };
@@ -120,12 +140,13 @@ async fn read(
     };
     let earlier = log.read_as_of(generation, request).await.map_err(failed)?;
     let (batches, _permit) = earlier.ok_or(ErrorCode::OffsetOutOfRange)?;
-    taken(&core, batches, &range, size_max)
+    taken(&core, batches.source.into(), batches, &range, size_max)
 }
 
 /// What is given of batches that were read from the beginning of a range on.
 fn taken(
     core: &Core,
+    source: Source,
     batches: ReadBatches,
     range: &DeferredRange,
     size_max: usize,
@@ -135,7 +156,6 @@ fn taken(
     if size == 0 || size > range.size {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    let source = batches.source;
     let read = cut(batches, range, size_max);
     count_bytes(core, source, &read.pieces);
     Ok(read)

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::state::ResolvedTopic;
-use crate::config::{AckClass, BrokerConfig, Overrides, TopicSettings};
+use crate::config::{AckClass, BrokerConfig, Overrides, RemoteSettings, TopicSettings};
 use crate::controller::LogsAhead;
 use crate::io::Task;
 use crate::log::{LogConfig, LogError};
@@ -231,6 +231,8 @@ impl Core {
             }
         }
         self.cleaner.configure(dynamic.settings());
+        self.tiering
+            .configure(RemoteSettings::of(dynamic.settings()));
         self.replication.set_rates(dynamic.replication_rates());
         let delay = TopicSettings::defaults(dynamic.settings()).file_delete_delay;
         for (_, directory) in self.opened_directories() {
@@ -437,7 +439,8 @@ fn partitions(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> + us
 }
 
 pub(super) fn log_config(broker: &BrokerConfig, topic: &TopicSettings) -> LogConfig {
-    let deletes = topic.cleanup_policy.delete;
+    // The leader of a tiered partition moves the start, and only as far as the store has confirmed.
+    let deletes = topic.cleanup_policy.delete && !topic.tiering.is_enabled;
     LogConfig {
         segment_size_max: u64::from(topic.segment_bytes).min(broker.log_segment_size_limit),
         roll_ms: topic.segment_ms,

@@ -187,6 +187,10 @@ impl Core {
             Err(failure) => return self.open_failed(partition, &name, &directory, &failure),
         };
         log_missing(&name, &report);
+        if let Err(error) = continue_restored(&log, &config).await {
+            self.not_opened(partition, &name, &error);
+            return Ok(());
+        }
         broken_promise::at_open(self, &log).await;
         let config = self.latest_config(&log, config);
         let replica = match self.is_cluster() {
@@ -344,5 +348,16 @@ fn log_missing(partition: &TopicPartition, report: &RecoveryReport) {
     if let Some((from, to)) = report.missing {
         tracing::error!(%partition, from, to,
             "records are lost because their segment files are missing");
+    }
+}
+
+/// Starts the new log of a restored topic where the partition ends in the store.
+async fn continue_restored(log: &Log, config: &TopicSettings) -> Result<(), LogError> {
+    let source = config.tiering.restored_from.as_ref();
+    let end = source.and_then(|it| it.end_offsets.get(log.partition().partition as usize));
+    let is_new = log.state().log_end_offset == 0;
+    match end.filter(|&&end| is_new && end > 0) {
+        Some(&end) => log.restart_at(end).await,
+        None => Ok(()),
     }
 }

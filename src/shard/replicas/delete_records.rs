@@ -10,6 +10,7 @@ use crate::shard::ShardError;
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{DeleteRecordsItem, Reply, Request};
+use crate::shard::tiering;
 use crate::types::{ErrorCode, Offset};
 
 /// Kafka's default `request.timeout.ms`.
@@ -71,7 +72,7 @@ pub(in crate::shard) fn start(
 }
 
 async fn delete(
-    core: &Core,
+    core: &Rc<Core>,
     item: &DeleteRecordsItem,
     timeout: Duration,
 ) -> Result<Offset, ErrorCode> {
@@ -91,11 +92,16 @@ async fn delete(
     if core.breaks(BrokenPromise::EndsByItself) {
         core.fail(ShardError::Metadata("injected failure".to_owned()));
     }
+    let began = core.reactor.now();
+    if replica.tier.is_enabled() {
+        tiering::delete_records(core, &replica, before, timeout).await?;
+    }
+    let timeout = timeout.saturating_sub(core.reactor.now().since(began));
     log.raise_log_start(before).await.map_err(|error| {
         tracing::warn!(partition = %log.partition(), %error, "failed to delete records");
         error.error_code()
     })?;
-    let start = log.state().log_start_offset;
+    let start = replica.readable_start().unwrap_or(before);
     if core.is_cluster() {
         wait_for_followers(core, &replica, start, timeout).await?;
     }

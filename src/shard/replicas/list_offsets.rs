@@ -2,14 +2,26 @@
 
 use std::future::Future;
 use std::rc::Rc;
+use std::time::Duration;
 
 use crate::log::{Log, TimestampOffset};
-use crate::partition::OffsetAnswer;
+use crate::partition::{OffsetAnswer, OffsetSpec};
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::message::{ListOffsetsItem, ListedOffset, Reply, Request};
+use crate::shard::tiering::{self, TieredOffset};
 use crate::types::{ErrorCode, Offset, Timestamp};
+
+/// A lookup of one partition. The public [`OffsetSpec`] cannot gain a variant for KIP-1023.
+#[derive(Clone, Debug)]
+pub(crate) struct OffsetQuery {
+    pub(crate) item: ListOffsetsItem,
+    /// In place of the latest tiered offset, it asks for the first one that awaits its upload.
+    pub(crate) is_pending_upload: bool,
+    /// The client's limit for a search in the object store.
+    pub(crate) timeout: Option<Duration>,
+}
 
 impl Shard {
     /// One answer an item, in their order. `None` when the broker stops.
@@ -17,9 +29,22 @@ impl Shard {
         &self,
         items: Vec<ListOffsetsItem>,
     ) -> impl Future<Output = Option<Vec<ListedOffset>>> + use<> {
+        let query = |item| OffsetQuery {
+            item,
+            is_pending_upload: false,
+            timeout: None,
+        };
+        self.query_offsets(items.into_iter().map(query).collect())
+    }
+
+    /// Like [`Shard::list_offsets`].
+    pub(crate) fn query_offsets(
+        &self,
+        queries: Vec<OffsetQuery>,
+    ) -> impl Future<Output = Option<Vec<ListedOffset>>> + use<> {
         self.core.ask_owners(
-            items,
-            |item| item.partition,
+            queries,
+            |query| query.item.partition,
             |items| Request::ListOffsets { items },
             |reply| match reply {
                 Reply::ListOffsets(listed) => Some(listed),
@@ -29,23 +54,47 @@ impl Shard {
     }
 }
 
-pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<ListOffsetsItem>) {
+pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<OffsetQuery>) {
     let listing = Rc::clone(core);
     let list = async move {
-        let mut listed = Vec::with_capacity(items.len());
-        for item in &items {
-            listed.push(
-                list_one(&listing, item)
-                    .await
-                    .unwrap_or_else(ListedOffset::failed),
-            );
+        // Tiered partitions wait for the store together, so that a request has one timeout.
+        let is_tiered = |query: &OffsetQuery| {
+            (listing.replica(&query.item.partition)).is_some_and(|it| it.tier.is_enabled())
+        };
+        let spawn = |query: &OffsetQuery| {
+            let (core, query) = (Rc::clone(&listing), query.clone());
+            (listing.reactor).spawn(async move { list_one(&core, &query).await })
+        };
+        let tasks: Vec<_> = (queries.iter())
+            .map(|query| is_tiered(query).then(|| spawn(query)))
+            .collect();
+        let mut listed = Vec::with_capacity(queries.len());
+        for (query, task) in queries.iter().zip(tasks) {
+            let one = match task {
+                Some(task) => task.await,
+                None => list_one(&listing, query).await,
+            };
+            listed.push(one.unwrap_or_else(ListedOffset::failed));
         }
         listing.answer(to, Reply::ListOffsets(listed));
     };
     core.reactor.spawn(list).detach();
 }
 
-async fn list_one(core: &Core, item: &ListOffsetsItem) -> Result<ListedOffset, ErrorCode> {
+impl OffsetQuery {
+    /// Returns what a tiered partition looks up in its manifest.
+    fn tiered(&self) -> Option<TieredOffset> {
+        match self.item.spec {
+            _ if self.is_pending_upload => Some(TieredOffset::EarliestPendingUpload),
+            OffsetSpec::LatestTiered => Some(TieredOffset::LatestTiered),
+            OffsetSpec::Earliest => Some(TieredOffset::Earliest),
+            _ => None,
+        }
+    }
+}
+
+async fn list_one(core: &Rc<Core>, query: &OffsetQuery) -> Result<ListedOffset, ErrorCode> {
+    let item = &query.item;
     let replica = core.serving(&item.partition)?;
     let log = replica.log();
     let answer = {
@@ -53,6 +102,9 @@ async fn list_one(core: &Core, item: &ListOffsetsItem) -> Result<ListedOffset, E
         leader.check_serving(item.current_leader_epoch)?;
         leader.list_offset(item.spec, item.isolation, &log.state())?
     };
+    if let Some(wanted) = query.tiered().filter(|_| replica.tier.is_enabled()) {
+        return tiering::offset(core, &replica, wanted).await;
+    }
     let (search, end, not_found) = match answer {
         OffsetAnswer::Known {
             offset,
@@ -77,7 +129,10 @@ async fn list_one(core: &Core, item: &ListOffsetsItem) -> Result<ListedOffset, E
         Some(_) => end,
         None => end.max(replica.high_watermark()),
     };
-    let found = look_up(core, log, search, searched_end).await?;
+    let mut found = look_up(core, log, search, searched_end).await?;
+    if replica.tier.is_enabled() {
+        found = tiering::search(core, &replica, search, found, query.timeout).await?;
+    }
     match found.filter(|found| found.offset < end) {
         Some(found) => Ok(ListedOffset {
             timestamp: found.timestamp,

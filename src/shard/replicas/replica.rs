@@ -23,6 +23,7 @@ use crate::shard::broken_promise;
 use crate::shard::core::Core;
 use crate::shard::hanging_disk::HANGS_AFTER;
 use crate::shard::message::DivergingEpoch;
+use crate::shard::tiering::Tier;
 use crate::shard::{PartitionQuery, PartitionRead};
 use crate::types::{ErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
 
@@ -66,6 +67,7 @@ pub(in crate::shard) struct Replica {
     pub(in crate::shard) is_in_retention: Cell<bool>,
     /// Shared with the reads that wait for the disk.
     pub(in crate::shard) traffic: Rc<TrafficCounter>,
+    pub(in crate::shard) tier: Tier,
 }
 
 impl Replica {
@@ -77,7 +79,7 @@ impl Replica {
     ) -> Replica {
         let progress = ends(&log.progress());
         let leader = Leader::new(core.config.node_id, policy(config), progress, &log.state());
-        Replica {
+        let replica = Replica {
             partition,
             log_dir: core.log_dir_index(log.directory()),
             follower_write: Cell::new(None),
@@ -96,7 +98,10 @@ impl Replica {
             noted_start: Cell::new(0),
             is_in_retention: Cell::new(false),
             traffic: Rc::default(),
-        }
+            tier: Tier::default(),
+        };
+        replica.configure_tier(core, config);
+        replica
     }
 
     /// Leads a partition of a single node, in the metadata's epoch. If the metadata was restored
@@ -142,6 +147,7 @@ impl Replica {
 
     pub(in crate::shard) fn set_config(&self, core: &Core, config: &TopicSettings) {
         self.role.policy.set(policy(config));
+        self.configure_tier(core, config);
         self.step(core, Event::PolicyChanged(policy(config)));
     }
 
@@ -337,6 +343,9 @@ impl Replica {
             } => {
                 if core.broken.promise.is_some() {
                     broken_promise::at_acknowledgement(core, &mut outcome);
+                }
+                if self.tier.is_enabled() && outcome.log_start_offset > 0 {
+                    outcome.log_start_offset = self.readable_start().unwrap_or(-1);
                 }
                 let waiting = self.waiting.borrow_mut().remove(&ticket);
                 let (call, slot) = waiting.expect("each ticket is answered once");

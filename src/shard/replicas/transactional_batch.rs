@@ -49,7 +49,7 @@ impl TransactionalWrite for TransactionalBatch {
         if self.skips_first_batch() {
             let message = "The first batch of a transaction must have sequence number 0.".into();
             let outcome = ProduceOutcome {
-                log_start_offset: self.replica.log().state().log_start_offset,
+                log_start_offset: self.replica.readable_start().unwrap_or(-1),
                 ..ProduceOutcome::failed(ErrorCode::OutOfOrderSequenceNumber, Some(message))
             };
             let completion = &self.append.completion;

@@ -74,6 +74,12 @@ impl Followed {
         self.failure_count.set(0);
     }
 
+    /// Ends a pause after failures.
+    pub(super) fn resume(&self) {
+        self.succeeded();
+        self.retry_at.take();
+    }
+
     /// Leaves the partition out for a while. Logs the reason once if it persists.
     pub(super) fn failed(&self, core: &Core, reason: impl std::fmt::Display) {
         let count = self.failure_count.get().saturating_add(1);

@@ -8,11 +8,13 @@ use bytes::Bytes;
 
 use super::fetcher::Followed;
 use super::session::Position;
+use crate::log_state::ProducerState;
 use crate::metrics::ExtraCounter;
 use crate::partition::truncation_point;
 use crate::protocol::messages::fetch_response::PartitionData;
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
+use crate::shard::tiering;
 use crate::types::{ErrorCode, Offset};
 
 /// One partition of a response, and what was asked for.
@@ -25,18 +27,14 @@ pub(super) struct Fetched {
 /// Starts to apply a response. Most finish at once; the others continue in their own task.
 pub(super) fn apply(core: &Rc<Core>, fetched: Fetched) {
     let (replica, position) = (&fetched.followed.replica, fetched.position);
-    // A response from an earlier leader epoch must change nothing (KAFKA-7786).
-    let is_current = replica.role.follows_in(position.leader_epoch)
-        && !replica.role.is_busy()
-        && replica.log().state().log_end_offset == position.offset;
-    if !is_current {
+    if !is_at(replica, position) {
         return;
     }
     replica.begin_operation();
     let applying = Rc::clone(core);
     let mut operation = Box::pin(async move {
         let (core, followed) = (applying, fetched.followed);
-        match change_log(&core, &followed.replica, position, fetched.data).await {
+        match change_log(&core, &followed, position, fetched.data).await {
             Ok(()) => followed.succeeded(),
             Err(reason) => followed.failed(&core, reason),
         }
@@ -50,17 +48,32 @@ pub(super) fn apply(core: &Rc<Core>, fetched: Fetched) {
     }
 }
 
+/// Returns whether a response for `position` still applies. One from an earlier leader epoch must
+/// change nothing (KAFKA-7786).
+fn is_at(replica: &Replica, position: Position) -> bool {
+    replica.role.follows_in(position.leader_epoch)
+        && !replica.role.is_busy()
+        && replica.log().state().log_end_offset == position.offset
+}
+
 /// The rare steps are boxed, because this future is allocated for each partition of each response.
 async fn change_log(
-    core: &Core,
-    replica: &Replica,
+    core: &Rc<Core>,
+    followed: &Rc<Followed>,
     position: Position,
     data: PartitionData,
 ) -> Result<(), String> {
+    let replica = &followed.replica;
     match ErrorCode::from_code(data.error_code) {
         ErrorCode::None => {}
         ErrorCode::OffsetOutOfRange => {
-            return Box::pin(out_of_range(replica, position, data.log_start_offset)).await;
+            return Box::pin(out_of_range(
+                core,
+                followed,
+                position,
+                data.log_start_offset,
+            ))
+            .await;
         }
         error => return Err(format!("the leader responded with {error}")),
     }
@@ -146,7 +159,13 @@ async fn append(
 }
 
 /// The leader has deleted the records that follow this log, or this empty log is ahead of it.
-async fn out_of_range(replica: &Replica, at: Position, leader_start: Offset) -> Result<(), String> {
+async fn out_of_range(
+    core: &Rc<Core>,
+    followed: &Rc<Followed>,
+    at: Position,
+    leader_start: Offset,
+) -> Result<(), String> {
+    let replica = &followed.replica;
     let is_empty = at.log_start_offset == at.offset;
     if leader_start < 0 || (at.offset >= leader_start && !is_empty) {
         return Err(format!(
@@ -155,15 +174,54 @@ async fn out_of_range(replica: &Replica, at: Position, leader_start: Offset) -> 
             at.last_epoch
         ));
     }
-    tracing::info!(partition = %replica.log().partition(), from = at.offset, to = leader_start,
-        "restarting the replica at the leader's log start offset");
-    restart(replica, leader_start).await
+    if !replica.tier.is_enabled() || leader_start == 0 {
+        return restart_at_leader(replica, leader_start, ProducerState::default()).await;
+    }
+    if !replica.tier.is_seeding.replace(true) {
+        let seeding = seed(Rc::clone(core), Rc::clone(followed), at, leader_start);
+        core.reactor.spawn(seeding).detach();
+    }
+    Err("it waits for its producer state from the object store".to_owned())
 }
 
-async fn restart(replica: &Replica, offset: Offset) -> Result<(), String> {
+/// Restarts a tiered replica with the producers at `offset`. The download is no operation, because
+/// a promotion, a deletion and a shutdown wait for those.
+async fn seed(core: Rc<Core>, followed: Rc<Followed>, at: Position, offset: Offset) {
+    let replica = &followed.replica;
+    let producers = tiering::producers_at(&core, replica, offset).await;
+    // A response that is being applied takes no longer than the local disk.
+    replica.operation_ended().await;
+    replica.tier.is_seeding.set(false);
+    let (Ok(producers), true) = (producers, is_at(replica, at)) else {
+        return;
+    };
+    replica.begin_operation();
+    match restart_at_leader(replica, offset, producers).await {
+        Ok(()) => followed.resume(),
+        Err(reason) => followed.failed(&core, reason),
+    }
+    replica.end_operation(&core);
+}
+
+async fn restart_at_leader(
+    replica: &Replica,
+    offset: Offset,
+    producers: ProducerState,
+) -> Result<(), String> {
+    let from = replica.log().state().log_end_offset;
+    tracing::info!(partition = %replica.log().partition(), from, to = offset,
+        "restarting the replica at the leader's log start offset");
+    restart(replica, offset, producers).await
+}
+
+async fn restart(
+    replica: &Replica,
+    offset: Offset,
+    producers: ProducerState,
+) -> Result<(), String> {
     let start = replica.log().state().log_start_offset;
     replica.role.update(|it| it.truncated(start.min(offset)));
-    let restarted = replica.log().restart_at(offset).await;
+    let restarted = replica.log().restart_with(offset, producers).await;
     restarted.map_err(|error| error.to_string())?;
     replica.role.update(|it| it.restarted(offset));
     replica.log().set_high_watermark(offset);
@@ -199,7 +257,7 @@ async fn truncate(replica: &Replica, end: Offset) -> Result<(), String> {
     let start = log.state().log_start_offset;
     // Compaction may have removed values that are the latest ones in the leader's log.
     if end < start || log.is_compacted_beyond(end) {
-        return restart(replica, start.min(end)).await;
+        return restart(replica, start.min(end), ProducerState::default()).await;
     }
     lower_high_watermark(replica, end);
     // A batch that contains `end` goes as a whole.

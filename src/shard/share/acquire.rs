@@ -147,7 +147,7 @@ impl<'a> Scan<'a> {
             return Ok(());
         };
         machine.limits = limits_of(self.query.terms.settings);
-        machine.advance_to(view.log.state().log_start_offset);
+        machine.advance_to(self.replica.known_start());
         let mut result = Ok(());
         while let Some(wanted) = self.next_wanted(machine, view) {
             self.steps += 1;

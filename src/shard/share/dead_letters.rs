@@ -24,7 +24,7 @@ use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProd
 use crate::protocol::to_uuid;
 use crate::shard::TopicView;
 use crate::shard::core::{Core, Shard};
-use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
+use crate::shard::hanging_disk::HANGS_AFTER;
 use crate::shard::message::ProduceItem;
 use crate::shard::transactions::links::{LinkCall, Links};
 use crate::share_partition::DeadRange;
@@ -245,13 +245,13 @@ fn no_originals(end_offset: Offset) -> Originals {
 
 /// Returns originals that end after `offset`.
 async fn read_originals(
-    core: &Core,
+    core: &Rc<Core>,
     source: TopicIdPartition,
     offset: Offset,
 ) -> Result<Originals, String> {
     let (replica, _) = lead(core, source).map_err(|error| error.to_string())?;
     let log = replica.log();
-    let log_start_offset = log.state().log_start_offset;
+    let log_start_offset = replica.known_start();
     if offset < log_start_offset {
         return Ok(no_originals(log_start_offset));
     }
@@ -264,13 +264,12 @@ async fn read_originals(
     if offset >= request.end_bound || !log.may_read_cold(HANGS_AFTER) {
         return Err(unreadable());
     }
-    let task = core.reactor.spawn(read::read(log.clone(), request, false));
-    match unless_it_hangs(&core.reactor, log, (core.reactor.now(), task)).await {
-        Some(Ok(Some(found))) if found.next_offset > offset => Ok(Originals {
+    match read::read(core, source, log, request, false).await {
+        Ok(Some(found)) if found.next_offset > offset => Ok(Originals {
             batches: found.pieces[0].clone(),
             end_offset: found.next_offset,
         }),
-        Some(Err(error)) => Err(format!("cannot read offset {offset}: {error}")),
+        Err(error) => Err(format!("cannot read offset {offset}: {error}")),
         _ => Err(unreadable()),
     }
 }

@@ -100,7 +100,7 @@ fn apply(core: &Rc<Core>, item: &AcknowledgeItem) -> Result<Rc<Hosted>, Failure>
     let applied = hosted.with(|state| {
         let machine = state.machine.as_mut();
         let machine = machine.ok_or(ResponseError::InvalidRecordState)?;
-        machine.advance_to(replica.log().state().log_start_offset);
+        machine.advance_to(replica.known_start());
         machine.limits = limits_of(settings);
         machine.acknowledge(item.holder, &item.acknowledgements, renewed_until)
     });

@@ -12,14 +12,14 @@ use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::io::Permit;
 use crate::log::{
     COLD_READ_SIZE, COLD_READ_SIZE_MIN, Log, LogError, ReadBatches, ReadOutcome, ReadRequest,
-    ReadSource,
 };
 use crate::log_state::AbortedTransaction;
 use crate::shard::core::Core;
-use crate::shard::fetch::partition_reads::read_in_turn;
+use crate::shard::fetch::partition_reads::{Source, read_in_turn};
 use crate::shard::fetch::ranges::copied;
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::types::{ErrorCode, Monotonic, Offset};
+use crate::shard::tiering;
+use crate::types::{ErrorCode, Monotonic, Offset, TopicIdPartition};
 
 /// Bytes of all read-ahead buffers of a shard. Further share partitions wait for their turn.
 pub(super) const READ_AHEAD_MEMORY_SIZE: usize = 32 << 20;
@@ -48,7 +48,7 @@ pub(super) struct Found {
     /// Present for `read_committed`.
     aborted: Option<Rc<[AbortedTransaction]>>,
     pub(super) generation: u64,
-    pub(super) source: ReadSource,
+    pub(super) source: Source,
 }
 
 pub(super) struct Batch<'a> {
@@ -134,6 +134,10 @@ impl Reader {
             ahead.is_used = true;
             return Ok(Some(ahead.slice(wanted)));
         }
+        // The object store has them, or else the share partition would have advanced.
+        if wanted.start < view.log.state().log_start_offset {
+            return Ok(None);
+        }
         let request = ReadRequest {
             offset: wanted.start,
             size_max,
@@ -163,7 +167,7 @@ impl Reader {
             next_offset: batches.next_offset,
             aborted: aborted.map(Rc::from),
             generation: view.log.generation(),
-            source: batches.source,
+            source: batches.source.into(),
         }))
     }
 
@@ -237,13 +241,32 @@ async fn load(
     request: ReadRequest,
     is_read_committed: bool,
 ) {
+    let read = |request| {
+        read(
+            &core,
+            hosted.key.partition,
+            &log,
+            request,
+            is_read_committed,
+        )
+    };
+    let mut has_arrived = true;
+    if request.offset < log.state().log_start_offset {
+        // A store that hangs must not hold the memory that local reads wait for.
+        let first_batch = read(ReadRequest {
+            size_max: 0,
+            ..request
+        });
+        has_arrived = !matches!(first_batch.await, Ok(None));
+    }
     let mut memory = core.shares.read_ahead_memory.acquire(COLD_READ_SIZE).await;
-    let task = core
-        .reactor
-        .spawn(read(log.clone(), request, is_read_committed));
+    let found = match has_arrived {
+        true => read(request).await,
+        false => Ok(None),
+    };
     let (mut ahead, mut error) = (None, None);
-    match unless_it_hangs(&core.reactor, &log, (core.reactor.now(), task)).await {
-        Some(Ok(Some(all))) if all.next_offset > request.offset => {
+    match found {
+        Ok(Some(all)) if all.next_offset > request.offset => {
             memory.shrink_to(all.size().clamp(COLD_READ_SIZE_MIN, COLD_READ_SIZE));
             let ends = all.batches().scan(0, |position, batch| {
                 *position += batch.header.size_in_bytes();
@@ -259,11 +282,8 @@ async fn load(
             });
         }
         // The timer wakes a fetch, which tries again.
-        None | Some(Ok(_) | Err(LogError::OffsetOutOfRange { .. })) => {}
-        Some(Err(failure)) => {
-            core.report_unreadable(&failure);
-            error = Some(failure.error_code());
-        }
+        Ok(_) => {}
+        Err(failure) => error = Some(failure),
     }
     let has_result = ahead.is_some() || error.is_some();
     hosted.with(|state| {
@@ -279,8 +299,39 @@ async fn load(
     }
 }
 
-/// Returns the batches in one piece, or `None` if retention or compaction changed them meanwhile.
+/// Reads from the disk or the object store. Returns the batches in one piece, or `None` if the read
+/// takes too long or the log has changed meanwhile.
 pub(super) async fn read(
+    core: &Rc<Core>,
+    partition: TopicIdPartition,
+    log: &Log,
+    request: ReadRequest,
+    is_read_committed: bool,
+) -> Result<Option<Found>, ErrorCode> {
+    if let Some(replica) = (core.replica(&partition)).filter(|it| it.is_remote(request.offset)) {
+        let batches = tiering::read(core, &replica, request).await?;
+        return Ok(batches.map(|batches| {
+            Found {
+                // A slice would keep its whole block alive.
+                pieces: vec![Bytes::copy_from_slice(&batches.records)],
+                next_offset: batches.next_offset,
+                aborted: is_read_committed.then(|| batches.aborted.into()),
+                generation: log.generation(),
+                source: Source::Remote,
+            }
+        }));
+    }
+    let task = (core.reactor).spawn(read_local(log.clone(), request, is_read_committed));
+    match unless_it_hangs(&core.reactor, log, (core.reactor.now(), task)).await {
+        None | Some(Err(LogError::OffsetOutOfRange { .. })) => Ok(None),
+        Some(read) => read.map_err(|error| {
+            core.report_unreadable(&error);
+            error.error_code()
+        }),
+    }
+}
+
+async fn read_local(
     log: Log,
     request: ReadRequest,
     is_read_committed: bool,
@@ -302,7 +353,7 @@ pub(super) async fn read(
         next_offset: batches.next_offset,
         aborted,
         generation,
-        source: batches.source,
+        source: batches.source.into(),
     };
     Ok(log.has_same_batches(generation, &offsets).then_some(found))
 }
@@ -337,7 +388,7 @@ mod tests {
                 next_offset: 1,
                 aborted: None,
                 generation: 0,
-                source: ReadSource::Disk,
+                source: Source::Disk,
             },
             ends: Vec::new(),
             used_at: Monotonic(0),

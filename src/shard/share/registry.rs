@@ -199,7 +199,7 @@ impl HostedState {
     fn take_ready_waiter(&mut self, replica: &Replica) -> Option<Waiter> {
         let bound = self.read_bound(replica);
         let machine = self.machine.as_mut()?;
-        machine.advance_to(replica.log().state().log_start_offset);
+        machine.advance_to(replica.known_start());
         let offset = machine.next_available(machine.start_offset())?.start;
         if offset >= bound {
             return None;
@@ -441,7 +441,7 @@ fn tick(core: &Rc<Core>, hosted: &Hosted) {
     let Ok((replica, Some(hosted))) = find(core, &hosted.key.group_id, hosted.key.partition) else {
         return;
     };
-    let (now, log_start_offset) = (core.reactor.now(), replica.log().state().log_start_offset);
+    let (now, log_start_offset) = (core.reactor.now(), replica.known_start());
     let has_failed = hosted.with(|state| {
         if let Some(machine) = &mut state.machine {
             machine.limits = limits_of(core.share_group_settings(&hosted.key.group_id));

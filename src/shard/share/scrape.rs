@@ -59,7 +59,7 @@ pub(super) fn scrape(core: &Rc<Core>, group_id: Option<&str>) -> ShareScrape {
 fn figures(core: &Core, hosted: &Hosted) -> Option<SharePartitionMetrics> {
     let (replica, _) = lead(core, hosted.key.partition).ok()?;
     let high_watermark = replica.high_watermark();
-    let log_start_offset = replica.log().state().log_start_offset;
+    let log_start_offset = replica.known_start();
     hosted.with(|state| {
         let machine = state.machine.as_ref()?;
         let dead = machine.dead_ranges().map(|it| it.offsets);

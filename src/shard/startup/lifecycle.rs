@@ -491,6 +491,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 Reply::ServerStarted
             }
             Command::DrainConnections => {
+                serving.tiering.begin_draining();
                 drain(&serving).await;
                 Reply::Drained
             }

@@ -1,0 +1,111 @@
+//! What tiered storage needs to know about a log's segments in order to upload them.
+
+use std::rc::Rc;
+
+use super::log_start;
+use crate::log::read::time_lookup::segment_max_timestamp;
+use crate::log::segment::{extension, segment_path};
+use crate::log::write::roll;
+use crate::log::{Log, LogError};
+use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
+use crate::types::{Offset, Timestamp};
+
+/// A segment that is durable and takes no more batches.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SealedSegment {
+    pub(crate) end_offset: Offset,
+    /// The time from which its age counts.
+    pub(crate) latest_time: Timestamp,
+    /// Bytes of the segments after it.
+    pub(crate) newer_size: u64,
+}
+
+impl Log {
+    /// Returns the segment that holds `offset`, once it is sealed and the producer snapshot at its
+    /// end is written.
+    pub(crate) async fn sealed_segment_of(
+        &self,
+        offset: Offset,
+    ) -> Result<Option<SealedSegment>, LogError> {
+        let log = &self.inner;
+        let (segment, end_offset) = {
+            let core = log.core.borrow();
+            let next = core.segments.range(offset + 1..).next();
+            let next = next.filter(|(_, next)| next.names_synced.get());
+            match core.segment_of(offset).zip(next) {
+                Some((segment, (&end, _))) if segment.is_sealed.get() => (segment, end),
+                _ => return Ok(None),
+            }
+        };
+        let found = segment_max_timestamp(log, &segment).await;
+        if segment.is_dropped.get() {
+            return Ok(None);
+        }
+        Ok(Some(SealedSegment {
+            end_offset,
+            latest_time: log_start::latest_time(&segment, found.map(|(latest, _)| latest))?,
+            newer_size: self.size_from(end_offset),
+        }))
+    }
+
+    /// Returns the bytes of the segments that begin at or after `offset`.
+    pub(crate) fn size_from(&self, offset: Offset) -> u64 {
+        let core = self.inner.core.borrow();
+        let segments = core.segments.range(offset..);
+        segments.map(|(_, segment)| segment.size.get()).sum()
+    }
+
+    /// Returns the bytes of the rolled segments that end after `offset`.
+    pub(crate) fn rolled_size_after(&self, offset: Offset) -> u64 {
+        let core = self.inner.core.borrow();
+        let rolled = core.segments.values().rev().skip(1);
+        let later = rolled.take_while(|segment| segment.end_offset.get() > offset);
+        later.map(|segment| segment.size.get()).sum()
+    }
+
+    /// Reads the producer snapshot at the start of a segment. An imported log may have none.
+    pub(crate) async fn producer_snapshot(
+        &self,
+        base_offset: Offset,
+    ) -> Result<Option<Vec<u8>>, LogError> {
+        let name = segment_path("".as_ref(), base_offset, extension::SNAPSHOT);
+        let read = self.read_snapshot(name.to_str().expect("digits"), SNAPSHOT_SIZE_MAX);
+        let Some(bytes) = read.await? else {
+            return Ok(None);
+        };
+        let corrupt =
+            |error| LogError::corrupt(&self.inner.path.join(&name), 0, format!("{error}"));
+        ProducerState::decode_snapshot(&bytes).map_err(corrupt)?;
+        Ok(Some(bytes))
+    }
+
+    /// Rolls the active segment if it has records and `is_idle` holds for its last append's time.
+    pub(crate) fn roll_if_idle(&self, now: Timestamp, is_idle: impl FnOnce(Timestamp) -> bool) {
+        let log = &self.inner;
+        let active = Rc::clone(log.core.borrow().active());
+        // Rolling needs space.
+        let can_roll = self.takes_batches() && !log.is_truncating.get() && !self.is_low_on_space();
+        if can_roll && active.size.get() > 0 && is_idle(active.modified_at.get()) {
+            roll::roll(log, &active, now);
+        }
+    }
+
+    pub(crate) fn is_low_on_space(&self) -> bool {
+        self.inner.directory.is_low_on_space()
+    }
+
+    /// Returns the log start offset that these limits ask for, without moving the start. It rolls
+    /// the active segment if that has expired too.
+    pub(crate) async fn expired_end(
+        &self,
+        (retention_ms, retention_size): (Option<i64>, Option<u64>),
+        high_watermark: Offset,
+        now: Timestamp,
+    ) -> Result<Option<Offset>, LogError> {
+        let limits = log_start::Limits {
+            retention_ms,
+            retention_size,
+        };
+        log_start::expired_end(&self.inner, limits, high_watermark, now).await
+    }
+}

@@ -1,0 +1,206 @@
+//! Whole topics in a store: their descriptors, the listing that a restore chooses from, and their
+//! deletion.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::claim::{Claim, list_names, read_newest};
+use super::keys::{PartitionKeys, topic_directory, topic_id_of};
+use super::manifest::{Manifest, TopicDescription};
+use super::store::{RemoteError, Store};
+use crate::io::store::Lane;
+use crate::types::{LeaderEpoch, PartitionIndex, TopicId};
+
+const DESCRIPTOR_SIZE_MAX: usize = 64 << 10;
+
+/// The contents of `TOPIC.TOPIC_ID/topic.json`. They never change, so every leader may write them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Descriptor {
+    pub(crate) name: String,
+    /// The directory with the partitions: the topic's own, unless it was restored from another.
+    pub(crate) directory: String,
+    pub(crate) generation: u64,
+}
+
+/// A topic that can be restored.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredTopic {
+    pub(crate) name: String,
+    pub(crate) topic_id: TopicId,
+    /// The directory with the partitions.
+    pub(crate) directory: String,
+    /// The highest generation that has claimed a partition. A restore needs a higher one.
+    pub(crate) generation: u64,
+    /// From the most recently written manifest, with the highest partition count of any.
+    pub(crate) description: TopicDescription,
+    /// A partition that never had a leader while the store worked has none.
+    pub(crate) manifests: BTreeMap<PartitionIndex, Manifest>,
+}
+
+fn descriptor_key(directory: &str) -> String {
+    format!("{directory}/topic.json")
+}
+
+/// Returns the directories of the store's topics by topic ID.
+pub(crate) async fn directories(store: &Store) -> Result<Vec<(TopicId, String)>, RemoteError> {
+    let names = store.list_top_level().await?.into_iter();
+    Ok(names
+        .filter_map(|name| Some((topic_id_of(&name)?, name)))
+        .collect())
+}
+
+impl Descriptor {
+    pub(crate) async fn write(&self, store: &Store, topic_id: TopicId) -> Result<(), RemoteError> {
+        let key = descriptor_key(&topic_directory(&self.name, topic_id));
+        let bytes = serde_json::to_vec(self).expect("it has only strings and numbers");
+        store.put(Lane::Metadata, key, vec![bytes.into()]).await
+    }
+
+    async fn read(store: &Store, directory: &str) -> Result<Option<Descriptor>, RemoteError> {
+        let key = descriptor_key(directory);
+        let bytes = match store.get(Lane::Metadata, &key, DESCRIPTOR_SIZE_MAX).await {
+            Err(error) if error.is_not_found() => return Ok(None),
+            bytes => bytes?,
+        };
+        let parsed = serde_json::from_slice(&bytes);
+        let descriptor: Descriptor = parsed.map_err(|error| store.corrupt(&key, error))?;
+        if descriptor.directory.contains('/') || topic_id_of(&descriptor.directory).is_none() {
+            return Err(store.corrupt(&key, "its directory is not that of a topic"));
+        }
+        Ok(Some(descriptor))
+    }
+}
+
+/// Returns the partitions that have objects in a topic's directory, with one request for each.
+async fn partitions(store: &Store, directory: &str) -> Result<Vec<PartitionIndex>, RemoteError> {
+    let (prefix, mut start_after, mut found) = (format!("{directory}/"), None, Vec::new());
+    loop {
+        let page = store.list(&prefix, start_after).await?;
+        let Some(last) = page.keys.last() else {
+            return Ok(found);
+        };
+        let component = |key: &str| Some(key.strip_prefix(&prefix)?.split_once('/')?.0.to_owned());
+        let listed = page.keys.iter().filter_map(|key| component(key));
+        found.extend(listed.filter_map(|it| it.parse::<PartitionIndex>().ok()));
+        found.dedup();
+        if page.is_last {
+            return Ok(found);
+        }
+        // `0` follows `/`, so this skips the rest of the partition.
+        let after_partition = component(last).map(|it| format!("{prefix}{it}0"));
+        start_after = after_partition.or_else(|| Some(last.clone()));
+    }
+}
+
+/// Returns the highest generation that has claimed any of `partitions`.
+async fn latest_generation(
+    store: &Store,
+    directory: &str,
+    partitions: &[PartitionIndex],
+) -> Result<u64, RemoteError> {
+    let mut latest = 0;
+    for &partition in partitions {
+        let names = list_names(store, &PartitionKeys::new(directory, partition)).await?;
+        latest = latest.max(names.last().map_or(0, |it| it.term.generation));
+    }
+    Ok(latest)
+}
+
+/// Returns the store's topics, or those with the name `wanted`. Of the topics that have shared a
+/// directory, it returns the one that was restored last.
+pub(crate) async fn find_topics(
+    store: &Store,
+    wanted: Option<&str>,
+) -> Result<Vec<StoredTopic>, RemoteError> {
+    let mut latest: BTreeMap<String, (TopicId, Descriptor)> = BTreeMap::new();
+    for (topic_id, directory) in directories(store).await? {
+        if wanted.is_some_and(|name| topic_directory(name, topic_id) != directory) {
+            continue;
+        }
+        let descriptor = Descriptor::read(store, &directory).await?;
+        let Some(found) = descriptor.filter(|it| wanted.is_none_or(|name| name == it.name)) else {
+            continue;
+        };
+        let known = latest.get(&found.directory);
+        if known.is_none_or(|(_, known)| known.generation < found.generation) {
+            latest.insert(found.directory.clone(), (topic_id, found));
+        }
+    }
+    let mut topics = Vec::new();
+    for (topic_id, descriptor) in latest.into_values() {
+        topics.extend(read_topic(store, topic_id, descriptor).await?);
+    }
+    Ok(topics)
+}
+
+async fn read_topic(
+    store: &Store,
+    topic_id: TopicId,
+    descriptor: Descriptor,
+) -> Result<Option<StoredTopic>, RemoteError> {
+    let directory = descriptor.directory;
+    let partitions = partitions(store, &directory).await?;
+    let mut manifests = BTreeMap::new();
+    for &partition in &partitions {
+        let newest = read_newest(store, &PartitionKeys::new(&directory, partition)).await?;
+        manifests.extend(newest.map(|(_, manifest)| (partition, manifest)));
+    }
+    let Some(newest) = manifests.values().max_by_key(|it| it.written_at) else {
+        return Ok(None);
+    };
+    let mut description = newest.topic.clone();
+    let counts = manifests.values().map(|it| it.topic.partition_count);
+    description.partition_count = counts.fold(0, u32::max);
+    let claimed = latest_generation(store, &directory, &partitions).await?;
+    Ok(Some(StoredTopic {
+        name: descriptor.name,
+        topic_id,
+        generation: claimed.max(descriptor.generation),
+        directory,
+        description,
+        manifests,
+    }))
+}
+
+/// The result of [`delete_topic`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Deletion {
+    Deleted,
+    /// The topic has no objects. Some stores still list its directory.
+    Empty,
+    /// The partitions stay, because a restored topic has claimed them.
+    TakenOver,
+}
+
+/// Deletes the objects of a deleted topic, whose directory is `own`. It can be repeated after an
+/// error.
+pub(crate) async fn delete_topic(store: &Store, own: &str) -> Result<Deletion, RemoteError> {
+    if store.list(&format!("{own}/"), None).await?.keys.is_empty() {
+        return Ok(Deletion::Empty);
+    }
+    let descriptor = Descriptor::read(store, own).await?;
+    let (directory, generation) =
+        descriptor.map_or((own.to_owned(), 0), |it| (it.directory, it.generation));
+    let partitions = partitions(store, &directory).await?;
+    let is_owner = latest_generation(store, &directory, &partitions).await? <= generation;
+    if is_owner {
+        for partition in partitions {
+            let keys = PartitionKeys::new(&directory, partition);
+            let claim = Claim::acquire(store, &keys, generation, LeaderEpoch::MAX).await?;
+            let claim_key = keys.manifest(claim.name(None));
+            // Manifests go first, so that none ever lists a missing object.
+            for prefix in [&keys.manifests(), &keys.prefix] {
+                store.delete_where(prefix, |key| key != claim_key).await?;
+            }
+            store.delete(&[claim_key]).await?;
+        }
+        store.delete(&[descriptor_key(&directory)]).await?;
+    }
+    store.delete(&[descriptor_key(own)]).await?;
+    Ok(if is_owner {
+        Deletion::Deleted
+    } else {
+        Deletion::TakenOver
+    })
+}

@@ -1,0 +1,188 @@
+//! One shard's typed access to the object store.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use super::keys::Term;
+use crate::io::store::{
+    DELETED_KEYS_MAX, KeyPage, Lane, ObjectStore, StoreError, StoreErrorKind, StoreRequest,
+    StoreResponse,
+};
+use crate::io::{Reactor, Semaphore};
+
+/// Requests that a shard has in the store's queue for each lane. Others wait here, where no
+/// timeout runs.
+const LANE_REQUESTS_MAX: usize = 16;
+
+/// Keys that [`Store::list_all`] returns at most.
+const LISTED_KEYS_MAX: usize = 1_000_000;
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum RemoteError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(
+        "{url} has been claimed in leader epoch {}, by a later leader or for a deletion",
+        .by.leader_epoch
+    )]
+    Superseded { url: String, by: Term },
+    #[error("{url} has been taken over by a restored topic, so this cluster no longer changes it")]
+    TakenOver { url: String },
+}
+
+impl RemoteError {
+    pub(crate) fn kind(&self) -> Option<StoreErrorKind> {
+        match self {
+            RemoteError::Store(error) => Some(error.kind),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.kind() == Some(StoreErrorKind::NotFound)
+    }
+}
+
+/// Cheap to clone, and stays on its shard.
+#[derive(Clone)]
+pub(crate) struct Store {
+    reactor: Reactor,
+    backend: ObjectStore,
+    /// Indexed by [`Lane`].
+    permits: Rc<[Semaphore; 3]>,
+}
+
+impl Store {
+    pub(crate) fn new(reactor: &Reactor, backend: ObjectStore) -> Store {
+        Store {
+            reactor: reactor.clone(),
+            backend,
+            permits: Rc::new(std::array::from_fn(|_| Semaphore::new(LANE_REQUESTS_MAX))),
+        }
+    }
+
+    pub(crate) fn url(&self) -> &str {
+        self.backend.url()
+    }
+
+    pub(super) fn url_of(&self, key: &str) -> String {
+        format!("{}/{key}", self.url())
+    }
+
+    pub(super) fn reactor(&self) -> &Reactor {
+        &self.reactor
+    }
+
+    /// Returns the error for an object whose contents are invalid.
+    pub(crate) fn corrupt(&self, key: &str, fault: impl std::fmt::Display) -> RemoteError {
+        let message = format!("{} is corrupt: {fault}", self.url_of(key));
+        StoreError::new(StoreErrorKind::Corrupt, message).into()
+    }
+
+    async fn call(&self, lane: Lane, request: StoreRequest) -> Result<StoreResponse, RemoteError> {
+        let _permit = self.permits[lane as usize].acquire(1).await;
+        Ok(self.backend.call(&self.reactor, lane, request).await?)
+    }
+
+    async fn bytes(&self, lane: Lane, request: StoreRequest) -> Result<Bytes, RemoteError> {
+        match self.call(lane, request).await? {
+            StoreResponse::Bytes(bytes) => Ok(bytes),
+            other => unreachable!("a get returned {other:?}"),
+        }
+    }
+
+    async fn keys(&self, request: StoreRequest) -> Result<KeyPage, RemoteError> {
+        match self.call(Lane::Metadata, request).await? {
+            StoreResponse::Keys(page) => Ok(page),
+            other => unreachable!("a listing returned {other:?}"),
+        }
+    }
+
+    pub(crate) async fn put(
+        &self,
+        lane: Lane,
+        key: String,
+        chunks: Vec<Bytes>,
+    ) -> Result<(), RemoteError> {
+        let request = StoreRequest::Put { key, chunks };
+        self.call(lane, request).await.map(drop)
+    }
+
+    pub(crate) async fn get(
+        &self,
+        lane: Lane,
+        key: &str,
+        size_max: usize,
+    ) -> Result<Bytes, RemoteError> {
+        let key = key.to_owned();
+        self.bytes(lane, StoreRequest::Get { key, size_max }).await
+    }
+
+    pub(crate) async fn get_range(
+        &self,
+        key: &str,
+        range: Range<u64>,
+    ) -> Result<Bytes, RemoteError> {
+        let key = key.to_owned();
+        let request = StoreRequest::GetRange { key, range };
+        self.bytes(Lane::Read, request).await
+    }
+
+    pub(crate) async fn list(
+        &self,
+        prefix: &str,
+        start_after: Option<String>,
+    ) -> Result<KeyPage, RemoteError> {
+        let prefix = prefix.to_owned();
+        let request = StoreRequest::List {
+            prefix,
+            start_after,
+        };
+        self.keys(request).await
+    }
+
+    pub(crate) async fn list_all(&self, prefix: &str) -> Result<Vec<String>, RemoteError> {
+        let mut keys: Vec<String> = Vec::new();
+        while keys.len() <= LISTED_KEYS_MAX {
+            let page = self.list(prefix, keys.last().cloned()).await?;
+            keys.extend(page.keys);
+            if page.is_last {
+                return Ok(keys);
+            }
+        }
+        Err(self.corrupt(prefix, format!("it has over {LISTED_KEYS_MAX} objects")))
+    }
+
+    pub(crate) async fn list_top_level(&self) -> Result<Vec<String>, RemoteError> {
+        Ok(self.keys(StoreRequest::ListTopLevel).await?.keys)
+    }
+
+    pub(crate) async fn delete(&self, keys: &[String]) -> Result<(), RemoteError> {
+        for some in keys.chunks(DELETED_KEYS_MAX) {
+            let keys = some.to_vec();
+            self.call(Lane::Metadata, StoreRequest::Delete { keys })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the keys below `prefix` that `is_deleted` selects, one page at a time.
+    pub(super) async fn delete_where(
+        &self,
+        prefix: &str,
+        is_deleted: impl Fn(&str) -> bool,
+    ) -> Result<(), RemoteError> {
+        let mut start_after = None;
+        loop {
+            let mut page = self.list(prefix, start_after).await?;
+            start_after = page.keys.last().cloned();
+            page.keys.retain(|key| is_deleted(key));
+            self.delete(&page.keys).await?;
+            if page.is_last {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Downloads and verifies the indexes and batches of remote segments.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::{Bytes, BytesMut};
+
+use super::cache::Downloaded;
+use super::session::Leadership;
+use super::state::Activity;
+use crate::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
+use crate::io::Permit;
+use crate::io::store::{Lane, StoreErrorKind};
+use crate::log_state::AbortedTransaction;
+use crate::metrics::ExtraCounter;
+use crate::remote::{INDEX_SIZE_MAX, RemoteError, RemoteSegment, SegmentIndex};
+use crate::types::{ErrorCode, Offset};
+
+/// Consecutive chunks of one object.
+pub(super) struct Extent {
+    pub(super) segment: RemoteSegment,
+    pub(super) index: Rc<SegmentIndex>,
+    pub(super) slots: Range<usize>,
+}
+
+impl Extent {
+    pub(super) fn offsets(&self) -> Range<Offset> {
+        self.index.offsets(self.segment.id.base_offset, &self.slots)
+    }
+
+    pub(super) fn size(&self) -> usize {
+        let chunks = self.index.chunks[self.slots.clone()].iter();
+        chunks.map(|it| it.size as usize).sum()
+    }
+}
+
+pub(super) fn overlapping(
+    aborted: &[AbortedTransaction],
+    offsets: &Range<Offset>,
+) -> Vec<AbortedTransaction> {
+    let later = &aborted[aborted.partition_point(|it| it.last_offset < offsets.start)..];
+    let found = later.iter().filter(|it| it.first_offset < offsets.end);
+    found.copied().collect()
+}
+
+impl Leadership {
+    pub(super) fn cached_index(&self, segment: &RemoteSegment) -> Option<Rc<SegmentIndex>> {
+        let key = (self.session.id, segment.id);
+        self.core.tiering.cache.index(key, self.core.reactor.now())
+    }
+
+    pub(super) async fn index(
+        &self,
+        segment: &RemoteSegment,
+    ) -> Result<Rc<SegmentIndex>, RemoteError> {
+        if let Some(index) = self.cached_index(segment) {
+            return Ok(index);
+        }
+        let key = self.session.keys.index(segment.id);
+        let bytes = self.store.get(Lane::Read, &key, INDEX_SIZE_MAX).await?;
+        let decoded = SegmentIndex::decode(&bytes, segment);
+        let index = Rc::new(decoded.map_err(|error| self.store.corrupt(&key, error))?);
+        let key = (self.session.id, segment.id);
+        (self.core.tiering.cache).keep_index(key, &index, self.core.reactor.now());
+        Ok(index)
+    }
+
+    /// Waits for the memory of a download. One that exceeds the limit takes all of it.
+    pub(super) async fn memory_for(&self, extent: &Extent) -> Permit {
+        let cache = &self.core.tiering.cache;
+        let size = extent.size().min(cache.memory.capacity());
+        cache.make_room(size);
+        cache.memory.acquire(size).await
+    }
+
+    pub(super) async fn download(
+        &self,
+        extent: &Extent,
+        memory: Permit,
+    ) -> Result<Downloaded, RemoteError> {
+        let (core, id, size) = (&self.core, extent.segment.id, extent.size());
+        let throttle = &core.tiering.rates.fetch;
+        core.pace(throttle, |it| it.fetch_rate, size).await;
+        let chunks = &extent.index.chunks[extent.slots.clone()];
+        let (key, start) = (
+            self.session.keys.part(id, chunks[0].part),
+            chunks[0].position,
+        );
+        let range = u64::from(start)..u64::from(start) + size as u64;
+        let mut bytes = self.store.get_range(&key, range).await?;
+        (core.metrics).add_extra(ExtraCounter::RemoteDownloadedBytes, size as u64);
+        let mut ends = Vec::with_capacity(chunks.len());
+        for chunk in chunks {
+            let from = (chunk.position - start) as usize;
+            let to = from + chunk.size as usize;
+            if bytes.len() != size || checksum(&bytes[from..to]) != chunk.crc {
+                let (size, position) = (chunk.size, chunk.position);
+                let fault = format!("the {size} bytes at {position} do not match their checksum");
+                return Err(self.store.corrupt(&key, fault));
+            }
+            ends.push((chunk.end_offset, to));
+        }
+        if id.term.generation < self.session.descriptor.generation {
+            bytes = without_epochs(bytes);
+        }
+        Ok(Downloaded {
+            bytes,
+            ends,
+            aborted: overlapping(&extent.index.aborted, &extent.offsets()),
+            _memory: memory,
+        })
+    }
+
+    /// Reports a failed read of `segment`. Returns the client's error, or `None` if it should wait.
+    pub(super) async fn read_failed(
+        &self,
+        segment: &RemoteSegment,
+        error: RemoteError,
+    ) -> Option<ErrorCode> {
+        let is_listed = || (self.session.manifest()).is_some_and(|it| it.contains(segment.id));
+        // Retention may have deleted the object, here or on a later leader.
+        let is_stale = match self.session.claim() {
+            _ if !error.is_not_found() => false,
+            Some(claim) => claim.check().await.is_err(),
+            None => true,
+        };
+        if !is_listed() || self.policy().is_err() {
+            return None;
+        }
+        let core = &self.core;
+        let (code, counter) = match error.kind() {
+            Some(StoreErrorKind::NotFound | StoreErrorKind::Corrupt) if !is_stale => (
+                Some(ErrorCode::CorruptMessage),
+                ExtraCounter::RemoteCorruptions,
+            ),
+            Some(StoreErrorKind::Unavailable) => (None, ExtraCounter::RemoteErrors),
+            _ => (
+                Some(ErrorCode::KafkaStorageError),
+                ExtraCounter::RemoteErrors,
+            ),
+        };
+        core.metrics.add_extra(counter, 1);
+        let is_damaged = code == Some(ErrorCode::CorruptMessage);
+        let activity = if is_damaged {
+            Activity::Corruption
+        } else {
+            Activity::Read
+        };
+        if core.tiering.may_log(activity, core.reactor.now()) {
+            let (partition, from) = (self.replica.log().partition(), segment.id.base_offset);
+            if is_damaged {
+                tracing::error!(%partition, from, to = segment.end_offset, %error,
+                    "a remote segment is missing or corrupt; restore the object, or delete the \
+                     records up to its end");
+            } else {
+                tracing::warn!(%partition, %error, "failed to read from the store");
+            }
+        }
+        code
+    }
+}
+
+/// Removes the leader epochs from the batches of a restored topic. They are another cluster's and
+/// may be higher than this one's, which clients would take for a truncation or for stale metadata.
+/// No CRC covers that field.
+fn without_epochs(bytes: Bytes) -> Bytes {
+    let (mut bytes, mut position) = (BytesMut::from(bytes), 0);
+    while let Some(Ok(header)) = bytes.get(position..).map(BatchHeader::parse) {
+        let head = header.head(header.base_offset, NO_LEADER_EPOCH);
+        bytes[position..][..HEAD_SIZE].copy_from_slice(&head);
+        position += header.size_in_bytes();
+    }
+    bytes.freeze()
+}

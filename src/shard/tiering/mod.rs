@@ -1,0 +1,36 @@
+//! Tiered storage on a shard (KIP-405): connects [`crate::remote`] to replicas and requests.
+//!
+//! A log's own start offset stays the *local* one. The partition's start is in its manifest, which
+//! only the leader holds. Followers follow the leader's local start, so only leaders use the store,
+//! except for one producer snapshot when a replica starts from nothing.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `state` | The shard's and a replica's state |
+//! | `session` | One leadership: claiming the partition, and changing its manifest |
+//! | `rounds` | The periodic work: retention, collection and retries |
+//! | `upload` | Copying segments |
+//! | `cache`, `download`, `read` | Serving records, with read-ahead in bounded memory |
+//! | `lookup` | ListOffsets and DeleteRecords |
+//! | `seed` | The producer state of a new replica |
+//! | `sweep` | Deleted topics |
+//!
+//! **Invariant:** a leader raises its local start only to the end of a segment of a confirmed
+//! manifest, or to that manifest's start.
+
+mod cache;
+mod download;
+mod lookup;
+mod read;
+mod rounds;
+mod seed;
+mod session;
+mod state;
+mod sweep;
+mod upload;
+
+pub(super) use lookup::{TieredOffset, delete_records, offset, search};
+pub(super) use read::{read, try_read};
+pub(super) use rounds::run;
+pub(super) use seed::producers_at;
+pub(super) use state::{RemoteRates, Tier, Tiering};

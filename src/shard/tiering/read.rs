@@ -1,0 +1,270 @@
+//! Reads records that are only in the store. A fetch never waits here: it finds its block in memory,
+//! or starts the download and is woken like a long poll when that ends.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::cache::{Content, Downloaded, Key, Usage};
+use super::download::{Extent, overlapping};
+use super::session::Leadership;
+use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
+use crate::log::ReadRequest;
+use crate::log_state::AbortedTransaction;
+use crate::remote::{Manifest, RemoteSegment, SegmentIndex};
+use crate::shard::core::Core;
+use crate::shard::replicas::replica::Replica;
+use crate::types::{ErrorCode, Offset};
+
+/// Blocks that are downloaded ahead of a sequential reader, at most.
+const AHEAD_COUNT_MAX: usize = 4;
+
+/// A result below this fraction of its block is copied, so that it does not keep the block alive.
+const COPIED_SHARE: usize = 8;
+
+/// How long [`read`] waits for the store.
+const READ_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Whole batches.
+pub(in crate::shard) struct RemoteBatches {
+    /// Empty if the first batch reaches beyond the request's bound.
+    pub(in crate::shard) records: Bytes,
+    pub(in crate::shard) next_offset: Offset,
+    /// The aborted transactions that overlap the batches.
+    pub(in crate::shard) aborted: Vec<AbortedTransaction>,
+}
+
+/// Reads from an offset for which [`Replica::is_remote`] holds. Returns `None` until the records are
+/// in memory; the partition's watchers are woken then.
+pub(in crate::shard) fn try_read(
+    core: &Rc<Core>,
+    replica: &Rc<Replica>,
+    request: ReadRequest,
+) -> Result<Option<RemoteBatches>, ErrorCode> {
+    let Some(leadership) = Leadership::of(core, replica) else {
+        return Err(match replica.is_leader() {
+            true => ErrorCode::KafkaStorageError,
+            false => ErrorCode::NotLeaderOrFollower,
+        });
+    };
+    match leadership.session.manifest() {
+        Some(manifest) => leadership.read_listed(&manifest, request),
+        None => Ok(None),
+    }
+}
+
+/// Like [`try_read`], but waits. Returns `None` if the store takes too long, or if the offset is
+/// not remote any more.
+pub(in crate::shard) async fn read(
+    core: &Rc<Core>,
+    replica: &Rc<Replica>,
+    request: ReadRequest,
+) -> Result<Option<RemoteBatches>, ErrorCode> {
+    let deadline = core.reactor.now() + READ_TIME_MAX;
+    while replica.is_remote(request.offset) && core.reactor.now() < deadline {
+        let changed = core.tiering.cache.changed.notified();
+        if let Some(batches) = try_read(core, replica, request)? {
+            return Ok(Some(batches));
+        }
+        // A failure is forgotten without a notification.
+        core.reactor.timeout(READ_TIME_MAX / 10, changed).await;
+    }
+    Ok(None)
+}
+
+impl Leadership {
+    fn read_listed(
+        &self,
+        manifest: &Manifest,
+        request: ReadRequest,
+    ) -> Result<Option<RemoteBatches>, ErrorCode> {
+        let Some(segment) = manifest.segment_of(request.offset) else {
+            return Ok(Some(self.skip_gap(manifest, request.offset)));
+        };
+        let cache = &self.core.tiering.cache;
+        let Some((key, block)) = cache.find((self.session.id, request.offset)) else {
+            self.load(
+                segment,
+                request.offset,
+                self.core.tiering.sizes.chunk,
+                false,
+            );
+            return Ok(None);
+        };
+        let downloaded = match block.content {
+            Content::Ready(downloaded) => downloaded,
+            Content::Failed(Some(error)) => return Err(error),
+            Content::Loading | Content::Failed(None) => return Ok(None),
+        };
+        let batches = select(&downloaded, request);
+        drop(downloaded);
+        let is_finished = batches.next_offset >= block.end_offset;
+        let usage = if is_finished {
+            Usage::Finished
+        } else {
+            Usage::Used
+        };
+        cache.used(key, usage, self.core.reactor.now());
+        if is_finished || block.is_ahead {
+            self.read_ahead(manifest, block.end_offset);
+        }
+        Ok(Some(batches))
+    }
+
+    /// Returns an empty batch that moves a consumer past offsets that no segment has.
+    fn skip_gap(&self, manifest: &Manifest, offset: Offset) -> RemoteBatches {
+        let next = manifest.segments_from(offset).first();
+        let local_start = self.replica.local_start();
+        let next_offset = next.map_or(local_start, |it| it.id.base_offset.min(local_start));
+        let batch = empty_batch(next_offset - 1, NO_LEADER_EPOCH, NO_TIMESTAMP);
+        RemoteBatches {
+            records: Bytes::copy_from_slice(&batch),
+            next_offset,
+            aborted: Vec::new(),
+        }
+    }
+
+    /// Starts the downloads that follow `offset`, within the partition's share of the memory. A
+    /// quarter of the memory stays free for readers that are waiting.
+    fn read_ahead(&self, manifest: &Manifest, mut offset: Offset) {
+        let (cache, sizes) = (&self.core.tiering.cache, self.core.tiering.sizes);
+        let reserve = cache.memory.capacity() / 4;
+        let share = 3 * reserve / cache.reader_count().max(1);
+        let size = (share / 3).clamp(sizes.chunk, sizes.block);
+        let count = (share / size).saturating_sub(1).clamp(1, AHEAD_COUNT_MAX);
+        for _ in 0..count {
+            let key = (self.session.id, offset);
+            let segment = manifest.segment_of(offset);
+            let Some(segment) = segment.filter(|_| offset < self.replica.local_start()) else {
+                return;
+            };
+            if cache.find(key).is_none() {
+                cache.make_room(reserve + size);
+                if cache.memory.waiter_count() > 0 || cache.memory.available() < reserve + size {
+                    return;
+                }
+                self.load(segment, offset, size, true);
+            }
+            match cache.find(key) {
+                // The extent of a block is unknown until its segment's index is here.
+                Some((_, block)) if self.cached_index(segment).is_some() => {
+                    offset = block.end_offset
+                }
+                _ => return,
+            }
+        }
+    }
+
+    /// Starts to download about `size` bytes from `offset` on, which no block holds.
+    fn load(&self, segment: &RemoteSegment, offset: Offset, size: usize, is_ahead: bool) {
+        if let Some(index) = self.cached_index(segment) {
+            return self.load_chunks(self.extent(segment, index, offset, size), is_ahead);
+        }
+        // Until the index is here, a placeholder keeps the reader from asking again.
+        let (this, segment, key) = (self.clone(), *segment, (self.session.id, offset));
+        (self.core.tiering.cache).reserve(key, offset + 1, is_ahead);
+        let loading = async move {
+            match this.index(&segment).await {
+                Ok(index) => {
+                    this.core.tiering.cache.remove(key);
+                    this.load_chunks(this.extent(&segment, index, offset, size), is_ahead);
+                }
+                Err(error) => {
+                    let error = this.read_failed(&segment, error).await;
+                    this.complete(key, Content::Failed(error));
+                }
+            }
+        };
+        self.core.reactor.spawn(loading).detach();
+    }
+
+    /// Returns the chunk that holds `offset`, and those after it that fit and that no block holds.
+    fn extent(
+        &self,
+        segment: &RemoteSegment,
+        index: Rc<SegmentIndex>,
+        offset: Offset,
+        size_max: usize,
+    ) -> Extent {
+        let next_block = self
+            .core
+            .tiering
+            .cache
+            .next_start((self.session.id, offset));
+        let first = index.chunk_of(offset);
+        let (part, mut size) = (index.chunks[first].part, index.chunks[first].size as usize);
+        let more = index.chunks[first + 1..].iter().take_while(|chunk| {
+            size += chunk.size as usize;
+            let is_free = next_block.is_none_or(|start| chunk.end_offset <= start);
+            chunk.part == part && size <= size_max && is_free
+        });
+        Extent {
+            slots: first..first + 1 + more.count(),
+            segment: *segment,
+            index,
+        }
+    }
+
+    fn load_chunks(&self, extent: Extent, is_ahead: bool) {
+        let (cache, offsets) = (&self.core.tiering.cache, extent.offsets());
+        let key = (self.session.id, offsets.start);
+        // Another reader's placeholder lies in the first chunk. Its download wakes this reader too.
+        if !cache.clear_failures(key, offsets.end) {
+            return;
+        }
+        cache.reserve(key, offsets.end, is_ahead);
+        // Read-ahead takes its memory now, because it decides by what is left.
+        let memory = is_ahead.then(|| cache.memory.try_acquire(extent.size()));
+        let this = self.clone();
+        let loading = async move {
+            let memory = match memory.flatten() {
+                Some(memory) => memory,
+                None => this.memory_for(&extent).await,
+            };
+            let content = match this.policy() {
+                Err(_) => Content::Failed(None),
+                Ok(_) => match this.download(&extent, memory).await {
+                    Ok(downloaded) => Content::Ready(Rc::new(downloaded)),
+                    Err(error) => Content::Failed(this.read_failed(&extent.segment, error).await),
+                },
+            };
+            this.complete(key, content);
+        };
+        self.core.reactor.spawn(loading).detach();
+    }
+
+    fn complete(&self, key: Key, content: Content) {
+        (self.core.tiering.cache).complete(key, content, self.core.reactor.now());
+        self.records_arrived();
+    }
+}
+
+/// Returns the batches of a block that a request asks for.
+fn select(block: &Downloaded, request: ReadRequest) -> RemoteBatches {
+    let chunk = block.ends.partition_point(|it| it.0 <= request.offset);
+    let mut start = chunk
+        .checked_sub(1)
+        .map_or(0, |before| block.ends[before].1);
+    let (mut size, mut next_offset) = (0, request.offset);
+    for batch in BatchIter::new(&block.bytes[start..], CrcCheck::Skip) {
+        let is_too_large = size > 0 && size + batch.size_in_bytes() > request.size_max;
+        if batch.last_offset() < request.offset {
+            start += batch.size_in_bytes();
+        } else if batch.last_offset() >= request.end_bound || is_too_large {
+            break;
+        } else {
+            (size, next_offset) = (size + batch.size_in_bytes(), batch.next_offset());
+        }
+    }
+    let records = if size < block.bytes.len() / COPIED_SHARE {
+        Bytes::copy_from_slice(&block.bytes[start..start + size])
+    } else {
+        block.bytes.slice(start..start + size)
+    };
+    RemoteBatches {
+        records,
+        next_offset,
+        aborted: overlapping(&block.aborted, &(request.offset..next_offset)),
+    }
+}

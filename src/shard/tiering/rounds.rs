@@ -1,0 +1,311 @@
+//! The periodic work of a leader. A round applies total retention, deletes unlisted objects and
+//! uploads segments. Local retention runs apart from it, so that it frees the disk of what is
+//! confirmed even while a round waits for the store.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::session::{Failure, Leadership};
+use super::state::Activity;
+use super::sweep;
+use crate::config::RemoteSettings;
+use crate::log::LogError;
+use crate::metrics::ExtraCounter;
+use crate::remote::{Manifest, Scan};
+use crate::shard::core::Core;
+use crate::types::{Monotonic, Offset, ShardId};
+
+/// How often unused downloads are freed, at least.
+const TICK_MAX: Duration = Duration::from_millis(250);
+
+/// What a session has yet to do, and when.
+pub(super) struct Schedule {
+    is_running: Cell<bool>,
+    is_releasing: Cell<bool>,
+    /// Why the latest round failed.
+    pub(super) failure: RefCell<Option<String>>,
+    failure_count: Cell<u32>,
+    retry_at: Cell<Monotonic>,
+    /// Segments have left the manifest since the last collection.
+    pub(super) has_expired: Cell<bool>,
+    /// An upload at or after this base offset may have left objects.
+    orphans_from: Cell<Option<Offset>>,
+    full_scan_at: Cell<Monotonic>,
+    /// While tiering is off: when the store is next checked for segments.
+    purge_at: Cell<Monotonic>,
+}
+
+impl Schedule {
+    pub(super) fn new(core: &Core) -> Schedule {
+        let interval = core.tiering.settings.get().orphan_scan_interval;
+        Schedule {
+            is_running: Cell::new(false),
+            is_releasing: Cell::new(false),
+            failure: RefCell::default(),
+            failure_count: Cell::new(0),
+            retry_at: Cell::default(),
+            has_expired: Cell::new(false),
+            orphans_from: Cell::new(None),
+            full_scan_at: Cell::new(core.reactor.now() + share_of(core, interval)),
+            purge_at: Cell::default(),
+        }
+    }
+
+    /// Schedules a search for orphans around the end of `manifest`.
+    fn suspect_tail(&self, manifest: &Manifest) {
+        let last = manifest.segments().last();
+        let from = last.map_or(0, |it| it.id.base_offset);
+        (self.orphans_from).update(|known| Some(known.map_or(from, |it| it.min(from))));
+    }
+}
+
+/// Returns a random part of `time`, so that partitions do not act together.
+fn share_of(core: &Core, time: Duration) -> Duration {
+    time.mul_f64((core.reactor.random() % 1024) as f64 / 1024.0)
+}
+
+/// Returns the pause after `failure_count` failures in a row.
+pub(super) fn backoff(core: &Core, settings: RemoteSettings, failure_count: u32) -> Duration {
+    let factor = 1 << failure_count.saturating_sub(1).min(20);
+    let pause = (settings.retry_backoff.saturating_mul(factor)).min(settings.retry_backoff_max);
+    pause - share_of(core, pause / 5)
+}
+
+/// A shard's task. It ends at once on a broker without a store.
+pub(in crate::shard) async fn run(core: Rc<Core>) {
+    let Some(store) = core.tiering.store.clone() else {
+        return;
+    };
+    if core.reactor.shard() == ShardId(0) {
+        let sweeping = sweep::run(Rc::clone(&core), store);
+        core.reactor.spawn(sweeping).detach();
+    }
+    let mut polled_at = core.reactor.now();
+    while !core.tiering.is_draining.get() {
+        let interval = core.tiering.settings.get().task_interval;
+        core.reactor.sleep(interval.min(TICK_MAX)).await;
+        let now = core.reactor.now();
+        core.tiering.cache.expire(now);
+        if now.since(polled_at) < interval {
+            continue;
+        }
+        polled_at = now;
+        for replica in core.replicas.all() {
+            if let Some(leadership) = Leadership::of(&core, &replica) {
+                leadership.start_round();
+                leadership.start_release();
+                leadership.explain_full_disk();
+            }
+        }
+    }
+}
+
+impl Leadership {
+    /// Starts a round, unless one is running or has failed recently.
+    pub(super) fn start_round(&self) {
+        let schedule = &self.session.schedule;
+        if self.core.reactor.now() < schedule.retry_at.get() || schedule.is_running.replace(true) {
+            return;
+        }
+        let this = self.clone();
+        let running = async move {
+            let outcome = this.round().await;
+            this.session.schedule.is_running.set(false);
+            this.record(outcome);
+            this.session.changed.notify_all();
+        };
+        self.core.reactor.spawn(running).detach();
+    }
+
+    async fn round(&self) -> Result<(), Failure> {
+        if !self.policy()?.config.is_enabled {
+            return self.purge().await;
+        }
+        let schedule = &self.session.schedule;
+        if self.session.claim().is_none() {
+            self.open_and_suspect().await?;
+        }
+        // A store that rejects deletions still takes uploads, and the reverse.
+        let mut outcome = Ok(());
+        loop {
+            if outcome.is_ok() {
+                outcome = self.expire().await.and(self.collect().await);
+            }
+            let uploaded = self.upload().await;
+            if let (Err(_), Some(manifest)) = (&uploaded, self.session.manifest()) {
+                schedule.suspect_tail(&manifest);
+            }
+            if !uploaded? {
+                return outcome;
+            }
+            self.start_release();
+        }
+    }
+
+    /// Opens the session. The previous leader may have been interrupted in an upload or a deletion.
+    async fn open_and_suspect(&self) -> Result<(), Failure> {
+        let was_purging = self.is_purging();
+        self.open().await?;
+        let (schedule, claim) = (&self.session.schedule, self.session.claim());
+        let (claim, manifest) = (claim.zip(self.session.manifest())).ok_or(Failure::Interrupted)?;
+        schedule.has_expired.set(!manifest.segments().is_empty());
+        schedule.suspect_tail(&manifest);
+        if was_purging {
+            claim.release_quarantine().await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the remote segments of a topic whose tiering is off.
+    async fn purge(&self) -> Result<(), Failure> {
+        let (schedule, now) = (&self.session.schedule, self.core.reactor.now());
+        if now < schedule.purge_at.get() {
+            return Ok(());
+        }
+        let page = self.store.list(&self.session.keys.segments(), None).await?;
+        if !page.keys.is_empty() {
+            self.open_and_suspect().await?;
+            self.collect().await?;
+            tracing::info!(partition = %self.replica.log().partition(),
+                "deleted the remote segments, because tiering is off");
+        }
+        let interval = self.core.tiering.settings.get().orphan_scan_interval;
+        schedule.purge_at.set(now + interval);
+        Ok(())
+    }
+
+    /// Applies total retention, and keeps the manifest's description of the topic current.
+    async fn expire(&self) -> Result<(), Failure> {
+        let (policy, log) = (self.policy()?, self.replica.log());
+        let manifest = self.session.confirmed().ok_or(Failure::Interrupted)?;
+        let (now, high_watermark) = (
+            self.core.reactor.wall_clock(),
+            self.replica.high_watermark(),
+        );
+        let end = if manifest.segments().is_empty() {
+            let limits = (policy.total.age_ms(), policy.total.size);
+            log.expired_end(limits, high_watermark, now).await?
+        } else {
+            manifest.expired_end(policy.total, log.size_from(manifest.end_offset()), now)
+        };
+        match end.filter(|&end| end > manifest.start_offset()) {
+            Some(end) => self.raise_start(end).await,
+            None if !self.describes_topic(&manifest) => self.commit(|_| {}).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Deletes the objects that the manifest does not list, where there may be any.
+    async fn collect(&self) -> Result<(), Failure> {
+        let (session, now) = (&self.session, self.core.reactor.now());
+        let schedule = &session.schedule;
+        if now >= schedule.full_scan_at.get() {
+            let interval = self.core.tiering.settings.get().orphan_scan_interval;
+            schedule.full_scan_at.set(now + interval);
+            schedule.orphans_from.set(Some(0));
+        }
+        if !schedule.has_expired.get() && schedule.orphans_from.get().is_none() {
+            return Ok(());
+        }
+        if session.is_uncertain() {
+            self.commit(|_| {}).await?;
+        }
+        self.policy()?;
+        let (claim, manifest) =
+            (session.claim().zip(session.confirmed())).ok_or(Failure::Interrupted)?;
+        let local_start = self.replica.local_start();
+        if schedule.has_expired.take() {
+            let collected = claim.collect(&manifest, local_start, Scan::Expired).await;
+            collected.inspect_err(|_| schedule.has_expired.set(true))?;
+        }
+        if let Some(offset) = schedule.orphans_from.get() {
+            (claim.collect(&manifest, local_start, Scan::From(offset))).await?;
+            schedule.orphans_from.set(None);
+        }
+        Ok(())
+    }
+
+    /// Raises the local start by local retention, and to the partition's start.
+    fn start_release(&self) {
+        let (Ok(policy), log) = (self.policy(), self.replica.log()) else {
+            return;
+        };
+        let Some(manifest) = (self.session.confirmed()).filter(|_| policy.config.is_enabled) else {
+            return;
+        };
+        let now = self.core.reactor.wall_clock();
+        let local = self.replica.local_start()..self.replica.high_watermark();
+        let mut start = Some(manifest.start_offset()).filter(|&it| it <= local.end);
+        if !policy.config.is_copy_disabled {
+            log.roll_if_idle(now, |appended_at| policy.local.is_too_old(appended_at, now));
+            let uncopied_size = log.size_from(manifest.end_offset());
+            start =
+                start.max(manifest.released_end(policy.local, local.clone(), uncopied_size, now));
+        }
+        let Some(start) = start.filter(|&it| it > local.start) else {
+            return;
+        };
+        if self.session.schedule.is_releasing.replace(true) {
+            return;
+        }
+        let this = self.clone();
+        let releasing = async move {
+            if this.policy().is_ok() {
+                // A log that cannot write its checkpoint fails its directory, which reports that.
+                let _ = this.replica.log().raise_log_start(start).await;
+            }
+            this.session.schedule.is_releasing.set(false);
+        };
+        self.core.reactor.spawn(releasing).detach();
+    }
+
+    fn record(&self, outcome: Result<(), Failure>) {
+        let (core, schedule) = (&self.core, &self.session.schedule);
+        let (partition, store) = (self.replica.log().partition(), self.store.url());
+        let error = match outcome {
+            Ok(()) => {
+                schedule.failure_count.set(0);
+                if schedule.failure.take().is_some() {
+                    tracing::info!(%partition, store, "tiered storage works again");
+                }
+                return;
+            }
+            Err(Failure::Interrupted | Failure::Log(LogError::Closed)) => return,
+            Err(_) if self.policy().is_err() => return,
+            Err(error) => error,
+        };
+        let now = core.reactor.now();
+        schedule.failure_count.update(|it| it.saturating_add(1));
+        let pause = backoff(
+            core,
+            core.tiering.settings.get(),
+            schedule.failure_count.get(),
+        );
+        schedule.retry_at.set(now + pause);
+        core.metrics.add_extra(ExtraCounter::RemoteErrors, 1);
+        if core.tiering.may_log(Activity::Maintenance, now) {
+            tracing::warn!(%partition, store, %error,
+                "tiered storage has failed; local segments are kept until the store confirms them");
+        }
+        schedule.failure.replace(Some(error.to_string()));
+    }
+
+    /// Names the store as the cause of a disk that fills up.
+    fn explain_full_disk(&self) {
+        let (core, log) = (&self.core, self.replica.log());
+        if !self.replica.tier.is_enabled() || !log.is_low_on_space() {
+            return;
+        }
+        let copied_end = self.session.confirmed().map_or(0, |it| it.end_offset());
+        let waiting_bytes = log.rolled_size_after(copied_end.max(self.replica.local_start()));
+        if waiting_bytes > 0 && core.tiering.may_log(Activity::FullDisk, core.reactor.now()) {
+            let failure = self.session.schedule.failure.borrow();
+            let cause = failure.as_deref().unwrap_or("uploads lag, or are paused");
+            tracing::error!(partition = %log.partition(), directory = %log.directory().display(),
+                store = self.store.url(), waiting_bytes, cause,
+                "the log directory is low on space, and holds segments that the store has not \
+                 confirmed");
+        }
+    }
+}

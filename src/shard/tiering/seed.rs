@@ -1,0 +1,74 @@
+//! The producer state with which a replica starts at its leader's local start offset. Without it,
+//! the replica would store a retry of an earlier batch twice when it becomes the leader.
+
+use super::state::Activity;
+use crate::io::store::{Lane, StoreErrorKind};
+use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
+use crate::metrics::ExtraCounter;
+use crate::remote::{PartitionKeys, RemoteError, Store, read_newest};
+use crate::shard::core::Core;
+use crate::shard::replicas::replica::Replica;
+use crate::types::Offset;
+
+/// Returns the producers at `offset`. There are none unless a remote segment ends there: otherwise
+/// the earlier records have been deleted, or are another cluster's. The error is a reason to log.
+pub(in crate::shard) async fn producers_at(
+    core: &Core,
+    replica: &Replica,
+    offset: Offset,
+) -> Result<ProducerState, String> {
+    let (store, policy) = (core.tiering.store.as_ref(), replica.tier.policy());
+    let (store, policy) = store.zip(policy).ok_or("this broker has no store")?;
+    let descriptor = replica.descriptor(&policy);
+    let keys = PartitionKeys::new(&descriptor.directory, replica.partition().partition);
+    let read = read(store, &keys, descriptor.generation, offset).await;
+    read.map_err(|error| {
+        core.metrics.add_extra(ExtraCounter::RemoteErrors, 1);
+        if core.tiering.may_log(Activity::Read, core.reactor.now()) {
+            tracing::warn!(partition = %replica.log().partition(), %error,
+                "the replica cannot start until it has read its producer state from the store");
+        }
+        error.to_string()
+    })
+}
+
+async fn read(
+    store: &Store,
+    keys: &PartitionKeys,
+    generation: u64,
+    offset: Offset,
+) -> Result<ProducerState, RemoteError> {
+    let newest = read_newest(store, keys).await?;
+    let segment = newest.and_then(|(_, manifest)| manifest.segment_of(offset - 1).copied());
+    let Some(segment) = segment.filter(|it| {
+        it.end_offset == offset && it.snapshot_size > 0 && it.id.term.generation == generation
+    }) else {
+        return Ok(ProducerState::default());
+    };
+    let key = keys.snapshot(segment.id);
+    let mut attempts_left = ATTEMPTS_MAX;
+    loop {
+        let bytes = store.get(Lane::Metadata, &key, SNAPSHOT_SIZE_MAX).await;
+        let decode = |bytes: bytes::Bytes| {
+            ProducerState::decode_snapshot(&bytes).map_err(|error| store.corrupt(&key, error))
+        };
+        let error = match bytes.and_then(decode) {
+            Ok(producers) => return Ok(producers),
+            Err(error) => error,
+        };
+        attempts_left -= 1;
+        match error.kind() {
+            Some(StoreErrorKind::NotFound | StoreErrorKind::Corrupt) if attempts_left > 0 => {}
+            // Waiting would keep an idle partition under-replicated for ever.
+            Some(StoreErrorKind::NotFound | StoreErrorKind::Corrupt) => {
+                tracing::error!(%error, "the replica starts without its producer state; as the \
+                    leader it will not recognize retries of batches before offset {offset}");
+                return Ok(ProducerState::default());
+            }
+            _ => return Err(error),
+        }
+    }
+}
+
+/// Reads of a snapshot before it counts as lost.
+const ATTEMPTS_MAX: u32 = 5;

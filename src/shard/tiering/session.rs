@@ -1,0 +1,295 @@
+//! One leadership of a tiered partition: its claim in the store, and its manifest.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::rounds::Schedule;
+use super::state::Policy;
+use crate::config::RESTORED_FROM;
+use crate::io::{Notify, Semaphore};
+use crate::log::LogError;
+use crate::metadata::ConfigResource;
+use crate::metrics::ExtraCounter;
+use crate::remote::catalog::Descriptor;
+use crate::remote::{
+    Claim, Manifest, PartitionKeys, RemoteError, Store, Term, TopicDescription, read_newest,
+};
+use crate::shard::core::Core;
+use crate::shard::replicas::replica::Replica;
+use crate::types::{LeaderEpoch, Monotonic, Offset};
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error("{0}")]
+    Limit(String),
+    /// The leadership has ended, or the records have been deleted. It is no fault.
+    #[error("the partition has changed")]
+    Interrupted,
+}
+
+/// Owned by the leading replica, for one leader epoch.
+pub(super) struct Session {
+    /// Unique on the shard.
+    pub(super) id: u64,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) began_at: Monotonic,
+    pub(super) descriptor: Descriptor,
+    pub(super) keys: PartitionKeys,
+    pub(super) schedule: Schedule,
+    /// Notified when the manifest changes or a round ends.
+    pub(super) changed: Notify,
+    claim: RefCell<Option<Rc<Claim>>>,
+    manifest: RefCell<Option<Arc<Manifest>>>,
+    /// This session has confirmed `manifest`. Until then it serves only for reading.
+    is_confirmed: Cell<bool>,
+    /// The store may have a later manifest, from a commit that failed.
+    is_uncertain: Cell<bool>,
+    committing: Semaphore,
+}
+
+impl Session {
+    pub(super) fn manifest(&self) -> Option<Arc<Manifest>> {
+        self.manifest.borrow().clone()
+    }
+
+    /// Returns the manifest if it justifies deleting local records.
+    pub(super) fn confirmed(&self) -> Option<Arc<Manifest>> {
+        self.manifest().filter(|_| self.is_confirmed.get())
+    }
+
+    /// Returns the claim, once a manifest has been confirmed under it.
+    pub(super) fn claim(&self) -> Option<Rc<Claim>> {
+        self.claim.borrow().clone()
+    }
+
+    pub(super) fn is_uncertain(&self) -> bool {
+        self.is_uncertain.get()
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.schedule.failure.borrow().is_some()
+    }
+}
+
+/// A session with everything that its tasks need.
+#[derive(Clone)]
+pub(super) struct Leadership {
+    pub(super) core: Rc<Core>,
+    pub(super) store: Store,
+    pub(super) replica: Rc<Replica>,
+    pub(super) session: Rc<Session>,
+}
+
+impl Leadership {
+    /// Returns the replica's leadership, and begins its session if necessary. `None` unless the
+    /// replica leads, has a policy, and the broker has a store.
+    pub(super) fn of(core: &Rc<Core>, replica: &Rc<Replica>) -> Option<Leadership> {
+        let (store, policy) = (core.tiering.store.clone()?, replica.tier.policy()?);
+        let session = replica.session();
+        let is_new = session.is_none();
+        if is_new && (!replica.is_leader() || replica.leader().check_serving(-1).is_err()) {
+            replica.tier.session.take();
+            return None;
+        }
+        let leadership = Leadership {
+            session: session.unwrap_or_else(|| begin(core, replica, &policy)),
+            core: Rc::clone(core),
+            replica: Rc::clone(replica),
+            store,
+        };
+        if is_new {
+            leadership.start_round();
+        }
+        Some(leadership)
+    }
+
+    /// Returns the topic's policy, or fails if this leadership has ended.
+    pub(super) fn policy(&self) -> Result<Rc<Policy>, Failure> {
+        let (replica, session) = (&self.replica, self.replica.session());
+        let open = self.core.replica(&replica.partition());
+        let is_current = session.is_some_and(|it| Rc::ptr_eq(&it, &self.session))
+            && open.is_some_and(|it| Rc::ptr_eq(&it, replica))
+            && !replica.log().is_closed();
+        let policy = replica.tier.policy().filter(|_| is_current);
+        policy.ok_or(Failure::Interrupted)
+    }
+
+    /// Claims the partition, and confirms a manifest that fits this leader's log. If that fails,
+    /// the newest manifest still serves for reading, since the store may only reject writes.
+    pub(super) async fn open(&self) -> Result<(), Failure> {
+        let opened = self.claim_and_confirm().await;
+        if matches!(opened, Err(Failure::Remote(_)))
+            && self.session.manifest().is_none()
+            && let Ok(newest) = read_newest(&self.store, &self.session.keys).await
+            && self.policy().is_ok()
+        {
+            self.publish(Arc::new(self.fitted(newest).0), false);
+        }
+        opened
+    }
+
+    async fn claim_and_confirm(&self) -> Result<(), Failure> {
+        let (session, store) = (&self.session, &self.store);
+        let _turn = session.committing.acquire(1).await;
+        self.policy()?;
+        let (descriptor, topic_id) = (&session.descriptor, self.replica.partition().topic_id);
+        descriptor.write(store, topic_id).await?;
+        self.policy()?;
+        let (generation, leader_epoch) = (descriptor.generation, session.leader_epoch);
+        let claim = Claim::acquire(store, &session.keys, generation, leader_epoch).await?;
+        let inherited = match self.is_purging() {
+            true => None,
+            false => claim.read_inherited().await?,
+        };
+        self.policy()?;
+        let (partition, local_start) = (self.replica.log().partition(), self.replica.local_start());
+        if inherited.is_none() && local_start > 0 && !self.is_purging() {
+            tracing::info!(%partition, store = store.url(), local_start,
+                "the store has no manifest of the partition, so it begins with the local log");
+        }
+        let (manifest, contradicted) = self.fitted(inherited);
+        self.publish(Arc::new(manifest.clone()), false);
+        if let Some(contradicted) = contradicted {
+            let (from, to) = (manifest.end_offset(), contradicted.end_offset());
+            let url = claim.quarantine(&Arc::new(contradicted)).await?;
+            tracing::error!(%partition, from, to, quarantine = url,
+                "committed records are lost: the leader's log contradicts these remote offsets, \
+                 after an unclean election or a loss on every replica. Their objects stay in the \
+                 store until you delete the manifest in quarantine");
+        }
+        if manifest.end_offset() < local_start && !manifest.segments().is_empty() {
+            tracing::error!(%partition, from = manifest.end_offset(), to = local_start,
+                "these offsets are neither in the store nor in the local log; consumers skip them");
+        }
+        self.write(&claim, manifest).await?;
+        self.policy()?;
+        session.claim.replace(Some(Rc::new(claim)));
+        self.replica.tier.purged_in.take();
+        session.changed.notify_all();
+        Ok(())
+    }
+
+    /// Returns whether the remote segments are to be given up, because tiering is or was off.
+    pub(super) fn is_purging(&self) -> bool {
+        let tier = &self.replica.tier;
+        !tier.is_enabled() || tier.purged_in.get() == Some(self.session.leader_epoch)
+    }
+
+    /// Returns what this leader keeps of an inherited manifest, and the original if that loses
+    /// segments.
+    fn fitted(&self, inherited: Option<(Term, Manifest)>) -> (Manifest, Option<Manifest>) {
+        let Some((term, original)) = inherited.filter(|_| !self.is_purging()) else {
+            return (Manifest::empty(self.replica.local_start()), None);
+        };
+        let mut manifest = original.clone();
+        if term.generation < self.session.descriptor.generation {
+            // Another cluster's leader epochs mean nothing here.
+            manifest.epochs = Default::default();
+        }
+        let removed_count = manifest.reconcile(&self.replica.log().state());
+        (manifest, (removed_count > 0).then_some(original))
+    }
+
+    /// Changes the manifest, and returns when the store has confirmed that.
+    ///
+    /// **Invariant:** the caller awaits it to its end.
+    pub(super) async fn commit(&self, change: impl FnOnce(&mut Manifest)) -> Result<(), Failure> {
+        let session = &self.session;
+        let _turn = session.committing.acquire(1).await;
+        let (claim, current) =
+            (session.claim().zip(session.manifest())).ok_or(Failure::Interrupted)?;
+        let mut manifest = Manifest::clone(&current);
+        change(&mut manifest);
+        let written = self.write(&claim, manifest).await;
+        if matches!(&written, Err(Failure::Remote(error)) if error.kind().is_none()) {
+            session.claim.take();
+        }
+        written
+    }
+
+    async fn write(&self, claim: &Claim, mut manifest: Manifest) -> Result<(), Failure> {
+        self.policy()?;
+        manifest.topic = self.topic_description().ok_or(Failure::Interrupted)?;
+        manifest.written_at = self.core.reactor.wall_clock();
+        let manifest = Arc::new(manifest);
+        self.session.is_uncertain.set(true);
+        claim.commit(&manifest).await?;
+        self.session.is_uncertain.set(false);
+        self.publish(manifest, true);
+        Ok(())
+    }
+
+    fn publish(&self, manifest: Arc<Manifest>, is_confirmed: bool) {
+        let before = self.session.manifest.replace(Some(manifest));
+        self.session.is_confirmed.set(is_confirmed);
+        self.session.changed.notify_all();
+        if before.is_none() {
+            self.records_arrived();
+        }
+    }
+
+    /// Wakes the readers that wait for the store.
+    pub(super) fn records_arrived(&self) {
+        self.core.wake_watchers(&self.replica.partition());
+        self.core.tiering.cache.changed.notify_all();
+    }
+
+    /// Moves the partition's start to `offset` in the manifest. The local start and the objects
+    /// follow in a later round.
+    pub(super) async fn raise_start(&self, offset: Offset) -> Result<(), Failure> {
+        let mut expired_count = 0;
+        let raise = |manifest: &mut Manifest| {
+            let count = manifest.segments().len();
+            manifest.raise_start(offset, &self.replica.log().state().epochs);
+            expired_count = count - manifest.segments().len();
+        };
+        self.commit(raise).await?;
+        let metrics = &self.core.metrics;
+        metrics.add_extra(ExtraCounter::RemoteExpiredSegments, expired_count as u64);
+        (self.session.schedule.has_expired).update(|has| has || expired_count > 0);
+        Ok(())
+    }
+
+    /// Returns whether the manifest describes the topic as it is now.
+    pub(super) fn describes_topic(&self, manifest: &Manifest) -> bool {
+        (self.topic_description()).is_none_or(|topic| topic == manifest.topic)
+    }
+
+    fn topic_description(&self) -> Option<TopicDescription> {
+        let image = self.core.image();
+        let topic = image.topic(self.replica.partition().topic_id)?;
+        let overrides = image.config(&ConfigResource::topic(Arc::clone(&topic.name)));
+        let configs = overrides.into_iter().flat_map(|it| it.iter());
+        // It is long, and a later restore sets its own.
+        let configs = configs.filter(|(key, _)| *key != RESTORED_FROM);
+        Some(TopicDescription {
+            partition_count: u32::try_from(topic.partitions.len()).ok()?,
+            configs: configs.map(|(k, v)| (k.clone(), v.clone())).collect(),
+        })
+    }
+}
+
+fn begin(core: &Core, replica: &Replica, policy: &Policy) -> Rc<Session> {
+    let descriptor = replica.descriptor(policy);
+    let session = Rc::new(Session {
+        id: core.tiering.cache.new_owner(),
+        leader_epoch: replica.leader().leader_epoch(),
+        began_at: core.reactor.now(),
+        keys: PartitionKeys::new(&descriptor.directory, replica.partition().partition),
+        descriptor,
+        schedule: Schedule::new(core),
+        changed: Notify::new(),
+        claim: RefCell::default(),
+        manifest: RefCell::default(),
+        is_confirmed: Cell::new(false),
+        is_uncertain: Cell::new(false),
+        committing: Semaphore::new(1),
+    });
+    replica.tier.session.replace(Some(Rc::clone(&session)));
+    session
+}

@@ -1,0 +1,289 @@
+//! The state of tiered storage on a shard and in a replica.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::cache::ReadCache;
+use super::session::Session;
+use crate::config::{BrokerConfig, RemoteSettings, TieringConfig, TopicSettings};
+use crate::io::store::ObjectStore;
+use crate::io::{Reactor, Semaphore};
+use crate::metrics::ExtraGauge;
+use crate::remote::catalog::Descriptor;
+use crate::remote::{Limits, Store, topic_directory};
+use crate::shard::core::Core;
+use crate::shard::gauges::gauge;
+use crate::shard::replicas::replica::Replica;
+use crate::shard::replication::throttle::Throttle;
+use crate::types::{LeaderEpoch, Monotonic, Offset};
+
+/// A shard logs a failure at most this often, because an outage fails all partitions alike.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How often a throttled transfer looks at its rate limit.
+const THROTTLE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The node's rate limits, shared by its shards.
+#[derive(Clone, Default)]
+pub(in crate::shard) struct RemoteRates {
+    pub(super) copy: Throttle,
+    pub(super) fetch: Throttle,
+}
+
+/// The target sizes of what is stored and downloaded, in bytes.
+#[derive(Clone, Copy)]
+pub(super) struct Sizes {
+    /// The unit of verification, and so the smallest download.
+    pub(super) chunk: usize,
+    /// One object of a segment.
+    pub(super) part: usize,
+    /// The largest download.
+    pub(super) block: usize,
+}
+
+/// The work whose failures are logged independently.
+#[derive(Clone, Copy)]
+pub(super) enum Activity {
+    Maintenance,
+    Read,
+    Corruption,
+    FullDisk,
+    Deletion,
+    Configuration,
+}
+
+/// Owned by a shard.
+pub(in crate::shard) struct Tiering {
+    /// `None` unless `remote.log.storage.system.enable` is set.
+    pub(super) store: Option<Store>,
+    pub(super) settings: Cell<RemoteSettings>,
+    pub(super) sizes: Sizes,
+    pub(super) rates: RemoteRates,
+    pub(super) cache: ReadCache,
+    /// Segments that are being uploaded.
+    pub(super) uploads: Semaphore,
+    /// Parts that are in memory for their upload.
+    pub(super) parts: Semaphore,
+    /// The broker is shutting down, so requests stop waiting for the store.
+    pub(super) is_draining: Cell<bool>,
+    /// Indexed by [`Activity`].
+    logged_at: [Cell<Option<Monotonic>>; 6],
+}
+
+impl Tiering {
+    pub(in crate::shard) fn new(
+        reactor: &Reactor,
+        config: &BrokerConfig,
+        store: Option<ObjectStore>,
+        rates: RemoteRates,
+    ) -> Tiering {
+        let (settings, shard_count) = (RemoteSettings::of(&config.settings), reactor.shard_count());
+        let upload_count = settings.copier_threads.div_ceil(shard_count).max(2);
+        // A simulation's segments are tiny, and must still have several parts and chunks.
+        let chunk = if reactor.is_simulated() { 512 } else { 1 << 20 };
+        Tiering {
+            store: store.map(|backend| Store::new(reactor, backend)),
+            settings: Cell::new(settings),
+            sizes: Sizes {
+                chunk,
+                part: 8 * chunk,
+                block: 4 * chunk,
+            },
+            rates,
+            cache: ReadCache::new((settings.read_memory_size / shard_count).max(1)),
+            uploads: Semaphore::new(upload_count),
+            parts: Semaphore::new(upload_count),
+            is_draining: Cell::new(false),
+            logged_at: Default::default(),
+        }
+    }
+
+    /// Applies the dynamic broker settings.
+    pub(in crate::shard) fn configure(&self, settings: RemoteSettings) {
+        self.settings.set(settings);
+    }
+
+    pub(in crate::shard) fn begin_draining(&self) {
+        self.is_draining.set(true);
+    }
+
+    /// Returns whether a failure is to be logged now.
+    pub(super) fn may_log(&self, activity: Activity, now: Monotonic) -> bool {
+        let logged_at = &self.logged_at[activity as usize];
+        let is_due = logged_at
+            .get()
+            .is_none_or(|at| now.since(at) >= LOG_INTERVAL);
+        if is_due {
+            logged_at.set(Some(now));
+        }
+        is_due
+    }
+}
+
+impl Core {
+    /// Waits until the rate limit, which may change meanwhile, allows `size` more bytes.
+    pub(super) async fn pace(
+        &self,
+        throttle: &Throttle,
+        rate_of: fn(RemoteSettings) -> Option<u64>,
+        size: usize,
+    ) {
+        while let Some(rate) = rate_of(self.tiering.settings.get()) {
+            if throttle.allowance(self.reactor.now(), rate).is_some() {
+                return throttle.charge(size);
+            }
+            self.reactor.sleep(THROTTLE_INTERVAL).await;
+        }
+    }
+
+    pub(in crate::shard) fn set_tiering_gauges(&self, replicas: &[Rc<Replica>]) {
+        let (mut size, mut segment_count, mut lag, mut failing_count) = (0, 0, 0, 0);
+        for replica in replicas.iter().filter(|it| it.is_leader()) {
+            let session = replica.session();
+            let is_failing = session.as_ref().map(|it| it.is_failing());
+            failing_count += i64::from(match self.tiering.store {
+                Some(_) => is_failing == Some(true),
+                None => replica.tier.is_enabled(),
+            });
+            let Some(policy) = replica.tier.policy().filter(|it| it.config.is_enabled) else {
+                continue;
+            };
+            let manifest = session.and_then(|it| it.manifest());
+            size += manifest.as_ref().map_or(0, |it| it.size());
+            segment_count += manifest.as_ref().map_or(0, |it| it.segments().len());
+            if !policy.config.is_copy_disabled {
+                let copied_end = manifest.map_or(0, |it| it.end_offset());
+                lag += (replica.log()).rolled_size_after(copied_end.max(replica.local_start()));
+            }
+        }
+        let memory_size = self.tiering.cache.memory_size();
+        for (name, value) in [
+            (ExtraGauge::RemoteSizeBytes, gauge(size)),
+            (ExtraGauge::RemoteSegments, gauge(segment_count)),
+            (ExtraGauge::RemoteCopyLagBytes, gauge(lag)),
+            (ExtraGauge::RemoteFailingPartitions, failing_count),
+            (ExtraGauge::RemoteReadMemoryBytes, gauge(memory_size)),
+        ] {
+            self.metrics.set_extra(name, value);
+        }
+    }
+}
+
+/// What a topic's settings ask of tiered storage.
+pub(super) struct Policy {
+    pub(super) config: TieringConfig,
+    pub(super) total: Limits,
+    pub(super) local: Limits,
+}
+
+/// Owned by a replica.
+#[derive(Default)]
+pub(in crate::shard) struct Tier {
+    is_enabled: Cell<bool>,
+    /// Also present while tiering is off and remote data is to be deleted.
+    policy: RefCell<Option<Rc<Policy>>>,
+    /// It may be that of an earlier leadership; see [`Replica::session`].
+    pub(super) session: RefCell<Option<Rc<Session>>>,
+    /// Tiering was switched off during this leader epoch, and the manifest is not emptied yet.
+    pub(super) purged_in: Cell<Option<LeaderEpoch>>,
+    /// The follower is downloading a producer snapshot.
+    pub(in crate::shard) is_seeding: Cell<bool>,
+}
+
+impl Tier {
+    #[inline]
+    pub(in crate::shard) fn is_enabled(&self) -> bool {
+        self.is_enabled.get()
+    }
+
+    pub(super) fn policy(&self) -> Option<Rc<Policy>> {
+        self.policy.borrow().clone()
+    }
+}
+
+impl Replica {
+    pub(in crate::shard) fn configure_tier(&self, core: &Core, settings: &TopicSettings) {
+        let (tier, config) = (&self.tier, &settings.tiering);
+        if tier.is_enabled.replace(config.is_enabled) != config.is_enabled {
+            tier.session.take();
+            if self.is_leader() && !config.is_enabled && config.deletes_on_disable {
+                tier.purged_in.set(Some(self.leader().leader_epoch()));
+            }
+        }
+        let limits = |age, size| match settings.cleanup_policy.delete {
+            true => Limits { age, size },
+            false => Limits::default(),
+        };
+        let policy = (config.is_enabled || config.deletes_on_disable).then(|| Policy {
+            config: config.clone(),
+            total: limits(settings.retention, settings.retention_bytes),
+            local: limits(config.local_retention, config.local_retention_bytes),
+        });
+        tier.policy.replace(policy.map(Rc::new));
+        let tiering = &core.tiering;
+        if config.is_enabled
+            && tiering.store.is_none()
+            && tiering.may_log(Activity::Configuration, core.reactor.now())
+        {
+            tracing::error!(partition = %self.log().partition(),
+                "the topic has remote.storage.enable=true, but this broker has no store: as the \
+                 leader it serves no remote records and deletes no local ones. Set \
+                 remote.log.storage.system.enable and remote.log.storage.url");
+        }
+    }
+
+    /// Returns the session of the current leadership, if it has begun.
+    pub(super) fn session(&self) -> Option<Rc<Session>> {
+        let session = self.tier.session.borrow();
+        let is_current = |it: &&Rc<Session>| {
+            self.is_leader() && self.leader().check_serving(it.leader_epoch).is_ok()
+        };
+        session.as_ref().filter(is_current).cloned()
+    }
+
+    /// Returns where the topic's objects are, and the generation in which it writes them.
+    pub(super) fn descriptor(&self, policy: &Policy) -> Descriptor {
+        let name = self.log().partition().topic.to_string();
+        let (directory, generation) = match &policy.config.restored_from {
+            Some(source) => (source.directory.clone(), source.generation),
+            None => (topic_directory(&name, self.partition().topic_id), 0),
+        };
+        Descriptor {
+            name,
+            directory,
+            generation,
+        }
+    }
+
+    /// Returns the first offset of the local log. It borrows the log's state.
+    pub(in crate::shard) fn local_start(&self) -> Offset {
+        self.log().state().log_start_offset
+    }
+
+    /// Returns the first offset that consumers can read, in the store or locally. It is unknown to
+    /// the followers of a tiered partition, and to its leader until that has read the manifest.
+    pub(in crate::shard) fn readable_start(&self) -> Option<Offset> {
+        let local_start = self.local_start();
+        if !self.tier.is_enabled() || local_start == 0 {
+            return Some(local_start);
+        }
+        Some(self.session()?.manifest()?.readable_start(local_start))
+    }
+
+    /// Returns an offset below which all records are known to be deleted.
+    pub(in crate::shard) fn known_start(&self) -> Offset {
+        self.readable_start().unwrap_or(0)
+    }
+
+    /// Returns whether `offset` is, or may be, only in the store.
+    pub(in crate::shard) fn is_remote(&self, offset: Offset) -> bool {
+        self.tier.is_enabled() && offset < self.local_start() && offset >= self.known_start()
+    }
+
+    /// Returns the bytes of the remote segments, on a leader that has read its manifest.
+    pub(in crate::shard) fn remote_size(&self) -> Option<u64> {
+        let session = self.session().filter(|_| self.tier.is_enabled())?;
+        Some(session.manifest()?.size())
+    }
+}
