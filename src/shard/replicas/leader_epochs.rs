@@ -33,10 +33,10 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<EpochEndI
     let ends = items.iter().map(|item| {
         let replica = core.serving(&item.partition)?;
         replica.leader().check_serving(item.current_leader_epoch)?;
-        let state = replica.log().state();
-        Ok(state
-            .epochs
-            .end_offset_for(item.leader_epoch, state.log_end_offset))
+        let (state, epoch) = (replica.log().state(), item.leader_epoch);
+        let with_remote = replica.epochs_with_remote(&state, epoch);
+        let epochs = with_remote.as_ref().unwrap_or(&state.epochs);
+        Ok(epochs.end_offset_for(epoch, state.log_end_offset))
     });
     core.answer(to, Reply::EpochEnds(ends.collect()));
 }

@@ -9,6 +9,7 @@ use super::session::Session;
 use crate::config::{BrokerConfig, RemoteSettings, TieringConfig, TopicSettings};
 use crate::io::store::ObjectStore;
 use crate::io::{Reactor, Semaphore};
+use crate::log_state::{LeaderEpochCache, LogState};
 use crate::metrics::ExtraGauge;
 use crate::remote::catalog::Descriptor;
 use crate::remote::{Limits, Store, topic_directory};
@@ -279,6 +280,25 @@ impl Replica {
     /// Returns whether `offset` is, or may be, only in the store.
     pub(in crate::shard) fn is_remote(&self, offset: Offset) -> bool {
         self.tier.is_enabled() && offset < self.local_start() && offset >= self.known_start()
+    }
+
+    /// Returns the leader epochs of the remote and the local records, if `epoch` precedes the local
+    /// ones. Without a manifest the local epochs must do, so that an outage of the store does not
+    /// keep a consumer from validating its position in the local log.
+    pub(in crate::shard) fn epochs_with_remote(
+        &self,
+        log: &LogState,
+        epoch: LeaderEpoch,
+    ) -> Option<LeaderEpochCache> {
+        let local = log.epochs.entries();
+        let is_earlier = local.first().is_none_or(|first| epoch < first.epoch);
+        let session = (self.session()).filter(|_| is_earlier && self.tier.is_enabled())?;
+        let mut epochs = session.manifest()?.epochs.clone();
+        epochs.truncate_from_end(log.log_start_offset);
+        for entry in local {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
+        Some(epochs)
     }
 
     /// Returns the bytes of the remote segments, on a leader that has read its manifest.
