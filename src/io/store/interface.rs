@@ -55,6 +55,9 @@ pub(crate) enum StoreRequest {
     GetRange { key: String, range: Range<u64> },
     /// Lists the first keys below `prefix`, at any depth, that sort after `start_after`. The prefix
     /// ends in `/`.
+    ///
+    /// SeaweedFS sorts by path component, and skips a directory that `start_after` names. Do not
+    /// pass a directory's name, and do not extend one with `-` or `.` to name its sibling.
     List {
         prefix: String,
         start_after: Option<String>,
