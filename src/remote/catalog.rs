@@ -87,9 +87,9 @@ async fn partitions(store: &Store, directory: &str) -> Result<Vec<PartitionIndex
         if page.is_last {
             return Ok(found);
         }
-        // `0` follows `/`, so this skips the rest of the partition.
-        let after_partition = component(last).map(|it| format!("{prefix}{it}0"));
-        start_after = after_partition.or_else(|| Some(last.clone()));
+        // `~` follows every name in a partition's directory, so this skips the rest of it.
+        let after_partition = component(last).map(|it| format!("{prefix}{it}/~"));
+        start_after = after_partition.max(Some(last.clone()));
     }
 }
 
