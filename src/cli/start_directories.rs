@@ -9,17 +9,28 @@ use anyhow::{Result, ensure};
 use nix::libc;
 
 use super::start::read_file;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, StoreLocation};
 use crate::log_state::{data_format_version, is_from_older_release};
 
-/// Rejects log directories in a service's private `/tmp` or `/var/tmp`.
+/// Rejects log directories and a directory store in a service's private `/tmp` or `/var/tmp`.
 pub(super) fn check_persistent(config: &BrokerConfig) -> Result<()> {
+    let is_erased =
+        |path: &Path| mount_root(path).is_some_and(|it| it.contains("/systemd-private-"));
     for path in &config.log_dirs {
         ensure!(
-            !mount_root(path).is_some_and(|root| root.contains("/systemd-private-")),
+            !is_erased(path),
             "log directory {} is in the service's private temporary directory (PrivateTmp=yes), \
              which systemd erases at every stop; set log.dirs to a directory outside /tmp and \
              /var/tmp, such as /var/lib/ringlog",
+            path.display()
+        );
+    }
+    if let Some(StoreLocation::Directory(path)) = config.store_settings().map(|it| it.location) {
+        ensure!(
+            !is_erased(&path),
+            "the remote store {} is in the service's private temporary directory \
+             (PrivateTmp=yes), which systemd erases at every stop; set remote.log.storage.url to \
+             a directory outside /tmp and /var/tmp",
             path.display()
         );
     }
