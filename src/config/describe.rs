@@ -114,6 +114,8 @@ impl TopicDescription {
     /// ([`TopicConfig::resolve_stored`](super::TopicConfig::resolve_stored)).
     pub fn with(&self, overrides: &Overrides) -> Vec<Described> {
         let mut described = self.defaults.clone();
+        // No topic key of Kafka's is ever null, so clients may not expect that.
+        described.retain(|one| one.value.is_some() || overrides.contains_key(one.key.name));
         if overrides.is_empty() {
             return described;
         }

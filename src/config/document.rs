@@ -10,7 +10,8 @@ use super::table::{self, Theme};
 const HEAD: &str = r#"# Configuration
 
 Ringlog uses Kafka's key names and reads Kafka's `server.properties`. Keys marked *own* exist only
-in Ringlog. Broker keys marked *dynamic* can be changed without a restart, as can all topic keys.
+in Ringlog. Broker keys marked *dynamic* can be changed without a restart, as can all topic keys
+except `remote.storage.restored.from`.
 
 This page is generated from `src/config/` by `UPDATE=1 cargo test --test configuration_doc`.
 
@@ -89,6 +90,10 @@ keys are never logged.
 An invalid value of a [cluster key](#cluster) is an error on a cluster node and a warning on a
 single node. A file with `zookeeper.connect` starts a single node and logs the lines that form a
 cluster.
+
+An invalid value of one of Kafka's [object store keys](#object-store) is an error only if
+`remote.log.storage.url` is set. A file that enables tiered storage with Kafka's plugin keys and
+without that URL starts with a warning, and with tiered storage off.
 
 ## Security keys
 

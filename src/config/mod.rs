@@ -6,6 +6,7 @@
 //! - [`decode_properties`] and [`properties`]: the encoding and syntax of `server.properties`.
 //! - [`jaas`] and [`regex`]: the Java syntaxes that values use.
 //! - [`images`]: the settings that the scripts of Kafka's container images derive.
+//! - [`tiering`]: the object store, and the rules for tiered topics.
 //! - [`Settings`]: the file, the environment and the `-o` overrides, validated against the table.
 //! - [`BrokerConfig`] and `TopicSettings`: the typed values that the rest of the broker reads.
 //!   [`TopicConfig`] is the public subset of the latter.
@@ -110,7 +111,7 @@ pub(crate) use share::{DeadLetterTopic, ShareGroupSettings, ShareOffsetReset, Sh
 pub(crate) use streams::{STREAMS_ASSIGNOR, StreamsSettings};
 pub(crate) use tiering::{
     REMOTE_STORAGE_ENABLE, RESTORED_FROM, RemoteSettings, RestoreSource, STORE_URL, StoreLocation,
-    StoreSettings, TieringConfig, check_tiering, has_store,
+    StoreSettings, TieringConfig, check_tiering, is_tiered,
 };
 pub(crate) use topic::TopicSettings;
 pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType};

@@ -3,6 +3,7 @@
 
 use super::dynamic::alterable_broker_key;
 use super::key::Kind;
+use super::tiering::REMOTE_STORAGE_ENABLE;
 use super::{kafka_names, table};
 
 /// Its topic keys, group keys and dynamic broker keys, one on each line.
@@ -13,6 +14,9 @@ pub(crate) fn obstacle(name: &str, value: &str) -> Option<String> {
     let unprefixed = kafka_names::split_listener(name).map_or(name, |(_, rest)| rest);
     if !KEYS.lines().any(|known| known == unprefixed) {
         return Some(format!("The setting {name}"));
+    }
+    if name == REMOTE_STORAGE_ENABLE && value.trim().eq_ignore_ascii_case("true") {
+        return Some("Tiered storage".to_owned());
     }
     let key = table::topic_key(name).or_else(|| alterable_broker_key(name))?;
     let has_suffix = key.kind == Kind::Double && value.trim().parse::<f64>().is_err();

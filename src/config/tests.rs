@@ -85,6 +85,7 @@ fn another_value(key: &Key) -> String {
     };
     match (key.name, key.kind, key.valid) {
         ("listeners" | "advertised.listeners", ..) => "PLAINTEXT://localhost:9999".to_owned(),
+        ("remote.storage.restored.from", ..) => "t.AQEBAQEBAQEBAQEBAQEBAQ:1:0".to_owned(),
         ("metrics.listener", ..) => "[::1]:9641".to_owned(),
         ("max.connections.per.ip.overrides", ..) => "localhost:3".to_owned(),
         ("listener.security.protocol.map", ..) => "PLAINTEXT:PLAINTEXT".to_owned(),
@@ -155,6 +156,8 @@ fn every_key_that_is_honoured_reaches_a_field() {
         let is_of_clusters = table::is_cluster_key(key.name);
         // `tests/security.rs` checks these.
         let honoured = honoured && !table::is_security_key(key.name);
+        // `tiering/tests.rs` checks these.
+        let honoured = honoured && !(key.scope == Scope::Broker && key.name.starts_with("remote."));
         if !honoured || is_of_coordinators || is_of_clusters || CLEANER_KEYS.contains(&key.name) {
             continue;
         }

@@ -16,6 +16,7 @@ use super::request::{
     AlterConfigs, AlterResource, AlterResult, ConfigChange, ConfigOperation, ControllerReply,
     Decision,
 };
+use super::tiering::keep_restore_source;
 use crate::config::{
     BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, StoreKey, alterable_broker_key, table,
 };
@@ -96,8 +97,11 @@ impl Controller {
         let (resource, current, wanted) = match self.resource_of(resource)? {
             Target::Topic(target) => {
                 let current = self.overrides(&target);
-                let wanted = wanted(&resource.change, &current, table::topic_key)?;
+                let mut wanted = wanted(&resource.change, &current, table::topic_key)?;
                 self.check_topic(&target.name, &wanted)?;
+                keep_restore_source(&resource.change, &current, &mut wanted)
+                    .and_then(|()| self.check_tiered_topic(&target.name, &current, &wanted))
+                    .map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
                 (target, current, wanted)
             }
             Target::Broker(target, level) => {

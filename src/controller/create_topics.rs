@@ -206,6 +206,8 @@ impl Controller {
         self.check_name(&topic.name)?;
         let configs = self.check_configs(topic)?;
         let placement = self.place(topic)?;
+        self.check_restore(&configs, placement.len(), records)
+            .map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
         records.push(MetadataRecord::Topic(TopicRecord {
             topic_id: topic.topic_id,
             name: topic.name.as_str().into(),
@@ -268,6 +270,8 @@ impl Controller {
         self.dynamic()
             .topic(&configs)
             .map_err(|error| invalid(error.to_string()))?;
+        self.check_tiered_topic(&topic.name, &BTreeMap::new(), &configs)
+            .map_err(invalid)?;
         self.image
             .check_storable(&BTreeMap::new(), &configs)
             .map_err(invalid)?;

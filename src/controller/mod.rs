@@ -29,6 +29,7 @@ mod placement;
 mod producer_ids;
 mod request;
 mod security;
+mod tiering;
 
 #[cfg(test)]
 mod tests;

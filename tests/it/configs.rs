@@ -152,6 +152,8 @@ fn a_topic_shows_all_of_its_keys_in_every_version() {
     create(&mut wire, "t", 1, &[("retention.ms", "123456")]);
     let of_topics = table::keys().filter(|key| matches!(key.scope, Scope::Topic(_)));
     let mut names: Vec<_> = of_topics.map(|key| key.name).collect();
+    // Only a restored topic has it.
+    names.retain(|name| *name != "remote.storage.restored.from");
     names.sort_unstable();
     for version in versions(ApiKey::DescribeConfigs) {
         let mut results = describe_all(&mut wire, version, vec![resource(TOPIC, "t", None)]);

@@ -390,7 +390,12 @@ const REFUSALS: [Refusal; 10] = [
             let key = "remote.storage.enable";
             append_metadata(path, &config_record(2, PLAIN, key, "true"));
         },
-        &["topic plain", "remote.storage.enable", "kafka-configs"],
+        &[
+            "topic plain",
+            "remote.storage.enable",
+            "cannot read the remote data",
+            "kafka-configs",
+        ],
     ),
     (
         |path| append_metadata(path, &[1, 99, 0, 0]),

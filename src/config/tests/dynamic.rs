@@ -111,6 +111,9 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
         "leader.replication.throttled.rate",
         "follower.replication.throttled.rate",
         "replica.alter.log.dirs.io.max.bytes.per.second",
+        "remote.list.offsets.request.timeout.ms",
+        "remote.log.manager.copy.max.bytes.per.second",
+        "remote.log.manager.fetch.max.bytes.per.second",
     ];
     let config = started(&[]);
     let default_topic = TopicSettings::defaults(config.settings());
@@ -122,6 +125,10 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
             continue;
         }
         assert_eq!(left_out, [""; 0], "{}={text}", key.name);
+        if crate::config::tiering::POOL_SIZE_KEYS.contains(&key.name) {
+            assert_eq!(changed.warnings_since(&config).len(), 1, "{}", key.name);
+            continue;
+        }
         let of_topics = table::keys().any(|topic| match topic.scope {
             Scope::Topic(names) => names.iter().any(|synonym| synonym.name == key.name),
             Scope::Broker => false,

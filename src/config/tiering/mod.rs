@@ -16,8 +16,8 @@ mod topic;
 
 pub(crate) use remote::RemoteSettings;
 pub(crate) use restore_source::{RESTORED_FROM, RestoreSource};
-pub(super) use rules::local_retention_mistake;
 pub(crate) use rules::check_tiering;
+pub(super) use rules::local_retention_mistake;
 pub(super) use store::{POOL_SIZE_KEYS, check_on_load, may_hold_credentials};
-pub(crate) use store::{STORE_URL, StoreLocation, StoreSettings, has_store};
-pub(crate) use topic::{REMOTE_STORAGE_ENABLE, TieringConfig};
+pub(crate) use store::{STORE_URL, StoreLocation, StoreSettings};
+pub(crate) use topic::{REMOTE_STORAGE_ENABLE, TieringConfig, is_tiered};

@@ -3,10 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::types::TopicId;
+
 pub(crate) const RESTORED_FROM: &str = "remote.storage.restored.from";
 
-/// The longest topic name, a dot and a topic ID.
-const DIRECTORY_SIZE_MAX: usize = 249 + 1 + 36;
+/// The limit of a file name.
+const DIRECTORY_SIZE_MAX: usize = 255;
 
 /// Leaves room for the offsets of new records, and for later generations.
 const NUMBER_MAX: i64 = i64::MAX / 2;
@@ -58,12 +60,21 @@ impl fmt::Display for RestoreSource {
     }
 }
 
-/// Text on both sides of the last dot also rules out `.` and `..`.
+impl RestoreSource {
+    /// Returns the ID of the topic that created the directory.
+    pub(crate) fn topic_id(&self) -> Option<TopicId> {
+        topic_id_of(&self.directory)
+    }
+}
+
+fn topic_id_of(directory: &str) -> Option<TopicId> {
+    let (topic, id) = directory.rsplit_once('.')?;
+    TopicId::parse(id).filter(|_| !topic.is_empty())
+}
+
 fn is_topic_directory(name: &str) -> bool {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    name.len() <= DIRECTORY_SIZE_MAX
-        && name.bytes().all(is_legal)
-        && (name.rsplit_once('.')).is_some_and(|(topic, id)| !topic.is_empty() && !id.is_empty())
+    name.len() <= DIRECTORY_SIZE_MAX && name.bytes().all(is_legal) && topic_id_of(name).is_some()
 }
 
 fn number(text: &str) -> Option<i64> {

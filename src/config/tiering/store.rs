@@ -10,7 +10,7 @@ use std::time::Duration;
 use ureq::http::Uri;
 
 use super::super::broker::BrokerConfig;
-use super::super::error::{ConfigError, ConfigErrors};
+use super::super::error::{ConfigError, ConfigErrors, printable};
 use super::super::settings::{Setting, Settings};
 use super::super::value::Value;
 
@@ -87,7 +87,7 @@ impl BrokerConfig {
 }
 
 /// Returns whether the node has tiered storage enabled.
-pub(crate) fn has_store(broker: &Settings) -> bool {
+pub(super) fn has_store(broker: &Settings) -> bool {
     broker.boolean(SYSTEM_ENABLE)
 }
 
@@ -295,12 +295,12 @@ fn check_endpoint(endpoint: &str) -> Result<(), &'static str> {
     }
 }
 
-/// Builds the error for a key without showing its value.
+/// Builds the error for a key without showing its value. A config provider reference is shown.
 fn hidden(settings: &Settings, name: &str, reason: &str, advice: &str) -> ConfigErrors {
     let mut errors = settings.mistake(name, reason.to_owned(), advice);
     for error in &mut errors.0 {
         if let ConfigError::InvalidValue { value, .. } = error {
-            "[hidden]".clone_into(value);
+            *value = printable(settings.provider_reference(name).unwrap_or("[hidden]"));
         }
     }
     errors

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::super::dynamic::Overrides;
 use super::super::settings::Settings;
 use super::restore_source::{RESTORED_FROM, RestoreSource};
 
@@ -31,6 +32,12 @@ pub(super) const BY_TIME: Limits = Limits {
     local: "local.retention.ms",
     copy_lag: "remote.copy.lag.ms",
 };
+
+/// Returns whether a topic with these overrides is tiered. The key has no broker default.
+pub(crate) fn is_tiered(overrides: &Overrides) -> bool {
+    let text = overrides.get(REMOTE_STORAGE_ENABLE);
+    text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+}
 
 /// Part of `TopicSettings`. The limits apply only if `is_enabled` is set.
 #[derive(Clone, PartialEq, Eq, Debug)]

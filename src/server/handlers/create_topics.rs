@@ -5,13 +5,16 @@
 //! response is sent once the topic is durable and every shard serves it. It includes the topic's
 //! configuration from v5 (KIP-525) and its ID from v7. With a `timeout_ms` of 0 or less, the
 //! request fails with REQUEST_TIMED_OUT and changes nothing, as in Kafka.
+//!
+//! A topic with `remote.storage.restored.from` takes over another topic's remote data, so it also
+//! needs ALTER on the cluster.
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 
 use super::config_access::audited_setting;
-use crate::config::TopicDescription;
+use crate::config::{RESTORED_FROM, TopicDescription};
 use crate::controller::{CreateTopicResult, CreateTopics, ManualAssignment, NewTopic};
 use crate::protocol::messages::create_topics_request::CreatableTopic;
 use crate::protocol::messages::create_topics_response::{
@@ -30,9 +33,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         return call.reply_now(&CreateTopicsResponse::default().with_topics(late));
     }
     Ok(Box::pin(async move {
-        let topics = request.topics.into_iter();
-        let (allowed, denied): (Vec<_>, Vec<_>) =
-            topics.partition(|topic| call.may_create_topic(&topic.name));
+        let (mut allowed, mut denied) = (Vec::new(), Vec::new());
+        for topic in request.topics {
+            match denial(&call, &topic) {
+                Some(result) => denied.push(result),
+                None => allowed.push(topic),
+            }
+        }
         let asked = CreateTopics {
             topics: allowed
                 .iter()
@@ -63,14 +70,24 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         if !request.validate_only {
             audit(&call, &allowed, &results);
         }
-        results.extend(denied.iter().map(|topic| {
-            let error = ErrorCode::TopicAuthorizationFailed;
-            call.count_error(error);
-            let message = StrBytes::from_static_str("Authorization failed.");
-            failed(&topic.name, error).with_error_message(Some(message))
-        }));
+        results.extend(denied);
         call.finish(&CreateTopicsResponse::default().with_topics(results))
     }))
+}
+
+/// Returns the result for a topic that the client may not create.
+fn denial(call: &Call, topic: &CreatableTopic) -> Option<CreatableTopicResult> {
+    let is_restore = topic.configs.iter().any(|it| &*it.name == RESTORED_FROM);
+    let (error, message) = if !call.may_create_topic(&topic.name) {
+        (ErrorCode::TopicAuthorizationFailed, "Authorization failed.")
+    } else if is_restore && !call.is_authorized(Operation::Alter, Resource::Cluster) {
+        let message = "Restoring a topic requires ALTER on the cluster.";
+        (ErrorCode::ClusterAuthorizationFailed, message)
+    } else {
+        return None;
+    };
+    call.count_error(error);
+    Some(failed(&topic.name, error).with_error_message(Some(StrBytes::from_static_str(message))))
 }
 
 fn audit(call: &Call, topics: &[CreatableTopic], results: &[CreatableTopicResult]) {
@@ -167,6 +184,7 @@ fn configs(
         CreatableTopicConfigs::default()
             .with_name(StrBytes::from_static_str(one.key.name))
             .with_value(given.or(one.value).map(StrBytes::from_string))
+            .with_read_only(one.key.is_read_only())
             .with_config_source(one.source as i8)
     });
     described.collect()

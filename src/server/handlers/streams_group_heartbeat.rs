@@ -9,6 +9,7 @@
 use kafka_protocol::ResponseError::{StreamsInvalidTopology, TopicAuthorizationFailed};
 
 use super::group_access::message_of;
+use crate::config::RESTORED_FROM;
 use crate::controller::{CreateTopics, NewTopic};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{GroupCall, StreamsHeartbeat, topology_topics};
@@ -78,6 +79,13 @@ async fn create_topics(call: &Call, heartbeat: &mut StreamsHeartbeat) -> Result<
             "Unauthorized to CREATE on topics {}",
             denied.join(", ")
         ));
+        return Ok(());
+    }
+    // It gives access to another topic's data, which only CreateTopics authorizes.
+    let mut configs = missing.values().flat_map(|topic| &topic.topic_configs);
+    if configs.any(|it| &*it.key == RESTORED_FROM) {
+        let reason = format!("Creation failed: an internal topic cannot have {RESTORED_FROM}");
+        heartbeat.explain_missing_topics(&reason);
         return Ok(());
     }
     let (mut topics, mut partition_count) = (Vec::new(), 0);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::TakeOverError;
 use super::steps::{KAFKAS_META_PROPERTIES, KAFKAS_METADATA_LOG, METADATA_LOG};
-use crate::config::{BrokerConfig, TopicConfig};
+use crate::config::{BrokerConfig, TopicConfig, is_tiered};
 use crate::controller::bootstrap_records;
 use crate::io::{DirEntry, Disk, IoClass, OpenOptions, Reactor};
 use crate::log::{KafkasLog, examine, extension, is_foreign_entry, parse_segment_name};
@@ -209,6 +209,15 @@ fn check_configs(config: &BrokerConfig, image: &MetadataImage) -> Result<(), Tak
         let Some(values) = image.config(&ConfigResource::topic(topic.name.clone())) else {
             continue;
         };
+        if is_tiered(values) {
+            return refuse(format!(
+                "topic {} has remote.storage.enable=true, and Ringlog cannot read the remote data \
+                 of Kafka's plugins; copy the topic with a client, or give up its remote data by \
+                 setting remote.storage.enable=false and remote.log.delete.on.disable=true with \
+                 kafka-configs, then shut Kafka down cleanly and retry",
+                topic.name
+            ));
+        }
         if let Err(error) = TopicConfig::resolve(&config.settings, values) {
             return refuse(format!(
                 "topic {} has a setting that cannot be imported: {error}; change or remove it with \
