@@ -71,6 +71,15 @@ impl Session {
     }
 }
 
+/// Returns the options of a command's only shard.
+pub(super) fn reactor_options() -> ReactorOptions {
+    ReactorOptions {
+        name: "client".to_owned(),
+        spin_before_park: Duration::ZERO,
+        ..ReactorOptions::default()
+    }
+}
+
 /// Runs `body` on one shard with a client that has reached the cluster.
 pub(super) fn run<F, Fut>(properties: &ClientProperties, role: ClientRole, body: F) -> Result<()>
 where
@@ -80,18 +89,13 @@ where
     let stop = StopSignal::new();
     let signal = FirstSignal::register(&[SIGINT, SIGTERM], &stop, FAREWELL)?;
     preflight()?;
-    let options = ReactorOptions {
-        name: "client".to_owned(),
-        spin_before_park: Duration::ZERO,
-        ..ReactorOptions::default()
-    };
     let defaults = ClientOptions {
         api_timeout: API_TIMEOUT,
         allow_auto_create_topics: role == ClientRole::Producer,
         ..ClientOptions::new(DEFAULT_SERVER)
     };
     let (client_options, security) = properties.connection_options(role, defaults)?;
-    let shards = start(options, move |reactor| {
+    let shards = start(reactor_options(), move |reactor| {
         let (stop, signal) = (stop.clone(), signal.clone());
         let (options, body) = (client_options.clone(), body.clone());
         let security = security.clone();

@@ -36,11 +36,19 @@ pub(super) struct ConfigArgs {
 }
 
 impl ConfigArgs {
+    pub(super) fn new(config: Option<PathBuf>, env: bool, overrides: Vec<String>) -> ConfigArgs {
+        ConfigArgs {
+            config,
+            env,
+            overrides,
+        }
+    }
+
     pub(super) fn file(&self) -> Option<&Path> {
         self.config.as_deref()
     }
 
-    fn load_silently(&self) -> Result<BrokerConfig> {
+    pub(super) fn load_silently(&self) -> Result<BrokerConfig> {
         self.load_with(self.file().map(read_properties).transpose()?)
     }
 
