@@ -12,7 +12,9 @@ use clap::Args;
 
 use self::shrink::{Attempt, shrink};
 use super::output::Output;
-use crate::sim::{Fault, Outcome, SeedOptions, Tally, faults_of, run_seed, run_transaction_seed};
+use crate::sim::{
+    Fault, Outcome, SeedOptions, Tally, faults_of, is_tiered_seed, run_seed, run_transaction_seed,
+};
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct SimArgs {
@@ -28,6 +30,9 @@ pub(super) struct SimArgs {
     /// Run transactional clients and check the guarantees of transactions
     #[arg(long)]
     transactions: bool,
+    /// Skip the seeds without tiered topics
+    #[arg(long)]
+    tiered: bool,
     /// Client operations or transactions per seed (default: 600), or faults per seed with --cluster
     /// (default: 20)
     #[arg(long, value_name = "M")]
@@ -44,6 +49,21 @@ pub(super) struct SimArgs {
 }
 
 impl SimArgs {
+    /// The seeds to run. There is at least one.
+    fn selected_seeds(&self) -> Result<impl Iterator<Item = u64> + Clone> {
+        let range = self.seed..self.seed.saturating_add(self.seeds);
+        if range.is_empty() {
+            bail!("--seeds must be at least 1");
+        }
+        let seeds = range.filter(|seed| !self.tiered || is_tiered_seed(*seed));
+        if seeds.clone().next().is_none() {
+            bail!(
+                "none of these seeds has tiered topics; use --seeds 7 or more, or remove --tiered"
+            );
+        }
+        Ok(seeds)
+    }
+
     fn options(&self, seed: u64) -> SeedOptions {
         SeedOptions {
             steps: self.steps.unwrap_or(SeedOptions::STEPS_DEFAULT),
@@ -72,7 +92,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
     }
     let mut tally = Tally::default();
     let mut last = None;
-    for seed in args.seed..args.seed.saturating_add(args.seeds) {
+    for seed in args.selected_seeds()? {
         let options = args.options(seed);
         exit_on_panic(args, options);
         let outcome = match args.transactions {
@@ -93,10 +113,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
         }
         last = Some(outcome);
     }
-    match last {
-        Some(outcome) => Ok(print(&tally, args, &outcome)?),
-        None => bail!("--seeds must be at least 1"),
-    }
+    Ok(last.map_or(Ok(()), |outcome| print(&tally, args, &outcome))?)
 }
 
 /// Not by `println!`: where nobody reads any more, that would panic, which here means that an

@@ -283,7 +283,7 @@ pub(super) fn draw_log(
 }
 
 /// Whether a directory is that of a topic, and not of one before it.
-fn is_of(sim: &Simulation, machine: MachineId, log: &Path, topic_id: TopicId) -> bool {
+pub(super) fn is_of(sim: &Simulation, machine: MachineId, log: &Path, topic_id: TopicId) -> bool {
     let metadata = sim.file_contents(machine, &log.join(PARTITION_METADATA));
     let text = metadata.and_then(|bytes| String::from_utf8(bytes).ok());
     text.is_some_and(|text| decode_partition_metadata(&text).is_ok_and(|id| id == topic_id))

@@ -13,6 +13,7 @@ use super::checker::{
 };
 use super::scenario::Scenario;
 use super::tally::{State, Tally};
+use super::tiering::{Store, TieringEvent};
 use crate::batch::Decompressor;
 use crate::client::{ClientError, FetchedPartition};
 use crate::io::Notify;
@@ -23,6 +24,8 @@ use crate::types::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
 /// Shared by the driver and all clients of a seed, on one thread.
 pub(super) struct Ledger {
     pub(super) scenario: Scenario,
+    /// Set if the seed has tiered topics.
+    pub(super) store: Option<Store>,
     pub(super) topics: RefCell<Topics>,
     pub(super) groups: RefCell<GroupHistory>,
     registry: RefCell<RecordRegistry>,
@@ -62,9 +65,10 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    pub(super) fn new(scenario: Scenario, random: Random) -> Rc<Ledger> {
+    pub(super) fn new(scenario: Scenario, random: Random, store: Option<Store>) -> Rc<Ledger> {
         Rc::new(Ledger {
             scenario,
+            store,
             topics: RefCell::default(),
             groups: RefCell::default(),
             registry: RefCell::default(),
@@ -147,15 +151,16 @@ impl Ledger {
 
     /// What is wrong, if something is: the first that was found.
     pub(super) fn violation(&self) -> Option<Violation> {
-        self.violation.borrow().clone()
+        let of_store = || self.store.as_ref()?.violation();
+        self.violation.borrow().clone().or_else(of_store)
     }
 
     pub(super) fn is_violated(&self) -> bool {
-        self.violation.borrow().is_some()
+        self.violation().is_some()
     }
 
     pub(super) fn violated(&self, what: Violation) {
-        self.violation.borrow_mut().get_or_insert(what);
+        self.violation.replace(self.violation().or(Some(what)));
     }
 
     /// Notes what is wrong, if something is.
@@ -249,7 +254,10 @@ impl Ledger {
         let survives = topics.survives(topic_id, Seen::Read);
         let checked = topics.partition_mut(topic_id, fetched.partition);
         let checked = checked.and_then(|checker| {
-            checker.observe_start(start, known)?;
+            // A leader reports -1 until it has read a tiered partition's manifest.
+            if start != -1 || self.store.is_none() {
+                checker.observe_start(start, known)?;
+            }
             checker.observe_end(end, known.end.min(checker.end_floor()), survives)?;
             if fetched.next_offset <= end {
                 return Ok(());
@@ -270,6 +278,12 @@ impl Ledger {
         fetched: &FetchedPartition,
     ) -> Vec<(Offset, Timestamp)> {
         let partition = fetched.partition;
+        if let Some(store) = &self.store
+            && fetched.next_offset > fetched.fetch_offset
+        {
+            let read = (&*fetched.topic, partition);
+            store.count_if_remote(TieringEvent::RemoteRead, read, fetched.fetch_offset);
+        }
         let mut expected = fetched.fetch_offset;
         let batches = fetched.batches();
         let types: Vec<_> = batches

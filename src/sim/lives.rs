@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod transactions;
 
 use std::cell::{Cell, RefCell};
@@ -21,6 +22,7 @@ use super::scenario::Scenario;
 use super::small_files;
 use super::swarm::{Fault, Swarm};
 use super::tally::{State, Tally};
+use super::tiering::{Store, is_tiered_seed};
 use super::transactions::World;
 use crate::io::StopSignal;
 use crate::io::sim::{
@@ -141,6 +143,7 @@ fn draw_scenario(
     options: &SeedOptions,
     has_second_directory: bool,
     fetch_path: &str,
+    mut tiering: Option<&mut Random>,
 ) -> Scenario {
     let groups = GroupsPlan::draw(options.seed, &mut sim.random("groups"));
     let mut cleaner = compaction::draw_settings(&mut sim.random("compaction"));
@@ -152,9 +155,16 @@ fn draw_scenario(
         // These flags concern segments, whose faults a journal would mostly repair.
         cleaner.push("shard.journal.bytes=0".to_owned());
     }
+    let mut settings = cleaner;
+    if let Some(random) = &mut tiering {
+        settings.extend(Scenario::draw_tiering_settings(random));
+    }
     let random = &mut sim.random("scenario");
-    let mut scenario = Scenario::draw(random, has_second_directory, fetch_path, groups, &cleaner);
+    let mut scenario = Scenario::draw(random, has_second_directory, fetch_path, groups, &settings);
     scenario.draw_recycling(&mut sim.random("recycling"));
+    if let Some(random) = tiering {
+        scenario.draw_tiered_topics(random);
+    }
     scenario
 }
 
@@ -172,6 +182,9 @@ impl Driver {
         let mut directories = sim.random("directories");
         let has_second = directories.below(SECOND_DIRECTORY_EVERY) == 0;
         let fetch_path = FETCH_PATHS[sim.random("fetch path").below(4) as usize];
+        // The break flags must be caught by the checks of ordinary topics.
+        let is_tiered = is_tiered_seed(options.seed) && options.broken == Broken::default();
+        let mut tiering = is_tiered.then(|| sim.random("tiering"));
         let scenario = match workload {
             Workload::Transactions {
                 verifies_partitions,
@@ -181,13 +194,16 @@ impl Driver {
                 has_second,
                 fetch_path,
                 verifies_partitions,
+                tiering.as_mut(),
             ),
-            Workload::Records => draw_scenario(&sim, options, has_second, fetch_path),
+            Workload::Records => {
+                draw_scenario(&sim, options, has_second, fetch_path, tiering.as_mut())
+            }
         };
         if let Some(path) = scenario.second_directory() {
             sim.mount(BROKER, path);
         }
-        let ledger = Ledger::new(scenario, sim.random("operations"));
+        let ledger = Ledger::new(scenario, sim.random("operations"), tiering.map(Store::new));
         let client_machine = sim.add_machine();
         let plan = ledger.scenario.transactions.clone();
         let world = plan.map(|plan| World::new(plan, ledger.clone(), sim.random("transactions")));
@@ -224,6 +240,7 @@ impl Driver {
 
     /// Lives until the clients have done so many steps, then the verdict.
     pub(super) fn run(&mut self, steps: u64) {
+        self.start_store_outages();
         for _ in 0..LIFE_COUNT_MAX {
             if self.ledger.steps() >= steps || self.ledger.is_violated() {
                 break;
@@ -244,6 +261,14 @@ impl Driver {
     }
 
     fn tally(&self) -> Tally {
+        let mut tally = self.workload_tally();
+        if let Some(store) = self.store() {
+            store.add_to(&mut tally);
+        }
+        tally
+    }
+
+    fn workload_tally(&self) -> Tally {
         if let Some(world) = &self.transactions {
             let mut tally = world.tally();
             tally.add_disk_faults(&self.sim.fault_counts());
@@ -352,6 +377,8 @@ impl Driver {
     /// A life in which nothing fails: all clients come to their end, and everything is inspected.
     fn last_life(&mut self) {
         self.ledger.pace.set(1);
+        // Clients must finish even while the store is down.
+        let has_outage = !self.ledger.is_over.get() && self.may_begin_store_outage();
         let life = self.start();
         self.ledger.is_over.set(true);
         let ledger = Rc::clone(&self.ledger);
@@ -370,6 +397,7 @@ impl Driver {
                 "these clients did not finish after faults stopped: {clients:?}"
             )));
         }
+        self.heal_store(has_outage);
         let is_inspected = Rc::new(Cell::new(false));
         let (told, cast) = (Rc::clone(&is_inspected), Rc::clone(&self.ledger));
         let world = self.transactions.clone();
@@ -390,6 +418,7 @@ impl Driver {
                 Invariant::Liveness.broken("some records could not be read after faults stopped"),
             );
         }
+        self.await_tiering(&life);
         self.end(&life, Ending::Stop);
     }
 
@@ -416,7 +445,10 @@ impl Driver {
         let plan = BrokerPlan::new(config, shard_count as usize, stop.clone(), Arc::new(report));
         let plan = plan.instrumented(self.broken, self.ledger.landmarks.clone());
         let plan = plan.with_broken_cleaning(self.broken_cleaning);
-        let plan = plan.with_broken_journal(self.broken_journal);
+        let mut plan = plan.with_broken_journal(self.broken_journal);
+        if let Some(store) = self.store() {
+            plan = plan.with_store(store.connect(self.ledger.scenario.config.node_id));
+        }
         let ends: Rc<RefCell<Vec<_>>> = Rc::default();
         let ended = Rc::clone(&ends);
         let faults = self.sim.fault_counts();

@@ -18,6 +18,8 @@
 //! | `compaction/` | a compacted topic with its own client and checks |
 //! | `cluster/` | a separate simulation of several nodes: [`run_cluster_seed`] |
 //! | `transactions/` | transactional clients and a share group, for one broker and a cluster |
+//! | `tiering/` | a faulty object store for tiered topics, for one broker and a cluster |
+//! | `segments` | reads replicas directly from the simulated disks |
 //! | `wire` | frames made by hand |
 //! | `checker/` | the invariants |
 //! | `ledger` | what clients and driver share |
@@ -42,9 +44,11 @@ mod ledger;
 mod lives;
 mod run;
 mod scenario;
+mod segments;
 mod small_files;
 mod swarm;
 mod tally;
+mod tiering;
 mod transactions;
 mod wire;
 
@@ -53,3 +57,4 @@ pub use cluster::{ClusterOptions, ClusterOutcome, run_cluster_seed};
 pub use run::{Outcome, SeedOptions, faults_of, run_seed, run_transaction_seed};
 pub use swarm::{Fault, FaultSet};
 pub use tally::Tally;
+pub(crate) use tiering::is_tiered_seed;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::group_plan::GroupsPlan;
+use super::tiering::{LocalRetention, draw_broker_settings};
 use super::transactions::TransactionPlan;
 use crate::client::NewTopic;
 use crate::config::BrokerConfig;
@@ -27,6 +28,13 @@ const AUTO_PARTITION_COUNT: usize = 2;
 /// One seed of so many has a log that uses the files of dropped segments again.
 const RECYCLING_EVERY: u64 = 4;
 
+/// The shortest interval of the tiering task. Most brokers run for under 100 ms.
+const TIERING_INTERVAL_MS_MIN: u64 = 4;
+
+/// The lowest `retention.ms` and `retention.bytes` that the administrator sets.
+pub(super) const RETENTION_MS_MIN: u64 = 20;
+pub(super) const RETENTION_BYTES_MIN: u64 = 500;
+
 /// Draws the journal's settings. Small rings wrap around and overflow all the time.
 pub(super) fn draw_journal_settings(random: &mut Random) -> [String; 2] {
     let ring_size = match random.below(5) {
@@ -45,6 +53,8 @@ pub(super) struct TopicPlan {
     pub(super) name: String,
     pub(super) partition_count: i32,
     pub(super) is_power_safe: bool,
+    /// Set for every topic of a tiered seed, because tiering may be enabled later.
+    pub(super) local_retention: Option<LocalRetention>,
     configs: BTreeMap<String, String>,
 }
 
@@ -72,6 +82,7 @@ impl TopicPlan {
             name: format!("t{index}"),
             partition_count: random.between(1, 3) as i32,
             is_power_safe,
+            local_retention: None,
             configs,
         }
     }
@@ -89,6 +100,19 @@ impl TopicPlan {
         ];
         let settings = settings.map(|(key, value)| (key.to_owned(), value));
         self.configs.extend(settings);
+    }
+
+    fn add_tiering(&mut self, random: &mut Random, is_enabled: bool) {
+        let retention = LocalRetention::draw(random, RETENTION_MS_MIN, RETENTION_BYTES_MIN);
+        let settings = [
+            ("remote.storage.enable", is_enabled.to_string()),
+            ("remote.log.delete.on.disable", "true".to_owned()),
+            ("file.delete.delay.ms", random.below(100).to_string()),
+            retention.config(),
+        ];
+        let settings = settings.map(|(key, value)| (key.to_owned(), value));
+        self.configs.extend(settings);
+        self.local_retention = Some(retention);
     }
 
     pub(super) fn new_topic(&self) -> NewTopic {
@@ -115,6 +139,7 @@ pub(super) struct Scenario {
     pub(super) reader_count: u64,
     pub(super) groups: GroupsPlan,
     pub(super) has_compaction: bool,
+    pub(super) has_tiering: bool,
     /// If set, transactional clients replace all others.
     pub(super) transactions: Option<TransactionPlan>,
 }
@@ -125,7 +150,7 @@ impl Scenario {
         has_second_directory: bool,
         fetch_path: &str,
         groups: GroupsPlan,
-        cleaner_settings: &[String],
+        extra_settings: &[String],
     ) -> Scenario {
         let ip: IpAddr = MachineId::FIRST.address();
         let tail_cache_bytes = 1_u64 << random.between(10, 20);
@@ -151,12 +176,13 @@ impl Scenario {
             &overrides[..],
             &journal,
             &groups.broker_settings,
-            cleaner_settings,
+            extra_settings,
         ]
         .concat();
         let mut config = BrokerConfig::load(None, &overrides).expect("settings that go together");
         // Below what the key allows, so that the limit is reached all the time.
         config.log_unflushed_bytes_max = (64 << 10) << random.below(4);
+        let has_setting = |prefix| extra_settings.iter().any(|it| it.starts_with(prefix));
         Scenario {
             config,
             address: SocketAddr::new(ip, PORT),
@@ -171,9 +197,8 @@ impl Scenario {
             lane_count: random.between(1, 3),
             reader_count: random.between(1, 2),
             groups,
-            has_compaction: cleaner_settings
-                .iter()
-                .any(|it| it.starts_with("log.cleaner.")),
+            has_compaction: has_setting("log.cleaner."),
+            has_tiering: has_setting("remote.log."),
             transactions: None,
         }
     }
@@ -185,9 +210,14 @@ impl Scenario {
         has_second_directory: bool,
         fetch_path: &str,
         verifies_partitions: bool,
+        tiering: Option<&mut Random>,
     ) -> Scenario {
-        let plan = TransactionPlan::draw(random, seed, false);
+        let mut plan = TransactionPlan::draw(random, seed, false);
         let mut settings = plan.broker_settings();
+        if let Some(random) = tiering {
+            plan.add_tiering(random);
+            settings.extend(draw_broker_settings(random, 2 * TIERING_INTERVAL_MS_MIN));
+        }
         settings.extend([
             format!("transaction.partition.verification.enable={verifies_partitions}"),
             format!("log.cleaner.backoff.ms={}", random.between(30, 300)),
@@ -213,7 +243,22 @@ impl Scenario {
         match self.transactions {
             // A broker must last for several transactions, and sometimes for a timeout.
             Some(_) => usual.clamp(5, 60),
+            // A broker must last for a claim and an upload.
+            None if self.has_tiering => self.groups.pace(usual.max(3)),
             None => self.groups.pace(usual),
+        }
+    }
+
+    /// Draws the broker's settings for a seed with tiered topics.
+    pub(super) fn draw_tiering_settings(random: &mut Random) -> Vec<String> {
+        draw_broker_settings(random, TIERING_INTERVAL_MS_MIN)
+    }
+
+    /// Creates the first topic with tiering, and most of the others.
+    pub(super) fn draw_tiered_topics(&mut self, random: &mut Random) {
+        for (index, topic) in self.topics.iter_mut().enumerate() {
+            let is_enabled = index == 0 || random.below(3) > 0;
+            topic.add_tiering(random, is_enabled);
         }
     }
 

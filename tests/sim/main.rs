@@ -38,6 +38,7 @@ mod small_files;
 mod stages;
 mod stuck_names;
 mod takeover;
+mod tiered_seeds;
 mod transactions;
 mod two_crashes;
 mod wall_clock;

@@ -11,8 +11,8 @@ use crate::sim::{ClusterOptions, ClusterOutcome, Tally, run_cluster_seed};
 /// Runs the seeds until one fails.
 pub(super) fn run(args: &SimArgs) -> Result<()> {
     let mut tally = Tally::default();
-    let seeds = args.seed..args.seed.saturating_add(args.seeds);
-    for seed in seeds.clone() {
+    let mut last = None;
+    for seed in args.selected_seeds()? {
         let mut options = ClusterOptions::new(seed);
         options.steps = args.steps.unwrap_or(options.steps);
         options.has_transactions = args.transactions;
@@ -34,11 +34,9 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
             report_failure(&options, violation);
             bail!("seed {seed} failed");
         }
-        if seed + 1 == seeds.end {
-            return Ok(print(&tally, args, &outcome)?);
-        }
+        last = Some(outcome);
     }
-    bail!("--seeds must be at least 1")
+    Ok(last.map_or(Ok(()), |outcome| print(&tally, args, &outcome))?)
 }
 
 fn report_failure(options: &ClusterOptions, violation: &str) {

@@ -115,6 +115,9 @@ impl Administrator {
             4 | 5 if is_alive => self.list_offsets(&plan.name).await,
             6 if is_alive => self.delete_records(&plan).await,
             7 if is_alive => growth::grow(&self.cast, &self.admin, &plan.name).await,
+            11 if is_alive && ledger.store.is_some() && ledger.one_in(2) => {
+                settings::switch_tiering(&self.cast, &self.admin, &plan.name).await;
+            }
             10 | 11 if is_alive => {
                 settings::change_topic(&self.cast, &self.admin, &plan.name).await;
             }
@@ -188,6 +191,9 @@ impl Administrator {
 
     async fn delete(&self, name: &str) {
         let ledger = &self.cast.ledger;
+        if let (Some(store), Some(state)) = (&ledger.store, ledger.name_state(name)) {
+            store.permit_removal(state.topic_id);
+        }
         ledger.topics.borrow_mut().deleting(name);
         let mut is_unknown = false;
         while !self.has_stopped() {

@@ -9,6 +9,7 @@ use crate::protocol::messages::offset_for_leader_epoch_request::{
 };
 use crate::protocol::messages::{OffsetForLeaderEpochRequest, TopicName};
 use crate::sim::checker::Invariant;
+use crate::sim::tiering::TieringEvent;
 use crate::sim::wire::Wire;
 use crate::types::{PartitionIndex, TopicId};
 
@@ -30,11 +31,24 @@ pub(super) async fn by_time(
     let expected = first.map(|(offset, _)| *offset);
     let asked = [(partition, OffsetSpec::Timestamp(wanted))];
     let found = admin.list_offsets(name, &asked).await?[0];
-    if found != expected {
-        let text = format!(
+    if found == expected {
+        if let (Some(store), Some(offset)) = (&cast.ledger.store, found) {
+            store.count_if_remote(TieringEvent::RemoteLookup, (name, partition), offset);
+        }
+        return Ok(());
+    }
+    let earliest = [(partition, OffsetSpec::Earliest)];
+    // Retention may have deleted the record meanwhile.
+    if admin.list_offsets(name, &earliest).await?[0] <= expected {
+        let fault = Invariant::Answers.broken(format!(
             "the first offset at or after timestamp {wanted} is {found:?}, expected {expected:?}"
-        );
-        wrong(cast, topic_id, partition, text);
+        ));
+        let fault = cast
+            .ledger
+            .topics
+            .borrow()
+            .named(topic_id, partition, fault);
+        cast.ledger.violated(fault);
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use super::cast::Cast;
 use crate::client::{Client, ClientError, FetchOptions, Fetcher, OffsetReset, StartOffset};
 use crate::sim::checker::{Invariant, KnownBounds, NameState, Survives};
 use crate::sim::tally::State;
+use crate::sim::tiering::Store;
 use crate::types::{ErrorCode, PartitionIndex, TopicId};
 
 /// Longest pause before another assignment, ms.
@@ -93,7 +94,8 @@ impl<'a> Round<'a> {
                     let mut bounds = self.bounds.borrow_mut();
                     let known = bounds.entry((topic_id, fetched.partition)).or_default();
                     ledger.bounds(topic_id, &fetched, *known);
-                    (known.start, known.end) = (fetched.log_start_offset, fetched.end_offset);
+                    known.start = known.start.max(fetched.log_start_offset);
+                    known.end = fetched.end_offset;
                 }
                 Some(Err(error)) => return self.refused(&error),
             }
@@ -153,7 +155,9 @@ impl<'a> Round<'a> {
             ClientError::Corrupt { .. } => return ledger.got_damage(error),
             ClientError::Broker { code, .. } if *code == ErrorCode::CorruptMessage => {
                 let topic_ids = self.states.values().map(|state| state.topic_id);
-                ledger.may_be_damaged(topic_ids) || ledger.is_disk_suspect.get()
+                ledger.may_be_damaged(topic_ids)
+                    || ledger.is_disk_suspect.get()
+                    || (ledger.store.as_ref()).is_some_and(Store::has_corrupted_reads)
             }
             ClientError::Broker { code, .. } => code.is_retriable(),
             _ => true,

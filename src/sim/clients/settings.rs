@@ -6,7 +6,9 @@ use super::cast::Cast;
 use crate::client::{Admin, ClientError, ConfigEdit, ConfigTarget};
 use crate::sim::checker::Invariant;
 use crate::sim::ledger::Ledger;
+use crate::sim::scenario::{RETENTION_BYTES_MIN, RETENTION_MS_MIN};
 use crate::sim::tally::State;
+use crate::sim::tiering::TieringEvent;
 use crate::types::ErrorCode;
 
 const CODECS: [&str; 6] = ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
@@ -50,6 +52,25 @@ pub(super) async fn change_topic(cast: &Cast, admin: &Admin, name: &str) {
         (true, false) => ledger.reached(State::ClassLeft),
         (false, true) => {}
         (false, false) => topics.class_change_strayed(name),
+    }
+}
+
+/// Enables tiering, or less often disables it, which deletes the records that are only remote.
+pub(super) async fn switch_tiering(cast: &Cast, admin: &Admin, name: &str) {
+    let ledger = &cast.ledger;
+    let (is_enabled, event) = match ledger.below(4) {
+        0 => (false, TieringEvent::Disabled),
+        _ => (true, TieringEvent::Enabled),
+    };
+    if !is_enabled {
+        ledger.topics.borrow_mut().retention_begins(name);
+    }
+    let target = ConfigTarget::Topic(name.to_owned());
+    let edit = ConfigEdit::Set(is_enabled.to_string());
+    if alter(cast, admin, &target, ("remote.storage.enable", edit)).await
+        && let Some(store) = &ledger.store
+    {
+        store.count(event);
     }
 }
 
@@ -100,12 +121,12 @@ fn draw_for_topic(ledger: &Ledger) -> (&'static str, ConfigEdit, Touches) {
         }
         2 => (
             "retention.ms",
-            between(ledger, 20, 3_000),
+            between(ledger, RETENTION_MS_MIN, 3_000),
             Touches::Retention,
         ),
         3 => (
             "retention.bytes",
-            between(ledger, 500, 40_000),
+            between(ledger, RETENTION_BYTES_MIN, 40_000),
             Touches::Retention,
         ),
         4 => (

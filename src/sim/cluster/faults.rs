@@ -9,9 +9,9 @@ use super::event::Event;
 use super::nodes::{Cluster, Corruption, Ending};
 use super::plan::LOG_DIRECTORY;
 use super::recovery::RECOVERY_TIME_MAX;
-use super::segments::Replica;
 use crate::batch::HEADER_SIZE;
 use crate::io::sim::DiskFault;
+use crate::sim::segments::Replica;
 use crate::types::{NodeId, TopicIdPartition};
 
 /// How long a fault waits for the cluster to recover before it is skipped.

@@ -11,6 +11,7 @@ use super::nodes::{Cluster, Ending};
 use super::plan::LOG_DIRECTORY;
 use super::shared::Activity;
 use crate::io::sim::{DiskFault, FaultPlan};
+use crate::sim::tiering::TieringEvent;
 use crate::types::{NodeId, Offset, TopicIdPartition};
 
 /// How long the other nodes may take to replace the faulty one, and then the clients to succeed.
@@ -49,6 +50,7 @@ impl Cluster {
     }
 
     /// Injects a fault into an otherwise healthy cluster, and ends it after all work has resumed.
+    /// The object store may be down throughout.
     pub(super) fn outlast(&mut self, id: NodeId, event: Event) -> Option<()> {
         if self.shared.plan.controllers() == [id] {
             return None;
@@ -73,6 +75,8 @@ impl Cluster {
         self.without_other_faults(|cluster| {
             cluster.wait_for_redundancy()?;
             cluster.log(format_args!("{fault:?} on node {id}"));
+            let store = cluster.shared.store.clone();
+            let failed_store = store.filter(|store| store.may_begin_outage());
             match fault {
                 Lasting::FailedDisk(root) => {
                     let errors = DiskErrors {
@@ -89,6 +93,10 @@ impl Cluster {
                 }
                 Lasting::HungDisk(_) if cluster.shared.one_in(4) => cluster.prolong(id, fault),
                 _ => cluster.await_resumption(id, fault),
+            }
+            if let Some(store) = failed_store {
+                store.end_outage();
+                store.count(TieringEvent::LiveDuringOutage);
             }
             Some(())
         })

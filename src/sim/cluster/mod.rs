@@ -11,10 +11,10 @@
 //! | `faults` | The fault phase |
 //! | `liveness` | Faults that last until the other nodes work without the faulty one |
 //! | `recovery` | The conditions that a healed cluster must meet |
-//! | `segments` | Reads replicas directly from the simulated disks |
 //! | `clients/` | Producers, consumers, offset commits, group members and an administrator |
 //! | `checker/` | Invariants of records and metadata, and the rules for permissible loss |
 //! | `transactions` | Adds the transactional clients |
+//! | `tiering` | The conditions that tiered partitions must meet after the faults |
 //! | `shared`, `event` | State shared by the driver and the clients; the tally's counters |
 //!
 //! # Non-obvious
@@ -32,10 +32,10 @@ mod nodes;
 mod plan;
 mod recovery;
 mod run;
-mod segments;
 mod shared;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod transactions;
 
 pub use run::{ClusterOptions, ClusterOutcome, run_cluster_seed};

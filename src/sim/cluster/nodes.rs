@@ -139,9 +139,12 @@ impl Cluster {
         let report = move |result: Result<_, ShardError>| {
             reported.store(result.is_ok(), Ordering::Relaxed);
         };
-        let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report))
+        let mut plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report))
             .with_broken_replication(self.broken)
             .with_image_log(self.shared.images.clone());
+        if let Some(store) = &self.shared.store {
+            plan = plan.with_store(store.connect(id));
+        }
         let error: Rc<RefCell<Option<ShardError>>> = Rc::default();
         let process = self.sim.start(self.machine(id), shard_count, |reactor| {
             let (plan, error) = (plan.clone(), Rc::clone(&error));
@@ -210,7 +213,7 @@ impl Cluster {
         self.clock_offset_ms_max = (self.clock_offset_ms_max).max(self.nodes[&id].clock_offset_ms);
     }
 
-    /// Steps all clocks to the latest time that any has shown. Transaction timeouts use them.
+    /// Steps all clocks to the latest time that any has shown. Timeouts and retention use them.
     pub(super) fn align_clocks(&mut self) {
         for id in self.shared.plan.ids() {
             self.step_clock(

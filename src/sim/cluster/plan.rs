@@ -8,6 +8,7 @@ use super::event::Event;
 use crate::config::BrokerConfig;
 use crate::io::sim::{FaultPlan, MachineId, Random, Simulation};
 use crate::metadata::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
+use crate::sim::tiering::{LocalRetention, draw_broker_settings, is_tiered_seed};
 use crate::sim::transactions::{Policy, TransactionPlan};
 use crate::types::NodeId;
 
@@ -18,6 +19,12 @@ const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
 
 pub(super) const GROUP_SESSION_MS: u64 = 2_000;
+
+/// The lowest `retention.ms` of a topic.
+const RETENTION_MS_MIN: u64 = 300;
+
+/// The shortest interval of the tiering task.
+const TIERING_INTERVAL_MS_MIN: u64 = 30;
 
 const GROUP_SETTINGS: [(&str, u64); 6] = [
     ("initial.rebalance.delay.ms", 50),
@@ -85,6 +92,8 @@ pub(super) struct TopicPlan {
     pub(super) min_isr: usize,
     pub(super) is_power_safe: bool,
     pub(super) allows_unclean_election: bool,
+    /// Set if the topic is tiered.
+    pub(super) local_retention: Option<LocalRetention>,
 }
 
 impl TopicPlan {
@@ -95,9 +104,15 @@ impl TopicPlan {
             ("min.insync.replicas", self.min_isr.to_string()),
             ("unclean.leader.election.enable", unclean),
         ];
+        configs.extend(
+            self.local_retention
+                .iter()
+                .flat_map(|it| it.topic_configs()),
+        );
         match self.cleanup {
             Cleanup::Retention if random.coin() => {
-                configs.push(("retention.ms", random.between(300, 3_000).to_string()));
+                let ms = random.between(RETENTION_MS_MIN, 3_000);
+                configs.push(("retention.ms", ms.to_string()));
             }
             Cleanup::Retention => {
                 configs.push(("retention.bytes", random.between(1, 20_000).to_string()));
@@ -134,6 +149,7 @@ pub(super) struct Plan {
     pub(super) transactions: Option<TransactionPlan>,
     /// The topics that only the transactional clients use, including internal ones.
     transactional_topics: Vec<TopicPlan>,
+    pub(super) has_tiering: bool,
     pub(super) faults: Vec<Event>,
     pub(super) background_faults: FaultPlan,
     pub(super) session_timeout: Duration,
@@ -180,6 +196,7 @@ impl Plan {
             topics: draw_topics(random),
             transactions: None,
             transactional_topics: Vec::new(),
+            has_tiering: is_tiered_seed(sim.seed()),
             faults,
             background_faults: draw_background_faults(random),
             session_timeout: Duration::from_millis(random.between(600, 1_500)),
@@ -189,17 +206,44 @@ impl Plan {
         for node in &plan.nodes {
             sim.mount(node.machine, Path::new("/second"));
         }
-        if has_transactions {
-            plan.add_transactions(TransactionPlan::draw(random, sim.seed(), true));
-        }
-        plan.settings = plan.draw_settings(random);
-        let settings = plan.transactions.iter().flat_map(|it| it.broker_settings());
-        plan.settings.extend(settings);
-        plan.settings
-            .extend(crate::sim::scenario::draw_journal_settings(
-                &mut sim.random("journal"),
-            ));
+        plan.complete(sim, random, has_transactions);
         plan
+    }
+
+    /// Adds transactions and tiering, and draws the settings.
+    fn complete(&mut self, sim: &Simulation, random: &mut Random, has_transactions: bool) {
+        let tiering = &mut sim.random("tiering");
+        if has_transactions {
+            let mut transactions = TransactionPlan::draw(random, sim.seed(), true);
+            if self.has_tiering {
+                transactions.add_tiering(tiering);
+            }
+            self.add_transactions(transactions);
+        }
+        self.settings = self.draw_settings(random);
+        let settings = self.transactions.iter().flat_map(|it| it.broker_settings());
+        self.settings.extend(settings);
+        let journal = crate::sim::scenario::draw_journal_settings(&mut sim.random("journal"));
+        self.settings.extend(journal);
+        if self.has_tiering {
+            self.add_tiering(tiering);
+        }
+    }
+
+    /// Enables tiering on the topics that are not compacted, and makes its rare cases more common.
+    fn add_tiering(&mut self, random: &mut Random) {
+        let has_unclean_elections = random.below(5) == 0;
+        for topic in &mut self.topics {
+            let size_max = match topic.cleanup {
+                Cleanup::Compaction => continue,
+                Cleanup::Retention => 1,
+                _ => 8_000,
+            };
+            topic.local_retention = Some(LocalRetention::draw(random, RETENTION_MS_MIN, size_max));
+            topic.allows_unclean_election |= has_unclean_elections;
+        }
+        self.faults.extend([Event::Outage, Event::ReplicaRemoved]);
+        (self.settings).extend(draw_broker_settings(random, TIERING_INTERVAL_MS_MIN));
     }
 
     /// Leaves the other clients only their first topic.
@@ -218,6 +262,7 @@ impl Plan {
             },
             partition_count: topic.partition_count,
             is_power_safe: topic.is_power_safe,
+            local_retention: topic.local_retention,
             ..offsets.clone()
         });
         self.transactional_topics = topics.collect();
@@ -398,6 +443,7 @@ fn draw_topics(random: &mut Random) -> Vec<TopicPlan> {
             min_isr,
             is_power_safe: random.below(3) > 0,
             allows_unclean_election: has_unclean_elections,
+            local_retention: None,
         });
     }
     topics.push(TopicPlan {
@@ -408,6 +454,7 @@ fn draw_topics(random: &mut Random) -> Vec<TopicPlan> {
         min_isr: 2,
         is_power_safe: random.below(4) > 0,
         allows_unclean_election: false,
+        local_retention: None,
     });
     topics
 }

@@ -8,9 +8,9 @@ use super::clients::{describe_voters, elect_unclean};
 use super::event::Event;
 use super::nodes::Cluster;
 use super::plan::{Cleanup, LOG_DIRECTORY};
-use super::segments::Replica;
 use crate::log_state::MetaProperties;
 use crate::metadata::SHARE_GROUP_STATE_TOPIC;
+use crate::sim::segments::Replica;
 use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
 /// How long the healed cluster may take to meet one condition.
@@ -202,7 +202,8 @@ impl Cluster {
                 SHARE_GROUP_STATE_TOPIC => &Cleanup::DeleteRecords,
                 _ => &history.topic.cleanup,
             };
-            let may_start_later = matches!(cleanup, Cleanup::DeleteRecords | Cleanup::Retention);
+            let may_start_later = matches!(cleanup, Cleanup::DeleteRecords | Cleanup::Retention)
+                || history.topic.local_retention.is_some();
             let is_equal = match cleanup {
                 Cleanup::Compaction => leader.latest_values() == follower.latest_values(),
                 _ => leader.batches_from(start) == follower.batches_from(start),

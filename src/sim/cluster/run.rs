@@ -13,6 +13,7 @@ use super::transactions::Transactions;
 use crate::io::sim::{FaultPlan, ProcessId, SimOptions, Simulation};
 use crate::shard::BrokenReplication;
 use crate::sim::Tally;
+use crate::sim::tiering::Store;
 
 /// Automatic elections get this long after the last fault, before an operator requests any.
 const OPERATOR_DELAY: Duration = Duration::from_secs(10);
@@ -96,18 +97,27 @@ pub(super) fn run_script(
     let mut plan = Plan::draw(&sim, options.has_transactions);
     adjust(&mut plan);
     tracing::info!("{plan:?}");
-    let shared = Shared::new(plan, sim.random("cluster"));
+    let store = plan.has_tiering.then(|| Store::new(sim.random("store")));
+    let shared = Shared::new(plan, sim.random("cluster"), store);
     let mut cluster = Cluster::new(sim, shared, options.broken);
     let workload = cluster.sim.start(cluster.client_machine, 1, |reactor| {
         run_workload(reactor, Rc::clone(&cluster.shared))
     });
     let transactions = cluster.start_transactions();
+    if let Some(store) = &cluster.shared.store {
+        let brokers = cluster.shared.plan.brokers();
+        store.start_outages(&cluster.sim, cluster.client_machine, &brokers);
+    }
     cluster.start_nodes();
     script(&mut cluster);
     cluster.run_healed_phase(workload, transactions.as_ref());
+    let mut tally = transactions.map_or_else(|| cluster.shared.tally(), |it| it.tally(&cluster));
+    if let Some(store) = &cluster.shared.store {
+        store.add_to(&mut tally);
+    }
     ClusterOutcome {
         violation: cluster.shared.violation(),
-        tally: transactions.map_or_else(|| cluster.shared.tally(), |it| it.tally(&cluster)),
+        tally,
         trace_hash: cluster.sim.trace_hash(),
         trace: cluster.sim.trace_text(),
         simulator_steps: cluster.sim.step_count(),
@@ -147,6 +157,14 @@ impl Cluster {
         }
     }
 
+    pub(super) fn read_all_records(&mut self) {
+        let has_read = self.run_client(RECOVERY_TIME_MAX, read_everything);
+        if has_read.is_none() {
+            let text = "the healed cluster did not serve all records";
+            self.shared.fail(text.to_owned());
+        }
+    }
+
     fn run_healed_phase(&mut self, workload: ProcessId, transactions: Option<&Transactions>) {
         let shared = Rc::clone(&self.shared);
         if shared.has_failed() {
@@ -154,7 +172,10 @@ impl Cluster {
         }
         self.sim.set_faults(FaultPlan::none());
         self.heal();
-        if transactions.is_some() {
+        if let Some(store) = &shared.store {
+            store.heal();
+        }
+        if transactions.is_some() || shared.store.is_some() {
             self.align_clocks();
         }
         shared.is_healed.set(true);
@@ -169,17 +190,13 @@ impl Cluster {
                 false => cluster.check_quorum(),
             }
         });
-        if self
-            .run_client(RECOVERY_TIME_MAX, read_everything)
-            .is_none()
-        {
-            shared.fail("the healed cluster did not serve all records".to_owned());
-        }
+        self.read_all_records();
         if let Some(transactions) = transactions {
             self.finish_transactions(transactions);
         }
         self.eventually(|cluster| cluster.check_in_sync().and_then(|()| cluster.check_disks()));
         self.check_candidates();
+        self.await_tiering();
         if shared.has_failed() {
             return;
         }

@@ -10,6 +10,7 @@ use crate::io::sim::Random;
 use crate::shard::ImageLog;
 use crate::sim::Tally;
 use crate::sim::checker::GroupHistory;
+use crate::sim::tiering::Store;
 use crate::types::{PartitionIndex, TopicIdPartition};
 
 /// Work that must continue while one node has a fault.
@@ -26,6 +27,8 @@ pub(super) enum Activity {
 pub(super) struct Shared {
     pub(super) plan: Plan,
     pub(super) images: ImageLog,
+    /// Set if the seed has tiered topics.
+    pub(super) store: Option<Store>,
     /// The fault phase is over. Clients finish after their next success.
     pub(super) is_healed: Cell<bool>,
     /// Whether the nodes are configured as a cluster yet.
@@ -43,10 +46,11 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(plan: Plan, random: Random) -> Shared {
+    pub(super) fn new(plan: Plan, random: Random, store: Option<Store>) -> Shared {
         Shared {
             is_clustered: Cell::new(!plan.starts_as_single_node),
             plan,
+            store,
             images: ImageLog::default(),
             is_healed: Cell::new(false),
             clients: RefCell::default(),
@@ -84,7 +88,7 @@ impl Shared {
     /// Keeps the first violation, which ends the seed.
     pub(super) fn fail(&self, violation: String) {
         tracing::error!("{violation}");
-        self.violation.borrow_mut().get_or_insert(violation);
+        self.violation.replace(self.violation().or(Some(violation)));
     }
 
     pub(super) fn check(&self, verdict: Verdict) {
@@ -98,11 +102,12 @@ impl Shared {
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        self.violation.borrow().is_some()
+        self.violation().is_some()
     }
 
     pub(super) fn violation(&self) -> Option<String> {
-        self.violation.borrow().clone()
+        let of_store = || Some(self.store.as_ref()?.violation()?.text);
+        self.violation.borrow().clone().or_else(of_store)
     }
 
     pub(super) fn count(&self, event: Event) {

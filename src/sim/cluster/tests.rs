@@ -196,3 +196,14 @@ fn an_epoch_and_an_offset_identify_one_record() {
     assert_eq!(records.written_in(4, 5, 2), Ok(()));
     assert!(records.written_in(3, 5, 2).is_err());
 }
+
+#[test]
+fn a_lookup_by_time_must_find_the_first_record_that_is_kept() {
+    let mut records = three_records();
+    records.timestamps.extend([(4, 20), (5, 10), (6, 30)]);
+    assert_eq!(records.found_by_time(20, 4, 0), Ok(()));
+    assert_eq!(records.found_by_time(20, 6, 5), Ok(()));
+    for (found, start) in [(6, 0), (-1, 0), (5, 5)] {
+        assert!(records.found_by_time(20, found, start).is_err());
+    }
+}

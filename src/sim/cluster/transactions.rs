@@ -8,6 +8,7 @@ use super::recovery::RECOVERY_TIME_MAX;
 use super::shared::{Activity, Shared};
 use crate::io::sim::ProcessId;
 use crate::metadata::SHARE_GROUP_STATE_TOPIC;
+use crate::sim::tiering::Store;
 use crate::sim::transactions::{Host, Partition, World, inspect, run_workload};
 use crate::sim::{Tally, Violation};
 use crate::types::{LeaderEpoch, NodeId, TopicIdPartition};
@@ -107,6 +108,10 @@ impl Host for Shared {
     fn epoch_led_by(&self, node: NodeId, partition: Partition) -> Option<LeaderEpoch> {
         let of = self.find(partition)?;
         self.metadata().epoch_led_by(node, of)
+    }
+
+    fn store(&self) -> Option<&Store> {
+        self.store.as_ref()
     }
 
     fn committed(&self, id: usize) {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use crate::io::Reactor;
 use crate::sim::Violation;
 use crate::sim::ledger::Ledger;
+use crate::sim::tiering::Store;
 use crate::sim::transactions::{Host, Partition, World, run_workload};
 use crate::types::{LeaderEpoch, NodeId};
 
@@ -38,6 +39,10 @@ impl Host for Ledger {
 
     fn epoch_led_by(&self, _: NodeId, _: Partition) -> Option<LeaderEpoch> {
         Some(0)
+    }
+
+    fn store(&self) -> Option<&Store> {
+        self.store.as_ref()
     }
 
     fn step(&self) {

@@ -3,6 +3,7 @@
 use super::deliveries::DELIVERY_COUNT_MAX;
 use crate::io::sim::Random;
 use crate::sim::compaction;
+use crate::sim::tiering::LocalRetention;
 
 /// The topic that keeps all records. Transactional ID `n` commits offsets for its partition `n`.
 pub(super) const KEPT_TOPIC: &str = "kept";
@@ -10,6 +11,9 @@ pub(super) const ID_COUNT: usize = 3;
 pub(super) const GROUP_COUNT: usize = 2;
 
 pub(super) const SHARE_GROUP: &str = "workers";
+
+/// The lowest `retention.ms` of a topic.
+const RETENTION_MS_MIN: u64 = 200;
 
 /// How records leave a topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,6 +29,8 @@ pub(in crate::sim) struct Topic {
     pub(in crate::sim) policy: Policy,
     pub(in crate::sim) partition_count: i32,
     pub(in crate::sim) is_power_safe: bool,
+    /// Set if the topic is tiered.
+    pub(in crate::sim) local_retention: Option<LocalRetention>,
     pub(super) configs: Vec<(&'static str, String)>,
 }
 
@@ -65,6 +71,7 @@ impl TransactionPlan {
                 policy,
                 partition_count,
                 is_power_safe,
+                local_retention: None,
                 configs,
             });
         }
@@ -79,6 +86,20 @@ impl TransactionPlan {
                 3 => draw_share_settings(random),
                 _ => Vec::new(),
             },
+        }
+    }
+
+    /// Enables tiering on the topics that are not compacted.
+    pub(in crate::sim) fn add_tiering(&mut self, random: &mut Random) {
+        for topic in &mut self.topics {
+            let size_max = match topic.policy {
+                Policy::Keep => 4_000,
+                Policy::Retention => 1,
+                Policy::Compaction => continue,
+            };
+            let retention = LocalRetention::draw(random, RETENTION_MS_MIN, size_max);
+            topic.configs.extend(retention.topic_configs());
+            topic.local_retention = Some(retention);
         }
     }
 
@@ -140,7 +161,10 @@ fn draw_configs(
     match policy {
         Policy::Keep => Vec::new(),
         Policy::Retention if random.coin() => {
-            vec![("retention.ms", random.between(200, 3_000).to_string())]
+            vec![(
+                "retention.ms",
+                random.between(RETENTION_MS_MIN, 3_000).to_string(),
+            )]
         }
         Policy::Retention => vec![("retention.bytes", random.between(1, 20_000).to_string())],
         Policy::Compaction => {

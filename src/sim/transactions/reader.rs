@@ -20,6 +20,7 @@ use crate::protocol::messages::{
     BrokerId, FetchRequest, GroupId, ListOffsetsRequest, OffsetFetchRequest,
 };
 use crate::sim::Invariant;
+use crate::sim::tiering::TieringEvent;
 use crate::sim::wire::{text, topic_name};
 use crate::types::{NodeId, Offset};
 
@@ -145,6 +146,10 @@ pub(super) async fn read(
         )));
     } else if stable < high_watermark {
         world.count(Event::ReadHeldBack);
+    }
+    if next > position {
+        world.count_if_remote(TieringEvent::RemoteRead, partition, position);
+        world.count_if_remote(TieringEvent::RemoteCommittedRead, partition, position);
     }
     observe_stable(&world, partition, stable);
     if !world.may_lose(partition) {

@@ -24,6 +24,7 @@ use super::plan::{Policy, SHARE_GROUP};
 use super::reader::identify;
 use super::world::Partition;
 use crate::batch::{BatchIter, CrcCheck, RecordIter};
+use crate::sim::tiering::TieringEvent;
 use crate::sim::wire::{text, topic_name};
 use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset};
 
@@ -92,6 +93,10 @@ pub(super) async fn configure(mut link: Link) {
 /// Works, stalls and restarts until the fault phase ends.
 pub(super) async fn run(link: Link) {
     let world = Rc::clone(&link.world);
+    if world.host.store().is_some() {
+        // The first records should leave the local log before the group starts.
+        link.sleep_up_to(&[4_000]).await;
+    }
     let mut worker = Worker::new(&link);
     while !world.host.is_healed() {
         link.sleep_up_to(&[5, 60]).await;
@@ -308,6 +313,7 @@ impl Worker {
             (self.link).log(format_args!(
                 "{member} acquired {range:?} of {partition:?} ({count})"
             ));
+            world.count_if_remote(TieringEvent::RemoteDelivery, partition, range.start);
             let visible = records.range(range.clone()).map(|(at, id)| (*at, *id));
             let visible: BTreeMap<Offset, RecordId> = visible.collect();
             types.extend(range.clone().map(|offset| (offset, GAP)));

@@ -11,8 +11,9 @@ use super::plan::{Policy, TransactionPlan, group_id, transactional_id};
 use crate::io::sim::Random;
 use crate::metadata::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::protocol::coordinator_partition;
+use crate::sim::tiering::{Store, TieringEvent};
 use crate::sim::{Tally, Violation};
-use crate::types::{LeaderEpoch, NodeId, PartitionIndex};
+use crate::types::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 
 /// A topic's name and a partition index.
 pub(in crate::sim) type Partition = (&'static str, PartitionIndex);
@@ -27,6 +28,8 @@ pub(in crate::sim) trait Host {
     fn may_lose(&self, partition: Partition) -> bool;
     /// The partition's latest leader epoch, if `node` leads in it.
     fn epoch_led_by(&self, node: NodeId, partition: Partition) -> Option<LeaderEpoch>;
+    /// The object store, if the seed has tiered topics.
+    fn store(&self) -> Option<&Store>;
     /// Called at the start of each transaction.
     fn step(&self) {}
     /// Called when a commit of this transactional ID is acknowledged.
@@ -126,6 +129,17 @@ impl World {
 
     pub(super) fn count(&self, event: Event) {
         self.counts[event as usize].update(|count| count + 1);
+    }
+
+    pub(super) fn count_if_remote(
+        &self,
+        event: TieringEvent,
+        partition: Partition,
+        offset: Offset,
+    ) {
+        if let Some(store) = self.host.store() {
+            store.count_if_remote(event, partition, offset);
+        }
     }
 
     pub(in crate::sim) fn tally(&self) -> Tally {

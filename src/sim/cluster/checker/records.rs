@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::types::{LeaderEpoch, Offset, ProducerId, TopicIdPartition};
+use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicIdPartition};
 
 /// The error describes a violated invariant.
 pub(in crate::sim::cluster) type Verdict = Result<(), String>;
@@ -35,6 +35,8 @@ pub(in crate::sim::cluster) struct PartitionRecords {
     committed: BTreeMap<Offset, RecordId>,
     offsets: BTreeMap<(Option<ProducerId>, RecordId), Offset>,
     by_epoch: BTreeMap<(LeaderEpoch, Offset), RecordId>,
+    /// Of the committed records that consumers have read.
+    pub(in crate::sim::cluster) timestamps: BTreeMap<Offset, Timestamp>,
 }
 
 impl PartitionRecords {
@@ -93,6 +95,27 @@ impl PartitionRecords {
             known => Err(format!(
                 "committed record {known} at offset {offset} was replaced by record {id}"
             )),
+        }
+    }
+
+    /// A lookup by time returned `found`, or -1, in a log that now starts at `start`.
+    pub(in crate::sim::cluster) fn found_by_time(
+        &self,
+        wanted: Timestamp,
+        found: Offset,
+        start: Offset,
+    ) -> Verdict {
+        if let Some(time) = self.timestamps.get(&found).filter(|time| **time < wanted) {
+            return Err(format!(
+                "the lookup of timestamp {wanted} returned offset {found}, which has {time}"
+            ));
+        }
+        let mut kept = self.timestamps.range(start..);
+        match kept.find(|(_, time)| **time >= wanted) {
+            Some((first, _)) if !(0..=*first).contains(&found) => Err(format!(
+                "the lookup of timestamp {wanted} returned offset {found} instead of {first}"
+            )),
+            _ => Ok(()),
         }
     }
 

@@ -79,6 +79,9 @@ pub(super) async fn create_topic(link: &mut Link, topic: &TopicPlan) {
 async fn recreate_topic(link: &mut Link, topic: &TopicPlan) -> Option<()> {
     let topic_id = link.route(topic.name, 0).await?.partition.topic_id;
     link.shared.metadata().deleted.insert(topic_id);
+    if let Some(store) = &link.shared.store {
+        store.permit_removal(topic_id);
+    }
     let state = DeleteTopicState::default()
         .with_name(None)
         .with_topic_id(to_uuid(topic_id));

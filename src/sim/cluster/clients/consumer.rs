@@ -1,6 +1,7 @@
 //! Consumers, which read from leaders and followers and check every record.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use kafka_protocol::ResponseError;
 
@@ -16,6 +17,7 @@ use crate::sim::cluster::checker::{PartitionRecords, Verdict};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Cleanup, TopicPlan};
 use crate::sim::cluster::shared::Shared;
+use crate::sim::tiering::TieringEvent;
 use crate::types::{NodeId, Offset, TopicIdPartition};
 
 const LATEST: i64 = -1;
@@ -35,6 +37,9 @@ pub(super) async fn run(mut link: Link) {
         if topic.cleanup != Cleanup::DeleteTopic {
             let which = link.shared.pick(&[LATEST, LATEST, EARLIEST]);
             list_offset(&mut link, &topic, &route, which).await;
+            if topic.local_retention.is_some() && link.shared.one_in(4) {
+                look_up_by_time(&mut link, &topic, &route).await;
+            }
         }
         let position = positions.entry(route.partition).or_default();
         if link.shared.one_in(6) {
@@ -72,15 +77,53 @@ async fn read_partition(link: &mut Link, topic: &TopicPlan, index: i32) -> Optio
     Some(())
 }
 
-async fn list_offset(
+/// Looks up the timestamp of a record that was read.
+async fn look_up_by_time(link: &mut Link, topic: &TopicPlan, route: &Route) -> Option<()> {
+    let (shared, of) = (Rc::clone(&link.shared), route.partition);
+    let (wanted, floor) = with_records(&shared, of, |records| {
+        let end = records.timestamps.keys().last()?;
+        let mut later = (records.timestamps).range(shared.below(*end as u64 + 1) as Offset..);
+        Some((*later.next()?.1, records.deleted_end))
+    })?;
+    let found = request_offset(link, topic, route, wanted).await?;
+    // The record may have been deleted meanwhile.
+    let start = list_offset(link, topic, route, EARLIEST).await?;
+    if is_reliable(&shared, route) {
+        let verdict = with_records(&shared, of, |records| {
+            if (0..floor).contains(&found) {
+                return Err(format!(
+                    "a lookup by time returned the deleted offset {found}"
+                ));
+            }
+            records.found_by_time(wanted, found, start.max(records.deletable_end))
+        });
+        shared.check_partition(of, verdict);
+        let store = shared.store.as_ref().filter(|_| found >= 0)?;
+        store.count_if_remote(
+            TieringEvent::RemoteLookup,
+            (topic.name, of.partition),
+            found,
+        );
+    }
+    Some(())
+}
+
+/// Returns whether the route's leader still leads, and the partition must keep its records.
+fn is_reliable(shared: &Shared, route: &Route) -> bool {
+    let epoch = shared
+        .metadata()
+        .epoch_led_by(route.leader, route.partition);
+    epoch == Some(route.leader_epoch) && !shared.may_lose(route.partition)
+}
+
+async fn request_offset(
     link: &mut Link,
     topic: &TopicPlan,
     route: &Route,
     which: i64,
 ) -> Option<Offset> {
-    let of = route.partition;
     let partition = ListOffsetsPartition::default()
-        .with_partition_index(of.partition)
+        .with_partition_index(route.partition.partition)
         .with_current_leader_epoch(route.leader_epoch)
         .with_timestamp(which);
     let listed = ListOffsetsTopic::default()
@@ -89,18 +132,26 @@ async fn list_offset(
     let request = ListOffsetsRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_topics(vec![listed]);
+    let response = link.call(route.leader, 7, request).await?;
+    let result = &response.topics[0].partitions[0];
+    link.succeeded("ListOffsets", result.error_code, &[])
+        .then_some(result.offset)
+}
+
+async fn list_offset(
+    link: &mut Link,
+    topic: &TopicPlan,
+    route: &Route,
+    which: i64,
+) -> Option<Offset> {
+    let of = route.partition;
     let floor = with_records(&link.shared, of, |records| match which {
         LATEST => records.committed_end,
         _ => records.deleted_end,
     });
-    let response = link.call(route.leader, 7, request).await?;
-    let result = &response.topics[0].partitions[0];
-    if !link.succeeded("ListOffsets", result.error_code, &[]) {
-        return None;
-    }
-    let (shared, offset) = (&link.shared, result.offset);
-    let epoch = shared.metadata().epoch_led_by(route.leader, of);
-    if epoch == Some(route.leader_epoch) && !shared.may_lose(of) {
+    let offset = request_offset(link, topic, route, which).await?;
+    let shared = &link.shared;
+    if is_reliable(shared, route) {
         let name = if which == LATEST {
             "latest"
         } else {
@@ -177,6 +228,9 @@ async fn read(
         }
         return Some(start);
     }
+    if data.error_code == ResponseError::CorruptMessage.code() && node == route.leader {
+        check_corruption(&link.shared, route, position);
+    }
     if !link.succeeded("Fetch", data.error_code, &[]) {
         return None;
     }
@@ -196,8 +250,26 @@ async fn read(
             true => Event::LeaderRead,
             false => Event::FollowerRead,
         });
+        if let Some(store) = &shared.store {
+            store.count_if_remote(
+                TieringEvent::RemoteRead,
+                (topic.name, of.partition),
+                position,
+            );
+        }
     }
     Some(read.next)
+}
+
+/// Consumers fail on CORRUPT_MESSAGE, so a race with the deletion of an object must not cause it.
+fn check_corruption(shared: &Shared, route: &Route, position: Offset) {
+    let is_intact = (shared.store.as_ref()).is_some_and(|store| !store.has_corrupted_reads())
+        && shared.count_of(Event::ReplicaCorrupted) == 0;
+    let is_deleted = (shared.metadata().deleted).contains(&route.partition.topic_id);
+    if is_intact && !is_deleted && is_reliable(shared, route) {
+        let text = format!("a fetch of the intact offset {position} failed with CORRUPT_MESSAGE");
+        shared.check_partition(route.partition, Err(text));
+    }
 }
 
 fn with_records<T>(
@@ -251,6 +323,7 @@ impl Read<'_> {
             records.written_in(header.partition_leader_epoch, read.offset, id)?;
             if !self.may_lose {
                 records.commit(read.offset, id)?;
+                records.timestamps.insert(read.offset, read.timestamp);
             }
             self.skip_to(records, read.offset)?;
             self.next = self.next.max(read.offset + 1);

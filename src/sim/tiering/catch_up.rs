@@ -1,0 +1,116 @@
+//! What must become true after the faults, once clients have stopped writing: uploads catch up,
+//! local logs shrink, and the store holds nothing that no manifest lists.
+
+use std::collections::BTreeSet;
+
+use super::bucket::Bucket;
+use super::layout::{self, Object};
+use super::plan::LocalRetention;
+use super::store::Store;
+use crate::remote::{Manifest, SegmentId, topic_directory};
+use crate::sim::segments::{Replica, Segment};
+use crate::types::TopicIdPartition;
+
+/// The error says which condition does not hold yet.
+type Pending = Result<(), String>;
+
+impl Store {
+    /// Returns the newest manifest of a partition.
+    fn manifest(&self, topic: &str, of: TopicIdPartition) -> Option<Manifest> {
+        let directory = format!("{}/{}/", topic_directory(topic, of.topic_id), of.partition);
+        self.with_bucket(|bucket| Some(bucket.partitions.get(&directory)?.newest.clone()?.1))
+    }
+
+    /// Succeeds if the store has the leader's sealed segments, and the leader has dropped all that
+    /// local retention does not keep.
+    pub(in crate::sim) fn check_leader(
+        &self,
+        (topic, of): (&str, TopicIdPartition),
+        retention: LocalRetention,
+        leader: &Replica,
+    ) -> Pending {
+        let sealed_end = leader.segments.last().map_or(0, |it| it.base_offset);
+        let copied_end = self.manifest(topic, of).map_or(0, |it| it.end_offset());
+        if copied_end < sealed_end && leader.segments.len() > 1 {
+            return Err(format!(
+                "the store has offsets below {copied_end}, but those below {sealed_end} are sealed"
+            ));
+        }
+        // A limit on the size keeps the segment that reaches it.
+        let later = leader.segments.iter().skip(1).flat_map(Segment::batches);
+        let later_size: usize = later.map(|batch| batch.size_in_bytes()).sum();
+        let is_released = match retention {
+            LocalRetention::Ms(_) => leader.segments.len() <= 1,
+            LocalRetention::Bytes(limit) => later_size as u64 <= limit,
+        };
+        if !is_released {
+            let offsets = leader.start_offset()..leader.end_offset();
+            return Err(format!(
+                "the leader keeps {offsets:?} despite {retention:?}"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Succeeds if a partition whose tiering is off has no remote segments.
+    pub(in crate::sim) fn check_disabled(&self, topic: &str, of: TopicIdPartition) -> Pending {
+        match self.manifest(topic, of).map_or(0, |it| it.segments().len()) {
+            0 => Ok(()),
+            count => Err(format!(
+                "tiering is off, but the store has {count} segments"
+            )),
+        }
+    }
+
+    /// Succeeds if no object of a deleted topic is left.
+    pub(in crate::sim) fn check_topics_removed(&self) -> Pending {
+        self.with_bucket(|bucket| {
+            let left = bucket.objects.keys().find(|key| bucket.is_removable(key));
+            left.map_or(Ok(()), |key| {
+                Err(format!("the store has {key} of a deleted topic"))
+            })
+        })
+    }
+
+    /// Succeeds if no orphan and no object of a deleted topic is left.
+    pub(in crate::sim) fn check_collected(&self) -> Pending {
+        self.check_topics_removed()?;
+        self.with_bucket(|bucket| {
+            let mut directories = bucket.partitions.keys();
+            directories.try_for_each(|directory| check_partition(bucket, directory))
+        })
+    }
+}
+
+/// Succeeds if a follower has dropped the segments that end at or before the leader's first one.
+pub(in crate::sim) fn check_follower(leader: &Replica, follower: &Replica) -> Pending {
+    let start = leader.start_offset();
+    match follower.segments.get(1) {
+        Some(second) if second.base_offset <= start => Err(format!(
+            "a follower keeps offsets below {}, but the leader's local log starts at {start}",
+            second.base_offset
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn check_partition(bucket: &Bucket, directory: &str) -> Pending {
+    if layout::partition_of(directory).is_none() {
+        return Ok(());
+    }
+    let mut quarantined = BTreeSet::<SegmentId>::new();
+    for (key, bytes) in bucket.below(&format!("{directory}quarantine/")) {
+        let manifest = Manifest::decode(bytes).map_err(|error| format!("{key}: {error}"))?;
+        quarantined.extend(manifest.segments().iter().map(|it| it.id));
+    }
+    let newest = bucket.partitions[directory].newest.as_ref();
+    for (key, _) in bucket.below(directory) {
+        if let Some(Object::Segment(id)) = Object::of(key)
+            && !quarantined.contains(&id)
+            && newest.is_none_or(|(_, manifest)| !manifest.contains(id))
+        {
+            return Err(format!("the store still has the orphan {key}"));
+        }
+    }
+    Ok(())
+}
