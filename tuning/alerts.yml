@@ -129,3 +129,42 @@ groups:
           summary: >-
             A transaction on {{ $labels.instance }} has outlived its timeout and blocks
             read_committed consumers.
+
+      - alert: RinglogRemoteStoreFailing
+        expr: sum without (shard) (ringlog_remote_failing_partitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $value }} partitions led by {{ $labels.instance }} cannot use the remote store, so
+            their local logs keep growing. The broker's log gives the reason.
+
+      # Downloads fail without making a partition fail, and clients retry them.
+      - alert: RinglogRemoteErrors
+        expr: |-
+          sum without (shard) (increase(ringlog_remote_errors_total[5m])) > 0
+          unless sum without (shard) (ringlog_remote_failing_partitions) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Requests from {{ $labels.instance }} to the remote store keep failing. The broker's log
+            gives the reason.
+
+      # The lag rises with every rolled segment, so the rule compares its lowest values.
+      - alert: RinglogRemoteCopyLagGrowing
+        expr: |-
+          min_over_time(sum without (shard) (ringlog_remote_copy_lag_bytes)[15m:1m])
+            > min_over_time(sum without (shard) (ringlog_remote_copy_lag_bytes)[15m:1m] offset 15m)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rolls segments faster than it uploads them."
+
+      - alert: RinglogRemoteCorruption
+        expr: sum without (shard) (increase(ringlog_remote_corruptions_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} found a missing or corrupt object in the remote store. The
+            broker's log names it.

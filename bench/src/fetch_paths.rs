@@ -11,6 +11,7 @@ pub(crate) struct FetchPathBytes {
     sendfile: u64,
     splice: u64,
     direct: u64,
+    remote: u64,
 }
 
 impl FetchPathBytes {
@@ -21,6 +22,7 @@ impl FetchPathBytes {
             sendfile: served.extra_counter(ExtraCounter::FetchedBytesSendfile),
             splice: served.extra_counter(ExtraCounter::FetchedBytesSplice),
             direct: served.counter(Counter::FetchedBytesDirect),
+            remote: served.extra_counter(ExtraCounter::FetchedBytesRemote),
         }
     }
 }
@@ -33,6 +35,10 @@ impl Display for FetchPathBytes {
             f,
             "{memory:.1} MB memory, {sendfile:.1} MB sendfile, {splice:.1} MB splice, \
              {direct:.1} MB direct"
-        )
+        )?;
+        if self.remote > 0 {
+            write!(f, ", {:.1} MB remote", self.remote as f64 / 1e6)?;
+        }
+        Ok(())
     }
 }

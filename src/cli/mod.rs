@@ -52,6 +52,7 @@ mod time_options;
 mod top;
 mod topic;
 mod topic_offsets;
+mod topic_restore;
 mod topic_sizes;
 mod topic_suggestion;
 mod topic_text;

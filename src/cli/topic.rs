@@ -1,5 +1,5 @@
 //! `ringlog topic`: create, list, describe, alter, add partitions, delete, delete records,
-//! describe producers.
+//! describe producers, restore.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -13,9 +13,9 @@ use super::delete_records::{self, DeleteRecordsArgs};
 use super::describe_producers::{self, DescribeProducersArgs};
 use super::output::Output;
 use super::session::{self, ServerArgs, Session};
-use super::text::write_table;
 use super::time_options::setting_value;
-use super::topic_offsets::Offsets;
+use super::topic_offsets::{self, Offsets};
+use super::topic_restore::{self, RestoreArgs};
 use super::topic_sizes::Sizes;
 use super::topic_suggestion::with_suggestion;
 use super::topic_text::{self, Details};
@@ -58,13 +58,19 @@ enum Action {
     DeleteRecords(DeleteRecordsArgs),
     /// Show the active idempotent producers of one partition
     DescribeProducers(DescribeProducersArgs),
+    /// List the tiered topics in an object store, or recreate one from it
+    ///
+    /// The restored topic takes over the stored objects: the old cluster can no longer upload or
+    /// delete them, and deleting the restored topic deletes them. Records that were never uploaded
+    /// are not restored.
+    Restore(RestoreArgs),
 }
 
 impl Action {
     /// Returns the named topics that must exist.
     fn existing_topics(&self) -> &[String] {
         match self {
-            Action::Create(_) | Action::List { .. } => &[],
+            Action::Create(_) | Action::List { .. } | Action::Restore(_) => &[],
             Action::Describe(args) => &args.topics,
             Action::AddPartitions(args) => &args.topics,
             // The other topics are gone by the time of the error, so they would seem misspelled.
@@ -100,10 +106,12 @@ struct CreateArgs {
 struct DescribeArgs {
     /// Topics to describe [default: all]
     topics: Vec<String>,
-    /// Also show the size of each replica in bytes, in the order of the replica list
+    /// Also show the size of each replica in bytes, in the order of the replica list, and the
+    /// remote size of a tiered topic
     #[arg(long)]
     sizes: bool,
-    /// Also show the log start offset and the high watermark of each partition
+    /// Also show the log start offset and the high watermark of each partition, and the local
+    /// log start offset of a tiered topic
     #[arg(long)]
     offsets: bool,
     /// Print a table of the partitions, with their offsets and sizes
@@ -139,7 +147,7 @@ struct DeleteArgs {
     ids: Vec<TopicId>,
 }
 
-fn topic_id(text: &str) -> Result<TopicId, String> {
+pub(super) fn topic_id(text: &str) -> Result<TopicId, String> {
     TopicId::parse(text).ok_or_else(|| "expected 22 characters of URL-safe base64".to_owned())
 }
 
@@ -154,6 +162,9 @@ struct AlterArgs {
 pub(super) fn run(args: &TopicArgs) -> Result<()> {
     let properties = args.server.load(&args.action.properties, &[])?;
     let action = args.action.action.clone();
+    if let Action::Restore(args) = &action {
+        return topic_restore::run(args, &properties);
+    }
     session::run(&properties, ClientRole::Admin, move |session| {
         let action = action.clone();
         async move {
@@ -195,19 +206,25 @@ async fn act(session: &Session, action: &Action) -> Result<()> {
         Action::DescribeProducers(args) => {
             describe_producers::run(&admin, args, &mut out).await?;
         }
+        Action::Restore(_) => unreachable!("it reads the store before it needs a session"),
     }
     out.flush()?;
     Ok(())
 }
 
-async fn create(admin: &Admin, args: &CreateArgs) -> Result<()> {
-    let configs = args.configs.iter().map(|setting| {
+/// Parses the values of `--config`.
+pub(super) fn parse_configs(settings: &[String]) -> Result<BTreeMap<String, String>> {
+    let configs = settings.iter().map(|setting| {
         let (key, value) = setting
             .split_once('=')
             .with_context(|| format!("invalid --config `{setting}`; expected KEY=VALUE"))?;
         Ok((key.trim().to_owned(), setting_value(key, value.trim())?))
     });
-    let configs = configs.collect::<Result<BTreeMap<_, _>>>()?;
+    configs.collect()
+}
+
+async fn create(admin: &Admin, args: &CreateArgs) -> Result<()> {
+    let configs = parse_configs(&args.configs)?;
     let topics: Vec<NewTopic> = args
         .topics
         .iter()
@@ -237,7 +254,9 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
             offsets: None,
         };
         if args.offsets || args.table {
-            details.offsets = Some(Offsets::list(admin, topic).await?);
+            let is_tiered = sizes.as_ref().is_some_and(|it| it.is_tiered(&topic.name))
+                || topic_offsets::is_tiered(admin, topic).await?;
+            details.offsets = Some(Offsets::list(admin, topic, is_tiered).await?);
         }
         if args.table {
             rows.extend(topic_text::partition_rows(topic, &details));
@@ -246,7 +265,7 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
         }
     }
     if !rows.is_empty() {
-        write_table(out, topic_text::PARTITION_TITLES, rows.into_iter())?;
+        topic_text::partition_table(out, rows)?;
     }
     out.flush()?;
     match described.iter().find(|topic| topic.error.is_error()) {

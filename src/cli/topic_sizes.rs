@@ -1,4 +1,4 @@
-//! What topics take on the brokers' disks.
+//! The sizes of topics on the brokers' disks and in the remote store.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,8 @@ use crate::types::{NodeId, TopicPartition};
 #[derive(Default)]
 pub(super) struct Sizes {
     replicas: BTreeMap<TopicPartition, BTreeMap<NodeId, Placed>>,
+    /// The partitions of tiered topics, with the size that their leader reported.
+    remote: BTreeMap<TopicPartition, Option<u64>>,
 }
 
 /// A replica on a broker.
@@ -23,11 +25,15 @@ impl Sizes {
     pub(super) async fn ask(admin: &Admin) -> Result<Sizes, ClientError> {
         let mut sizes = Sizes::default();
         for &broker in admin.describe_cluster().await?.brokers.keys() {
-            let log_dirs = match admin.describe_log_dirs(broker).await {
+            let (log_dirs, remote_logs) = match admin.describe_local_and_remote_logs(broker).await {
                 // The broker has been fenced since it was listed.
                 Err(ClientError::UnknownBroker(_)) => continue,
-                log_dirs => log_dirs?,
+                described => described?,
             };
+            for (partition, log) in remote_logs {
+                let size = sizes.remote.entry(partition).or_default();
+                *size = size.or(log.size);
+            }
             for log_dir in log_dirs {
                 let path = log_dir.path;
                 let replicas = log_dir.replicas.into_iter();
@@ -47,5 +53,16 @@ impl Sizes {
     /// The replica of a partition on a broker.
     pub(super) fn of(&self, partition: &TopicPartition, broker: NodeId) -> Option<&Placed> {
         self.replicas.get(partition)?.get(&broker)
+    }
+
+    /// Returns whether a broker has reported the topic as tiered.
+    pub(super) fn is_tiered(&self, topic: &str) -> bool {
+        let mut following = self.remote.range(TopicPartition::new(topic, 0)..);
+        following.next().is_some_and(|(it, _)| *it.topic == *topic)
+    }
+
+    /// Returns the bytes of a partition's remote segments, if its leader knows them.
+    pub(super) fn remote_size(&self, partition: &TopicPartition) -> Option<u64> {
+        *self.remote.get(partition)?
     }
 }

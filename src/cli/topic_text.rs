@@ -10,7 +10,7 @@ use super::topic_sizes::Sizes;
 use crate::client::{PartitionView, TopicView};
 use crate::types::{NodeId, TopicPartition};
 
-pub(super) const PARTITION_TITLES: [&str; 8] = [
+const PARTITION_TITLES: [&str; 8] = [
     "TOPIC",
     "PARTITION",
     "LEADER",
@@ -20,6 +20,15 @@ pub(super) const PARTITION_TITLES: [&str; 8] = [
     "HIGH-WATERMARK",
     "BYTES",
 ];
+
+/// These follow if any listed topic is tiered.
+const TIERED_TITLES: [&str; 2] = ["LOCAL-LOG-START-OFFSET", "REMOTE-BYTES"];
+
+/// The cells of one partition.
+pub(super) struct PartitionRow {
+    cells: [String; 8],
+    tiered_cells: Option<[String; 2]>,
+}
 
 /// The optional parts of a topic's description.
 pub(super) struct Details<'a> {
@@ -50,15 +59,37 @@ pub(super) fn list_table(out: &mut impl Write, topics: &[TopicView]) -> Result<(
     write_table(out, titles, rows)
 }
 
-/// Returns the cells under [`PARTITION_TITLES`].
-pub(super) fn partition_rows(topic: &TopicView, details: &Details<'_>) -> Vec<[String; 8]> {
+pub(super) fn partition_table(out: &mut impl Write, rows: Vec<PartitionRow>) -> Result<()> {
+    if rows.iter().all(|it| it.tiered_cells.is_none()) {
+        return write_table(out, PARTITION_TITLES, rows.into_iter().map(|it| it.cells));
+    }
+    let rows = rows.into_iter().map(|row| {
+        let dashes = || TIERED_TITLES.map(|_| "-".to_owned());
+        joined(row.cells, row.tiered_cells.unwrap_or_else(dashes))
+    });
+    write_table(out, joined(PARTITION_TITLES, TIERED_TITLES), rows)
+}
+
+fn joined<T>(first: [T; 8], second: [T; 2]) -> [T; 10] {
+    let mut cells = first.into_iter().chain(second);
+    std::array::from_fn(|_| cells.next().expect("the lengths add up"))
+}
+
+pub(super) fn partition_rows(topic: &TopicView, details: &Details<'_>) -> Vec<PartitionRow> {
+    let is_tiered = details.offsets.as_ref().is_some_and(|it| it.is_tiered);
     let rows = topic.partitions.iter().map(|partition| {
         let range = details
             .offsets
             .as_ref()
             .map(|it| it.of(partition.partition));
         let range = range.unwrap_or_default();
-        [
+        let tiered_cells = is_tiered.then(|| {
+            let size = details
+                .sizes
+                .and_then(|it| it.remote_size(&of(topic, partition)));
+            [or_dash(range.local_log_start_offset), or_unknown(size)]
+        });
+        let cells = [
             topic.name.to_string(),
             partition.partition.to_string(),
             or_dash(partition.leader),
@@ -67,7 +98,11 @@ pub(super) fn partition_rows(topic: &TopicView, details: &Details<'_>) -> Vec<[S
             or_dash(range.log_start_offset),
             or_dash(range.high_watermark),
             or_dash(details.sizes.map(|it| sizes_text(topic, partition, it))),
-        ]
+        ];
+        PartitionRow {
+            cells,
+            tiered_cells,
+        }
     });
     rows.collect()
 }
@@ -104,6 +139,14 @@ pub(super) fn describe(
     if let Some(sizes) = details.sizes {
         write!(out, "\tSize: {}", topic_size(topic, sizes))?;
     }
+    let remote_sizes = details.sizes.filter(|it| it.is_tiered(&topic.name));
+    if let Some(sizes) = remote_sizes {
+        write!(
+            out,
+            "\tRemoteSize: {}",
+            or_unknown(remote_size(topic, sizes))
+        )?;
+    }
     writeln!(out)?;
     for partition in &topic.partitions {
         let leader = partition.leader.map(|leader| leader.to_string());
@@ -118,6 +161,10 @@ pub(super) fn describe(
         if let Some(sizes) = details.sizes {
             write!(out, "\tSize: {}", sizes_text(topic, partition, sizes))?;
         }
+        if let Some(sizes) = remote_sizes {
+            let size = sizes.remote_size(&of(topic, partition));
+            write!(out, "\tRemoteSize: {}", or_unknown(size))?;
+        }
         if let Some(offsets) = &details.offsets {
             let range = offsets.of(partition.partition);
             let (start, end) = (
@@ -125,6 +172,10 @@ pub(super) fn describe(
                 or_dash(range.high_watermark),
             );
             write!(out, "\tLogStartOffset: {start}\tHighWatermark: {end}")?;
+            if offsets.is_tiered {
+                let local_start = or_dash(range.local_log_start_offset);
+                write!(out, "\tLocalLogStartOffset: {local_start}")?;
+            }
         }
         writeln!(out)?;
     }
@@ -152,6 +203,10 @@ fn whole(topic: &TopicView, details: &Details<'_>) -> Value {
     if let Some(sizes) = details.sizes {
         object["size_bytes"] = json!(topic_size(topic, sizes));
     }
+    let remote_sizes = details.sizes.filter(|it| it.is_tiered(&topic.name));
+    if let Some(sizes) = remote_sizes {
+        object["remote_size_bytes"] = json!(remote_size(topic, sizes));
+    }
     let partitions = topic.partitions.iter().map(|partition| {
         let mut described = json!({
             "partition": partition.partition,
@@ -166,10 +221,16 @@ fn whole(topic: &TopicView, details: &Details<'_>) -> Value {
         if let Some(sizes) = details.sizes {
             described["sizes"] = sizes_json(topic, partition, sizes);
         }
+        if let Some(sizes) = remote_sizes {
+            described["remote_size_bytes"] = json!(sizes.remote_size(&of(topic, partition)));
+        }
         if let Some(offsets) = &details.offsets {
             let range = offsets.of(partition.partition);
             described["log_start_offset"] = json!(range.log_start_offset);
             described["high_watermark"] = json!(range.high_watermark);
+            if offsets.is_tiered {
+                described["local_log_start_offset"] = json!(range.local_log_start_offset);
+            }
         }
         described
     });
@@ -192,13 +253,23 @@ fn topic_size(topic: &TopicView, sizes: &Sizes) -> u64 {
     replicas.sum()
 }
 
+/// Returns the bytes of a topic's remote segments, if those of every partition are known.
+fn remote_size(topic: &TopicView, sizes: &Sizes) -> Option<u64> {
+    let partitions = topic.partitions.iter();
+    partitions.map(|it| sizes.remote_size(&of(topic, it))).sum()
+}
+
+fn or_unknown(size: Option<u64>) -> String {
+    size.map_or("?".to_owned(), |size| size.to_string())
+}
+
 /// Each replica's size in the order of the replicas; `?` where it is not known.
 fn sizes_text(topic: &TopicView, partition: &PartitionView, sizes: &Sizes) -> String {
     let of = of(topic, partition);
-    let on_brokers = partition.replicas.iter().map(|&broker| {
-        let placed = sizes.of(&of, broker);
-        placed.map_or("?".to_owned(), |placed| placed.size.to_string())
-    });
+    let on_brokers = partition
+        .replicas
+        .iter()
+        .map(|&broker| or_unknown(sizes.of(&of, broker).map(|placed| placed.size)));
     on_brokers.collect::<Vec<_>>().join(",")
 }
 

@@ -92,6 +92,33 @@ impl OffsetSpec {
     }
 }
 
+/// What ListOffsets looks up: an [`OffsetSpec`], or a bound of a tiered log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OffsetLookup {
+    Spec(OffsetSpec),
+    /// The log start offset, or none while the leader has not read it from the remote store.
+    EarliestIfKnown,
+    /// The first offset on the leader's disk (KIP-405).
+    EarliestLocal,
+}
+
+impl OffsetLookup {
+    fn on_wire(self) -> i64 {
+        match self {
+            OffsetLookup::Spec(spec) => spec.on_wire(),
+            OffsetLookup::EarliestIfKnown => OffsetSpec::Earliest.on_wire(),
+            OffsetLookup::EarliestLocal => -4,
+        }
+    }
+
+    fn isolation(self) -> Isolation {
+        match self {
+            OffsetLookup::Spec(spec) => spec.isolation(),
+            _ => Isolation::ReadUncommitted,
+        }
+    }
+}
+
 impl Admin {
     pub fn new(client: &Client) -> Admin {
         Admin {
@@ -231,13 +258,25 @@ impl Admin {
         topic: &str,
         specs: &[(PartitionIndex, OffsetSpec)],
     ) -> Result<Vec<Option<Offset>>, ClientError> {
+        let lookups = specs
+            .iter()
+            .map(|&(index, spec)| (index, OffsetLookup::Spec(spec)));
+        self.look_up_offsets(topic, &Vec::from_iter(lookups)).await
+    }
+
+    /// As [`Admin::list_offsets`], for any [`OffsetLookup`].
+    pub(crate) async fn look_up_offsets(
+        &self,
+        topic: &str,
+        specs: &[(PartitionIndex, OffsetLookup)],
+    ) -> Result<Vec<Option<Offset>>, ClientError> {
         let last = specs.iter().map(|(partition, _)| *partition).max();
         // Outside the repetitions: it has its own, and ends them when there is no hope.
         self.client.topic_with(topic, last.unwrap_or(0)).await?;
         let found = self
             .read(|| async move {
                 let mut found = BTreeMap::new();
-                let mut requests: BTreeMap<_, Vec<(PartitionIndex, OffsetSpec)>> = BTreeMap::new();
+                let mut requests: BTreeMap<_, Vec<_>> = BTreeMap::new();
                 let view = self.client.view();
                 for &(partition, spec) in specs {
                     let leader = leader_of(&view, topic, partition)?;
@@ -262,7 +301,7 @@ impl Admin {
         leader: NodeId,
         isolation: Isolation,
         topic: &str,
-        specs: &[(PartitionIndex, OffsetSpec)],
+        specs: &[(PartitionIndex, OffsetLookup)],
         found: &mut BTreeMap<PartitionIndex, Offset>,
     ) -> Result<(), ClientError> {
         let connection = self.client.connection(leader).await?;
@@ -288,6 +327,11 @@ impl Admin {
         let response = connection.call(version, &request).await?;
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let index = partition.partition_index;
+            if partition.error_code == ErrorCode::OffsetNotAvailable.code()
+                && specs.contains(&(index, OffsetLookup::EarliestIfKnown))
+            {
+                continue;
+            }
             ClientError::check(partition.error_code, || format!("{topic}-{index}"), None)?;
             if partition.offset >= 0 {
                 found.insert(index, partition.offset);

@@ -11,7 +11,7 @@ use crate::protocol::latest::describe_log_dirs_response::DescribeLogDirsResult;
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::delete_topics_request::DeleteTopicState;
 use crate::protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
-use crate::protocol::{Api, from_uuid, to_uuid};
+use crate::protocol::{Api, RemoteLog, from_uuid, to_uuid};
 use crate::types::{ErrorCode, NodeId, Offset, TopicId, TopicPartition};
 
 /// A log directory of a broker.
@@ -155,6 +155,23 @@ impl Admin {
     pub async fn describe_log_dirs(&self, broker: NodeId) -> Result<Vec<LogDirView>, ClientError> {
         let results = self.log_dirs(broker, true).await?;
         Ok(results.iter().map(log_dir_view).collect())
+    }
+
+    /// As [`Admin::describe_log_dirs`]. Also returns the broker's partitions of tiered topics.
+    pub(crate) async fn describe_local_and_remote_logs(
+        &self,
+        broker: NodeId,
+    ) -> Result<(Vec<LogDirView>, BTreeMap<TopicPartition, RemoteLog>), ClientError> {
+        let results = self.log_dirs(broker, true).await?;
+        let mut remote_logs = BTreeMap::new();
+        for topic in results.iter().flat_map(|it| &it.topics) {
+            remote_logs.extend(topic.partitions.iter().filter_map(|it| {
+                let log = RemoteLog::from_tags(&it.unknown_tagged_fields)?;
+                let name = topic.name.0.to_string();
+                Some((TopicPartition::new(name, it.partition_index), log))
+            }));
+        }
+        Ok((results.iter().map(log_dir_view).collect(), remote_logs))
     }
 
     /// Returns whether all online log directories of a broker are cordoned.

@@ -53,6 +53,7 @@ pub(crate) mod tests;
 mod throttle;
 mod transaction_admin;
 
+pub(crate) use admin::OffsetLookup;
 pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
 pub(crate) use admin_cluster::IMPAIRED_TAG;
 pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};

@@ -74,6 +74,7 @@ stages! {
     ExtraStage {
         Replicate, "replicate",
             "Produce with acks=all: waiting for the followers after the leader's own flush.";
+        ReadRemote, "read_remote", "Fetch: waiting for records from the remote store.";
     }
 }
 
@@ -197,6 +198,7 @@ impl StageClock {
         }
         let before = self.times[..Stage::WaitRecords as usize].iter();
         let before_us: u64 = before.copied().map(u64::from).sum();
+        let before_us = before_us + self.extra_time_us(ExtraStage::ReadRemote);
         match self.delay_us() - before_us {
             after_us if after_us > before_us => {
                 Monotonic(self.last.0.saturating_sub(after_us * 1000))..self.last

@@ -44,6 +44,8 @@ pub enum Cause {
     SlowHandler,
     /// It took less than a millisecond, which needs no cause.
     NotSlow = 12,
+    /// It waited for records from the remote store of tiered storage.
+    Remote = 13,
     /// The broker reported no cause, or one that this version does not know.
     #[default]
     #[serde(other)]
@@ -70,6 +72,7 @@ impl Cause {
             Cause::EarlierRequest => "earlier_request",
             Cause::SlowHandler => "slow_handler",
             Cause::NotSlow => "not_slow",
+            Cause::Remote => "remote",
             Cause::Unknown => "unknown",
         }
     }
@@ -99,7 +102,8 @@ pub(super) struct Evidence<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Diagnosis {
     pub(super) cause: Cause,
-    /// The longest stage. `WaitHighWatermark` stands for `replicate`.
+    /// The longest stage. `WaitHighWatermark` stands for `replicate`, and `WaitRecords` for
+    /// `read_remote`.
     pub(super) stage: Stage,
     pub(super) stage_us: u64,
     /// Whether the cause lies on the partition's owner rather than the connection's shard.
@@ -157,6 +161,7 @@ pub(super) fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
         Stage::Flush => Cause::SlowFlush,
         Stage::Write => Cause::SlowWrite,
         Stage::ReadDisk => Cause::SlowRead,
+        Stage::WaitRecords => Cause::Remote,
         Stage::WaitHighWatermark => Cause::SlowFollower,
         Stage::Admit => Cause::RequestMemory,
         Stage::Decode if own.is_some_and(|it| it.had_admission_wait) => Cause::RequestMemory,
@@ -207,7 +212,11 @@ fn longest_stage(clock: &StageClock) -> (Stage, u64) {
     let stages = Stage::ALL.iter().filter(|it| **it != Stage::WaitRecords);
     let stages = stages.map(|&stage| (stage, clock.time_us(stage)));
     let replicate_us = clock.extra_time_us(ExtraStage::Replicate);
-    let stages = stages.chain([(Stage::WaitHighWatermark, replicate_us)]);
+    let remote_us = clock.extra_time_us(ExtraStage::ReadRemote);
+    let stages = stages.chain([
+        (Stage::WaitHighWatermark, replicate_us),
+        (Stage::WaitRecords, remote_us),
+    ]);
     let longest = stages.filter(|it| it.1 > 0).max_by_key(|it| it.1);
     longest.unwrap_or((Stage::Handle, 0))
 }
@@ -219,13 +228,18 @@ fn runs_on_owner(stage: Stage) -> bool {
 
 /// These stages begin and end on the connection's shard, and read on the owner.
 fn is_read(stage: Stage) -> bool {
-    matches!(stage, Stage::ReadMemory | Stage::ReadDisk)
+    matches!(
+        stage,
+        Stage::ReadMemory | Stage::ReadDisk | Stage::WaitRecords
+    )
 }
 
 fn waits_for_outside(stage: Stage) -> bool {
-    use Stage::{Admit, Flush, Handle, ReadDisk, ReadFrame, Send, WaitHighWatermark, Write};
-    matches!(
-        stage,
-        Admit | ReadFrame | Write | Flush | WaitHighWatermark | ReadDisk | Handle | Send
-    )
+    use Stage::{Admit, Flush, Handle, ReadDisk, ReadFrame, Send, Write};
+    let waits_for_peer = matches!(stage, Stage::WaitHighWatermark | Stage::WaitRecords);
+    waits_for_peer
+        || matches!(
+            stage,
+            Admit | ReadFrame | Write | Flush | ReadDisk | Handle | Send
+        )
 }

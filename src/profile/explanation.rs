@@ -17,22 +17,15 @@ pub(crate) fn format_us(us: u64) -> String {
 
 pub(super) fn explain(request: &Kept, disk: Option<&Disk>) -> String {
     let diagnosis = &request.diagnosis;
-    let (shard, activity) = match diagnosis.is_on_owner {
-        true => (request.owner, request.owner_activity.as_ref()),
-        false => (request.shard, request.activity.as_ref()),
-    };
-    let role = if diagnosis.is_on_owner {
-        "partition"
+    let (role, shard, activity) = if diagnosis.is_on_owner {
+        ("partition", request.owner, request.owner_activity.as_ref())
     } else {
-        "connection"
+        ("connection", request.shard, request.activity.as_ref())
     };
     let shard = format!("{role}'s shard {}", shard.index());
     let disk = disk.map(|it| format!(" in {it}")).unwrap_or_default();
     let time = format_us(diagnosis.stage_us);
-    let stage = match diagnosis.stage {
-        Stage::WaitHighWatermark => ExtraStage::Replicate.name(),
-        stage => stage.name(),
-    };
+    let stage = name_of(diagnosis.stage);
     let follower = diagnosis.follower;
     let follower = follower.map_or("the followers".to_owned(), |id| format!("broker {id}"));
     let behind = format!("The request waited {time} behind an earlier one on its connection");
@@ -41,6 +34,9 @@ pub(super) fn explain(request: &Kept, disk: Option<&Disk>) -> String {
         Cause::EarlierRequest => behind,
         Cause::SlowFollower if diagnosis.is_inherited => {
             format!("{behind}, which waited for {follower}")
+        }
+        Cause::Remote if diagnosis.is_inherited => {
+            format!("{behind}, which waited for the remote store")
         }
         cause if diagnosis.is_inherited => format!("{behind}, whose cause was: {cause}{disk}"),
         Cause::SlowFlush => format!(
@@ -58,6 +54,7 @@ pub(super) fn explain(request: &Kept, disk: Option<&Disk>) -> String {
         Cause::SlowFollower => {
             format!("The request waited {time} for {follower} to replicate its records")
         }
+        Cause::Remote => format!("The request waited {time} for records from the remote store"),
         Cause::CpuHog => format!(
             "The {shard} was ready to run, but other threads or processes held its CPU for {}",
             format_us(activity.and_then(|it| it.descheduled_us).unwrap_or(0))
@@ -84,6 +81,15 @@ pub(super) fn explain(request: &Kept, disk: Option<&Disk>) -> String {
         }
     };
     text + "."
+}
+
+/// In a diagnosis, two stages stand for extra ones.
+fn name_of(stage: Stage) -> &'static str {
+    match stage {
+        Stage::WaitHighWatermark => ExtraStage::Replicate.name(),
+        Stage::WaitRecords => ExtraStage::ReadRemote.name(),
+        stage => stage.name(),
+    }
 }
 
 fn background(activity: Option<&Activity>) -> String {

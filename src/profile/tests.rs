@@ -2,11 +2,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cause::{Cause, Diagnosis, Evidence, diagnose};
+use super::explanation::explain;
 use super::report::Activity;
 use super::slowest::{Kept, MINUTE_NS, MINUTES_MAX, Minutes, Reporter};
 use super::timeline::{Meanwhile, SAMPLE_COUNT_MAX, Sample, Timelines};
 use super::window::{DATA_REQUESTS_MAX, WindowPart, summarize};
-use crate::metrics::{BackgroundWork, ShardMetrics, Stage, StageClock};
+use crate::metrics::{BackgroundWork, ExtraStage, ShardMetrics, Stage, StageClock};
 use crate::types::{Monotonic, ShardId};
 
 const SHARD: ShardId = ShardId(0);
@@ -192,6 +193,31 @@ fn a_request_below_a_millisecond_has_no_cause() {
 }
 
 #[test]
+fn a_wait_for_the_store_is_a_delay_and_a_longer_wait_for_records_is_not() {
+    let metrics = ShardMetrics::new();
+    let mut clock = clock(&metrics, &[(Stage::ReadMemory, 2000)]);
+    clock.lap_extra(&metrics, ExtraStage::ReadRemote, ms(102));
+    clock.lap(&metrics, Stage::WaitRecords, ms(500));
+    assert_eq!(clock.delay_us(), 102_000);
+    assert_eq!(clock.delay_span(), ms(0)..ms(102));
+    assert_eq!(
+        explain(&kept(&clock), None),
+        "The request waited 100.0 ms for records from the remote store."
+    );
+    for (times, cause) in [
+        ([40, 60, 3, 0], Cause::Remote),
+        ([1, 0, 0, 80], Cause::StalledCore),
+    ] {
+        let own = core(times);
+        let diagnosis = diagnose(&Evidence {
+            own: Some(&own),
+            ..evidence(&clock)
+        });
+        assert_eq!(diagnosis.cause, cause, "{times:?}");
+    }
+}
+
+#[test]
 fn only_the_shard_that_ran_the_stage_is_blamed() {
     let clock = clock(&ShardMetrics::new(), &[(Stage::Flush, 100_000)]);
     let (idle, hogged) = (core([1, 0, 0, 0]), core([1, 90, 90, 0]));
@@ -228,7 +254,12 @@ fn a_queued_request_inherits_a_cause_only_if_that_explains_its_wait() {
 
 #[test]
 fn causes_have_one_name_and_future_ones_are_unknown() {
-    for cause in [Cause::CpuHog, Cause::SlowFollower, Cause::RequestMemory] {
+    for cause in [
+        Cause::CpuHog,
+        Cause::SlowFollower,
+        Cause::Remote,
+        Cause::RequestMemory,
+    ] {
         assert_eq!(serde_json::to_value(cause).unwrap(), cause.name());
     }
     let future: Cause = serde_json::from_str("\"cosmic_ray\"").unwrap();

@@ -38,6 +38,7 @@ pub mod layout;
 mod length_check;
 mod lossy_text;
 mod produce_request;
+mod remote_log;
 mod share_fetch_response;
 #[cfg(test)]
 mod tests;
@@ -73,5 +74,6 @@ pub use length_check::{
     decoded_size_limit,
 };
 pub use produce_request::{ProduceRequestParts, ProduceTopicParts, ProducedPartition};
+pub use remote_log::RemoteLog;
 pub(crate) use share_fetch_response::{RecordPieces, encode_share_fetch_response};
 pub use topic_id::{from_uuid, to_uuid};

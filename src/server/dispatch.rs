@@ -18,7 +18,7 @@ use super::handlers;
 use super::node::Node;
 use super::quotas::Meter;
 use super::session::{Phase, Session};
-use crate::metrics::{Stage, StageClock};
+use crate::metrics::{ExtraStage, Stage, StageClock};
 use crate::profile::Client;
 use crate::protocol::{
     Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
@@ -156,6 +156,14 @@ impl Call {
     /// A stage of this request has ended.
     pub(super) fn lap(&self, stage: Stage) {
         lap(&self.node, &self.clock, stage);
+    }
+
+    /// As [`Call::lap`], for an [`ExtraStage`].
+    pub(super) fn lap_extra(&self, stage: ExtraStage) {
+        let (mut clock, now) = (self.clock.get(), self.node.reactor.now());
+        clock.lap_extra(self.node.shard.metrics(), stage, now);
+        self.node.shard.recorder().tick(now);
+        self.clock.set(clock);
     }
 
     /// Names what the request is about, in case it turns out to be slow.

@@ -290,3 +290,85 @@ tests:
             exp_annotations:
               summary: >-
                 A transaction on a has outlived its timeout and blocks read_committed consumers.
+
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_remote_failing_partitions{job="ringlog", instance="a", shard="0"}'
+        values: 1x9
+      - series: 'ringlog_remote_failing_partitions{job="ringlog", instance="a", shard="1"}'
+        values: 2x9
+      - series: 'ringlog_remote_failing_partitions{job="ringlog", instance="b", shard="0"}'
+        values: 1x3 0x5
+    alert_rule_test:
+      - {alertname: RinglogRemoteStoreFailing, eval_time: 4m}
+      - alertname: RinglogRemoteStoreFailing
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, instance: a}
+            exp_annotations:
+              summary: >-
+                3 partitions led by a cannot use the remote store, so their local logs keep growing.
+                The broker's log gives the reason.
+
+  # Instance b has one burst of errors, and c raises RinglogRemoteStoreFailing instead.
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_remote_errors_total{job="ringlog", instance="a", shard="0"}'
+        values: 0+1x20
+      - series: 'ringlog_remote_failing_partitions{job="ringlog", instance="a", shard="0"}'
+        values: 0x20
+      - series: 'ringlog_remote_errors_total{job="ringlog", instance="b", shard="0"}'
+        values: 0 50x19
+      - series: 'ringlog_remote_errors_total{job="ringlog", instance="c", shard="0"}'
+        values: 0+1x20
+      - series: 'ringlog_remote_failing_partitions{job="ringlog", instance="c", shard="0"}'
+        values: 1x20
+    alert_rule_test:
+      - {alertname: RinglogRemoteErrors, eval_time: 15m}
+      - alertname: RinglogRemoteErrors
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, instance: a}
+            exp_annotations:
+              summary: >-
+                Requests from a to the remote store keep failing. The broker's log gives the reason.
+
+  # Instance b catches up after each roll, c has a constant lag, and d recovers from an outage.
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_remote_copy_lag_bytes{job="ringlog", instance="a", shard="0"}'
+        values: 0+100x90
+      - series: 'ringlog_remote_copy_lag_bytes{job="ringlog", instance="a", shard="1"}'
+        values: 0x90
+      - series: 'ringlog_remote_copy_lag_bytes{job="ringlog", instance="b", shard="0"}'
+        values: 0+100x9 0+200x9 0+300x9 0+400x9 0+500x9 0+600x9 0+700x9
+      - series: 'ringlog_remote_copy_lag_bytes{job="ringlog", instance="c", shard="0"}'
+        values: 500x90
+      - series: 'ringlog_remote_copy_lag_bytes{job="ringlog", instance="d", shard="0"}'
+        values: 0+100x20 1900-50x38 0x30
+    alert_rule_test:
+      - {alertname: RinglogRemoteCopyLagGrowing, eval_time: 40m}
+      - alertname: RinglogRemoteCopyLagGrowing
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, instance: a}
+            exp_annotations:
+              summary: >-
+                a rolls segments faster than it uploads them.
+
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_remote_corruptions_total{job="ringlog", instance="a", shard="0"}'
+        values: 0 0 1x70
+      - series: 'ringlog_remote_corruptions_total{job="ringlog", instance="b", shard="0"}'
+        values: 0x72
+    alert_rule_test:
+      - {alertname: RinglogRemoteCorruption, eval_time: 1m}
+      - alertname: RinglogRemoteCorruption
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringlog, instance: a}
+            exp_annotations:
+              summary: >-
+                a found a missing or corrupt object in the remote store. The broker's log names it.
+      - {alertname: RinglogRemoteCorruption, eval_time: 70m}

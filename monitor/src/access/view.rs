@@ -76,7 +76,10 @@ impl ClusterView {
         alert.cluster == self.name()
             && match alert.kind {
                 _ if self.rights.sees_all() => true,
-                RuleKind::BrokerDown | RuleKind::Disk | RuleKind::Latency => self.is_visible(),
+                RuleKind::BrokerDown
+                | RuleKind::Disk
+                | RuleKind::Latency
+                | RuleKind::RemoteFailing => self.is_visible(),
                 RuleKind::UnderReplicated | RuleKind::Silent => self.rights.sees(&alert.subject),
                 RuleKind::Lag | RuleKind::LagSeconds | RuleKind::Stalled => {
                     self.group_level(&alert.subject) > Level::Hidden

@@ -20,6 +20,8 @@ pub(super) struct Observation {
     /// The 99th percentile of Produce requests over the last minute, of the brokers whose metrics
     /// can be read. It is zero without requests.
     pub(super) latency_ms: BTreeMap<NodeId, f64>,
+    /// The partitions that cannot use the remote store, of the brokers whose metrics can be read.
+    pub(super) remote_failing: BTreeMap<NodeId, f64>,
 }
 
 /// Returns the subjects whose values exceed the rule's threshold.
@@ -68,6 +70,11 @@ pub(super) fn violations(rule: &Rule, observation: &Observation) -> BTreeMap<Str
                 check(&id.to_string(), *latency_ms);
             }
         }
+        RuleKind::RemoteFailing => {
+            for (id, partition_count) in &observation.remote_failing {
+                check(&id.to_string(), *partition_count);
+            }
+        }
         RuleKind::Silent => {
             for topic in snapshot.topics.values().filter(|it| !it.is_internal) {
                 check(&topic.name, silent_seconds(topic, snapshot).unwrap_or(0.0));
@@ -103,6 +110,10 @@ pub(super) fn is_unknown(
     if snapshot.error.is_some() || snapshot.taken_at == 0 {
         return true;
     }
+    let lacks_metrics = |values: &BTreeMap<NodeId, f64>| {
+        let id = subject.parse();
+        id.is_ok_and(|id| snapshot.brokers.contains_key(&id) && !values.contains_key(&id))
+    };
     match (rule.kind, snapshot.groups.get(subject)) {
         (RuleKind::BrokerDown | RuleKind::UnderReplicated, _) => false,
         (RuleKind::Disk, _) => {
@@ -110,9 +121,8 @@ pub(super) fn is_unknown(
             let broker = id.and_then(|id| snapshot.brokers.get(&id));
             broker.is_some_and(|broker| !broker.is_up || broker.disks.is_empty())
         }
-        (RuleKind::Latency, _) => subject.parse().is_ok_and(|id: NodeId| {
-            snapshot.brokers.contains_key(&id) && !observation.latency_ms.contains_key(&id)
-        }),
+        (RuleKind::Latency, _) => lacks_metrics(&observation.latency_ms),
+        (RuleKind::RemoteFailing, _) => lacks_metrics(&observation.remote_failing),
         // The silent time starts from zero after a restart of the monitor, and in a new partition.
         (RuleKind::Silent, _) => snapshot.topics.get(subject).is_some_and(|topic| {
             let mut rates = topic.partitions.iter().map(|it| it.records_per_second);

@@ -6,7 +6,7 @@ use crate::store::{Store, StoreError, new_id};
 
 /// The name, the kind, the threshold and the duration in seconds. Lag in records, latency and
 /// silence have no threshold that suits every workload.
-const RULES: [(&str, RuleKind, f64, u32); 4] = [
+const RULES: [(&str, RuleKind, f64, u32); 5] = [
     ("Broker down", RuleKind::BrokerDown, 0.0, 60),
     (
         "Under-replicated topic",
@@ -16,6 +16,7 @@ const RULES: [(&str, RuleKind, f64, u32); 4] = [
     ),
     ("Disk almost full", RuleKind::Disk, 85.0, 300),
     ("Consumer behind", RuleKind::LagSeconds, 900.0, 300),
+    ("Remote store failing", RuleKind::RemoteFailing, 0.0, 300),
 ];
 
 /// Adds rules for each cluster that the database has not seen and no rule covers. The database

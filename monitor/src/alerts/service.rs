@@ -161,15 +161,16 @@ fn observe(app: &App, cluster: &Cluster) -> Observation {
             seconds.unwrap_or(0.0) * 1000.0,
         ))
     };
+    let remote_failing = |node: &Node| {
+        let status = node.status.as_ref().filter(|_| node.error.is_none())?;
+        Some((status.node_id, node.remote_failing_partitions))
+    };
+    let nodes = app.history(cluster).nodes();
     Observation {
         cluster: cluster.name().to_owned(),
         snapshot: cluster.snapshot(),
-        latency_ms: app
-            .history(cluster)
-            .nodes()
-            .iter()
-            .filter_map(latency_ms)
-            .collect(),
+        latency_ms: nodes.iter().filter_map(latency_ms).collect(),
+        remote_failing: nodes.iter().filter_map(remote_failing).collect(),
     }
 }
 

@@ -23,10 +23,11 @@ pub(crate) enum RuleKind {
     Disk,
     Latency,
     Silent,
+    RemoteFailing,
 }
 
 impl RuleKind {
-    pub(crate) const ALL: [RuleKind; 8] = [
+    pub(crate) const ALL: [RuleKind; 9] = [
         RuleKind::Lag,
         RuleKind::LagSeconds,
         RuleKind::Stalled,
@@ -35,6 +36,7 @@ impl RuleKind {
         RuleKind::Disk,
         RuleKind::Latency,
         RuleKind::Silent,
+        RuleKind::RemoteFailing,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -47,11 +49,15 @@ impl RuleKind {
             RuleKind::Disk => "disk",
             RuleKind::Latency => "latency",
             RuleKind::Silent => "silent",
+            RuleKind::RemoteFailing => "remote_failing",
         }
     }
 
     pub(crate) fn has_threshold(self) -> bool {
-        !matches!(self, RuleKind::BrokerDown | RuleKind::UnderReplicated)
+        !matches!(
+            self,
+            RuleKind::BrokerDown | RuleKind::UnderReplicated | RuleKind::RemoteFailing
+        )
     }
 
     /// Formats a value or a threshold.

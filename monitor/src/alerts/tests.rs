@@ -356,6 +356,21 @@ fn the_greeting_has_the_first_fully_qualified_name() {
 }
 
 #[test]
+fn a_remote_store_alert_waits_for_metrics_to_resolve() {
+    let mut state = state(RuleKind::RemoteFailing, 0);
+    for (second, count, expected) in [
+        (0, Some(0.0), ""),
+        (1, Some(20.0), "Firing 1"),
+        (2, None, ""),
+        (3, Some(0.0), "Resolved 1"),
+    ] {
+        let mut observation = observe(&unhealthy_cluster());
+        observation.remote_failing.extend(count.map(|it| (1, it)));
+        assert_eq!(step_with(&mut state, observation, second, true), expected);
+    }
+}
+
+#[test]
 fn a_latency_alert_waits_for_metrics_to_resolve() {
     let mut state = state(RuleKind::Latency, 0);
     for (second, latency_ms, expected) in [

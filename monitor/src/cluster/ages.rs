@@ -21,6 +21,9 @@ use super::snapshot::{GroupPartition, Snapshot};
 const POLL_BYTES_MAX: usize = 16 << 20;
 const POLL_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// The pause after a round without any records, which are then on their way from a remote store.
+const REMOTE_PAUSE: Duration = Duration::from_millis(100);
+
 /// The partitions in one round of fetches.
 const ROUND_PARTITIONS_MAX: usize = 1000;
 
@@ -56,7 +59,9 @@ impl Ages {
             let count = pending.len();
             pending.retain(|(_, position)| !self.known.contains_key(position));
             bytes += size;
-            if has_missed {
+            if has_missed && size == 0 {
+                tokio::time::sleep(REMOTE_PAUSE).await;
+            } else if has_missed {
                 partition_bytes = (partition_bytes * 2).min(ROUND_BYTES_MAX);
             } else if pending.len() == count {
                 break;
@@ -111,7 +116,7 @@ impl Ages {
     }
 
     /// Fetches once at the first pending position of each partition. Returns the bytes read, and
-    /// whether a partition returned nothing for lack of room.
+    /// whether a partition returned nothing, for lack of room or because its records are remote.
     async fn read(
         &mut self,
         bridge: &Bridge,
@@ -132,7 +137,13 @@ impl Ages {
         let mut requests = Vec::new();
         for (&leader, positions) in &leaders {
             let route = (leader, Lane::Collector);
-            requests.push(records::fetch(bridge, route, positions, limits));
+            requests.push(records::fetch(
+                bridge,
+                route,
+                positions,
+                limits,
+                Duration::ZERO,
+            ));
         }
         let wanted: BTreeSet<&Position> = pending.iter().map(|it| &it.1).collect();
         let (mut size, mut has_missed) = (0, false);
@@ -176,7 +187,11 @@ impl Ages {
 fn position(snapshot: &Snapshot, of: &GroupPartition) -> Option<(Option<NodeId>, Position)> {
     of.lag.filter(|lag| *lag > 0)?;
     let partition = snapshot.partition(&of.topic, of.partition)?;
-    let offset = of.committed_offset?.max(partition.start_offset?);
+    // The start of a tiered log is unknown until its leader has read the manifest.
+    let start = partition
+        .start_offset
+        .or(partition.local_start_offset.map(|_| 0))?;
+    let offset = of.committed_offset?.max(start);
     let is_up = |id: &NodeId| snapshot.brokers.get(id).is_some_and(|it| it.is_up);
     let position = (Arc::clone(&of.topic), of.partition, offset);
     Some((partition.leader.filter(is_up), position))

@@ -3,13 +3,14 @@
 //! A poll sends a fixed number of batched requests to each broker. A broker that fails keeps its
 //! earlier values. Only a failure to read the metadata is an outage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{join, join_all, join3};
 use ringlog::client::{Admin, ClientError, QuorumView, Reassignment, TopicView};
-use ringlog::protocol::messages::DescribeLogDirsRequest;
+use ringlog::protocol::RemoteLog;
+use ringlog::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ringlog::types::{NodeId, Timestamp, TopicPartition};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -18,7 +19,7 @@ use super::ages::Ages;
 use super::bridge::{Bridge, Lane};
 use super::error::KafkaError;
 use super::groups;
-use super::offsets::{self, EARLIEST, LATEST, Led};
+use super::offsets::{self, EARLIEST, EARLIEST_LOCAL, LATEST, Led};
 use super::snapshot::{Broker, Quorum, QuorumNode, Snapshot};
 use super::topics::{self, Logs};
 
@@ -236,6 +237,7 @@ async fn logs_of(bridge: &Bridge, node: NodeId, led: Led, timeout: Option<KafkaE
     if let Some(error) = timeout {
         return Logs {
             starts: Err(error.clone()),
+            local_starts: None,
             ends: Err(error.clone()),
             directories: Err(error),
         };
@@ -253,11 +255,30 @@ async fn logs_of(bridge: &Bridge, node: NodeId, led: Led, timeout: Option<KafkaE
         KafkaError::check(response.error_code, || "DescribeLogDirs request".to_owned())?;
         Ok(response)
     });
+    let tiered = directories.as_ref().map(|it| tiered_partitions(led, it));
+    let mut local_starts = None;
+    if let Some(tiered) = tiered.ok().filter(|it| !it.is_empty()) {
+        local_starts = Some(offsets::list(bridge, route, &tiered, EARLIEST_LOCAL).await);
+    }
     Logs {
         starts,
+        local_starts,
         ends,
         directories,
     }
+}
+
+/// Keeps the topics that a broker reports as tiered.
+fn tiered_partitions(mut led: Led, response: &DescribeLogDirsResponse) -> Led {
+    let mut tiered = BTreeSet::new();
+    for topic in response.results.iter().flat_map(|it| &it.topics) {
+        let mut tags = topic.partitions.iter().map(|it| &it.unknown_tagged_fields);
+        if tags.any(|it| RemoteLog::from_tags(it).is_some()) {
+            tiered.insert(topic.name.as_str());
+        }
+    }
+    led.retain(|(name, _)| tiered.contains(&**name));
+    led
 }
 
 fn now() -> Timestamp {

@@ -18,11 +18,13 @@ use super::snapshot::Topic;
 pub const LATEST: i64 = -1;
 /// Looks up the log start offset.
 pub const EARLIEST: i64 = -2;
+/// Looks up the first offset on the leader's disk.
+pub(super) const EARLIEST_LOCAL: i64 = -4;
 /// Looks up the last stable offset. This value is not sent.
 pub const LAST_STABLE: i64 = i64::MIN;
 
-/// Later versions only add lookups in tiered storage.
-const VERSION_MAX: i16 = 7;
+/// Adds [`EARLIEST_LOCAL`]. Later versions only add other lookups in tiered storage.
+const VERSION_MAX: i16 = 8;
 
 /// The partitions of each topic that one broker leads.
 pub(super) type Led = Vec<(Arc<str>, Vec<PartitionIndex>)>;

@@ -1,9 +1,10 @@
-//! Fetches and decodes records, without a group, a fetch session or a long poll.
+//! Fetches and decodes records, without a group or a fetch session.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -24,6 +25,11 @@ const VERSION_MAX: i16 = 12;
 
 /// The largest batch that is read, after decompression.
 const BATCH_SIZE_MAX: usize = 32 << 20;
+
+/// A fetch waits this many times for a remote store. Each wait is short, because it delays the
+/// requests of other users on the same connection.
+const REMOTE_WAIT_COUNT_MAX: u32 = 10;
+const REMOTE_WAIT: Duration = Duration::from_millis(500);
 
 /// Limits of one fetch. A broker exceeds the sizes if its first batch is larger.
 #[derive(Clone, Copy, Debug)]
@@ -99,6 +105,11 @@ impl Fetched {
         self.error_code == ErrorCode::OffsetOutOfRange.code()
     }
 
+    /// Returns whether the log has records at the fetch offset, but the broker sent none.
+    fn is_withheld(&self) -> bool {
+        self.error_code == 0 && self.batches.is_empty() && self.fetch_offset < self.end_offset
+    }
+
     /// Visits the records from the fetch offset on, except markers and aborted records. Returns
     /// the offset to continue at, which after a break is that of the record being visited.
     pub fn read(
@@ -153,12 +164,13 @@ impl Fetched {
 /// Where to fetch, by topic and partition.
 pub(super) type Positions = BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Offset>>;
 
-/// Sends one Fetch request to one broker.
+/// Sends one Fetch request to one broker, which waits at most `wait` for the first records.
 pub(super) async fn fetch(
     bridge: &Bridge,
     route: (NodeId, Lane),
     positions: &Positions,
     limits: FetchLimits,
+    wait: Duration,
 ) -> Result<Vec<Fetched>, KafkaError> {
     let bytes = |size: usize| i32::try_from(size).unwrap_or(i32::MAX);
     let topics = positions.iter().map(|(name, partitions)| {
@@ -173,6 +185,8 @@ pub(super) async fn fetch(
             .with_partitions(partitions.collect())
     });
     let request = FetchRequest::default()
+        .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
+        .with_min_bytes(i32::from(!wait.is_zero()))
         .with_max_bytes(bytes(limits.total_bytes))
         .with_isolation_level(i8::from(limits.is_committed_only))
         .with_topics(topics.collect());
@@ -213,13 +227,36 @@ fn fetched(topic: &Arc<str>, offset: Offset, data: PartitionData, is_stable: boo
 }
 
 impl Cluster {
-    /// Fetches once from each partition's leader, without waiting for new records. Once the size
-    /// limit is reached, the remaining partitions return no batches.
+    /// Fetches from each partition's leader, without waiting for new records. Once the size limit
+    /// is reached, the remaining partitions return no batches. If all wanted records are in a
+    /// remote store, it waits up to 5 s for the first of them.
     pub async fn fetch(
         &self,
         topic: &Topic,
         positions: &BTreeMap<PartitionIndex, Offset>,
         limits: FetchLimits,
+    ) -> Result<Vec<Fetched>, KafkaError> {
+        for attempt in 0..=REMOTE_WAIT_COUNT_MAX {
+            let wait = REMOTE_WAIT * attempt.min(1);
+            let all = self.fetch_once(topic, positions, limits, wait).await?;
+            let has_result = all.iter().any(|it| it.size() > 0 || it.error_code != 0);
+            if !topic.is_tiered || has_result || !all.iter().any(Fetched::is_withheld) {
+                return Ok(all);
+            }
+        }
+        Err(KafkaError::Unavailable(format!(
+            "the remote store returned no records of topic `{}` in time; try again, or read \
+             newer records",
+            topic.name
+        )))
+    }
+
+    async fn fetch_once(
+        &self,
+        topic: &Topic,
+        positions: &BTreeMap<PartitionIndex, Offset>,
+        limits: FetchLimits,
+        wait: Duration,
     ) -> Result<Vec<Fetched>, KafkaError> {
         let bridge = self.bridge()?;
         let leaders = by_leader(topic, positions.keys().copied())?;
@@ -231,7 +268,8 @@ impl Cluster {
         for (leader, partitions) in leaders {
             let offsets = partitions.iter().map(|index| (*index, positions[index]));
             let led = Positions::from([(Arc::clone(&topic.name), offsets.collect())]);
-            requests.push(async move { fetch(bridge, (leader, Lane::Users), &led, limits).await });
+            let route = (leader, Lane::Users);
+            requests.push(async move { fetch(bridge, route, &led, limits, wait).await });
         }
         let mut all = Vec::new();
         for fetched in join_all(requests).await {

@@ -108,6 +108,10 @@ pub struct Topic {
     pub records: i64,
     /// Of all replicas.
     pub size: u64,
+    /// Whether a broker reports that the topic uses tiered storage. Apache Kafka does not.
+    pub is_tiered: bool,
+    /// Of the remote segments. `None` unless it is known for every partition.
+    pub remote_size: Option<u64>,
     pub records_per_second: f64,
     pub bytes_per_second: f64,
     pub under_replicated: usize,
@@ -123,17 +127,31 @@ pub struct Partition {
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
     pub start_offset: Option<Offset>,
+    /// The first offset on the leader's disk, for a tiered topic.
+    pub local_start_offset: Option<Offset>,
     /// The high watermark.
     pub end_offset: Option<Offset>,
     /// Of the leader's replica.
     pub size: u64,
+    /// Of the remote segments of a tiered topic, once the leader has read their manifest.
+    pub remote_size: Option<u64>,
     pub records_per_second: Rate,
     pub bytes_per_second: Rate,
 }
 
 impl Partition {
+    /// Counts only the local records while the start of a tiered log is unknown.
     pub fn records(&self) -> i64 {
-        let offsets = self.start_offset.zip(self.end_offset);
+        self.records_from(self.start_offset.or(self.local_start_offset))
+    }
+
+    /// Returns the number of records that `size` covers.
+    pub fn local_records(&self) -> i64 {
+        self.records_from(self.local_start_offset.or(self.start_offset))
+    }
+
+    fn records_from(&self, start: Option<Offset>) -> i64 {
+        let offsets = start.zip(self.end_offset);
         offsets.map_or(0, |(start, end)| (end - start).max(0))
     }
 

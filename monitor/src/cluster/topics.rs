@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ringlog::client::TopicView;
+use ringlog::protocol::RemoteLog;
 use ringlog::protocol::messages::{DescribeLogDirsResponse, ListOffsetsResponse};
 use ringlog::types::{NodeId, Offset, PartitionIndex};
 
@@ -14,6 +15,8 @@ use super::snapshot::{Disk, Move, Partition, Snapshot, Topic};
 /// What one broker reported about its logs.
 pub(super) struct Logs {
     pub(super) starts: Result<ListOffsetsResponse, KafkaError>,
+    /// Of the partitions of tiered topics, if the broker leads any.
+    pub(super) local_starts: Option<Result<ListOffsetsResponse, KafkaError>>,
     pub(super) ends: Result<ListOffsetsResponse, KafkaError>,
     pub(super) directories: Result<DescribeLogDirsResponse, KafkaError>,
 }
@@ -28,6 +31,9 @@ pub(super) fn build(snapshot: &mut Snapshot, from: &Responses, previous: &Snapsh
     for (&node, logs) in &from.logs {
         set_offsets(snapshot, &logs.starts, |it| &mut it.start_offset);
         set_offsets(snapshot, &logs.ends, |it| &mut it.end_offset);
+        if let Some(local_starts) = &logs.local_starts {
+            set_offsets(snapshot, local_starts, |it| &mut it.local_start_offset);
+        }
         if let Ok(directories) = &logs.directories {
             set_sizes(snapshot, node, directories, &mut copied);
         }
@@ -74,8 +80,10 @@ fn topic_of(view: &TopicView, earlier: Option<&Topic>) -> Topic {
             replicas: partition.replicas.clone(),
             isr: partition.isr.clone(),
             start_offset: earlier.and_then(|it| it.start_offset),
+            local_start_offset: earlier.and_then(|it| it.local_start_offset),
             end_offset: earlier.and_then(|it| it.end_offset),
             size: earlier.map_or(0, |it| it.size),
+            remote_size: earlier.and_then(|it| it.remote_size),
             ..Partition::default()
         }
     });
@@ -83,6 +91,7 @@ fn topic_of(view: &TopicView, earlier: Option<&Topic>) -> Topic {
         name: Arc::clone(&view.name),
         id,
         is_internal: view.is_internal,
+        is_tiered: earlier.is_some_and(|it| it.is_tiered),
         partitions: partitions.collect(),
         ..Topic::default()
     }
@@ -138,7 +147,12 @@ fn set_sizes<'a>(
                 topic.size += size;
                 let index = replica.partition_index;
                 match partition_mut(topic, index).filter(|_| !replica.is_future_key) {
-                    Some(partition) if partition.leader == Some(node) => partition.size = size,
+                    Some(partition) if partition.leader == Some(node) => {
+                        let remote = RemoteLog::from_tags(&replica.unknown_tagged_fields);
+                        partition.size = size;
+                        partition.remote_size = remote.and_then(|it| it.size);
+                        topic.is_tiered = remote.is_some();
+                    }
                     Some(partition) if !partition.isr.contains(&node) => {
                         copied.insert((listed.name.as_str(), index, node), size);
                     }
@@ -155,6 +169,9 @@ fn set_sizes<'a>(
 
 fn summarize(topic: &mut Topic, earlier: Option<&Topic>, seconds: f64) {
     for partition in &mut topic.partitions {
+        if !topic.is_tiered {
+            (partition.local_start_offset, partition.remote_size) = (None, None);
+        }
         if let Some(earlier) = earlier.and_then(|topic| topic.partition(partition.index)) {
             set_rates(partition, earlier, seconds);
         }
@@ -163,6 +180,9 @@ fn summarize(topic: &mut Topic, earlier: Option<&Topic>, seconds: f64) {
         topic.bytes_per_second += partition.bytes_per_second.get();
         topic.under_replicated += usize::from(partition.is_under_replicated());
         topic.offline += usize::from(partition.leader.is_none());
+    }
+    if topic.is_tiered {
+        topic.remote_size = topic.partitions.iter().map(|it| it.remote_size).sum();
     }
     topic.partition_count = topic.partitions.len();
     // A partition has extra replicas while it is being reassigned.
@@ -177,11 +197,12 @@ fn set_rates(partition: &mut Partition, earlier: &Partition, seconds: f64) {
     };
     let records = (end - earlier_end).max(0) as f64;
     let has_only_grown = partition.start_offset == earlier.start_offset
+        && partition.local_start_offset == earlier.local_start_offset
         && partition.leader == earlier.leader
         && partition.size >= earlier.size;
     let bytes = match has_only_grown {
         true => (partition.size - earlier.size) as f64,
-        false => records * partition.size as f64 / partition.records().max(1) as f64,
+        false => records * partition.size as f64 / partition.local_records().max(1) as f64,
     };
     partition.records_per_second = earlier.records_per_second.updated(records, seconds);
     partition.bytes_per_second = earlier.bytes_per_second.updated(bytes, seconds);

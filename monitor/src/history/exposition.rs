@@ -45,6 +45,7 @@ fn classify(name: &str) -> Option<(Family, &'static str, &'static str)> {
         "produced_bytes_total" => (Family::ProducedBytes, "shard", ""),
         "fetched_memory_bytes_total"
         | "fetched_direct_bytes_total"
+        | "fetched_remote_bytes_total"
         | "fetched_sendfile_bytes_total"
         | "fetched_splice_bytes_total" => (Family::FetchedBytes, "shard", ""),
         "shard_cpu_seconds_total" => (Family::CpuTime, "shard", ""),
@@ -66,6 +67,14 @@ fn parse_line(line: &str) -> Option<((Family, String, String), f64)> {
     };
     let value = value.parse().ok().filter(|it: &f64| it.is_finite())?;
     Some(((family, label(first)?, label(second)?), value))
+}
+
+/// Sums a gauge over its labels. Returns zero if the broker does not export it.
+pub(super) fn sum_gauge(text: &str, name: &str) -> f64 {
+    let samples = text.lines().filter_map(|line| line.strip_prefix(name));
+    let samples = samples.filter(|rest| rest.starts_with(['{', ' ']));
+    let values = samples.filter_map(|rest| rest.rsplit_once(' ')?.1.parse::<f64>().ok());
+    values.filter(|value| value.is_finite()).sum()
 }
 
 impl Activity {
@@ -214,5 +223,14 @@ mod tests {
         assert!(idle.stages("Produce").is_empty());
         assert_eq!(idle.stage_names("Produce"), ["flush"]);
         assert!(counters(4, 9).since(&counters(5, 5), 1.0).is_none());
+    }
+
+    #[test]
+    fn a_gauge_is_summed_over_its_shards() {
+        let text = "# HELP a 9\na{shard=\"0\"} 1\na{shard=\"1\"} 2\na_b 4\nb 8\n";
+        assert_eq!(
+            ["a", "b", "c"].map(|it| sum_gauge(text, it)),
+            [3.0, 8.0, 0.0]
+        );
     }
 }

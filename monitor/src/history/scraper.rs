@@ -12,6 +12,7 @@ use tokio::time::MissedTickBehavior;
 use url::Url;
 
 use super::discovery::Discovery;
+use super::exposition::sum_gauge;
 use super::recorder::Samples;
 use super::{Activity, Family, Metric};
 use crate::app::App;
@@ -41,6 +42,8 @@ pub(crate) struct Node {
     pub(crate) status: Option<Status>,
     /// Of the last minute.
     pub(crate) recent: Arc<Activity>,
+    /// The partitions led by the broker whose latest work on the remote store failed.
+    pub(crate) remote_failing_partitions: f64,
     /// The slowest first.
     pub(crate) slow_requests: Arc<Vec<SlowRequest>>,
     /// Why the slow requests cannot be read, although the metrics can.
@@ -153,10 +156,9 @@ impl Scraper {
             "this broker belongs to another cluster, {}",
             status.cluster_id
         );
-        let (counters, now) = (
-            Activity::parse(&self.get("/metrics").await?),
-            Instant::now(),
-        );
+        let text = self.get("/metrics").await?;
+        let (counters, now) = (Activity::parse(&text), Instant::now());
+        self.node.remote_failing_partitions = sum_gauge(&text, "ringlog_remote_failing_partitions");
         let earlier = self.counters.take();
         match earlier.and_then(|(it, then)| counters.since(&it, (now - then).as_secs_f64())) {
             Some(period) => self.periods.push_front(period),

@@ -12,8 +12,8 @@ use crate::web::{Chart, Context, Error, Result, Routes, Series, format};
 
 /// The stages in the order of a request's path. Those of a newer broker follow them.
 const STAGES: &str = "read_frame admit decode validate session enqueue append write flush \
-                      replicate wait_high_watermark read_memory read_disk wait_records handle \
-                      reply_queue send";
+                      replicate wait_high_watermark read_memory read_disk read_remote \
+                      wait_records handle reply_queue send";
 const CHARTED_STAGES: usize = 6;
 /// The stages whose history is read to find the slowest ones.
 const STAGE_COUNT_MAX: usize = 32;

@@ -179,7 +179,8 @@ impl Scan {
         narrow(reader, &search, &mut ranges).await?;
         let count = ranges.len().max(1);
         let size: u64 = topic.partitions.iter().map(|it| it.size).sum();
-        let record_size = (size / topic.records.max(1).unsigned_abs()).max(16);
+        let records: i64 = topic.partitions.iter().map(|it| it.local_records()).sum();
+        let record_size = (size / records.max(1).unsigned_abs()).max(16);
         let window_span_max = (WINDOW_BYTES_MAX / record_size / count as u64).max(1) as i64;
         let lanes = ranges.into_iter().map(|(index, unread)| {
             let lane = Lane {

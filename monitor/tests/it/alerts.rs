@@ -299,7 +299,7 @@ async fn a_new_cluster_gets_default_rules_once() {
     let kinds: Vec<_> = first.iter().filter_map(|it| it["kind"].as_str()).collect();
     assert_eq!(
         kinds.join(" "),
-        "broker_down under_replicated disk lag_seconds"
+        "broker_down under_replicated disk lag_seconds remote_failing"
     );
     add_cluster(&mut site, "covered").await;
     assert_eq!(rules().await.len(), first.len());
@@ -315,5 +315,5 @@ async fn a_new_cluster_gets_default_rules_once() {
         .iter()
         .map(|it| it["cluster"].clone())
         .collect();
-    assert_eq!(clusters, ["new"; 4]);
+    assert_eq!(clusters, ["new"; 5]);
 }

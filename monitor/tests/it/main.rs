@@ -14,3 +14,4 @@ mod permissions;
 mod receivers;
 mod security;
 mod share_groups;
+mod tiering;

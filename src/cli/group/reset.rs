@@ -170,7 +170,11 @@ async fn plan(
         let specs: Vec<_> = partitions.iter().map(|it| (it.partition, spec)).collect();
         admin.list_offsets(&partitions[0].topic, &specs).await
     };
-    let starts = look_up(OffsetSpec::Earliest).await?;
+    let starts = match target {
+        // The start of a tiered log can be unavailable while the remote store is down.
+        Target::Latest => vec![Some(0); partitions.len()],
+        _ => look_up(OffsetSpec::Earliest).await?,
+    };
     // The ends are read before the times, so that a record that arrives in between is not skipped.
     let ends = look_up(OffsetSpec::Latest).await?;
     let at_time = match target {

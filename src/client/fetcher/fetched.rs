@@ -26,6 +26,7 @@ pub struct FetchedPartition {
     /// How far could be read when the broker answered: the high watermark, or the last stable
     /// offset where only committed records are read. At or below `next_offset` at the end.
     pub end_offset: Offset,
+    /// -1 while the leader of a tiered partition has not read it from the remote store.
     pub log_start_offset: Offset,
     /// The batches as they lie in the log.
     pub records: Bytes,

@@ -7,6 +7,9 @@
 //!
 //! The copy of a replica that is moving between directories is listed too, with `is_future_key` and
 //! its lag behind the current log.
+//!
+//! From v2, each partition of a tiered topic has its remote size in a tagged field that Kafka lacks
+//! (`src/protocol/remote_log.rs`). The partition's size counts only the local segments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -20,7 +23,7 @@ use crate::protocol::messages::TopicName;
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::shard::{DescribedLogDir, LogSize, MoveProgress};
+use crate::shard::{DescribedLogDir, LogSize, MoveProgress, RemoteLogs};
 use crate::types::{ErrorCode, TopicIdPartition};
 
 /// A size that is not known.
@@ -37,8 +40,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let asked = request.topics.as_deref().map(|topics| asked(&call, topics));
         let mut moves = call.node.shard.moves().await.ok_or(CloseReason::Stopping)?;
         moves.retain(|(of, _)| asked.as_ref().is_none_or(|asked| asked.contains(of)));
-        let described = call.node.shard.describe_log_dirs(asked).await;
-        let mut described = described.ok_or(CloseReason::Stopping)?;
+        let described = call.node.shard.describe_local_and_remote_logs(asked).await;
+        let (mut described, remote_logs) = described.ok_or(CloseReason::Stopping)?;
         let moves = moves.into_iter().map(|(_, progress)| progress).collect();
         let futures = add_moves(&mut described, moves);
         let settings = call.node.shard.broker_settings();
@@ -47,7 +50,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             .zip(futures)
             .map(|(described, futures)| {
                 let is_cordoned = settings.is_cordoned(&described.state.path);
-                let result = result(described, futures).with_is_cordoned(is_cordoned);
+                let result = result(described, futures, &remote_logs).with_is_cordoned(is_cordoned);
                 call.count_error(ErrorCode::from_code(result.error_code));
                 result
             });
@@ -92,7 +95,11 @@ fn add_moves(described: &mut [DescribedLogDir], moves: Vec<MoveProgress>) -> Vec
     futures
 }
 
-fn result(described: DescribedLogDir, futures: Vec<LogSize>) -> DescribeLogDirsResult {
+fn result(
+    described: DescribedLogDir,
+    futures: Vec<LogSize>,
+    remote_logs: &RemoteLogs,
+) -> DescribeLogDirsResult {
     let state = described.state;
     let result = DescribeLogDirsResult::default().with_log_dir(absolute(&state.path));
     if state.offline.is_some() {
@@ -103,23 +110,30 @@ fn result(described: DescribedLogDir, futures: Vec<LogSize>) -> DescribeLogDirsR
     }
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     result
-        .with_topics(topics(described.logs, futures))
+        .with_topics(topics(described.logs, futures, remote_logs))
         .with_total_bytes(bytes(state.total_bytes))
         .with_usable_bytes(bytes(state.free_bytes))
 }
 
 /// By topic, in the order of their names and numbers.
-fn topics(current: Vec<LogSize>, futures: Vec<LogSize>) -> Vec<DescribeLogDirsTopic> {
+fn topics(
+    current: Vec<LogSize>,
+    futures: Vec<LogSize>,
+    remote_logs: &RemoteLogs,
+) -> Vec<DescribeLogDirsTopic> {
     let mut logs: Vec<_> = current.into_iter().map(|log| (log, false)).collect();
     logs.extend(futures.into_iter().map(|log| (log, true)));
     logs.sort_by(|a, b| a.0.partition.cmp(&b.0.partition));
     let mut topics: BTreeMap<_, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (log, is_future) in logs {
-        let partition = DescribeLogDirsPartition::default()
+        let mut partition = DescribeLogDirsPartition::default()
             .with_partition_index(log.partition.partition)
             .with_partition_size(i64::try_from(log.size).unwrap_or(i64::MAX))
             .with_offset_lag(log.offset_lag)
             .with_is_future_key(is_future);
+        if let Some(remote) = remote_logs.get(&log.partition).filter(|_| !is_future) {
+            partition.unknown_tagged_fields = remote.to_tags();
+        }
         topics
             .entry(log.partition.topic)
             .or_default()

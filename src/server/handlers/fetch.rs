@@ -42,7 +42,7 @@ use super::topology::LeaderHints;
 use crate::fetch_session::{FetchContext, PartitionAnswer};
 use crate::io::Permit;
 use crate::log::COLD_READ_SIZE;
-use crate::metrics::{Counter, Stage};
+use crate::metrics::{Counter, ExtraStage, Stage};
 use crate::partition::Isolation;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -175,15 +175,20 @@ async fn read_enough(call: &Call, request: &FetchRequest) -> Result<Reading, Clo
     let wait = call.node.shard.fetch_wait();
     let mut delayed = DelayedFetch::new(owners.iter().copied(), min_bytes, deadline);
     let mut step = FetchStep::Read(owners.into_iter().collect());
+    let mut awaits_store = reading.awaits_store();
     loop {
         step = match step {
             FetchStep::Respond => {
-                call.lap(Stage::WaitRecords);
+                end_wait(call, awaits_store);
                 return Ok(reading);
             }
             FetchStep::Read(owners) => {
                 let owners: Vec<ShardId> = owners.into_iter().collect();
                 reading.read(call, &owners, Some(&wait)).await?;
+                if reading.awaits_store() != awaits_store {
+                    end_wait(call, awaits_store);
+                    awaits_store = !awaits_store;
+                }
                 let mut next = FetchStep::Wait;
                 for owner in owners {
                     let (size, is_last) = reading.of_owner(owner);
@@ -210,6 +215,15 @@ async fn read_enough(call: &Call, request: &FetchRequest) -> Result<Reading, Clo
                 }
             }
         }
+    }
+}
+
+/// Records a wait as a delay by the remote store, or as the long poll that the client asked for.
+fn end_wait(call: &Call, was_for_store: bool) {
+    if was_for_store {
+        call.lap_extra(ExtraStage::ReadRemote);
+    } else {
+        call.lap(Stage::WaitRecords);
     }
 }
 
@@ -333,6 +347,12 @@ impl Reading {
 
     fn is_cold(&self) -> bool {
         self.reads.iter().any(|read| read.is_from_disk)
+    }
+
+    /// Returns whether a partition has no records only because they have yet to be downloaded.
+    fn awaits_store(&self) -> bool {
+        let is_pending = |read: &PartitionRead| read.size_in_bytes() == 0 && !read.ends_the_wait();
+        (self.reads.iter()).any(|read| read.is_remote && is_pending(read))
     }
 
     fn is_enough(&self, min_bytes: usize) -> bool {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::log_state::ProducerEntry;
+use crate::protocol::RemoteLog;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::directories::LogDirState;
 use crate::shard::message::{Reply, Request};
@@ -30,6 +31,9 @@ pub struct DescribedLogDir {
     pub logs: Vec<LogSize>,
 }
 
+/// The replicas of tiered topics.
+pub(crate) type RemoteLogs = BTreeMap<TopicPartition, RemoteLog>;
+
 /// Of one partition: its producers, or why it is not served.
 pub(in crate::shard) type Producers = Result<Vec<ProducerEntry>, ErrorCode>;
 
@@ -40,6 +44,15 @@ impl Shard {
         &self,
         asked: Option<BTreeSet<TopicIdPartition>>,
     ) -> impl Future<Output = Option<Vec<DescribedLogDir>>> + use<> {
+        let described = self.describe_local_and_remote_logs(asked);
+        async move { Some(described.await?.0) }
+    }
+
+    /// As [`Shard::describe_log_dirs`]. Also returns the remote sizes of tiered partitions.
+    pub(crate) fn describe_local_and_remote_logs(
+        &self,
+        asked: Option<BTreeSet<TopicIdPartition>>,
+    ) -> impl Future<Output = Option<(Vec<DescribedLogDir>, RemoteLogs)>> + use<> {
         let asked = asked.map(Arc::new);
         let replies = self.core.shard_ids().map(|shard| {
             let asked = asked.clone();
@@ -54,15 +67,17 @@ impl Shard {
                 logs: Vec::new(),
             });
             let mut described: Vec<_> = described.collect();
+            let mut remote_logs = RemoteLogs::new();
             for reply in replies {
-                let Some(Reply::LogSizes(sizes)) = reply.await else {
+                let Some(Reply::LogSizes(sizes, remote)) = reply.await else {
                     return None;
                 };
+                remote_logs.extend(remote);
                 for log in sizes {
                     described[log.directory].logs.push(log);
                 }
             }
-            Some(described)
+            Some((described, remote_logs))
         }
     }
 
@@ -104,7 +119,7 @@ pub(in crate::shard) fn log_sizes(
     asked: Option<&BTreeSet<TopicIdPartition>>,
 ) {
     let directories = core.opened_directories();
-    let mut sizes = Vec::new();
+    let (mut sizes, mut remote_logs) = (Vec::new(), RemoteLogs::new());
     for replica in core.replicas.open.borrow().values() {
         let log = replica.log();
         if asked.is_some_and(|asked| !asked.contains(&replica.partition())) {
@@ -120,8 +135,13 @@ pub(in crate::shard) fn log_sizes(
             size: log.size_in_bytes(),
             offset_lag: (high_watermark - log.state().log_end_offset).max(0),
         });
+        let settings = core.topic_config(replica.partition().topic_id);
+        if settings.is_some_and(|it| it.tiering.is_enabled) {
+            let size = replica.remote_size();
+            remote_logs.insert(log.partition().clone(), RemoteLog { size });
+        }
     }
-    core.answer(to, Reply::LogSizes(sizes));
+    core.answer(to, Reply::LogSizes(sizes, remote_logs));
 }
 
 pub(in crate::shard) fn producers(core: &Rc<Core>, to: ReplyTo, partitions: &[TopicIdPartition]) {

@@ -51,7 +51,7 @@ impl Row {
     fn link(&self) -> String {
         let subject = encode(&self.alert.subject);
         let page = match self.alert.kind {
-            RuleKind::BrokerDown | RuleKind::Disk => "brokers".to_owned(),
+            RuleKind::BrokerDown | RuleKind::Disk | RuleKind::RemoteFailing => "brokers".to_owned(),
             RuleKind::UnderReplicated | RuleKind::Silent => format!("topics/{subject}"),
             RuleKind::Latency => format!("latency?broker={subject}"),
             _ => format!("consumers/group?id={subject}"),

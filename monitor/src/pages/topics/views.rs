@@ -40,6 +40,8 @@ struct TopicsPage<'a> {
     #[serde(skip)]
     shows_internal: bool,
     #[serde(skip)]
+    shows_remote: bool,
+    #[serde(skip)]
     broker_count: usize,
 }
 
@@ -54,6 +56,7 @@ async fn list(cx: Context) -> Result<Response> {
         "replicas" => Key::number(it.replication_factor),
         "records" => Key::number(it.records),
         "size" => Key::number(it.size),
+        "remote" => Key::number(it.remote_size),
         "rate" => Key::number(it.records_per_second),
         "bytes" => Key::number(it.bytes_per_second),
         "groups" => Key::number(it.group_count),
@@ -63,6 +66,7 @@ async fn list(cx: Context) -> Result<Response> {
         cx: &cx,
         topics,
         shows_internal,
+        shows_remote: snapshot.topics.values().any(|it| it.is_tiered),
         broker_count: snapshot.totals.brokers_up,
     })
 }
@@ -89,6 +93,8 @@ async fn overview(cx: Context) -> Result<Response> {
     let partitions = Table::new(&cx, rows, "index", |it: &&Partition, column| match column {
         "leader" => Key::number(it.leader),
         "start" => Key::number(it.start_offset),
+        "local_start" => Key::number(it.local_start_offset),
+        "remote" => Key::number(it.remote_size),
         "end" => Key::number(it.end_offset),
         "records" => Key::number(it.records()),
         "size" => Key::number(it.size),
