@@ -92,8 +92,8 @@ single node. A file with `zookeeper.connect` starts a single node and logs the l
 cluster.
 
 An invalid value of one of Kafka's [object store keys](#object-store) is an error only if
-`remote.log.storage.url` is set. A file that enables tiered storage with Kafka's plugin keys and
-without that URL starts with a warning, and with tiered storage off.
+`remote.log.storage.url` is set. A node that enables tiered storage without that URL, such as one
+with the keys of Kafka's plugins, starts with a warning, and with tiered storage off.
 
 ## Security keys
 

@@ -66,7 +66,6 @@ const TLS_PROVIDERS: &str = "Java's TLS options";
 const KERBEROS: &str = "Kerberos";
 const SASL_LOGIN: &str = "SASL login options";
 const DELEGATION_TOKENS: &str = "Delegation tokens";
-pub(super) const STORAGE_PLUGINS: &str = "Tiered storage plugins";
 const QUOTAS: &str = "Other quotas";
 const REMOVED: &str = "Removed from Kafka";
 const OLD_ADDRESSES: &str = "Legacy addresses";
@@ -433,7 +432,7 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: STORAGE_PLUGINS,
+        title: "Tiered storage plugins",
         rest: Rest::NotNeeded,
         reason: "Ringlog cannot load Java classes, and `remote.log.storage.url` selects its \
                  built-in store",

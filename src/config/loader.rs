@@ -367,9 +367,6 @@ impl Loader {
             if !entry.text.trim().is_empty() {
                 let text = format!("{place}: `{name}` has no effect: {reason}");
                 self.settings.warn(text);
-                if group.title == kafka_names::STORAGE_PLUGINS {
-                    self.settings.mark_storage_plugin();
-                }
             }
             return Ok(());
         }

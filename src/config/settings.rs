@@ -48,8 +48,6 @@ pub struct Settings {
     invalid_security_values: Vec<ConfigError>,
     /// Kafka's keys of tiered storage that were not applied. They are errors only with a store.
     invalid_store_values: Vec<ConfigError>,
-    /// Whether one of Kafka's plugins for tiered storage is configured.
-    has_storage_plugin: bool,
     /// The keys with a listener prefix, by full name. An empty value is `None`.
     per_listener: Arc<BTreeMap<String, (ListenerKey, Setting)>>,
     /// The entries from a JAAS file, for mechanisms that have no `sasl.jaas.config` of their own.
@@ -85,7 +83,6 @@ impl Settings {
             invalid_cluster_values: Vec::new(),
             invalid_security_values: Vec::new(),
             invalid_store_values: Vec::new(),
-            has_storage_plugin: false,
             per_listener: Arc::default(),
             file_logins: Arc::default(),
             first_metadata: Arc::default(),
@@ -197,14 +194,6 @@ impl Settings {
 
     pub(super) fn take_invalid_store_values(&mut self) -> Vec<ConfigError> {
         std::mem::take(&mut self.invalid_store_values)
-    }
-
-    pub(super) fn mark_storage_plugin(&mut self) {
-        self.has_storage_plugin = true;
-    }
-
-    pub(super) fn has_storage_plugin(&self) -> bool {
-        self.has_storage_plugin
     }
 
     pub(super) fn put_per_listener(&mut self, name: ListenerKey, setting: Setting) {

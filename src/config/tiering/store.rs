@@ -212,7 +212,8 @@ pub(in crate::config) fn check_on_load(
                 "{error}; ignored, because `{STORE_URL}` is not set"
             ));
         }
-        return check_without_url(settings);
+        disable_without_url(settings);
+        return Ok(());
     };
     if !invalid_values.is_empty() {
         return Err(ConfigErrors(invalid_values));
@@ -235,27 +236,21 @@ pub(in crate::config) fn check_on_load(
     Ok(())
 }
 
-/// A file that enables Kafka's tiered storage with a plugin starts under release 0.2.0, so it must
-/// still start.
-fn check_without_url(settings: &mut Settings) -> Result<(), ConfigErrors> {
+/// Release 0.2.0 ignores the switch, so a file that has it without a URL must still start.
+fn disable_without_url(settings: &mut Settings) {
     let Some(enabled) = settings.get(SYSTEM_ENABLE).filter(|_| has_store(settings)) else {
-        return Ok(());
+        return;
     };
-    if !settings.has_storage_plugin() {
-        let reason = format!("`{STORE_URL}` is not set");
-        let advice = "set it to s3://BUCKET/PREFIX or file:///DIRECTORY";
-        return Err(settings.mistake(SYSTEM_ENABLE, reason, advice));
-    }
     let value = Some(Value::Boolean(false));
     settings.put(Setting {
         value,
         ..enabled.clone()
     });
     settings.warn(format!(
-        "tiered storage is off although `{SYSTEM_ENABLE}` is true: Ringlog cannot load Kafka's \
-         storage plugins or read their data; set `{STORE_URL}` to use the built-in store"
+        "tiered storage is off although `{SYSTEM_ENABLE}` is true: set `{STORE_URL}` to \
+         s3://BUCKET/PREFIX or file:///DIRECTORY. Ringlog cannot load Kafka's storage plugins or \
+         read their data"
     ));
-    Ok(())
 }
 
 fn check_s3_keys(settings: &Settings) -> Result<(), ConfigErrors> {

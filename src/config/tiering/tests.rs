@@ -178,14 +178,11 @@ fn a_store_directory_must_be_outside_the_log_directories() {
 
 #[test]
 fn the_switch_and_the_url_need_each_other() {
-    let error = load(&[ENABLE]).unwrap_err();
-    assert!(
-        error.contains("`remote.log.storage.url` is not set"),
-        "{error}"
-    );
-    let config = load(&[URL]).unwrap();
-    assert_eq!(config.store_settings(), None);
-    assert!(config.settings.warnings()[0].contains("tiered storage is off"));
+    for alone in [ENABLE, URL] {
+        let config = load(&[alone]).unwrap();
+        assert!(config.store_settings().is_none() && !has_store(&config.settings));
+        assert!(config.settings.warnings()[0].contains("tiered storage is off"));
+    }
 }
 
 #[test]
