@@ -1,6 +1,6 @@
 //! The right to change a partition's objects, which passes from one leader to the next.
 //!
-//! A new leader puts a claim, and then reads the newest manifest. A leader puts a manifest, and then
+//! A new leader puts a claim, then reads the newest manifest. A leader puts a manifest, then
 //! looks for a later claim; without one, the manifest is *confirmed*. Each side writes before it
 //! reads, so either the old leader notices its successor, or the successor builds on that manifest.
 //! Only a confirmed manifest justifies deleting anything, in the store or on a local disk.

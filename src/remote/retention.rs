@@ -1,5 +1,5 @@
 //! Which remote segments a retention limit removes, from the store or from the local log. The rule
-//! is that of local logs: the oldest go while the rest is large enough, then those that are too old.
+//! is that of local logs: the oldest go while the rest is large enough, then the expired ones.
 
 use std::time::Duration;
 

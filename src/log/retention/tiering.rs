@@ -10,6 +10,9 @@ use crate::log::{Log, LogError};
 use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 use crate::types::{Offset, Timestamp};
 
+/// An empty file in the directory of a partition that has had a manifest in the store.
+const TIERED_FILE: &str = "ringlog-tiered";
+
 /// A segment that is durable and takes no more batches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SealedSegment {
@@ -87,7 +90,28 @@ impl Log {
         let can_roll = self.takes_batches() && !log.is_truncating.get() && !self.is_low_on_space();
         if can_roll && active.size.get() > 0 && is_idle(active.modified_at.get()) {
             roll::roll(log, &active, now);
+            // The segment can go only when recovery no longer begins in it. If the start has
+            // already passed it, nothing else would make a checkpoint.
+            log.directory.checkpoints().want(log);
         }
+    }
+
+    /// Returns whether [`Log::mark_as_tiered`] has ever succeeded in this directory.
+    pub(crate) async fn is_marked_as_tiered(&self) -> Result<bool, LogError> {
+        Ok(self.read_snapshot(TIERED_FILE, 4096).await?.is_some())
+    }
+
+    /// Records durably that the store has a manifest of the partition.
+    pub(crate) async fn mark_as_tiered(&self) -> Result<(), LogError> {
+        let log = &self.inner;
+        let _names = log.names.acquire(1).await;
+        log.check_open()?;
+        if self.is_marked_as_tiered().await? {
+            return Ok(());
+        }
+        let path = log.path.join(TIERED_FILE);
+        let written = log.directory.space_wait().write_file(&path, &[]).await;
+        written.inspect_err(|error| log.directory.fail_if_flush(error))
     }
 
     pub(crate) fn is_low_on_space(&self) -> bool {

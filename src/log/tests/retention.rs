@@ -334,3 +334,17 @@ fn a_new_log_keeps_its_files_when_an_old_one_of_its_name_is_removed() {
         assert_eq!(aside().await, 0);
     });
 }
+
+#[test]
+fn an_idle_segment_below_the_log_start_is_dropped_after_its_roll() {
+    run(&simulation(6), |reactor| async move {
+        let (_directory, log) = open(&reactor, small_segments()).await;
+        append(&reactor, &log, 2).await;
+        // A follower adopts its leader's start, and rolls only when it becomes the leader.
+        log.raise_log_start(2).await.unwrap();
+        log.roll_if_idle(reactor.wall_clock(), |_| true);
+        reactor.sleep(Duration::from_secs(1)).await;
+        assert_eq!(log.drop_old_segments(Offset::MAX).await.unwrap(), 1);
+        assert_eq!(log.size_in_bytes(), 0);
+    });
+}

@@ -491,7 +491,6 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 Reply::ServerStarted
             }
             Command::DrainConnections => {
-                serving.tiering.begin_draining();
                 drain(&serving).await;
                 Reply::Drained
             }
@@ -561,6 +560,7 @@ async fn start_server(core: &Core, start: ServerStart) {
 }
 
 async fn drain(core: &Core) {
+    core.tiering.begin_draining();
     core.drain_coordinators();
     let server = core.lifecycle.server.borrow().clone();
     let Some(server) = server else { return };

@@ -1,8 +1,8 @@
 //! The memory of a shard's remote reads: blocks of downloaded batches, and segment indexes.
 //!
-//! Downloads wait in order for their memory. A block that its reader has finished gives way at once;
-//! any other does so only after it has been idle for a while, or readers would evict each other's
-//! blocks before using them.
+//! Downloads wait in order for their memory. A block that its reader has finished gives way at
+//! once; any other does so only after it has been idle for a while, or readers would evict each
+//! other's blocks before using them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -62,9 +62,10 @@ pub(in crate::shard) async fn offset(
         (TieredOffset::EarliestPendingUpload, Some(end)) => end.max(state.log_start_offset),
         _ => start,
     };
-    let epochs = match offset < state.log_start_offset {
-        true => &manifest.epochs,
-        false => &state.epochs,
+    let epochs = if offset < state.log_start_offset {
+        &manifest.epochs
+    } else {
+        &state.epochs
     };
     Ok(ListedOffset {
         offset,

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `state` | The shard's and a replica's state |
 //! | `session` | One leadership: claiming the partition, and changing its manifest |
+//! | `mark` | Telling a wrong or emptied store from a new partition |
 //! | `rounds` | The periodic work: retention, collection and retries |
 //! | `upload` | Copying segments |
 //! | `cache`, `download`, `read` | Serving records, with read-ahead in bounded memory |
@@ -21,6 +22,7 @@
 mod cache;
 mod download;
 mod lookup;
+mod mark;
 mod read;
 mod rounds;
 mod seed;

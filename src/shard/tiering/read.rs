@@ -1,5 +1,5 @@
-//! Reads records that are only in the store. A fetch never waits here: it finds its block in memory,
-//! or starts the download and is woken like a long poll when that ends.
+//! Reads records that are only in the store. A fetch never waits here: it finds its block in
+//! memory, or starts the download and is woken like a long poll when that ends.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -35,17 +35,18 @@ pub(in crate::shard) struct RemoteBatches {
     pub(in crate::shard) aborted: Vec<AbortedTransaction>,
 }
 
-/// Reads from an offset for which [`Replica::is_remote`] holds. Returns `None` until the records are
-/// in memory; the partition's watchers are woken then.
+/// Reads from an offset for which [`Replica::is_remote`] holds. Returns `None` until the records
+/// are in memory; the partition's watchers are woken then.
 pub(in crate::shard) fn try_read(
     core: &Rc<Core>,
     replica: &Rc<Replica>,
     request: ReadRequest,
 ) -> Result<Option<RemoteBatches>, ErrorCode> {
     let Some(leadership) = Leadership::of(core, replica) else {
-        return Err(match replica.is_leader() {
-            true => ErrorCode::KafkaStorageError,
-            false => ErrorCode::NotLeaderOrFollower,
+        return Err(if replica.is_leader() {
+            ErrorCode::KafkaStorageError
+        } else {
+            ErrorCode::NotLeaderOrFollower
         });
     };
     match leadership.session.manifest() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::session::{Failure, Leadership};
 use super::state::Activity;
-use super::sweep;
+use super::{mark, sweep};
 use crate::config::RemoteSettings;
 use crate::log::LogError;
 use crate::metrics::ExtraCounter;
@@ -92,6 +92,7 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
         }
         polled_at = now;
         for replica in core.replicas.all() {
+            mark::start_if_due(&core, &replica);
             if let Some(leadership) = Leadership::of(&core, &replica) {
                 leadership.start_round();
                 leadership.start_release();

@@ -125,7 +125,7 @@ impl Leadership {
         let opened = self.claim_and_confirm().await;
         if matches!(opened, Err(Failure::Remote(_)))
             && self.session.manifest().is_none()
-            && let Ok(newest) = read_newest(&self.store, &self.session.keys).await
+            && let Ok(newest) = self.read_unclaimed().await
             && self.policy().is_ok()
         {
             self.publish(Arc::new(self.fitted(newest).0), false);
@@ -133,19 +133,31 @@ impl Leadership {
         opened
     }
 
+    async fn read_unclaimed(&self) -> Result<Option<(Term, Manifest)>, Failure> {
+        let newest = read_newest(&self.store, &self.session.keys).await?;
+        self.check_store(newest.is_some()).await?;
+        Ok(newest)
+    }
+
     async fn claim_and_confirm(&self) -> Result<(), Failure> {
         let (session, store) = (&self.session, &self.store);
         let _turn = session.committing.acquire(1).await;
+        if session.is_failing() && !self.is_purging() {
+            // Each retry would otherwise leave a claim while the manifest is corrupt or missing.
+            self.read_unclaimed().await?;
+        }
         self.policy()?;
         let (descriptor, topic_id) = (&session.descriptor, self.replica.partition().topic_id);
         descriptor.write(store, topic_id).await?;
         self.policy()?;
         let (generation, leader_epoch) = (descriptor.generation, session.leader_epoch);
         let claim = Claim::acquire(store, &session.keys, generation, leader_epoch).await?;
-        let inherited = match self.is_purging() {
-            true => None,
-            false => claim.read_inherited().await?,
+        let inherited = if self.is_purging() {
+            None
+        } else {
+            claim.read_inherited().await?
         };
+        self.check_store(inherited.is_some()).await?;
         self.policy()?;
         let (partition, local_start) = (self.replica.log().partition(), self.replica.local_start());
         if inherited.is_none() && local_start > 0 && !self.is_purging() {

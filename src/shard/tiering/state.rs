@@ -188,6 +188,10 @@ pub(in crate::shard) struct Tier {
     pub(super) session: RefCell<Option<Rc<Session>>>,
     /// Tiering was switched off during this leader epoch, and the manifest is not emptied yet.
     pub(super) purged_in: Cell<Option<LeaderEpoch>>,
+    /// The local start when tiering was switched on, or when the replica was opened.
+    pub(super) first_start: Cell<Offset>,
+    /// The log has its mark, or is getting it; see [`super::mark`].
+    pub(super) is_marked: Cell<bool>,
     /// The follower is downloading a producer snapshot.
     pub(in crate::shard) is_seeding: Cell<bool>,
 }
@@ -208,13 +212,17 @@ impl Replica {
         let (tier, config) = (&self.tier, &settings.tiering);
         if tier.is_enabled.replace(config.is_enabled) != config.is_enabled {
             tier.session.take();
+            tier.first_start.set(self.local_start());
             if self.is_leader() && !config.is_enabled && config.deletes_on_disable {
                 tier.purged_in.set(Some(self.leader().leader_epoch()));
             }
         }
-        let limits = |age, size| match settings.cleanup_policy.delete {
-            true => Limits { age, size },
-            false => Limits::default(),
+        let limits = |age, size| {
+            if settings.cleanup_policy.delete {
+                Limits { age, size }
+            } else {
+                Limits::default()
+            }
         };
         let policy = (config.is_enabled || config.deletes_on_disable).then(|| Policy {
             config: config.clone(),

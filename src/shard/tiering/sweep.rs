@@ -38,15 +38,16 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
         let pause = match sweep(&store, image.deleted_topics(), &mut taken_over).await {
             Ok(has_deleted) => {
                 (swept, failure_count) = (latest, 0);
-                match has_deleted {
-                    true => settings.task_interval.saturating_mul(REPEAT_INTERVALS),
-                    false => settings.orphan_scan_interval,
+                if has_deleted {
+                    settings.task_interval.saturating_mul(REPEAT_INTERVALS)
+                } else {
+                    settings.orphan_scan_interval
                 }
             }
             Err(error) => {
                 core.metrics.add_extra(ExtraCounter::RemoteErrors, 1);
                 if core.tiering.may_log(Activity::Deletion, now) {
-                    tracing::warn!(%error, "failed to delete the objects of a deleted topic; retrying");
+                    tracing::warn!(%error, "failed to delete a deleted topic's objects; retrying");
                 }
                 failure_count = failure_count.saturating_add(1);
                 backoff(&core, settings, failure_count)

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use super::fixture::*;
 use super::replicas::{placed, replicate, small};
-use crate::log_state::LogState;
+use crate::log_state::{LogState, ProducerState};
 
 fn history(offsets: std::ops::Range<Offset>, epoch: LeaderEpoch) -> Vec<u8> {
     offsets
@@ -12,9 +12,24 @@ fn history(offsets: std::ops::Range<Offset>, epoch: LeaderEpoch) -> Vec<u8> {
         .collect()
 }
 
+/// The state after one batch at offset 3.
+fn earlier_producers() -> ProducerState {
+    let batch = ProducerBatch {
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence: 0,
+        last_offset_delta: 0,
+        is_transactional: false,
+    };
+    let mut producers = ProducerState::default();
+    producers.apply(&batch, 3, 1000);
+    producers
+}
+
 #[test]
 fn a_crash_at_any_step_of_a_restart_leaves_the_old_log_or_the_new_one() {
     for (offset, is_power_loss) in [(5, true), (104, false), (104, true), (900, true)] {
+        let has_producers = offset == 104;
         for step_count in 0.. {
             let sim = formatted(step_count);
             let phase = Rc::new(Cell::new(0));
@@ -26,7 +41,8 @@ fn a_crash_at_any_step_of_a_restart_leaves_the_old_log_or_the_new_one() {
                     replicate(&log, &history(100..110, 1)).await;
                     log.flush_all().await.unwrap();
                     phase.set(1);
-                    log.restart_at(offset).await.unwrap();
+                    let producers = has_producers.then(earlier_producers).unwrap_or_default();
+                    log.restart_with(offset, producers).await.unwrap();
                     phase.set(2);
                     replicate(&log, &placed(offset, 0, 1)).await;
                     log.flush_all().await.unwrap();
@@ -54,6 +70,8 @@ fn a_crash_at_any_step_of_a_restart_leaves_the_old_log_or_the_new_one() {
                     outcomes[phase - 1..].contains(&found),
                     "{offset} {step_count}"
                 );
+                let is_known = log.state().producers.get(7).is_some();
+                assert_eq!(is_known, has_producers && start == offset, "{step_count}");
                 assert_eq!(files(&reactor, ".restart").await, [""; 0]);
             });
             if phase == 3 {
