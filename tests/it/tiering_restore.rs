@@ -1,7 +1,7 @@
 //! `ringlog topic restore` with a directory store.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ringlog::batch::{BatchIter, Codec, CrcCheck};
@@ -15,6 +15,7 @@ use crate::cluster_harness::wait_for;
 use crate::config_commands::{done, ringlog};
 use crate::configs::{TOPIC, set, value};
 use crate::create_topics::delete;
+use crate::formats::copy;
 use crate::records::{Fetched, batch, fetched, timed};
 use crate::tiering::{EARLIEST_LOCAL, TestStore};
 use crate::topics::{
@@ -147,6 +148,48 @@ fn transact(wire: &mut Wire, topic: &Topic, committed: &str) {
         producer.write(wire, (topic, 0), value);
         producer.complete(wire, is_commit);
     }
+}
+
+/// Restores a store that [`a_store_of_this_release_is_restored`] wrote.
+fn check_sample(store: &Store) {
+    let broker = store.broker(&[]);
+    store.restored(&broker, "t");
+    let (topic, wire) = (find(&broker, "t"), &mut broker.connect());
+    assert_eq!(read_values(wire, &topic, 0), ["committed"]);
+    assert_eq!(start_offset(wire, &topic, 1), 1);
+    let values = read(wire, &topic, 1, 1).into_iter().map(|it| it.value);
+    assert_eq!(Vec::from_iter(values), ["2000", "3000"]);
+    let found = list_offset_in(wire, LIST_OFFSETS_VERSION, &topic, 1, 2500);
+    assert_eq!((found.offset, found.timestamp), (2, 3000));
+}
+
+/// `RINGLOG_SAMPLE` keeps a copy.
+#[test]
+fn a_store_of_this_release_is_restored() {
+    let store = Store::new();
+    let mut broker = store.broker(&[]);
+    let wire = &mut broker.connect();
+    let topic = create(wire, "t", 2, &TIERED);
+    transact(wire, &topic, "committed");
+    wait_until_remote(wire, &topic, 0);
+    for timestamp in [1000, 2000, 3000] {
+        produce(wire, &topic, 1, &timed(&[timestamp], Codec::Zstd));
+        wait_until_remote(wire, &topic, 1);
+    }
+    assert_eq!(delete_records_in(wire, 2, "t", 1, 1), (0, 1));
+    broker.stop();
+    if let Some(to) = std::env::var_os("RINGLOG_SAMPLE") {
+        copy(&store.0.path(), Path::new(&to));
+    }
+    check_sample(&store);
+}
+
+#[test]
+fn a_store_of_format_1_is_restored() {
+    let store = Store::new();
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/store-1");
+    copy(Path::new(sample), &store.0.path());
+    check_sample(&store);
 }
 
 #[test]
