@@ -23,11 +23,11 @@ BATCH_HEADER_SIZE = 61
 POLL_TIMEOUT_S = 0.1
 
 
-def read_to(consumer: Consumer, topic: str, ends: list[int]) -> Iterator[Message]:
-    """Reads each partition from offset 0 to its entry in `ends`."""
-    consumer.assign([TopicPartition(topic, partition, 0) for partition in range(len(ends))])
+def read_to(consumer: Consumer, topic: str, ends: list[int], start: int = 0) -> Iterator[Message]:
+    """Reads each partition from `start` to its entry in `ends`."""
+    consumer.assign([TopicPartition(topic, partition, start) for partition in range(len(ends))])
     deadline = time.monotonic() + TIMEOUT_S
-    positions = [0] * len(ends)
+    positions = [start] * len(ends)
     while positions != ends:
         check(time.monotonic() < deadline, f"read {topic} to {positions}, not to {ends}")
         for message in consumer.consume(reader.POLL_COUNT_MAX, POLL_TIMEOUT_S):

@@ -26,6 +26,8 @@ CLASSES = {
     "kafka-acls": f"{PACKAGE}.AclCommand",
     "kafka-configs": f"{PACKAGE}.ConfigCommand",
     "kafka-features": f"{PACKAGE}.FeatureCommand",
+    "kafka-get-offsets": f"{PACKAGE}.GetOffsetShell",
+    "kafka-delete-records": f"{PACKAGE}.DeleteRecordsCommand",
 }
 
 
