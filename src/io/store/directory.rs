@@ -21,6 +21,7 @@ use bytes::Bytes;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use ring::rand::{SystemRandom, generate};
 
+use super::buffers::Buffers;
 use super::lanes::{BlockingStore, Outcome, locked};
 use super::{KeyPage, StoreError, StoreErrorKind, StoreRequest, StoreResponse};
 
@@ -38,6 +39,7 @@ const RENAME_ATTEMPTS_MAX: usize = 100;
 pub(super) struct DirectoryStore {
     root: PathBuf,
     pub(super) page_keys_max: usize,
+    buffers: Buffers,
     has_seen_root: AtomicBool,
     last_cleanup: Mutex<Option<Instant>>,
 }
@@ -58,14 +60,14 @@ impl BlockingStore for DirectoryStore {
                 if size > *size_max as u64 {
                     return Err(StoreError::too_large(*size_max));
                 }
-                read(&file, 0..size)?
+                read(&self.buffers, &file, 0..size)?
             }
             StoreRequest::GetRange { key, range } => {
                 let (file, size) = self.open(key)?;
                 if size < range.end {
                     return Err(StoreError::too_short(size));
                 }
-                read(&file, range.clone())?
+                read(&self.buffers, &file, range.clone())?
             }
             StoreRequest::List {
                 prefix,
@@ -93,6 +95,7 @@ impl DirectoryStore {
         DirectoryStore {
             root,
             page_keys_max: PAGE_KEYS_MAX,
+            buffers: Buffers::default(),
             has_seen_root: AtomicBool::new(false),
             last_cleanup: Mutex::default(),
         }
@@ -280,11 +283,10 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-fn read(file: &File, range: Range<u64>) -> Outcome {
-    let mut bytes = vec![0; (range.end - range.start) as usize];
-    let filled = file.read_exact_at(&mut bytes, range.start);
-    filled.map_err(failure)?;
-    Ok(StoreResponse::Bytes(bytes.into()))
+fn read(buffers: &Buffers, file: &File, range: Range<u64>) -> Outcome {
+    let size = (range.end - range.start) as usize;
+    let filled = buffers.filled(size, |buffer| file.read_exact_at(buffer, range.start));
+    filled.map(StoreResponse::Bytes).map_err(failure)
 }
 
 fn is_absent(error: &io::Error) -> bool {

@@ -5,6 +5,7 @@
     reason = "the real stores use threads, files and clocks"
 )]
 
+mod buffers;
 mod directory;
 mod interface;
 mod lanes;

@@ -20,6 +20,7 @@ use super::client::Client;
 use super::environment::Environment;
 use super::errors::{CHECK_ENDPOINT, ErrorResponse, broken, redact, rejected, unavailable};
 use crate::config::StoreSettings;
+use crate::io::store::buffers::Buffers;
 use crate::io::store::lanes::{BlockingStore, Outcome, is_valid_key, locked};
 use crate::io::store::{KeyPage, StoreError, StoreErrorKind, StoreRequest, StoreResponse};
 
@@ -46,6 +47,7 @@ pub(in crate::io::store) struct S3Store {
     settings: StoreSettings,
     environment: Environment,
     pub(super) pages_max: usize,
+    buffers: Buffers,
     /// Built by the first request, and again after a rejected certificate.
     client: Mutex<Option<Arc<Client>>>,
 }
@@ -110,6 +112,7 @@ impl S3Store {
             settings: settings.clone(),
             environment,
             pages_max: PAGES_MAX,
+            buffers: Buffers::default(),
             client: Mutex::default(),
         }
     }
@@ -350,10 +353,10 @@ impl Attempt<'_> {
     }
 
     fn read_exactly(&self, body: &mut Body, size: u64) -> Outcome {
-        let mut bytes = vec![0; size as usize];
-        let filled = body.as_reader().read_exact(&mut bytes);
-        filled.map_err(|error| self.broken(&error.into()))?;
-        Ok(StoreResponse::Bytes(bytes.into()))
+        let fill = |buffer: &mut [u8]| body.as_reader().read_exact(buffer);
+        let filled = self.store.buffers.filled(size as usize, fill);
+        let bytes = filled.map_err(|error| self.broken(&error.into()))?;
+        Ok(StoreResponse::Bytes(bytes))
     }
 
     /// Returns the body of a successful response. Reading it frees the connection for reuse.
