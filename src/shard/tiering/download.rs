@@ -13,7 +13,7 @@ use crate::io::Permit;
 use crate::io::store::{Lane, StoreErrorKind};
 use crate::log_state::AbortedTransaction;
 use crate::metrics::ExtraCounter;
-use crate::remote::{INDEX_SIZE_MAX, RemoteError, RemoteSegment, SegmentIndex};
+use crate::remote::{Chunk, INDEX_SIZE_MAX, RemoteError, RemoteSegment, SegmentIndex};
 use crate::types::{ErrorCode, Offset};
 
 /// Consecutive chunks of one object.
@@ -57,9 +57,12 @@ impl Leadership {
             return Ok(index);
         }
         let key = self.session.keys.index(segment.id);
-        let bytes = self.store.get(Lane::Read, &key, INDEX_SIZE_MAX).await?;
-        let decoded = SegmentIndex::decode(&bytes, segment);
-        let index = Rc::new(decoded.map_err(|error| self.store.corrupt(&key, error))?);
+        let get = || async {
+            let bytes = self.store.get(Lane::Read, &key, INDEX_SIZE_MAX).await?;
+            let decoded = SegmentIndex::decode(&bytes, segment);
+            decoded.map_err(|error| self.store.corrupt(&key, error))
+        };
+        let index = Rc::new(self.retry_if_corrupt(get).await?);
         let key = (self.session.id, segment.id);
         (self.core.tiering.cache).keep_index(key, &index, self.core.reactor.now());
         Ok(index)
@@ -78,6 +81,42 @@ impl Leadership {
         extent: &Extent,
         memory: Permit,
     ) -> Result<Downloaded, RemoteError> {
+        let mut bytes = self.retry_if_corrupt(|| self.get_verified(extent)).await?;
+        if extent.segment.id.term.generation < self.session.descriptor.generation {
+            bytes = without_epochs(bytes);
+        }
+        let chunks = &extent.index.chunks[extent.slots.clone()];
+        let end_of = |it: &Chunk| (it.position - chunks[0].position) as usize + it.size as usize;
+        Ok(Downloaded {
+            bytes,
+            ends: chunks
+                .iter()
+                .map(|it| (it.end_offset, end_of(it)))
+                .collect(),
+            aborted: overlapping(&extent.index.aborted, &extent.offsets()),
+            _memory: memory,
+        })
+    }
+
+    /// Downloads once more what may have been corrupted on its way, because `CORRUPT_MESSAGE` ends
+    /// most consumers.
+    async fn retry_if_corrupt<T, F: Future<Output = Result<T, RemoteError>>>(
+        &self,
+        get: impl Fn() -> F,
+    ) -> Result<T, RemoteError> {
+        match get().await {
+            Err(error) if error.kind() == Some(StoreErrorKind::Corrupt) => {
+                (self.core.metrics).add_extra(ExtraCounter::RemoteErrors, 1);
+                if (self.core.tiering).may_log(Activity::Read, self.core.reactor.now()) {
+                    tracing::warn!(%error, "repeating a corrupt download");
+                }
+                get().await
+            }
+            got => got,
+        }
+    }
+
+    async fn get_verified(&self, extent: &Extent) -> Result<Bytes, RemoteError> {
         let (core, id, size) = (&self.core, extent.segment.id, extent.size());
         let throttle = &core.tiering.rates.fetch;
         core.pace(throttle, |it| it.fetch_rate, size).await;
@@ -87,9 +126,8 @@ impl Leadership {
             chunks[0].position,
         );
         let range = u64::from(start)..u64::from(start) + size as u64;
-        let mut bytes = self.store.get_range(&key, range).await?;
+        let bytes = self.store.get_range(&key, range).await?;
         (core.metrics).add_extra(ExtraCounter::RemoteDownloadedBytes, size as u64);
-        let mut ends = Vec::with_capacity(chunks.len());
         for chunk in chunks {
             let from = (chunk.position - start) as usize;
             let to = from + chunk.size as usize;
@@ -98,17 +136,8 @@ impl Leadership {
                 let fault = format!("the {size} bytes at {position} do not match their checksum");
                 return Err(self.store.corrupt(&key, fault));
             }
-            ends.push((chunk.end_offset, to));
         }
-        if id.term.generation < self.session.descriptor.generation {
-            bytes = without_epochs(bytes);
-        }
-        Ok(Downloaded {
-            bytes,
-            ends,
-            aborted: overlapping(&extent.index.aborted, &extent.offsets()),
-            _memory: memory,
-        })
+        Ok(bytes)
     }
 
     /// Reports a failed read of `segment`. Returns the client's error, or `None` if it should wait.
