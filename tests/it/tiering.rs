@@ -227,7 +227,9 @@ pub(crate) fn with_history(store: &TestStore, more: &[&str]) -> (TestBroker, Wir
 }
 
 pub(crate) fn delete_topic(wire: &mut Wire, name: &str) {
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(name)]);
+    let request = DeleteTopicsRequest::default()
+        .with_topic_names(vec![topic_name(name)])
+        .with_timeout_ms(60_000);
     assert_eq!(wire.call(5, &request).responses[0].error_code, 0);
 }
 

@@ -120,7 +120,11 @@ fn damaged_objects_are_never_served() {
             }
             broker.restart(&store.settings(&[]));
             let mut wire = broker.connect();
-            let data = fetch_some(&mut wire, &topic, (0, 1));
+            // Until its claim is confirmed, a leader cannot tell a lost object from an expired one.
+            let data = eventually("a final error", || {
+                let data = fetch_some(&mut wire, &topic, (0, 1));
+                (data.error_code != code(ErrorCode::KafkaStorageError)).then_some(data)
+            });
             assert_eq!(data.error_code, code(ErrorCode::CorruptMessage), "{name}");
             assert!(records_of(&data).is_empty());
             assert!(metric(&broker, "remote_corruptions_total") >= 1.0);
@@ -353,4 +357,27 @@ fn an_unclean_leader_quarantines_the_segments_that_its_log_contradicts() {
     assert_eq!(store.objects("/quarantine/").len(), 1);
     let after = files_below(&store.path());
     assert!(before.iter().all(|it| after.contains(it)));
+}
+
+#[test]
+fn a_replica_whose_start_an_unclean_leader_lacks_copies_all_that_the_store_does_not_hold() {
+    let store = TestStore::new();
+    let (mut cluster, topic) = tiered_cluster(&store, &[1, 2]);
+    let mut wire = cluster.leader(&topic, 0);
+    let unclean = "unclean.leader.election.enable";
+    set(&mut wire, (TOPIC, "t"), unclean, "true");
+    fill(&mut wire, &topic, 0, 0..4);
+    wait_for_local_start(&mut wire, &topic, 0, 3);
+    cluster.stop(2);
+    cluster.wait_for_isr(&topic, 0, &[1]);
+    fill(&mut wire, &topic, 0, 4..7);
+    wait_for_local_start(&mut wire, &topic, 0, 6);
+    cluster.stop(1);
+    cluster.start_nodes(&[2]);
+    // Offset 3 is now only in this leader's active segment, and in a quarantined one.
+    cluster.wait_for_log(2, "the leader's log contradicts");
+    cluster.start_nodes(&[1]);
+    cluster.wait_for_isr(&topic, 0, &[1, 2]);
+    cluster.stop(2);
+    assert_filled(&mut cluster.leader(&topic, 0), &topic, 0, 0..4);
 }

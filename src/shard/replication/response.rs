@@ -255,6 +255,11 @@ async fn quarantine_committed(replica: &Replica, at: Position, end: Offset) -> R
 async fn truncate(replica: &Replica, end: Offset) -> Result<(), String> {
     let log = replica.log();
     let start = log.state().log_start_offset;
+    if end < start && replica.tier.is_enabled() {
+        // The remote segment that holds `end` is void, so only the leader has its first records.
+        // From offset 0, the replica is sent to the leader's local start.
+        return restart(replica, 0, ProducerState::default()).await;
+    }
     // Compaction may have removed values that are the latest ones in the leader's log.
     if end < start || log.is_compacted_beyond(end) {
         return restart(replica, start.min(end), ProducerState::default()).await;
