@@ -397,7 +397,7 @@ impl Driver {
                 "these clients did not finish after faults stopped: {clients:?}"
             )));
         }
-        self.heal_store(has_outage);
+        self.heal_store(&life, has_outage);
         let is_inspected = Rc::new(Cell::new(false));
         let (told, cast) = (Rc::clone(&is_inspected), Rc::clone(&self.ledger));
         let world = self.transactions.clone();

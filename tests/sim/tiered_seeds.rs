@@ -75,6 +75,13 @@ fn a_cluster_restarts_replicas_from_the_store() {
     });
 }
 
+/// In seed 47 a corrupt download precedes the last read, and seed 5 has a long remote log.
+#[test]
+fn seeds_that_once_failed_pass() {
+    run_single(run_seed, 47, 600);
+    run_single(run_transaction_seed, 5, 600);
+}
+
 /// `broker` checks this for one broker, with the tiered seeds 5 and 6.
 #[test]
 fn a_tiered_cluster_seed_is_deterministic() {

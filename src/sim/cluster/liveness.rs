@@ -17,6 +17,9 @@ use crate::types::{NodeId, Offset, TopicIdPartition};
 /// How long the other nodes may take to replace the faulty one, and then the clients to succeed.
 const RESUME_TIME_MAX: Duration = Duration::from_secs(15);
 
+/// How long a coordinator waits for a marker on a connection that an earlier fault left half open.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Longer than a broker waits for a hung disk before it goes on without it.
 const LONG_FAULT_TIME: Duration = Duration::from_secs(12);
 
@@ -134,7 +137,11 @@ impl Cluster {
 
     /// Keeps up the fault until `check` succeeds.
     fn sustain(&mut self, id: NodeId, fault: Lasting, check: impl Fn(&Cluster) -> Verdict) {
-        let deadline = self.sim.now() + RESUME_TIME_MAX;
+        let mut deadline = self.sim.now() + RESUME_TIME_MAX;
+        let has_half_open = self.sim.fault_counts().half_open_connections > 0;
+        if has_half_open && self.shared.plan.transactions.is_some() {
+            deadline = deadline + MARKER_TIMEOUT;
+        }
         while !self.shared.has_failed() {
             self.renew(id, fault);
             self.run_for(RENEWAL_INTERVAL);

@@ -16,6 +16,9 @@ use crate::types::{PartitionIndex, TopicId, TopicIdPartition};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
+/// A broker repeats the error of a corrupt download for less than this.
+const FAILURE_MEMORY_MAX: Duration = Duration::from_secs(2);
+
 /// A topic that is or may have been tiered.
 struct TieredTopic {
     name: String,
@@ -43,11 +46,14 @@ impl Driver {
     }
 
     /// Call after the clients have finished, which they did `during_outage` or not.
-    pub(super) fn heal_store(&self, during_outage: bool) {
+    pub(super) fn heal_store(&self, life: &Life, during_outage: bool) {
         if let Some(store) = self.store() {
             store.heal();
             if during_outage {
                 store.count(TieringEvent::LiveDuringOutage);
+            }
+            if store.has_corrupted_reads() {
+                self.go_on(life, STEP_COUNT_MAX, FAILURE_MEMORY_MAX, |_| false);
             }
         }
     }

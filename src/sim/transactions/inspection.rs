@@ -14,9 +14,14 @@ use crate::metadata::GROUP_METADATA_TOPIC;
 use crate::protocol::messages::{DescribeTransactionsRequest, TransactionalId};
 use crate::sim::Invariant;
 use crate::sim::wire::text;
+use crate::types::Offset;
 
 /// Much longer than any transaction's timeout, and shorter than the drivers' own limits.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(40);
+
+/// Empty responses in a row after which a tiered partition counts as unreadable. Half of the
+/// fetches wait for 50 ms.
+const REMOTE_FETCHES_MAX: usize = 20;
 
 /// Why a condition does not hold yet.
 type Pending = Result<(), String>;
@@ -106,10 +111,21 @@ async fn inspect_partition(link: &mut Link, partition: Partition) -> Option<Pend
     if partition.0 != GROUP_METADATA_TOPIC {
         let mut position = list_offset(link, partition, Bound::LogStart).await?;
         while position < end {
-            let node = link.route(Target::Leader(partition)).await?;
-            let next = read(link, node, partition, position).await;
-            position = next.filter(|next| *next > position)?;
+            position = read_some(link, partition, position).await?;
         }
     }
     Some(Ok(()))
+}
+
+/// Returns the offset after some records. A fetch of remote ones is empty until they have arrived.
+async fn read_some(link: &mut Link, partition: Partition, position: Offset) -> Option<Offset> {
+    for _ in 0..REMOTE_FETCHES_MAX {
+        let node = link.route(Target::Leader(partition)).await?;
+        let next = read(link, node, partition, position).await?;
+        if next > position {
+            return Some(next);
+        }
+        link.world.host.store()?;
+    }
+    None
 }
