@@ -163,6 +163,8 @@ fn banner(info: &BrokerInfo, memory: crate::config::MemoryBudget, config: &Broke
             Some(reason) => format!("  log directory {path} IS OFFLINE: {reason}"),
         }
     }));
+    let store = config.store_settings();
+    lines.extend(store.map(|it| format!("  tiered storage in {}", it.location)));
     if listeners.len() > 1 {
         let more = listeners
             .iter()

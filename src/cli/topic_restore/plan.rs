@@ -141,7 +141,11 @@ impl Plan {
             age: topic.retention,
             size: topic.retention_bytes,
         };
-        Ok((topic.cleanup_policy.delete.then_some(limits)).unwrap_or_default())
+        Ok(if topic.cleanup_policy.delete {
+            limits
+        } else {
+            Limits::default()
+        })
     }
 }
 
