@@ -282,8 +282,7 @@ fn a_new_leader_notices_that_it_does_not_see_its_predecessors_store() {
 
 fn tiered_cluster(store: &TestStore, replicas: &[i32]) -> (TestCluster, Topic) {
     let cluster = with_own_controller(&store.settings(&[]));
-    let configs = [&TIERED[..], &[("segment.bytes", "1048576")]].concat();
-    let topic = cluster.create_topic("t", &[replicas], &configs);
+    let topic = cluster.create_topic("t", &[replicas], &TIERED);
     (cluster, topic)
 }
 
@@ -380,4 +379,25 @@ fn a_replica_whose_start_an_unclean_leader_lacks_copies_all_that_the_store_does_
     cluster.wait_for_isr(&topic, 0, &[1, 2]);
     cluster.stop(2);
     assert_filled(&mut cluster.leader(&topic, 0), &topic, 0, 0..4);
+}
+
+#[test]
+fn local_retention_counts_a_segment_that_an_earlier_leader_uploaded_in_part() {
+    let store = TestStore::new();
+    let (mut cluster, topic) = tiered_cluster(&store, &[1, 2]);
+    cluster.configure(2, "log.segment.bytes=8000000");
+    cluster.restart(2);
+    cluster.wait_for_isr(&topic, 0, &[1, 2]);
+    let mut wire = cluster.leader(&topic, 0);
+    set(&mut wire, (TOPIC, "t"), "local.retention.bytes", "1000000");
+    fill(&mut wire, &topic, 0, 0..8);
+    wait_for_local_start(&mut wire, &topic, 0, 3);
+    wait_for("two remote segments", || {
+        (lookup(&mut wire, &topic, LATEST_TIERED) == 5).then_some(())
+    });
+    cluster.stop(1);
+    let mut wire = cluster.leader(&topic, 0);
+    fill(&mut wire, &topic, 0, 8..10);
+    wait_for_local_start(&mut wire, &topic, 0, 6);
+    assert_filled(&mut wire, &topic, 0, 0..10);
 }

@@ -58,6 +58,14 @@ impl Log {
         segments.map(|(_, segment)| segment.size.get()).sum()
     }
 
+    /// Returns the bytes of the segments that end after `offset`.
+    pub(crate) fn size_after(&self, offset: Offset) -> u64 {
+        let core = self.inner.core.borrow();
+        let newest_first = core.segments.values().rev();
+        let later = newest_first.take_while(|segment| segment.end_offset.get() > offset);
+        later.map(|segment| segment.size.get()).sum()
+    }
+
     /// Returns the bytes of the rolled segments that end after `offset`.
     pub(crate) fn rolled_size_after(&self, offset: Offset) -> u64 {
         let core = self.inner.core.borrow();

@@ -240,7 +240,8 @@ impl Leadership {
         let mut start = Some(manifest.start_offset()).filter(|&it| it <= local.end);
         if !policy.config.is_copy_disabled {
             log.roll_if_idle(now, |appended_at| policy.local.is_too_old(appended_at, now));
-            let uncopied_size = log.size_from(manifest.end_offset());
+            // A segment that is uploaded in part counts in full, since it takes that much disk.
+            let uncopied_size = log.size_after(manifest.end_offset());
             start =
                 start.max(manifest.released_end(policy.local, local.clone(), uncopied_size, now));
         }
