@@ -52,7 +52,7 @@ fn the_house_is_tidy() {
     for path in files(&root, "md") {
         let text = read(&root, &path);
         findings.extend(documents::check(&path, &text, |target| {
-            root.join(target).exists()
+            anchors(&root, target)
         }));
     }
     for extension in ["rs", "md", "toml"] {
@@ -75,6 +75,15 @@ fn root() -> PathBuf {
 
 fn read(root: &Path, path: &str) -> String {
     std::fs::read_to_string(root.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+/// Returns the anchors of a link's target, or `None` if it does not exist.
+fn anchors(root: &Path, path: &str) -> Option<Vec<String>> {
+    let file = root.join(path);
+    if file.is_file() && file.extension().is_some_and(|it| it == "md") {
+        return Some(documents::anchors(&read(root, path)));
+    }
+    file.exists().then(Vec::new)
 }
 
 /// The files of an extension that belong to the project, relative to the root, sorted.

@@ -2,37 +2,70 @@
 
 use super::Finding;
 
-/// Relative links of a Markdown file; `exists` is asked with paths relative to the root.
-pub(super) fn check(path: &str, text: &str, exists: impl Fn(&str) -> bool) -> Vec<Finding> {
+/// Checks the relative links of a Markdown file, and their anchors. `anchors_of` takes a path
+/// relative to the root, and returns `None` if it does not exist.
+pub(super) fn check(
+    path: &str,
+    text: &str,
+    anchors_of: impl Fn(&str) -> Option<Vec<String>>,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut in_code = false;
-    for (index, line) in text.lines().enumerate() {
-        if line.trim_start().starts_with("```") {
-            in_code = !in_code;
-        }
-        if in_code {
-            continue;
-        }
+    for (index, line) in prose_lines(text) {
         for target in links(line) {
-            let resolved = resolve(path, target);
-            if resolved.as_deref().is_none_or(|resolved| !exists(resolved)) {
-                findings.push(Finding {
-                    path: path.to_owned(),
-                    line: index + 1,
-                    text: format!("the link to `{target}` leads nowhere; correct or remove it"),
-                });
-            }
+            let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+            let known = match file {
+                "" => Some(anchors(text)),
+                _ => resolve(path, file).and_then(|file| anchors_of(&file)),
+            };
+            let problem = match known {
+                None => "leads nowhere",
+                Some(known) if anchor.is_empty() || known.iter().any(|it| it == anchor) => continue,
+                Some(_) => "matches no heading",
+            };
+            findings.push(Finding {
+                path: path.to_owned(),
+                line: index + 1,
+                text: format!("the link to `{target}` {problem}; correct or remove it"),
+            });
         }
     }
     findings
 }
 
-/// The targets of `[text](target)` that are files; code spans are not links.
+/// Returns the anchors that GitHub gives to the headings of a Markdown file.
+pub(super) fn anchors(text: &str) -> Vec<String> {
+    let mut anchors = Vec::new();
+    for (_, line) in prose_lines(text).filter(|(_, line)| line.starts_with('#')) {
+        let Some(title) = line.trim_start_matches('#').strip_prefix(' ') else {
+            continue;
+        };
+        let mut base = title.trim().to_lowercase().replace(' ', "-");
+        base.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
+        let (mut anchor, mut repetition) = (base.clone(), 0);
+        while anchors.contains(&anchor) {
+            repetition += 1;
+            anchor = format!("{base}-{repetition}");
+        }
+        anchors.push(anchor);
+    }
+    anchors
+}
+
+/// Returns the lines outside code blocks, with their indexes.
+fn prose_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut in_code = false;
+    text.lines().enumerate().filter(move |(_, line)| {
+        in_code ^= line.trim_start().starts_with("```");
+        !in_code
+    })
+}
+
+/// Returns the relative targets of `[text](target)`; code spans are not links.
 fn links(line: &str) -> Vec<&str> {
     let mut targets = Vec::new();
     for text in line.split('`').step_by(2) {
         for behind in text.split("](").skip(1) {
-            let target = behind.split([')', ' ', '#']).next().unwrap_or_default();
+            let target = behind.split([')', ' ']).next().unwrap_or_default();
             let elsewhere = target.contains("://") || target.starts_with("mailto:");
             if !elsewhere && !target.is_empty() {
                 targets.push(target);

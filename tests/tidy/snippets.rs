@@ -236,19 +236,30 @@ fn the_fence_holds() {
 
 #[test]
 fn links_lead_somewhere() {
-    let exists = |path: &str| matches!(path, "README.md" | "docs/a.md");
+    let anchors_of = |path: &str| {
+        matches!(path, "README.md" | "docs/a.md").then(|| documents::anchors("# Part"))
+    };
     let good = "[a](a.md) [b](../README.md#part) [c](https://x.y/z) [d](#here) `[e](f)`\n\
-                ```\n[g](h)\n```\n";
-    assert_eq!(documents::check("docs/b.md", good, exists), []);
+                ```\n[g](h)\n```\n## Here\n";
+    assert_eq!(documents::check("docs/b.md", good, anchors_of), []);
     for bad in [
         "x\n[a](b.md)",
+        "# Here\n[a](a.md#here)",
+        "# Here\n[a](#part)",
         "x\n[a](../../README.md)",
         "x\n[a](docs/a.md \"title\")",
     ] {
-        let found = documents::check("docs/b.md", bad, exists);
+        let found = documents::check("docs/b.md", bad, anchors_of);
         assert_eq!(found.len(), 1, "{bad}");
         assert_eq!(found[0].line, 2);
     }
+}
+
+#[test]
+fn anchors_are_derived_from_headings() {
+    let text = "# Rule 3: Kafka's `/io_uring`\n## Limits\n```\n# comment\n```\n#1\n### Limits\n";
+    let expected = ["rule-3-kafkas-io_uring", "limits", "limits-1"];
+    assert_eq!(documents::anchors(text), expected);
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn frame_sizes_have_bounds() {
 
 #[test]
 fn left_over_bytes_of_confluent_kafka() {
-    // What list_topics() of 2.16 sends, from KAFKA.md: three bytes too many.
+    // In confluent-kafka 2.16, list_topics() sends three extra bytes after the body.
     let frame = unhex("0003000d00000003000772646b61666b610000000000010000");
     let (header, body) = parsed(&frame);
     assert_eq!(header.api_key, ApiKey::Metadata);
