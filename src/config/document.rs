@@ -128,8 +128,9 @@ A topic's value comes from the first of these that is set:
 5. The default.
 
 `ringlog config describe --topic T` and Kafka's `kafka-configs` show the source of each value. When
-a change is acknowledged, it is durable and in effect on every shard. If a stored setting conflicts
-with the broker's file after a restart, the broker logs a warning and uses the next source.
+a change is acknowledged, it is durable and in effect on the broker that responded. If a stored
+setting conflicts with the broker's file after a restart, the broker logs a warning and uses the
+next source.
 "#;
 
 /// The whole document, Markdown.

@@ -323,7 +323,7 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Rebalance protocols",
         rest: Rest::NotBuilt,
-        reason: "the classic, consumer and share protocols are always on, and there are no others",
+        reason: "the classic, consumer, share and streams protocols cannot be turned off",
         names: &["group.coordinator.rebalance.protocols"],
     },
     Group {
@@ -401,7 +401,8 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: QUOTAS,
         rest: Rest::NotBuilt,
-        reason: "only produce, fetch and request time quotas are implemented, without plugins",
+        reason: "quota plugins, controller quotas, throttle windows and connection limits for a \
+                 listener are not implemented, and connection rates are limited only by address",
         names: &[
             "alter.log.dirs.replication.quota.window.num",
             "alter.log.dirs.replication.quota.window.size.seconds",
@@ -450,8 +451,8 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Tiered storage tuning",
         rest: Rest::NotNeeded,
-        reason: "fetches never wait for the store, indexes are cached only in memory, and a new \
-                 replica starts at the leader's local log start offset",
+        reason: "a remote fetch waits like any long poll, indexes are cached only in memory, and \
+                 a new replica starts at the leader's local log start offset",
         names: &[
             "follower.fetch.last.tiered.offset.enable",
             "remote.fetch.max.wait.ms",
@@ -477,8 +478,7 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: "Metadata log size",
         rest: Rest::NotNeeded,
-        reason: "a cluster node trims its metadata log after each snapshot, and a single node \
-                 keeps all of it",
+        reason: "a node trims its metadata log after each snapshot",
         names: &[
             "internal.metadata.delete.delay.millis",
             "internal.metadata.log.segment.bytes",

@@ -73,7 +73,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
         "3600000",
         0,
     )
-    .doc("The maximum time that new metadata waits for a snapshot. 0 disables this limit."),
+    .doc("The maximum time that cluster metadata waits for a snapshot. 0 disables this limit."),
     at_least("replica.lag.time.max.ms", Kind::Long, "30000", 1)
         .doc("The time after which a follower that has not caught up is removed from the ISR."),
     at_least("replica.fetch.wait.max.ms", Kind::Int, "500", 0).doc(
