@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::ineffective;
 use super::kafka_names::{self, Group, Rest};
-use super::key::{Key, Scope, Support};
+use super::key::{Key, Scope, Support, Valid};
 use super::table::{self, Theme};
 
 const HEAD: &str = r#"# Configuration
@@ -12,6 +12,9 @@ const HEAD: &str = r#"# Configuration
 Ringlog uses Kafka's key names and reads Kafka's `server.properties`. Keys marked *own* exist only
 in Ringlog. Broker keys marked *dynamic* can be changed without a restart, as can all topic keys
 except `remote.storage.restored.from`.
+
+A topic key's row names the broker key that supplies its default, such as `log.segment.bytes` for
+`segment.bytes`. That broker key is dynamic and takes the same values, unless it has its own row.
 
 This page is generated from `src/config/` by `UPDATE=1 cargo test --test configuration_doc`.
 
@@ -27,8 +30,7 @@ This page is generated from `src/config/` by `UPDATE=1 cargo test --test configu
 
 The file has Java's properties syntax, so quotes and trailing `#` comments are part of a value. It
 may be in UTF-8, ISO 8859-1, UTF-16 or UTF-32, with any line endings, and up to 16 MiB in size.
-`broker.id=-1` means that the key is not set. So does an empty value for a text key that has no
-default, except for `log.dirs`.
+An empty value unsets a text key that has no default, except for `log.dirs`.
 
 ### Environment variables
 
@@ -88,8 +90,7 @@ prevent startup. Bitnami's `logs.dir` is a warning if a log directory is set. Th
 keys are never logged.
 
 An invalid value of a [cluster key](#cluster) is an error on a cluster node and a warning on a
-single node. A file with `zookeeper.connect` starts a single node and logs the lines that form a
-cluster.
+single node.
 
 An invalid value of one of Kafka's [object store keys](#object-store) is an error only if
 `remote.log.storage.url` is set. A node that enables tiered storage without that URL, such as one
@@ -157,7 +158,7 @@ fn add_theme(text: &mut String, theme: &Theme) {
         let mut keys = theme
             .keys
             .iter()
-            .filter(|key| is_broker(key) == of_brokers)
+            .filter(|key| is_broker(key) == of_brokers && !repeats_topic_key(key, theme))
             .peekable();
         if keys.peek().is_none() {
             continue;
@@ -168,6 +169,22 @@ fn add_theme(text: &mut String, theme: &Theme) {
             add_key(text, key);
         }
     }
+}
+
+/// Returns whether the row of a topic key in `theme` says everything about this broker key.
+fn repeats_topic_key(key: &Key, theme: &Theme) -> bool {
+    theme.keys.iter().any(|topic_key| {
+        let Scope::Topic([synonym]) = topic_key.scope else {
+            return false;
+        };
+        let as_broker_key = Key {
+            name: synonym.name,
+            scope: Scope::Broker,
+            dynamic: true,
+            ..*topic_key
+        };
+        *key == as_broker_key
+    })
 }
 
 fn add_key(text: &mut String, key: &Key) {
@@ -182,11 +199,13 @@ fn add_key(text: &mut String, key: &Key) {
     for (_, mark) in marks.iter().filter(|(applies, _)| *applies) {
         let _ = write!(name, " {mark}");
     }
+    let values = match key.valid {
+        Valid::Any => key.kind.name().to_owned(),
+        valid => format!("{} {valid}", key.kind.name()),
+    };
     let _ = writeln!(
         text,
-        "| {name} | {} {} | {} | {}{} |",
-        key.kind.name(),
-        key.valid,
+        "| {name} | {values} | {} | {}{} |",
         default(key),
         key.doc,
         limits(key)
