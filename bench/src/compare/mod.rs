@@ -34,6 +34,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod validity;
+mod warnings;
 mod workloads;
 
 pub(crate) use client::{ClientArgs, run as run_client};

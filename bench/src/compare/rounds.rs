@@ -15,6 +15,7 @@ use super::runner::{Runner, TOPIC_TIME_MAX};
 use super::setup::Setup;
 use super::statistics::rounded;
 use super::validity::{self, IS_EXCLUDED};
+use super::warnings;
 use super::workloads::{self, Workload};
 use crate::appends::{AppendPlan, Appends};
 use crate::console::note;
@@ -166,9 +167,7 @@ impl<'a> Session<'a> {
     }
 
     fn warn(&mut self, warning: String) {
-        if !self.warnings.contains(&warning) {
-            self.warnings.push(warning);
-        }
+        warnings::add(&mut self.warnings, warning);
     }
 
     /// Runs all rounds of workloads whose brokers are up at the same time.
