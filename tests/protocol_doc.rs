@@ -43,25 +43,18 @@ progress. For the others, it waits until the response is ready.
 ";
 
 const UNSUPPORTED: &str = "\
-The versions are those that Kafka 4.4 serves. Only Kafka's nodes use its internal APIs; Ringlog's
-quorum has its own protocol.
+Only Kafka's nodes use its internal APIs; Ringlog's quorum has its own protocol.
 ";
 
 /// A Kafka 4.4 API that Ringlog does not support.
 struct Absent {
     key: i16,
     name: &'static str,
-    versions: &'static str,
     why: &'static str,
 }
 
-const fn absent(key: i16, name: &'static str, versions: &'static str, why: &'static str) -> Absent {
-    Absent {
-        key,
-        name,
-        versions,
-        why,
-    }
+const fn absent(key: i16, name: &'static str, why: &'static str) -> Absent {
+    Absent { key, name, why }
 }
 
 const INTERNAL: &str = "Internal to Kafka";
@@ -70,24 +63,24 @@ const TELEMETRY: &str = "Ringlog has no client telemetry receiver";
 
 /// Kafka 4.4's APIs besides the table's.
 const ABSENT: &[Absent] = &[
-    absent(38, "CreateDelegationToken", "1-3", TOKENS),
-    absent(39, "RenewDelegationToken", "1-2", TOKENS),
-    absent(40, "ExpireDelegationToken", "1-2", TOKENS),
-    absent(41, "DescribeDelegationToken", "1-3", TOKENS),
-    absent(52, "Vote", "0-2", INTERNAL),
-    absent(53, "BeginQuorumEpoch", "0-1", INTERNAL),
-    absent(54, "EndQuorumEpoch", "0-1", INTERNAL),
-    absent(56, "AlterPartition", "2-3", INTERNAL),
-    absent(58, "Envelope", "0", INTERNAL),
-    absent(59, "FetchSnapshot", "0-1", INTERNAL),
-    absent(62, "BrokerRegistration", "0-4", INTERNAL),
-    absent(63, "BrokerHeartbeat", "0-1", INTERNAL),
-    absent(67, "AllocateProducerIds", "0", INTERNAL),
-    absent(70, "ControllerRegistration", "0", INTERNAL),
-    absent(71, "GetTelemetrySubscriptions", "0", TELEMETRY),
-    absent(72, "PushTelemetry", "0", TELEMETRY),
-    absent(73, "AssignReplicasToDirs", "0", INTERNAL),
-    absent(82, "UpdateRaftVoter", "0", INTERNAL),
+    absent(38, "CreateDelegationToken", TOKENS),
+    absent(39, "RenewDelegationToken", TOKENS),
+    absent(40, "ExpireDelegationToken", TOKENS),
+    absent(41, "DescribeDelegationToken", TOKENS),
+    absent(52, "Vote", INTERNAL),
+    absent(53, "BeginQuorumEpoch", INTERNAL),
+    absent(54, "EndQuorumEpoch", INTERNAL),
+    absent(56, "AlterPartition", INTERNAL),
+    absent(58, "Envelope", INTERNAL),
+    absent(59, "FetchSnapshot", INTERNAL),
+    absent(62, "BrokerRegistration", INTERNAL),
+    absent(63, "BrokerHeartbeat", INTERNAL),
+    absent(67, "AllocateProducerIds", INTERNAL),
+    absent(70, "ControllerRegistration", INTERNAL),
+    absent(71, "GetTelemetrySubscriptions", TELEMETRY),
+    absent(72, "PushTelemetry", TELEMETRY),
+    absent(73, "AssignReplicasToDirs", INTERNAL),
+    absent(82, "UpdateRaftVoter", INTERNAL),
 ];
 
 /// Keys that Kafka had and 4.4 has not: LeaderAndIsr, StopReplica, UpdateMetadata,
@@ -199,15 +192,12 @@ fn document() -> String {
         .unwrap();
     }
     writeln!(out, "\n## Unsupported APIs\n\n{UNSUPPORTED}").unwrap();
-    writeln!(out, "| Key | API | Versions | Reason |\n|---|---|---|---|").unwrap();
-    for absent in ABSENT {
-        let Absent {
-            key,
-            name,
-            versions,
-            why,
-        } = absent;
-        writeln!(out, "| {key} | {name} | {versions} | {why} |").unwrap();
+    writeln!(out, "| Reason | APIs and their keys |\n|---|---|").unwrap();
+    let reasons: BTreeSet<&str> = ABSENT.iter().map(|absent| absent.why).collect();
+    for why in reasons {
+        let apis = ABSENT.iter().filter(|absent| absent.why == why);
+        let apis: Vec<_> = apis.map(|it| format!("{} ({})", it.name, it.key)).collect();
+        writeln!(out, "| {why} | {} |", apis.join(", ")).unwrap();
     }
     text
 }

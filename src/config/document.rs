@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::ineffective;
-use super::kafka_names::{self, Group, Rest};
+use super::kafka_names::{self, Rest};
 use super::key::{Key, Scope, Support, Valid};
 use super::table::{self, Theme};
 
@@ -144,8 +144,8 @@ pub fn document() -> String {
         "\n## Kafka's other keys\n\nThese are the remaining broker keys of Kafka 4.4, and keys of \
          earlier releases that are still common. They have no effect.\n",
     );
-    for group in kafka_names::GROUPS {
-        add_group(&mut text, group);
+    for rest in [Rest::NotNeeded, Rest::NotBuilt, Rest::Refused] {
+        add_groups(&mut text, rest);
     }
     add_ineffective(&mut text);
     text
@@ -243,20 +243,17 @@ fn limits(key: &Key) -> String {
     }
 }
 
-fn add_group(text: &mut String, group: &Group) {
-    let what = match group.rest {
+fn add_groups(text: &mut String, rest: Rest) {
+    let heading = match rest {
         Rest::NotNeeded => "Not needed",
         Rest::NotBuilt => "Not supported",
         Rest::Refused => "Rejected on a node that uses TLS, SASL or ACLs",
     };
-    let names: Vec<_> = group.names.iter().map(|name| format!("`{name}`")).collect();
-    let _ = writeln!(
-        text,
-        "\n### {}\n\n{what}: {}.\n\n{}",
-        group.title,
-        group.reason,
-        names.join(", ")
-    );
+    let _ = writeln!(text, "\n### {heading}");
+    for group in kafka_names::GROUPS.iter().filter(|it| it.rest == rest) {
+        let (title, reason, names) = (group.title, group.reason, group.names.join("`, `"));
+        let _ = writeln!(text, "\n**{title}:** {reason}.\n\n`{names}`");
+    }
 }
 
 fn add_ineffective(text: &mut String) {
