@@ -187,7 +187,7 @@ fn promise_row(promise: BrokenPromise) -> String {
     let seed = noticed_at(promise, 0..SEEDS_MAX);
     let seed = seed.unwrap_or_else(|| panic!("{promise:?} is not noticed"));
     format!(
-        "| `{promise:?}` | the broker's simulation: {} | {seed} |\n",
+        "| `{promise:?}` | {} | {seed} |\n",
         noticing(promise).name()
     )
 }
