@@ -11,7 +11,7 @@ use ringlog::client::{
     NewTopic, OffsetSpec,
 };
 use ringlog::io::{self, Reactor, ReactorOptions};
-use ringlog::types::ErrorCode;
+use ringlog::types::KafkaErrorCode;
 
 use crate::options::AckClass;
 
@@ -97,10 +97,8 @@ pub(crate) fn create_topic(
             let ready = match create(&client, &name, partition_count, class).await {
                 Ok(()) => wait_for_leaders(&client, &name, partition_count).await,
                 // A topic of this name, if there is one, is not this run's to delete.
-                Err(error)
-                    if error
-                        .code()
-                        .is_some_and(|it| it != ErrorCode::RequestTimedOut) =>
+                Err(error @ ClientError::Broker { .. })
+                    if error.kafka_code() != Some(KafkaErrorCode::REQUEST_TIMED_OUT) =>
                 {
                     return Err(error.into());
                 }
@@ -153,7 +151,9 @@ async fn create(
     };
     let own = class.map(|class| ("flush.before.ack", class.flushes_before_ack()));
     match create_with(own).await {
-        Err(error) if own.is_some() && error.code() == Some(ErrorCode::InvalidConfig) => {
+        Err(error)
+            if own.is_some() && error.kafka_code() == Some(KafkaErrorCode::INVALID_CONFIG) =>
+        {
             create_with((class == Some(AckClass::P)).then_some(("flush.messages", "1"))).await
         }
         created => created,
@@ -185,7 +185,9 @@ pub(crate) fn delete_topic_after<T>(
 async fn delete(client: &Client, name: &str) -> Result<()> {
     let results = Admin::new(client).delete_topics(&[name]).await;
     match results.and_then(|results| results.into_iter().try_for_each(|it| it.result.map(drop))) {
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
+        Err(error) if error.kafka_code() == Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+            Ok(())
+        }
         deleted => deleted.with_context(|| deletion_advice(name)),
     }
 }

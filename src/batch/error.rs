@@ -1,9 +1,9 @@
 //! What can be wrong with a batch, and what the client is told.
 
 use super::compression::Codec;
-use crate::types::{ErrorCode, Offset, Timestamp};
+use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
-/// Why a batch is refused. [`BatchError::error_code`] is what a producer sees, as Kafka answers it
+/// Why a batch is refused. [`BatchError::kafka_code`] is what a producer sees, as Kafka answers it
 /// (measured on 4.1.1); the message is fit for `error_message` of a Produce response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BatchError {
@@ -68,14 +68,16 @@ pub enum BatchError {
 
 impl BatchError {
     /// What the producer of such a batch is answered.
-    pub fn error_code(&self) -> ErrorCode {
+    pub(crate) fn kafka_code(&self) -> KafkaErrorCode {
         match self {
             BatchError::Length(_) | BatchError::UnknownMagic(_) | BatchError::Crc { .. } => {
-                ErrorCode::CorruptMessage
+                KafkaErrorCode::CORRUPT_MESSAGE
             }
-            BatchError::TooLarge { .. } => ErrorCode::MessageTooLarge,
-            BatchError::ZstdTooEarly => ErrorCode::UnsupportedCompressionType,
-            BatchError::TimestampType | BatchError::Timestamp { .. } => ErrorCode::InvalidTimestamp,
+            BatchError::TooLarge { .. } => KafkaErrorCode::MESSAGE_TOO_LARGE,
+            BatchError::ZstdTooEarly => KafkaErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
+            BatchError::TimestampType | BatchError::Timestamp { .. } => {
+                KafkaErrorCode::INVALID_TIMESTAMP
+            }
             BatchError::Empty
             | BatchError::Truncated { .. }
             | BatchError::OldMagic(_)
@@ -90,7 +92,7 @@ impl BatchError {
             | BatchError::TrailingBytes
             | BatchError::Decompression(_)
             | BatchError::DecompressedTooLarge(_)
-            | BatchError::ControlRecord(_) => ErrorCode::InvalidRecord,
+            | BatchError::ControlRecord(_) => KafkaErrorCode::INVALID_RECORD,
         }
     }
 

@@ -44,6 +44,7 @@ mod golden;
 mod header;
 mod recompress;
 mod record;
+mod released;
 mod rewrite;
 mod scan;
 mod validate;

@@ -22,7 +22,7 @@ use super::topic_text::{self, Details};
 use crate::client::{
     Admin, AnyTarget, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult,
 };
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{KafkaErrorCode, TopicId};
 
 /// The arguments of `ringlog topic`.
 #[derive(Args, Clone, Debug)]
@@ -235,7 +235,9 @@ async fn create(admin: &Admin, args: &CreateArgs) -> Result<()> {
             configs: configs.clone(),
         })
         .collect();
-    let accepted = args.if_not_exists.then_some(ErrorCode::TopicAlreadyExists);
+    let accepted = args
+        .if_not_exists
+        .then_some(KafkaErrorCode::TOPIC_ALREADY_EXISTS);
     all_done(admin.create_topics(&topics, false).await?, accepted)
 }
 
@@ -287,10 +289,10 @@ async fn delete(admin: &Admin, args: &DeleteArgs) -> Result<()> {
 }
 
 /// The first failure, if there is one that is not accepted.
-fn all_done(results: Vec<TopicResult>, accepted: Option<ErrorCode>) -> Result<()> {
+fn all_done(results: Vec<TopicResult>, accepted: Option<KafkaErrorCode>) -> Result<()> {
     let failures = results.into_iter().filter_map(|topic| topic.result.err());
     let failures: Vec<ClientError> = failures
-        .filter(|error| error.code().is_none() || error.code() != accepted)
+        .filter(|error| error.broker_code().is_none() || error.broker_code() != accepted)
         .collect();
     match failures.len() {
         0 => Ok(()),

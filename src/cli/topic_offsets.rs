@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::client::{Admin, ClientError, ConfigTarget, OffsetLookup, OffsetSpec, TopicView};
-use crate::types::{ErrorCode, Offset, PartitionIndex};
+use crate::types::{KafkaErrorCode, Offset, PartitionIndex};
 
 const TIERING_KEY: &str = "remote.storage.enable";
 
@@ -77,7 +77,9 @@ pub(super) async fn is_tiered(admin: &Admin, topic: &TopicView) -> Result<bool, 
             let value = entry.and_then(|it| it.value.as_deref());
             Ok(value.is_some_and(|it| it.eq_ignore_ascii_case("true")))
         }
-        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(false),
+        Err(error) if error.broker_code() == Some(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
+            Ok(false)
+        }
         Err(error) => Err(error),
     }
 }

@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow};
 
 use crate::client::{Admin, ClientError};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// A suggestion differs by at most this many edits, and by at most one for three characters.
 const EDIT_COUNT_MAX: usize = 2;
@@ -35,9 +35,11 @@ pub(super) async fn with_suggestion<T>(
 }
 
 fn has_other_cause(error: &anyhow::Error) -> bool {
-    let code = error.downcast_ref::<ClientError>().map(ClientError::code);
+    let code = error
+        .downcast_ref::<ClientError>()
+        .map(ClientError::broker_code);
     error.is::<std::io::Error>()
-        || code.is_some_and(|code| code != Some(ErrorCode::UnknownTopicOrPartition))
+        || code.is_some_and(|code| code != Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
 }
 
 fn closest<'a>(name: &str, topics: &[&'a str]) -> Option<&'a str> {

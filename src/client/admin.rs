@@ -5,10 +5,11 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::cluster_view::{BrokerAddress, ClusterView, TopicView};
+use super::cluster_view::{BrokerAddress, ClusterView};
 use super::connection::Connection;
-use super::error::ClientError;
+use super::error::CallError;
 use super::fetcher::Isolation;
+use super::released::{ClientError, TopicView};
 use super::routing::Client;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use crate::protocol::messages::delete_records_request::{
@@ -22,7 +23,7 @@ use crate::protocol::messages::{
     ListOffsetsRequest, MetadataRequest, TopicName,
 };
 use crate::protocol::{Api, StrBytes, from_uuid};
-use crate::types::{ErrorCode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
+use crate::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 
 /// The offset of a DeleteRecords request that means all that may be read.
 const HIGH_WATERMARK: Offset = -1;
@@ -140,7 +141,7 @@ impl Admin {
         &self,
         topics: &[NewTopic],
         validate_only: bool,
-    ) -> Result<Vec<TopicResult>, ClientError> {
+    ) -> Result<Vec<TopicResult>, CallError> {
         let wanted = topics.iter().map(creatable_topic).collect();
         let request = CreateTopicsRequest::default()
             .with_topics(wanted)
@@ -150,8 +151,8 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.api_version(Api::CreateTopics, i16::MAX)?;
-                let response = connection.call(version, request).await?;
+                let version = connection.negotiate(Api::CreateTopics, i16::MAX)?;
+                let response = connection.request(version, request).await?;
                 let codes = response.topics.iter().map(|topic| topic.error_code);
                 check_controller("CreateTopics request", codes)?;
                 Ok(response)
@@ -178,11 +179,11 @@ impl Admin {
             .await
     }
 
-    async fn send_delete_topics(&self, names: &[&str]) -> Result<Vec<TopicResult>, ClientError> {
+    async fn send_delete_topics(&self, names: &[&str]) -> Result<Vec<TopicResult>, CallError> {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.api_version(Api::DeleteTopics, i16::MAX)?;
+                let version = connection.negotiate(Api::DeleteTopics, i16::MAX)?;
                 let mut request = DeleteTopicsRequest::default()
                     .with_timeout_ms(millis(self.client.options().request_timeout));
                 let wanted = names.iter().map(|name| topic_name(name));
@@ -193,7 +194,7 @@ impl Admin {
                 } else {
                     request.topic_names = wanted.collect();
                 }
-                let response = connection.call(version, &request).await?;
+                let response = connection.request(version, &request).await?;
                 let codes = response.responses.iter().map(|topic| topic.error_code);
                 check_controller("DeleteTopics request", codes)?;
                 Ok(response)
@@ -217,6 +218,14 @@ impl Admin {
         &self,
         names: Option<&[&str]>,
     ) -> Result<Vec<TopicView>, ClientError> {
+        Ok(self.topic_views(names).await?)
+    }
+
+    /// As [`Admin::describe_topics`], for use inside the client.
+    pub(super) async fn topic_views(
+        &self,
+        names: Option<&[&str]>,
+    ) -> Result<Vec<TopicView>, CallError> {
         let view = self.metadata(names).await?;
         Ok(view.topics.into_values().collect())
     }
@@ -225,13 +234,13 @@ impl Admin {
     pub async fn describe_cluster(&self) -> Result<ClusterView, ClientError> {
         self.read(|| async move {
             let connection = self.client.any_connection().await?;
-            let Ok(version) = connection.api_version(Api::DescribeCluster, i16::MAX) else {
+            let Ok(version) = connection.negotiate(Api::DescribeCluster, i16::MAX) else {
                 return self.metadata(Some(&[])).await;
             };
             let request = DescribeClusterRequest::default();
-            let response = connection.call(version, &request).await?;
+            let response = connection.request(version, &request).await?;
             let message = response.error_message.as_deref();
-            ClientError::check(
+            CallError::check(
                 response.error_code,
                 || "DescribeCluster request".into(),
                 message,
@@ -249,6 +258,7 @@ impl Admin {
             })
         })
         .await
+        .map_err(ClientError::from)
     }
 
     /// One offset of each of these partitions of a topic, in their order. `None`: no such record
@@ -258,10 +268,19 @@ impl Admin {
         topic: &str,
         specs: &[(PartitionIndex, OffsetSpec)],
     ) -> Result<Vec<Option<Offset>>, ClientError> {
+        Ok(self.offsets_of(topic, specs).await?)
+    }
+
+    /// As [`Admin::list_offsets`], for use inside the client.
+    pub(super) async fn offsets_of(
+        &self,
+        topic: &str,
+        specs: &[(PartitionIndex, OffsetSpec)],
+    ) -> Result<Vec<Option<Offset>>, CallError> {
         let lookups = specs
             .iter()
             .map(|&(index, spec)| (index, OffsetLookup::Spec(spec)));
-        self.look_up_offsets(topic, &Vec::from_iter(lookups)).await
+        self.find_offsets(topic, &Vec::from_iter(lookups)).await
     }
 
     /// As [`Admin::list_offsets`], for any [`OffsetLookup`].
@@ -270,6 +289,15 @@ impl Admin {
         topic: &str,
         specs: &[(PartitionIndex, OffsetLookup)],
     ) -> Result<Vec<Option<Offset>>, ClientError> {
+        Ok(self.find_offsets(topic, specs).await?)
+    }
+
+    /// As [`Admin::look_up_offsets`], for use inside the client.
+    pub(super) async fn find_offsets(
+        &self,
+        topic: &str,
+        specs: &[(PartitionIndex, OffsetLookup)],
+    ) -> Result<Vec<Option<Offset>>, CallError> {
         let last = specs.iter().map(|(partition, _)| *partition).max();
         // Outside the repetitions: it has its own, and ends them when there is no hope.
         self.client.topic_with(topic, last.unwrap_or(0)).await?;
@@ -303,9 +331,9 @@ impl Admin {
         topic: &str,
         specs: &[(PartitionIndex, OffsetLookup)],
         found: &mut BTreeMap<PartitionIndex, Offset>,
-    ) -> Result<(), ClientError> {
+    ) -> Result<(), CallError> {
         let connection = self.client.connection(leader).await?;
-        let version = connection.api_version(Api::ListOffsets, i16::MAX)?;
+        let version = connection.negotiate(Api::ListOffsets, i16::MAX)?;
         let partitions = specs.iter().map(|(partition, spec)| {
             ListOffsetsPartition::default()
                 .with_partition_index(*partition)
@@ -324,15 +352,15 @@ impl Admin {
         if version >= 10 {
             request.timeout_ms = millis(self.client.options().request_timeout);
         }
-        let response = connection.call(version, &request).await?;
+        let response = connection.request(version, &request).await?;
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let index = partition.partition_index;
-            if partition.error_code == ErrorCode::OffsetNotAvailable.code()
+            if partition.error_code == KafkaErrorCode::OFFSET_NOT_AVAILABLE.code()
                 && specs.contains(&(index, OffsetLookup::EarliestIfKnown))
             {
                 continue;
             }
-            ClientError::check(partition.error_code, || format!("{topic}-{index}"), None)?;
+            CallError::check(partition.error_code, || format!("{topic}-{index}"), None)?;
             if partition.offset >= 0 {
                 found.insert(index, partition.offset);
             }
@@ -365,15 +393,15 @@ impl Admin {
                 Ok(deleted)
             })
             .await?;
-        let missing = || ClientError::Broker {
+        let missing = || CallError::Broker {
             subject: format!("topic `{topic}`").into(),
-            code: ErrorCode::UnknownServerError,
+            code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
             message: Some("the broker's response omits a requested partition".into()),
         };
         let starts = before
             .iter()
             .map(|(partition, _)| deleted.remove(partition).unwrap_or_else(|| Err(missing())));
-        Ok(starts.collect())
+        Ok(starts.map(|it| it.map_err(ClientError::from)).collect())
     }
 
     async fn delete_records_at(
@@ -381,9 +409,9 @@ impl Admin {
         leader: NodeId,
         topic: &str,
         before: &[(PartitionIndex, Option<Offset>)],
-    ) -> Result<BTreeMap<PartitionIndex, Result<Offset, ClientError>>, ClientError> {
+    ) -> Result<BTreeMap<PartitionIndex, Result<Offset, CallError>>, CallError> {
         let connection = self.client.connection(leader).await?;
-        let version = connection.api_version(Api::DeleteRecords, i16::MAX)?;
+        let version = connection.negotiate(Api::DeleteRecords, i16::MAX)?;
         let partitions = before.iter().map(|&(partition, offset)| {
             DeleteRecordsPartition::default()
                 .with_partition_index(partition)
@@ -395,12 +423,12 @@ impl Admin {
         let request = DeleteRecordsRequest::default()
             .with_topics(vec![wanted])
             .with_timeout_ms(millis(self.client.options().request_timeout));
-        let response = connection.call(version, &request).await?;
+        let response = connection.request(version, &request).await?;
         let mut deleted = BTreeMap::new();
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let index = partition.partition_index;
             let subject = || format!("{topic}-{index}");
-            let start = match ClientError::check(partition.error_code, subject, None) {
+            let start = match CallError::check(partition.error_code, subject, None) {
                 Ok(()) => Ok(partition.low_watermark),
                 // What was deleted stays so: all of it may be asked for again.
                 Err(error) if error.is_retriable() => return Err(error),
@@ -411,10 +439,10 @@ impl Admin {
         Ok(deleted)
     }
 
-    async fn metadata(&self, names: Option<&[&str]>) -> Result<ClusterView, ClientError> {
+    async fn metadata(&self, names: Option<&[&str]>) -> Result<ClusterView, CallError> {
         self.read(|| async move {
             let connection = self.client.any_connection().await?;
-            let version = connection.api_version(Api::Metadata, i16::MAX)?;
+            let version = connection.negotiate(Api::Metadata, i16::MAX)?;
             // In version 0 an empty list means all topics, and there is no null.
             let topics = match names {
                 None => (version == 0).then(Vec::new),
@@ -423,15 +451,15 @@ impl Admin {
             let request = MetadataRequest::default()
                 .with_topics(topics)
                 .with_allow_auto_topic_creation(version < 4);
-            let response = connection.call(version, &request).await?;
-            ClientError::check(response.error_code, || "Metadata request".into(), None)?;
+            let response = connection.request(version, &request).await?;
+            CallError::check(response.error_code, || "Metadata request".into(), None)?;
             Ok(ClusterView::default().updated(&response))
         })
         .await
     }
 
     /// The controller, or where it is not known any broker, which forwards (KIP-590).
-    pub(super) async fn controller(&self) -> Result<Connection, ClientError> {
+    pub(super) async fn controller(&self) -> Result<Connection, CallError> {
         let view = self.client.view();
         match view
             .controller_id
@@ -444,24 +472,24 @@ impl Admin {
 
     /// Makes a call that is safe to repeat, and repeats it while that may help. An unknown broker
     /// ID ends it, because a user may have mistyped the ID.
-    pub(super) async fn read<T, F: Future<Output = Result<T, ClientError>>>(
+    pub(super) async fn read<T, F: Future<Output = Result<T, CallError>>>(
         &self,
         call: impl Fn() -> F,
-    ) -> Result<T, ClientError> {
-        let may_repeat = |error: &ClientError| !matches!(error, ClientError::UnknownBroker(_));
+    ) -> Result<T, CallError> {
+        let may_repeat = |error: &CallError| !matches!(error, CallError::UnknownBroker(_));
         self.retry(call, may_repeat).await
     }
 
     /// Makes a call that changes something, and repeats it while a broker refuses it with a
     /// retriable code, or none can be reached.
-    pub(super) async fn change<T, F: Future<Output = Result<T, ClientError>>>(
+    pub(super) async fn change<T, F: Future<Output = Result<T, CallError>>>(
         &self,
         call: impl Fn() -> F,
-    ) -> Result<T, ClientError> {
-        let has_no_effect = |error: &ClientError| {
+    ) -> Result<T, CallError> {
+        let has_no_effect = |error: &CallError| {
             matches!(
                 error,
-                ClientError::Broker { .. } | ClientError::Unreachable { .. }
+                CallError::Broker { .. } | CallError::Unreachable { .. }
             )
         };
         self.retry(call, has_no_effect).await
@@ -472,7 +500,7 @@ impl Admin {
     pub(super) async fn retry_throttled<T: Clone>(
         &self,
         topics: &[T],
-        call: impl AsyncFn(&[T]) -> Result<Vec<TopicResult>, ClientError>,
+        call: impl AsyncFn(&[T]) -> Result<Vec<TopicResult>, CallError>,
     ) -> Result<Vec<TopicResult>, ClientError> {
         let reactor = self.client.reactor();
         let deadline = reactor.now() + self.client.options().api_timeout;
@@ -480,8 +508,10 @@ impl Admin {
         let mut results = call(topics).await?;
         loop {
             let is_throttled = |&index: &usize| {
-                let error = results[index].result.as_ref().err();
-                error.and_then(ClientError::code) == Some(ErrorCode::ThrottlingQuotaExceeded)
+                let Err(ClientError::Broker { code, .. }) = results[index].result else {
+                    return false;
+                };
+                KafkaErrorCode::from(code) == KafkaErrorCode::THROTTLING_QUOTA_EXCEEDED
             };
             let indexes: Vec<usize> = (0..results.len()).filter(is_throttled).collect();
             if indexes.is_empty() || reactor.now() >= deadline {
@@ -493,7 +523,7 @@ impl Admin {
             for (position, index) in indexes.into_iter().enumerate() {
                 match &retried {
                     Ok(retried) => results[index] = retried[position].clone(),
-                    Err(error) => results[index].result = Err(error.clone()),
+                    Err(error) => results[index].result = Err(error.clone().into()),
                 }
             }
         }
@@ -501,11 +531,11 @@ impl Admin {
 
     /// Repeats `call` after retriable errors that `may_repeat` allows, up to `api_timeout`,
     /// refreshing the metadata in between.
-    async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
+    async fn retry<T, F: Future<Output = Result<T, CallError>>>(
         &self,
         call: impl Fn() -> F,
-        may_repeat: impl Fn(&ClientError) -> bool,
-    ) -> Result<T, ClientError> {
+        may_repeat: impl Fn(&CallError) -> bool,
+    ) -> Result<T, CallError> {
         let reactor = self.client.reactor();
         let deadline = reactor.now() + self.client.options().api_timeout;
         let mut backoff = self.client.retry_backoff();
@@ -530,13 +560,16 @@ pub(super) fn leader_of(
     view: &Rc<ClusterView>,
     topic: &str,
     partition: PartitionIndex,
-) -> Result<NodeId, ClientError> {
+) -> Result<NodeId, CallError> {
     let known = view.topics.get(topic);
-    let error = known.map_or(ErrorCode::UnknownTopicOrPartition, |topic| topic.error);
-    ClientError::check(error.code(), || format!("topic `{topic}`"), None)?;
+    let error = known.map_or(
+        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        TopicView::kafka_code,
+    );
+    CallError::check(error.code(), || format!("topic `{topic}`"), None)?;
     let count = known.map_or(0, |topic| topic.partitions.len());
     if usize::try_from(partition).map_or(true, |index| index >= count) {
-        return Err(ClientError::UnknownPartition {
+        return Err(CallError::UnknownPartition {
             topic: topic.into(),
             partition,
             count,
@@ -545,9 +578,9 @@ pub(super) fn leader_of(
     view.leader(topic, partition)
         // Metadata can still name a leader that has left the cluster.
         .filter(|leader| view.brokers.contains_key(leader))
-        .ok_or_else(|| ClientError::Broker {
+        .ok_or_else(|| CallError::Broker {
             subject: format!("{topic}-{partition}").into(),
-            code: ErrorCode::LeaderNotAvailable,
+            code: KafkaErrorCode::LEADER_NOT_AVAILABLE,
             message: None,
         })
 }
@@ -585,9 +618,9 @@ impl TopicResult {
         message: Option<&str>,
         topic_id: TopicId,
     ) -> TopicResult {
-        let checked = ClientError::check(error_code, || format!("topic `{name}`"), message);
+        let checked = CallError::check(error_code, || format!("topic `{name}`"), message);
         TopicResult {
-            result: checked.map(|()| topic_id),
+            result: checked.map(|()| topic_id).map_err(ClientError::from),
             name,
         }
     }
@@ -597,10 +630,10 @@ impl TopicResult {
 pub(super) fn check_controller(
     what: &'static str,
     mut codes: impl Iterator<Item = i16>,
-) -> Result<(), ClientError> {
-    let moved = ErrorCode::NotController.code();
+) -> Result<(), CallError> {
+    let moved = KafkaErrorCode::NOT_CONTROLLER.code();
     match codes.any(|code| code == moved) {
-        true => ClientError::check(moved, || what.into(), None),
+        true => CallError::check(moved, || what.into(), None),
         false => Ok(()),
     }
 }
@@ -614,11 +647,12 @@ pub(super) fn in_order<'a>(
         .map(|name| {
             answers.remove(name).unwrap_or_else(|| TopicResult {
                 name: name.to_owned(),
-                result: Err(ClientError::Broker {
+                result: Err(CallError::Broker {
                     subject: format!("topic `{name}`").into(),
-                    code: ErrorCode::UnknownServerError,
+                    code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
                     message: Some("the broker's response omits this topic".into()),
-                }),
+                }
+                .into()),
             })
         })
         .collect()

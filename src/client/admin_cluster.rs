@@ -5,7 +5,8 @@ use uuid::Uuid;
 
 use super::admin::{Admin, millis, topic_name};
 use super::cluster_view::BrokerAddress;
-use super::error::ClientError;
+use super::error::CallError;
+use super::released::ClientError;
 use crate::protocol::StrBytes;
 use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use crate::protocol::messages::describe_quorum_response::{Node, ReplicaState};
@@ -13,7 +14,7 @@ use crate::protocol::messages::{
     AddRaftVoterRequest, DescribeClusterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest,
     UnregisterBrokerRequest, add_raft_voter_request,
 };
-use crate::types::{DirectoryId, ErrorCode, KafkaErrorCode, NodeId, Offset, Timestamp};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Offset, Timestamp};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -67,13 +68,13 @@ impl Admin {
         let response = self
             .read(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.version_of::<DescribeClusterRequest>(i16::MAX)?;
+                let version = connection.negotiate_for::<DescribeClusterRequest>(i16::MAX)?;
                 let request = DescribeClusterRequest::default()
                     .with_include_fenced_brokers(version >= FENCED_BROKERS_FROM);
-                let response = connection.call(version, &request).await?;
+                let response = connection.request(version, &request).await?;
                 let subject = || "DescribeCluster request".into();
                 let message = response.error_message.as_deref();
-                ClientError::check(response.error_code, subject, message)?;
+                CallError::check(response.error_code, subject, message)?;
                 Ok(response)
             })
             .await?;
@@ -94,9 +95,9 @@ impl Admin {
     /// Asks a broker once whether one of its log directories is full or has stalled.
     pub(crate) async fn is_impaired(&self, broker: NodeId) -> Result<bool, ClientError> {
         let connection = self.client.connection(broker).await?;
-        let version = connection.version_of::<DescribeClusterRequest>(i16::MAX)?;
+        let version = connection.negotiate_for::<DescribeClusterRequest>(i16::MAX)?;
         let response = connection
-            .call(version, &DescribeClusterRequest::default())
+            .request(version, &DescribeClusterRequest::default())
             .await?;
         Ok(response.unknown_tagged_fields.contains_key(&IMPAIRED_TAG))
     }
@@ -110,14 +111,14 @@ impl Admin {
         let subject = || "the metadata quorum".to_owned();
         self.read(|| async move {
             let response = self.call_controller(request).await?;
-            ClientError::check(response.error_code, subject, text(&response.error_message))?;
+            CallError::check(response.error_code, subject, text(&response.error_message))?;
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            let quorum = partitions.next().ok_or_else(|| ClientError::Broker {
+            let quorum = partitions.next().ok_or_else(|| CallError::Broker {
                 subject: subject().into(),
-                code: ErrorCode::UnknownServerError,
+                code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
                 message: Some("the broker's response omits the metadata partition".into()),
             })?;
-            ClientError::check(quorum.error_code, subject, text(&quorum.error_message))?;
+            CallError::check(quorum.error_code, subject, text(&quorum.error_message))?;
             Ok(QuorumView {
                 leader_id: quorum.leader_id.0,
                 leader_epoch: quorum.leader_epoch,
@@ -127,6 +128,7 @@ impl Admin {
             })
         })
         .await
+        .map_err(ClientError::from)
     }
 
     /// Makes a running controller a voter. `address` is that of its controller listener, which is
@@ -155,6 +157,7 @@ impl Admin {
             has_changed(code, KafkaErrorCode::DUPLICATE_VOTER, subject, message)
         })
         .await
+        .map_err(ClientError::from)
     }
 
     /// Removes a voter from the quorum. Returns false if there is no such voter.
@@ -174,6 +177,7 @@ impl Admin {
             has_changed(code, KafkaErrorCode::VOTER_NOT_FOUND, subject, message)
         })
         .await
+        .map_err(ClientError::from)
     }
 
     /// Removes a broker's registration without moving its replicas. Returns false if the broker is
@@ -192,16 +196,17 @@ impl Admin {
             )
         })
         .await
+        .map_err(ClientError::from)
     }
 
     /// Makes one attempt at a request that any broker forwards, in the newest common version.
     pub(super) async fn call_controller<R: Request>(
         &self,
         request: &R,
-    ) -> Result<R::Response, ClientError> {
+    ) -> Result<R::Response, CallError> {
         let connection = self.controller().await?;
-        let version = connection.version_of::<R>(i16::MAX)?;
-        connection.call(version, request).await
+        let version = connection.negotiate_for::<R>(i16::MAX)?;
+        connection.request(version, request).await
     }
 }
 
@@ -211,10 +216,10 @@ pub(super) fn has_changed(
     not_needed: KafkaErrorCode,
     subject: impl FnOnce() -> String,
     message: &Option<StrBytes>,
-) -> Result<bool, ClientError> {
+) -> Result<bool, CallError> {
     match code == not_needed.code() {
         true => Ok(false),
-        false => ClientError::check(code, subject, text(message)).map(|()| true),
+        false => CallError::check(code, subject, text(message)).map(|()| true),
     }
 }
 

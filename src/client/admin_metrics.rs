@@ -2,7 +2,8 @@
 
 use super::admin::Admin;
 use super::cluster_view::BrokerAddress;
-use super::error::ClientError;
+use super::error::CallError;
+use super::released::ClientError;
 use crate::protocol::StrBytes;
 use crate::protocol::messages::DescribeConfigsRequest;
 use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -29,11 +30,11 @@ impl Admin {
             .with_configuration_keys(Some(keys.to_vec()));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
         let connection = self.client.open_address(address).await?;
-        let version = connection.version_of::<DescribeConfigsRequest>(i16::MAX)?;
+        let version = connection.negotiate_for::<DescribeConfigsRequest>(i16::MAX)?;
         let mut entries = Vec::new();
-        for result in connection.call(version, &request).await?.results {
+        for result in connection.request(version, &request).await?.results {
             let subject = || "DescribeConfigs request".to_owned();
-            ClientError::check(result.error_code, subject, result.error_message.as_deref())?;
+            CallError::check(result.error_code, subject, result.error_message.as_deref())?;
             entries.extend(result.configs);
         }
         let entry = keys

@@ -1,12 +1,13 @@
 //! The idempotent producers that a partition remembers (KIP-664).
 
 use super::admin::{Admin, leader_of, topic_name};
-use super::error::ClientError;
+use super::error::CallError;
+use super::released::ClientError;
 use crate::protocol::Api;
 use crate::protocol::messages::DescribeProducersRequest;
 use crate::protocol::messages::describe_producers_request::TopicRequest;
 use crate::protocol::messages::describe_producers_response::ProducerState;
-use crate::types::{ErrorCode, Offset, PartitionIndex};
+use crate::types::{KafkaErrorCode, Offset, PartitionIndex};
 
 /// What a partition's leader remembers of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,19 +42,19 @@ impl Admin {
             .read(|| async move {
                 let leader = leader_of(&self.client.view(), topic, partition)?;
                 let connection = self.client.connection(leader).await?;
-                let version = connection.api_version(Api::DescribeProducers, i16::MAX)?;
-                let response = connection.call(version, request).await?;
+                let version = connection.negotiate(Api::DescribeProducers, i16::MAX)?;
+                let response = connection.request(version, request).await?;
                 let mut partitions = response
                     .topics
                     .into_iter()
                     .flat_map(|topic| topic.partitions);
-                let described = partitions.next().ok_or_else(|| ClientError::Broker {
+                let described = partitions.next().ok_or_else(|| CallError::Broker {
                     subject: subject().into(),
-                    code: ErrorCode::UnknownServerError,
+                    code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
                     message: Some("the broker's response omits this partition".into()),
                 })?;
                 let message = described.error_message.as_deref();
-                ClientError::check(described.error_code, subject, message)?;
+                CallError::check(described.error_code, subject, message)?;
                 Ok(described)
             })
             .await?;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::admin::{Admin, millis, topic_name};
 use super::admin_cluster::{has_changed, text};
-use super::error::ClientError;
+use super::error::CallError;
+use super::released::ClientError;
 use crate::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -81,7 +82,7 @@ impl Admin {
         let response = self
             .read(|| async move {
                 let response = self.call_controller(request).await?;
-                ClientError::check(response.error_code, || "ElectLeaders request".into(), None)?;
+                CallError::check(response.error_code, || "ElectLeaders request".into(), None)?;
                 Ok(response)
             })
             .await?;
@@ -92,7 +93,7 @@ impl Admin {
                 let (code, not_needed) = (result.error_code, KafkaErrorCode::ELECTION_NOT_NEEDED);
                 let change =
                     has_changed(code, not_needed, || key.to_string(), &result.error_message);
-                changes.insert(key, change);
+                changes.insert(key, change.map_err(ClientError::from));
             }
         }
         Ok(changes)
@@ -124,7 +125,7 @@ impl Admin {
             .read(|| async move {
                 let response = self.call_controller(request).await?;
                 let subject = || "AlterPartitionReassignments request".into();
-                ClientError::check(response.error_code, subject, text(&response.error_message))?;
+                CallError::check(response.error_code, subject, text(&response.error_message))?;
                 Ok(response)
             })
             .await?;
@@ -138,7 +139,7 @@ impl Admin {
                 );
                 let change =
                     has_changed(code, not_needed, || key.to_string(), &result.error_message);
-                changes.insert(key, change);
+                changes.insert(key, change.map_err(ClientError::from));
             }
         }
         Ok(changes)
@@ -155,7 +156,7 @@ impl Admin {
             .read(|| async move {
                 let response = self.call_controller(request).await?;
                 let subject = || "ListPartitionReassignments request".into();
-                ClientError::check(response.error_code, subject, text(&response.error_message))?;
+                CallError::check(response.error_code, subject, text(&response.error_message))?;
                 Ok(response)
             })
             .await?;

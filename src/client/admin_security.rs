@@ -14,9 +14,10 @@ pub use self::acl_types::{
 pub use self::quotas::{ClientQuota, QuotaEntity, QuotaFilter, QuotaName};
 pub use self::scram::{ScramCredentialInfo, ScramMechanism, ScramUser};
 use super::admin_cluster::text;
-use super::error::ClientError;
+use super::error::CallError;
+use super::released::ClientError;
 use crate::protocol::StrBytes;
-use crate::types::{ErrorCode, KafkaErrorCode};
+use crate::types::KafkaErrorCode;
 
 /// An error of an ACL, SCRAM or quota call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,6 +51,12 @@ pub enum SecurityAdminError {
     Client(#[from] ClientError),
 }
 
+impl From<CallError> for SecurityAdminError {
+    fn from(error: CallError) -> SecurityAdminError {
+        SecurityAdminError::Client(error.into())
+    }
+}
+
 fn after_colon(message: &Option<String>) -> String {
     let message = message.as_ref().map(|message| format!(": {message}"));
     message.unwrap_or_default()
@@ -81,7 +88,7 @@ fn check(
 fn omitted(subject: &str) -> SecurityAdminError {
     SecurityAdminError::Rejected {
         subject: subject.to_owned(),
-        code: ErrorCode::UnknownServerError.code(),
+        code: KafkaErrorCode::UNKNOWN_SERVER_ERROR.code(),
         message: Some("the broker's response omits a requested entry".to_owned()),
     }
 }

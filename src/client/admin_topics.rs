@@ -5,27 +5,15 @@ use std::collections::BTreeMap;
 use super::admin::{
     Admin, DELETE_TOPICS_STATES_FROM, TopicResult, check_controller, in_order, millis, topic_name,
 };
-use super::error::ClientError;
+use super::error::CallError;
+use super::released::{ClientError, LogDirView};
 use crate::protocol::latest::DescribeLogDirsRequest;
 use crate::protocol::latest::describe_log_dirs_response::DescribeLogDirsResult;
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::delete_topics_request::DeleteTopicState;
 use crate::protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
 use crate::protocol::{Api, RemoteLog, from_uuid, to_uuid};
-use crate::types::{ErrorCode, NodeId, Offset, TopicId, TopicPartition};
-
-/// A log directory of a broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogDirView {
-    pub path: String,
-    /// [`ErrorCode::KafkaStorageError`] when it is offline; then nothing else is known of it.
-    pub error: ErrorCode,
-    /// Of its file system; `None` from a broker older than DescribeLogDirs version 4.
-    pub total_bytes: Option<u64>,
-    /// What is left of that for a broker.
-    pub usable_bytes: Option<u64>,
-    pub replicas: BTreeMap<TopicPartition, ReplicaView>,
-}
+use crate::types::{KafkaErrorCode, NodeId, Offset, TopicId, TopicPartition};
 
 /// A partition's log in a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +44,7 @@ impl Admin {
         &self,
         topics: &[(&str, i32)],
         validate_only: bool,
-    ) -> Result<Vec<TopicResult>, ClientError> {
+    ) -> Result<Vec<TopicResult>, CallError> {
         let wanted = topics.iter().map(|(name, count)| {
             CreatePartitionsTopic::default()
                 .with_name(topic_name(name))
@@ -71,8 +59,8 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.api_version(Api::CreatePartitions, i16::MAX)?;
-                let response = connection.call(version, request).await?;
+                let version = connection.negotiate(Api::CreatePartitions, i16::MAX)?;
+                let response = connection.request(version, request).await?;
                 let codes = response.results.iter().map(|topic| topic.error_code);
                 check_controller("CreatePartitions request", codes)?;
                 Ok(response)
@@ -109,7 +97,7 @@ impl Admin {
     async fn send_delete_topics_by_id(
         &self,
         topic_ids: &[TopicId],
-    ) -> Result<Vec<TopicResult>, ClientError> {
+    ) -> Result<Vec<TopicResult>, CallError> {
         let states = topic_ids.iter().map(|&topic_id| {
             DeleteTopicState::default()
                 .with_name(None)
@@ -122,11 +110,11 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.controller().await?;
-                let version = connection.api_version(Api::DeleteTopics, i16::MAX)?;
+                let version = connection.negotiate(Api::DeleteTopics, i16::MAX)?;
                 if version < DELETE_TOPICS_STATES_FROM {
                     return Err(connection.lacks(Api::DeleteTopics));
                 }
-                let response = connection.call(version, request).await?;
+                let response = connection.request(version, request).await?;
                 let codes = response.responses.iter().map(|topic| topic.error_code);
                 check_controller("DeleteTopics request", codes)?;
                 Ok(response)
@@ -135,14 +123,14 @@ impl Admin {
         let answers = response.responses.into_iter().map(|topic| {
             let topic_id = from_uuid(topic.topic_id);
             let name = topic.name.map(|name| name.0.to_string());
-            let checked = ClientError::check(
+            let checked = CallError::check(
                 topic.error_code,
                 || format!("topic ID {topic_id}"),
                 topic.error_message.as_deref(),
             );
             let result = TopicResult {
                 name: name.unwrap_or_else(|| topic_id.to_string()),
-                result: checked.map(|()| topic_id),
+                result: checked.map(|()| topic_id).map_err(ClientError::from),
             };
             (topic_id.to_string(), result)
         });
@@ -186,17 +174,17 @@ impl Admin {
         &self,
         broker: NodeId,
         with_replicas: bool,
-    ) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
+    ) -> Result<Vec<DescribeLogDirsResult>, CallError> {
         let request =
             DescribeLogDirsRequest::default().with_topics((!with_replicas).then(Vec::new));
         let request = &request;
         let response = self
             .read(|| async move {
                 let connection = self.client.connection(broker).await?;
-                let version = connection.version_of::<DescribeLogDirsRequest>(i16::MAX)?;
-                let response = connection.call(version, request).await?;
+                let version = connection.negotiate_for::<DescribeLogDirsRequest>(i16::MAX)?;
+                let response = connection.request(version, request).await?;
                 let subject = || format!("log directories of broker {broker}");
-                ClientError::check(response.error_code, subject, None)?;
+                CallError::check(response.error_code, subject, None)?;
                 Ok(response)
             })
             .await?;
@@ -220,7 +208,7 @@ fn log_dir_view(result: &DescribeLogDirsResult) -> LogDirView {
     }
     LogDirView {
         path: result.log_dir.to_string(),
-        error: ErrorCode::from_code(result.error_code),
+        error: KafkaErrorCode::from_code(result.error_code).into(),
         total_bytes: u64::try_from(result.total_bytes).ok(),
         usable_bytes: u64::try_from(result.usable_bytes).ok(),
         replicas,

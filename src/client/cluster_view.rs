@@ -5,11 +5,11 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
-use super::error::ClientError;
+use super::released::{ClientError, PartitionView, TopicView};
 use crate::protocol::from_uuid;
 use crate::protocol::messages::MetadataResponse;
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::types::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use crate::types::{KafkaErrorCode, NodeId, PartitionIndex};
 
 const DEFAULT_PORT: u16 = 9092;
 
@@ -78,30 +78,6 @@ pub struct ClusterView {
     pub topics: BTreeMap<Arc<str>, TopicView>,
 }
 
-/// A topic.
-#[derive(Clone, Debug, PartialEq)]
-pub struct TopicView {
-    pub name: Arc<str>,
-    /// [`TopicId::ZERO`] from a broker older than Metadata version 10.
-    pub topic_id: TopicId,
-    pub is_internal: bool,
-    /// Why the topic cannot be used; [`ErrorCode::None`] when it can.
-    pub error: ErrorCode,
-    /// By index, without gaps; empty when there is an error.
-    pub partitions: Vec<PartitionView>,
-}
-
-/// A partition.
-#[derive(Clone, Debug, PartialEq)]
-pub struct PartitionView {
-    pub partition: PartitionIndex,
-    pub error: ErrorCode,
-    pub leader: Option<NodeId>,
-    pub leader_epoch: LeaderEpoch,
-    pub replicas: Vec<NodeId>,
-    pub isr: Vec<NodeId>,
-}
-
 impl ClusterView {
     /// The picture after a response; topics that it does not mention stay as they were known.
     pub(super) fn updated(&self, response: &MetadataResponse) -> ClusterView {
@@ -145,7 +121,7 @@ impl TopicView {
             .iter()
             .map(|partition| PartitionView {
                 partition: partition.partition_index,
-                error: ErrorCode::from_code(partition.error_code),
+                error: KafkaErrorCode::from_code(partition.error_code).into(),
                 leader: node(partition.leader_id.0),
                 leader_epoch: partition.leader_epoch,
                 replicas: partition.replica_nodes.iter().map(|id| id.0).collect(),
@@ -156,10 +132,10 @@ impl TopicView {
         let is_gapless = (0i32..)
             .zip(&partitions)
             .all(|(index, partition)| partition.partition == index);
-        let mut error = ErrorCode::from_code(topic.error_code);
+        let mut error = KafkaErrorCode::from_code(topic.error_code);
         if !is_gapless {
             partitions.clear();
-            error = ErrorCode::LeaderNotAvailable;
+            error = KafkaErrorCode::LEADER_NOT_AVAILABLE;
         }
         for (partition, known) in partitions
             .iter_mut()
@@ -174,7 +150,7 @@ impl TopicView {
             name: known.map_or_else(|| name.into(), |known| Arc::clone(&known.name)),
             topic_id,
             is_internal: topic.is_internal,
-            error,
+            error: error.into(),
             partitions,
         }
     }

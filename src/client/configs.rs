@@ -2,7 +2,8 @@
 
 use super::admin::Admin;
 use super::connection::Connection;
-use super::error::ClientError;
+use super::error::CallError;
+use super::released::ClientError;
 use crate::config::ConfigSource;
 use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -153,16 +154,16 @@ impl Admin {
         let response = self
             .read(|| async move {
                 let connection = self.connection_for(target).await?;
-                let version = connection.api_version(Api::DescribeConfigs, i16::MAX)?;
+                let version = connection.negotiate(Api::DescribeConfigs, i16::MAX)?;
                 let mut request = request.clone();
                 request.include_documentation = version >= 3;
-                connection.call(version, &request).await
+                connection.request(version, &request).await
             })
             .await?;
         let mut entries = Vec::new();
         for result in response.results {
             let message = result.error_message.as_deref();
-            ClientError::check(result.error_code, || target.to_string(), message)?;
+            CallError::check(result.error_code, || target.to_string(), message)?;
             entries.extend(result.configs.into_iter().map(entry));
         }
         entries.sort_by(|a, b| a.name.cmp(&b.name));
@@ -216,19 +217,19 @@ impl Admin {
         let response = self
             .change(|| async move {
                 let connection = self.connection_for(target).await?;
-                let version = connection.api_version(Api::IncrementalAlterConfigs, i16::MAX)?;
-                connection.call(version, request).await
+                let version = connection.negotiate(Api::IncrementalAlterConfigs, i16::MAX)?;
+                connection.request(version, request).await
             })
             .await?;
         for result in response.responses {
             let message = result.error_message.as_deref();
-            ClientError::check(result.error_code, || target.to_string(), message)?;
+            CallError::check(result.error_code, || target.to_string(), message)?;
         }
         Ok(())
     }
 
     /// A broker answers for itself alone; for the rest any of them does.
-    async fn connection_for(&self, target: &AnyTarget) -> Result<Connection, ClientError> {
+    async fn connection_for(&self, target: &AnyTarget) -> Result<Connection, CallError> {
         match target {
             AnyTarget::Base(ConfigTarget::Broker(id)) => self.client.connection(*id).await,
             _ => self.controller().await,

@@ -17,8 +17,9 @@ use futures_lite::future::or;
 
 use self::authentication::{HANDSHAKE_VERSION, Session};
 use super::cluster_view::BrokerAddress;
-use super::error::ClientError;
+use super::error::CallError;
 use super::options::ClientOptions;
+use super::released::ClientError;
 use super::security::ClientSecurity;
 use super::throttle;
 use crate::io::{
@@ -31,7 +32,7 @@ use crate::protocol::{
     Api, ApiKey, FRAME_PREFIX_SIZE, StrBytes, Unencodable, decode_response, encode_request_frame,
     leading_throttle_time_ms, response_correlation_id, response_frame_size,
 };
-use crate::types::{ErrorCode, Monotonic};
+use crate::types::{KafkaErrorCode, Monotonic};
 use kafka_protocol::protocol::Request;
 
 /// Largest response that is read, bytes: two full fetches of the default `fetch.max.bytes`.
@@ -60,7 +61,7 @@ struct Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.shared.end(ClientError::Closed);
+        self.shared.end(CallError::Closed);
     }
 }
 
@@ -91,7 +92,7 @@ struct State {
     is_watched: bool,
     /// The end of the broker's throttle time. No request is written before it.
     throttled_until: Monotonic,
-    ended: Option<ClientError>,
+    ended: Option<CallError>,
 }
 
 struct Outgoing {
@@ -105,7 +106,7 @@ struct InFlight {
     api: Api,
     timeout: Duration,
     deadline: Monotonic,
-    answer: OneshotSender<Result<Bytes, ClientError>>,
+    answer: OneshotSender<Result<Bytes, CallError>>,
     _slot: Option<Permit>,
 }
 
@@ -131,8 +132,18 @@ impl Connection {
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Connection, ClientError> {
+        Ok(Connection::establish(reactor, address, options, security).await?)
+    }
+
+    /// As [`Connection::open_with`], for use inside the client.
+    pub(super) async fn establish(
+        reactor: &Reactor,
+        address: &BrokerAddress,
+        options: &ClientOptions,
+        security: &ClientSecurity,
+    ) -> Result<Connection, CallError> {
         let peer: Arc<str> = address.to_string().into();
-        let failed = |reason: std::io::Error| ClientError::Connection {
+        let failed = |reason: std::io::Error| CallError::Connection {
             peer: Arc::clone(&peer),
             reason: reason.to_string().into(),
         };
@@ -164,8 +175,8 @@ impl Connection {
         peer: Arc<str>,
         options: &ClientOptions,
         security: &ClientSecurity,
-    ) -> Result<Connection, ClientError> {
-        let (reader, writer, closer) = stream.split().map_err(|error| ClientError::Connection {
+    ) -> Result<Connection, CallError> {
+        let (reader, writer, closer) = stream.split().map_err(|error| CallError::Connection {
             peer: Arc::clone(&peer),
             reason: error.to_string().into(),
         })?;
@@ -218,11 +229,11 @@ impl Connection {
         Ok(connection)
     }
 
-    async fn authenticate(&self) -> Result<(), ClientError> {
+    async fn authenticate(&self) -> Result<(), CallError> {
         let handshake = self.api_version(Api::SaslHandshake, HANDSHAKE_VERSION);
         match (handshake, self.api_version(Api::SaslAuthenticate, i16::MAX)) {
             (Ok(HANDSHAKE_VERSION), Ok(version)) => self.handle.shared.authenticate(version).await,
-            _ => Err(ClientError::authentication(
+            _ => Err(CallError::authentication(
                 &self.peer(),
                 "the broker does not support SaslAuthenticate; upgrade it, or set \
                  security.protocol to PLAINTEXT or SSL",
@@ -237,6 +248,11 @@ impl Connection {
 
     /// Why the connection has ended; `None` while it lives.
     pub fn ended(&self) -> Option<ClientError> {
+        self.end_reason().map(ClientError::from)
+    }
+
+    /// As [`Connection::ended`], for use inside the client.
+    pub(super) fn end_reason(&self) -> Option<CallError> {
         self.handle.shared.state.borrow().ended.clone()
     }
 
@@ -258,10 +274,15 @@ impl Connection {
     /// Returns the newest version of `api` that both sides support and that is at most `max`.
     /// The types in [`messages`](crate::protocol::messages) can encode it.
     pub fn api_version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
+        Ok(self.negotiate(api, max)?)
+    }
+
+    /// As [`Connection::api_version`], for use inside the client.
+    pub(super) fn negotiate(&self, api: Api, max: i16) -> Result<i16, CallError> {
         self.common_version(api, max.min(api.row().decoded.max))
     }
 
-    fn common_version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
+    fn common_version(&self, api: Api, max: i16) -> Result<i16, CallError> {
         let ours = api.row().served;
         let theirs = self.handle.versions.iter().find(|(key, _)| *key == api);
         let newest = theirs.map(|(_, theirs)| {
@@ -273,12 +294,17 @@ impl Connection {
 
     /// Returns the newest version of request `R` that both sides support, up to `max`.
     pub(crate) fn version_of<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
+        Ok(self.negotiate_for::<R>(max)?)
+    }
+
+    /// As [`Connection::version_of`], for use inside the client.
+    pub(super) fn negotiate_for<R: Request>(&self, max: i16) -> Result<i16, CallError> {
         self.common_version(Api::of::<R>(), max.min(R::VERSIONS.max))
     }
 
     /// That the broker has no version of an API in which what is to be said can be said.
-    pub(super) fn lacks(&self, api: Api) -> ClientError {
-        ClientError::unsupported_api(self.peer(), api)
+    pub(super) fn lacks(&self, api: Api) -> CallError {
+        CallError::unsupported_api(self.peer(), api)
     }
 
     /// Sends a request and waits for its answer, within `request.timeout.ms`. Waits for a free
@@ -288,7 +314,16 @@ impl Connection {
         version: i16,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        self.call_within(version, request, self.handle.shared.request_timeout)
+        Ok(self.request(version, request).await?)
+    }
+
+    /// As [`Connection::call`], for use inside the client.
+    pub(super) async fn request<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, CallError> {
+        self.request_within(version, request, self.handle.shared.request_timeout)
             .await
     }
 
@@ -299,6 +334,16 @@ impl Connection {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, ClientError> {
+        Ok(self.request_within(version, request, timeout).await?)
+    }
+
+    /// As [`Connection::call_within`], for use inside the client.
+    pub(super) async fn request_within<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, CallError> {
         let shared = &self.handle.shared;
         let slot = shared.slots.acquire(1).await;
         let api = Api::of::<R>();
@@ -314,7 +359,7 @@ impl Connection {
         &self,
         version: i16,
         frame: Bytes,
-    ) -> Result<R::Response, ClientError> {
+    ) -> Result<R::Response, CallError> {
         self.handle.shared.decode::<R>(version, frame)
     }
 
@@ -342,7 +387,7 @@ impl Connection {
         api: Api,
         timeout: Duration,
         encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Answer, CallError> {
         self.handle.shared.send(slot, api, timeout, encode)
     }
 
@@ -350,7 +395,7 @@ impl Connection {
     pub(super) fn send_unanswered(
         &self,
         encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
-    ) -> Result<OneshotReceiver<()>, ClientError> {
+    ) -> Result<OneshotReceiver<()>, CallError> {
         let shared = &self.handle.shared;
         let (sender, receiver) = oneshot();
         shared.enqueue(encode, |_| None, Some(sender))?;
@@ -365,14 +410,14 @@ impl Connection {
             Some(written) => written.is_some(),
             None => {
                 let ms = timeout.as_millis();
-                self.close(shared.broken(format_args!("the broker read no request for {ms} ms")));
+                self.end(shared.broken(format_args!("the broker read no request for {ms} ms")));
                 false
             }
         }
     }
 
     /// Ends the connection for every clone; what is in flight fails with `reason`.
-    pub fn close(&self, reason: ClientError) {
+    pub(super) fn end(&self, reason: CallError) {
         self.handle.shared.end(reason);
     }
 }
@@ -384,7 +429,7 @@ impl Shared {
         api: Api,
         timeout: Duration,
         encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Answer, CallError> {
         let (sender, receiver) = oneshot();
         let deadline = self.throttled_until().unwrap_or(self.reactor.now()) + timeout;
         let in_flight = |correlation_id| {
@@ -417,14 +462,14 @@ impl Shared {
         encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
         in_flight: impl FnOnce(i32) -> Option<InFlight>,
         written: Option<OneshotSender<()>>,
-    ) -> Result<(), ClientError> {
+    ) -> Result<(), CallError> {
         let mut state = self.state.borrow_mut();
         if let Some(error) = &state.ended {
             return Err(error.clone());
         }
         let correlation_id = state.next_correlation_id;
         let pieces = encode(correlation_id, &self.client_id)
-            .map_err(|error| ClientError::Invalid(error.to_string().into()))?;
+            .map_err(|error| CallError::Invalid(error.to_string().into()))?;
         state.next_correlation_id = correlation_id.wrapping_add(1);
         let in_flight = in_flight(correlation_id);
         state.unwritten_count += usize::from(in_flight.is_some());
@@ -435,13 +480,13 @@ impl Shared {
         Ok(())
     }
 
-    fn decode<R: Request>(&self, version: i16, frame: Bytes) -> Result<R::Response, ClientError> {
+    fn decode<R: Request>(&self, version: i16, frame: Bytes) -> Result<R::Response, CallError> {
         let api = Api::of::<R>();
         if let Some(throttle_time_ms) = leading_throttle_time_ms(api, version, &frame) {
             self.throttle(api, version, throttle_time_ms);
         }
         decode_response::<R>(version, frame).map_err(|fault| {
-            let error = ClientError::malformed(Arc::clone(&self.peer), api, &fault.to_string());
+            let error = CallError::malformed(Arc::clone(&self.peer), api, &fault.to_string());
             self.end(error.clone());
             error
         })
@@ -468,15 +513,15 @@ impl Shared {
         (until != Monotonic::default() && until > self.reactor.now()).then_some(until)
     }
 
-    fn broken(&self, reason: impl ToString) -> ClientError {
-        ClientError::Connection {
+    fn broken(&self, reason: impl ToString) -> CallError {
+        CallError::Connection {
             peer: Arc::clone(&self.peer),
             reason: reason.to_string().into(),
         }
     }
 
     /// Ends the connection once; everything in flight fails with the first reason.
-    fn end(&self, reason: ClientError) {
+    fn end(&self, reason: CallError) {
         let mut state = self.state.borrow_mut();
         if state.ended.is_some() {
             return;
@@ -496,7 +541,7 @@ impl Shared {
 
     /// Hands the whole frames at the start of `buffer` to the requests that wait for them.
     /// Returns how many bytes the next frame still lacks (0: its size is not known yet).
-    fn deliver(&self, buffer: &mut BytesMut) -> Result<usize, ClientError> {
+    fn deliver(&self, buffer: &mut BytesMut) -> Result<usize, CallError> {
         while let Some(prefix) = buffer.first_chunk::<FRAME_PREFIX_SIZE>() {
             let size = response_frame_size(*prefix, RESPONSE_SIZE_MAX)
                 .map_err(|error| self.detect_tls(*prefix).unwrap_or(self.broken(error)))?;
@@ -532,15 +577,15 @@ impl Shared {
 
 /// The answer to one request, still encoded.
 pub(super) struct Answer {
-    receiver: OneshotReceiver<Result<Bytes, ClientError>>,
+    receiver: OneshotReceiver<Result<Bytes, CallError>>,
 }
 
 impl Future for Answer {
-    type Output = Result<Bytes, ClientError>;
+    type Output = Result<Bytes, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let answer = Pin::new(&mut self.receiver).poll(cx);
-        answer.map(|answer| answer.unwrap_or(Err(ClientError::Closed)))
+        answer.map(|answer| answer.unwrap_or(Err(CallError::Closed)))
     }
 }
 
@@ -620,14 +665,14 @@ async fn watch_deadlines(shared: Rc<Shared>) {
         // the broker could not know it.
         shared.closer.abort();
         let peer = Arc::clone(&shared.peer);
-        shared.end(ClientError::request_timeout(peer, api, timeout));
+        shared.end(CallError::request_timeout(peer, api, timeout));
         return;
     }
 }
 
 /// Asks for the broker's versions in our newest version, and if that is too new for it in the one
 /// that its refusal names (KIP-511).
-async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, ClientError> {
+async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, CallError> {
     let api = Api::ApiVersions;
     let mut version = api.row().decoded.max;
     let (answer_version, frame) = loop {
@@ -635,14 +680,15 @@ async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, ClientErr
         let code = frame
             .get(API_VERSIONS_ERROR_POSITION..)
             .and_then(|rest| rest.first_chunk());
-        let is_refused = code
-            .is_some_and(|code| i16::from_be_bytes(*code) == ErrorCode::UnsupportedVersion.code());
+        let is_refused = code.is_some_and(|code| {
+            i16::from_be_bytes(*code) == KafkaErrorCode::UNSUPPORTED_VERSION.code()
+        });
         if !is_refused {
             break (version, frame);
         }
         if version == 0 {
             let peer = Arc::clone(&shared.peer);
-            return Err(ClientError::unsupported_api(peer, api));
+            return Err(CallError::unsupported_api(peer, api));
         }
         // The refusal is in version 0, whatever was asked.
         let refusal = shared.decode::<ApiVersionsRequest>(0, frame)?;
@@ -653,12 +699,12 @@ async fn handshake(shared: &Rc<Shared>) -> Result<ApiVersionsResponse, ClientErr
         version = known.map_or(0, |known| known.max_version.clamp(0, version - 1));
     };
     let response = shared.decode::<ApiVersionsRequest>(answer_version, frame)?;
-    ClientError::check(response.error_code, || format!("{}", shared.peer), None)?;
+    CallError::check(response.error_code, || format!("{}", shared.peer), None)?;
     shared.throttle(api, answer_version, response.throttle_time_ms);
     Ok(response)
 }
 
-async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, ClientError> {
+async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, CallError> {
     let mut request = ApiVersionsRequest::default();
     if version >= 3 {
         request.client_software_name = StrBytes::from_static_str("ringlog");

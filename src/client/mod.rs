@@ -39,12 +39,12 @@ mod connection;
 mod consumer;
 mod coordinator;
 mod error;
-mod error_tag;
 mod fetcher;
 mod group_admin;
 mod options;
 mod producer;
 mod properties;
+mod released;
 mod routing;
 mod security;
 mod serialization;
@@ -62,9 +62,9 @@ pub(crate) use admin_metrics::BOUND_METRICS_LISTENER;
 pub use admin_producers::ProducerView;
 pub use admin_replicas::{Election, PartitionChanges, Reassignment};
 pub use admin_security::*;
-pub use admin_topics::{LogDirView, ReplicaView};
+pub use admin_topics::ReplicaView;
 pub use backoff::Backoff;
-pub use cluster_view::{BrokerAddress, ClusterView, PartitionView, TopicView};
+pub use cluster_view::{BrokerAddress, ClusterView};
 pub(crate) use configs::AnyTarget;
 pub use configs::{ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget};
 pub use connection::Connection;
@@ -77,7 +77,6 @@ pub use consumer::{
     ConsumerRecord, GroupMetadata, GroupProtocol, ListenerResult, Offsets, PendingCommit,
     RebalanceListener,
 };
-pub use error::ClientError;
 pub use fetcher::{FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset, StartOffset};
 pub use group_admin::{
     GroupDescription, GroupError, GroupListing, GroupMember, GroupOffset, PartitionLag,
@@ -93,6 +92,7 @@ pub use producer::{
     RoundRobinPartitioner, TransactionError, TransactionErrorKind,
 };
 pub use properties::{ClientProperties, ClientRole};
+pub use released::{ClientError, LogDirView, PartitionView, TopicView};
 pub use routing::Client;
 pub use security::ClientSecurity;
 pub use serialization::{

@@ -11,10 +11,10 @@ use std::sync::{Arc, OnceLock};
 use self::external::Reference;
 use self::values::Options;
 use super::consumer::{AcknowledgementMode, AcquireMode, ConsumerOptions, ShareConsumerOptions};
-use super::error::ClientError;
 use super::fetcher::{FetchOptions, StartOffset};
 use super::options::ClientOptions;
 use super::producer::{Acks, ProducerOptions};
+use super::released::ClientError;
 use super::security::{self, ClientSecurity, PROTOCOL_KEY};
 use crate::config::{
     SecurityProtocol, client_names as names, decode_properties, looks_like_a_key, properties,

@@ -9,16 +9,17 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::backoff::Backoff;
-use super::cluster_view::{BrokerAddress, ClusterView, TopicView};
+use super::cluster_view::{BrokerAddress, ClusterView};
 use super::connection::Connection;
-use super::error::ClientError;
+use super::error::CallError;
 use super::options::ClientOptions;
+use super::released::{ClientError, TopicView};
 use super::security::ClientSecurity;
 use crate::io::{Notify, Permit, Reactor, Semaphore};
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::{MetadataRequest, TopicName};
 use crate::protocol::{Api, StrBytes};
-use crate::types::{ErrorCode, Monotonic, NodeId, PartitionIndex};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, PartitionIndex};
 
 /// After this many refreshes in a row without a change, the next one asks another broker. A broker
 /// that is cut off from the controller keeps responding with outdated leaders.
@@ -50,7 +51,7 @@ struct Inner {
     wanted: RefCell<BTreeMap<Arc<str>, u64>>,
     is_refreshing: Cell<bool>,
     /// How the last refresh ended.
-    last_refresh: RefCell<Result<(), ClientError>>,
+    last_refresh: RefCell<Result<(), CallError>>,
     refreshed: Notify,
     /// For metadata, and for admin calls that any broker answers.
     any: RefCell<Option<Connection>>,
@@ -173,6 +174,11 @@ impl Client {
 
     /// Asks for the metadata of all topics in use, once; joins a refresh that is under way.
     pub async fn refresh(&self) -> Result<Rc<ClusterView>, ClientError> {
+        Ok(self.refresh_view().await?)
+    }
+
+    /// As [`Client::refresh`], for use inside the client.
+    pub(super) async fn refresh_view(&self) -> Result<Rc<ClusterView>, CallError> {
         let refreshed = self.inner.refreshed.notified();
         self.start_refresh();
         refreshed.await;
@@ -191,16 +197,16 @@ impl Client {
                     refreshed.await;
                     continue;
                 }
-                Err(error) if error.is_authentication_failure() => return error,
+                Err(error) if error.is_authentication_failure() => return error.into(),
                 Err(_) => {}
             }
             // Who reads or writes may have its broker back without asking for metadata again.
             let found = self.inner.reactor.timeout(patience, self.found()).await;
             // The time may have passed while this shard was busy, and asked nobody.
             if found.is_none()
-                && let Err(error) = self.refresh().await
+                && let Err(error) = self.refresh_view().await
             {
-                return error;
+                return error.into();
             }
         }
     }
@@ -208,7 +214,7 @@ impl Client {
     /// Asks for metadata until a broker answers.
     pub async fn found(&self) {
         let mut backoff = self.reconnect_backoff();
-        while self.refresh().await.is_err() {
+        while self.refresh_view().await.is_err() {
             let pause = backoff.next(&self.inner.reactor);
             self.inner.reactor.sleep(pause).await;
         }
@@ -220,14 +226,14 @@ impl Client {
         &self,
         name: &str,
         partition: PartitionIndex,
-    ) -> Result<TopicView, ClientError> {
-        let known = self.topic(name).await?;
+    ) -> Result<TopicView, CallError> {
+        let known = self.usable_topic(name).await?;
         let index = usize::try_from(partition);
         if index.map_or(true, |index| index < known.partitions.len()) {
             return Ok(known);
         }
-        self.refresh().await?;
-        self.topic(name).await
+        self.refresh_view().await?;
+        self.usable_topic(name).await
     }
 
     /// Starts a refresh in the background if none is under way.
@@ -247,9 +253,9 @@ impl Client {
         self.inner.reactor.spawn(refresh).detach();
     }
 
-    async fn fetch_metadata(&self) -> Result<(), ClientError> {
+    async fn fetch_metadata(&self) -> Result<(), CallError> {
         let connection = self.any_connection().await?;
-        let version = connection.api_version(Api::Metadata, i16::MAX)?;
+        let version = connection.negotiate(Api::Metadata, i16::MAX)?;
         let wanted: Vec<Arc<str>> = self.inner.wanted.borrow().keys().cloned().collect();
         let topics = wanted.iter().map(|name| {
             let name = StrBytes::from_string(name.to_string());
@@ -260,8 +266,8 @@ impl Client {
             .with_allow_auto_topic_creation(
                 version < 4 || self.inner.options.allow_auto_create_topics,
             );
-        let response = connection.call(version, &request).await?;
-        ClientError::check(response.error_code, || "Metadata request".into(), None)?;
+        let response = connection.request(version, &request).await?;
+        CallError::check(response.error_code, || "Metadata request".into(), None)?;
         let known = self.view();
         let view = known.updated(&response);
         self.inner.refreshed_at.set(self.inner.reactor.now());
@@ -305,6 +311,11 @@ impl Client {
     /// A topic that exists and all of whose partitions are known, waiting for it (and its
     /// creation, where that is allowed) up to `api_timeout`.
     pub async fn topic(&self, name: &str) -> Result<TopicView, ClientError> {
+        Ok(self.usable_topic(name).await?)
+    }
+
+    /// As [`Client::topic`], for use inside the client.
+    pub(super) async fn usable_topic(&self, name: &str) -> Result<TopicView, CallError> {
         let may_appear = self.inner.options.allow_auto_create_topics;
         self.wait_for_topic(name, may_appear).await
     }
@@ -313,10 +324,12 @@ impl Client {
     /// created. Brokers learn of a new topic at different times and report it as unknown until
     /// then, which [`Client::topic`] takes to mean that it does not exist.
     pub async fn created_topic(&self, name: &str) -> Result<TopicView, ClientError> {
-        self.wait_for_topic(name, true).await
+        self.wait_for_topic(name, true)
+            .await
+            .map_err(ClientError::from)
     }
 
-    async fn wait_for_topic(&self, name: &str, may_appear: bool) -> Result<TopicView, ClientError> {
+    async fn wait_for_topic(&self, name: &str, may_appear: bool) -> Result<TopicView, CallError> {
         let deadline = self.inner.reactor.now() + self.inner.options.api_timeout;
         let mut backoff = self.retry_backoff();
         // An error may have gone since: nobody else need have asked.
@@ -325,7 +338,7 @@ impl Client {
         let mut must_refresh = self.want(name) || !is_known;
         loop {
             let error = match if must_refresh {
-                self.refresh().await
+                self.refresh_view().await
             } else {
                 Ok(self.view())
             } {
@@ -333,16 +346,20 @@ impl Client {
                 Ok(view) => match view.topics.get(name) {
                     Some(topic) if !topic.error.is_error() => return Ok(topic.clone()),
                     known => {
-                        let code = known.map_or(ErrorCode::UnknownTopicOrPartition, |t| t.error);
+                        let code = known.map_or(
+                            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                            TopicView::kafka_code,
+                        );
                         let subject = || format!("topic `{name}`");
-                        ClientError::check(code.code(), subject, None)
+                        CallError::check(code.code(), subject, None)
                             .expect_err("an error code is an error")
                     }
                 },
             };
             must_refresh = true;
-            let is_hopeless =
-                error.code() == Some(ErrorCode::UnknownTopicOrPartition) && !may_appear;
+            let is_hopeless = error.broker_code()
+                == Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+                && !may_appear;
             let pause = backoff.next(&self.inner.reactor);
             let is_late = self.inner.reactor.now() + pause > deadline;
             if !error.is_retriable() || is_late || (is_hopeless && backoff.attempts() > 1) {
@@ -373,17 +390,17 @@ impl Client {
 
     /// Returns a shared connection to one broker, for short calls. A failure to connect is
     /// [`ClientError::Unreachable`], which tells the caller that its request was not sent.
-    pub(super) async fn connection(&self, node: NodeId) -> Result<Connection, ClientError> {
+    pub(super) async fn connection(&self, node: NodeId) -> Result<Connection, CallError> {
         let _turn = self.permit_to_open(Some(node)).await;
         if let Some(known) = self.inner.by_node.borrow().get(&node)
-            && known.ended().is_none()
+            && known.end_reason().is_none()
         {
             return Ok(known.clone());
         }
-        let connection = self.open(node).await.map_err(|error| match &error {
-            ClientError::Connection { peer, .. }
-            | ClientError::RequestTimeout { peer, .. }
-            | ClientError::Malformed { peer, .. } => ClientError::Unreachable {
+        let connection = self.open_node(node).await.map_err(|error| match &error {
+            CallError::Connection { peer, .. }
+            | CallError::RequestTimeout { peer, .. }
+            | CallError::Malformed { peer, .. } => CallError::Unreachable {
                 servers: Arc::clone(peer),
                 reason: connect_failure(&error),
             },
@@ -409,23 +426,28 @@ impl Client {
 
     /// A new connection to one broker, the caller's own.
     pub async fn open(&self, node: NodeId) -> Result<Connection, ClientError> {
+        Ok(self.open_node(node).await?)
+    }
+
+    /// As [`Client::open`], for use inside the client.
+    pub(super) async fn open_node(&self, node: NodeId) -> Result<Connection, CallError> {
         let address = self.view().brokers.get(&node).cloned();
-        let address = address.ok_or(ClientError::UnknownBroker(node))?;
+        let address = address.ok_or(CallError::UnknownBroker(node))?;
         self.open_address(&address).await
     }
 
     pub(super) async fn open_address(
         &self,
         address: &BrokerAddress,
-    ) -> Result<Connection, ClientError> {
-        Connection::open_with(self.reactor(), address, self.options(), self.security()).await
+    ) -> Result<Connection, CallError> {
+        Connection::establish(self.reactor(), address, self.options(), self.security()).await
     }
 
     /// A shared connection to any broker: the known ones first, then the bootstrap servers.
-    pub(super) async fn any_connection(&self) -> Result<Connection, ClientError> {
+    pub(super) async fn any_connection(&self) -> Result<Connection, CallError> {
         let _turn = self.permit_to_open(None).await;
         if let Some(known) = &*self.inner.any.borrow()
-            && known.ended().is_none()
+            && known.end_reason().is_none()
         {
             return Ok(known.clone());
         }
@@ -465,7 +487,7 @@ impl Client {
         if let Some(error) = rejection {
             return Err(error);
         }
-        Err(ClientError::Unreachable {
+        Err(CallError::Unreachable {
             servers: self.inner.options.bootstrap_servers.join(",").into(),
             reason: last,
         })
@@ -497,9 +519,9 @@ async fn first_finished<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> F::Output 
 }
 
 /// Returns the reason for [`ClientError::Unreachable`], which already names the addresses.
-fn connect_failure(error: &ClientError) -> Arc<str> {
+fn connect_failure(error: &CallError) -> Arc<str> {
     match error {
-        ClientError::Connection { reason, .. } => Arc::clone(reason),
+        CallError::Connection { reason, .. } => Arc::clone(reason),
         other => other.to_string().into(),
     }
 }

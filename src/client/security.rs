@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use super::error::ClientError;
 use super::properties::values::boolean;
+use super::released::ClientError;
 use crate::config::{SecurityProperties, SecurityProtocol, client_names};
 use crate::security::files;
 use crate::security::sasl::SaslClient;

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::group_configs::CONFIGURED_GROUPS_MAX;
 use super::machine::Controller;
 use super::request::{
-    AlterConfigs, AlterResource, AlterResult, ConfigChange, ConfigOperation, ControllerReply,
-    Decision,
+    AlterConfigs, AlterResource, ConfigAlteration, ConfigChange, ConfigOperation,
+    ControllerResponse, Decision,
 };
 use super::tiering::keep_restore_source;
 use crate::config::{
@@ -24,10 +24,10 @@ use crate::metadata::{
     AnyRecord, ConfigRecord, ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE,
     MetadataRecord, validate_topic_name,
 };
-use crate::types::{ErrorCode, NodeId};
+use crate::types::{KafkaErrorCode, NodeId};
 
 /// Why one resource is not changed.
-pub(super) struct Refusal(pub(super) ErrorCode, pub(super) String);
+pub(super) struct Refusal(pub(super) KafkaErrorCode, pub(super) String);
 
 /// What a key gets: a value, or its default again.
 type Change = (String, Option<String>);
@@ -61,10 +61,10 @@ impl Controller {
             };
             let refused = altered.map(|altered| records.extend(altered)).err();
             let (error, message) = match refused {
-                None => (ErrorCode::None, None),
+                None => (KafkaErrorCode::NONE, None),
                 Some(Refusal(error, message)) => (error, Some(message)),
             };
-            results.push(AlterResult {
+            results.push(ConfigAlteration {
                 resource_type: resource.resource_type,
                 name: resource.name,
                 error,
@@ -74,7 +74,7 @@ impl Controller {
         if records.len() > super::RECORDS_PER_REQUEST_MAX {
             records.clear();
             for result in &mut results {
-                result.error = ErrorCode::PolicyViolation;
+                result.error = KafkaErrorCode::POLICY_VIOLATION;
                 result.message =
                     Some("Unable to perform excessively large batch operation.".into());
             }
@@ -84,7 +84,7 @@ impl Controller {
         }
         Decision {
             records,
-            reply: ControllerReply::AlterConfigs(results),
+            reply: ControllerResponse::AlterConfigs(results),
         }
     }
 
@@ -101,7 +101,7 @@ impl Controller {
                 self.check_topic(&target.name, &wanted)?;
                 keep_restore_source(&resource.change, &current, &mut wanted)
                     .and_then(|()| self.check_tiered_topic(&target.name, &current, &wanted))
-                    .map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
+                    .map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
                 (target, current, wanted)
             }
             Target::Broker(target, level) => {
@@ -116,7 +116,7 @@ impl Controller {
             }
         };
         let storable = self.image.check_storable(&current, &wanted);
-        storable.map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
+        storable.map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
         let changes = changes(&current, wanted);
         let records = changes.into_iter().map(|(key, value)| {
             MetadataRecord::Config(ConfigRecord {
@@ -177,14 +177,14 @@ impl Controller {
             return Err(invalid(message.to_owned()));
         }
         validate_topic_name(name)
-            .map_err(|message| Refusal(ErrorCode::InvalidTopicException, message))?;
+            .map_err(|message| Refusal(KafkaErrorCode::INVALID_TOPIC_EXCEPTION, message))?;
         self.dynamic()
             .topic(wanted)
-            .map_err(|error| Refusal(ErrorCode::InvalidConfig, error.to_string()))?;
+            .map_err(|error| Refusal(KafkaErrorCode::INVALID_CONFIG, error.to_string()))?;
         match self.image.topic_by_name(name) {
             Some(_) => Ok(()),
             None => Err(Refusal(
-                ErrorCode::UnknownTopicOrPartition,
+                KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                 format!("The topic '{name}' does not exist."),
             )),
         }
@@ -206,8 +206,8 @@ impl Controller {
         let checked = self.dynamic().check(level, &checked.collect());
         checked.map_err(|error| {
             let code = match error {
-                InvalidBrokerConfig::UnknownName { .. } => ErrorCode::InvalidConfig,
-                _ => ErrorCode::InvalidRequest,
+                InvalidBrokerConfig::UnknownName { .. } => KafkaErrorCode::INVALID_CONFIG,
+                _ => KafkaErrorCode::INVALID_REQUEST,
             };
             Refusal(code, error.to_string())
         })
@@ -221,7 +221,7 @@ enum Target {
 }
 
 pub(super) fn invalid(message: String) -> Refusal {
-    Refusal(ErrorCode::InvalidRequest, message)
+    Refusal(KafkaErrorCode::INVALID_REQUEST, message)
 }
 
 /// Resources that stand more than once.
@@ -292,7 +292,7 @@ fn operate(
             let Some(key) = list else {
                 let verb = if appends { "APPEND" } else { "SUBTRACT" };
                 return Err(Refusal(
-                    ErrorCode::InvalidConfig,
+                    KafkaErrorCode::INVALID_CONFIG,
                     format!("Can't {verb} to key {name} because its type is not LIST."),
                 ));
             };

@@ -1,10 +1,10 @@
 //! Brokers that start, and what a new cluster begins with.
 
 use super::machine::Controller;
-use super::request::{ControllerReply, Outcome};
+use super::request::{BaseDecision, ControllerResponse};
 use crate::metadata::{FeatureRecord, MetadataRecord, RegisterBroker};
 use crate::protocol::METADATA_LEVEL;
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// The first batch of an empty metadata log.
 pub fn bootstrap_records() -> Vec<MetadataRecord> {
@@ -23,15 +23,15 @@ pub(crate) fn bootstrap_records_at(level: i16) -> Vec<MetadataRecord> {
 
 impl Controller {
     /// Replaying the registration bumps the leader epochs: see [`RegisterBroker`].
-    pub(super) fn register_broker(&self, request: RegisterBroker) -> Outcome {
+    pub(super) fn register_broker(&self, request: RegisterBroker) -> BaseDecision {
         let last = self.image.broker(request.node_id);
         if last.is_some_and(|last| request.broker_epoch <= last.broker_epoch) {
-            let stale = Err(ErrorCode::InvalidRequest);
-            return Controller::answer(ControllerReply::RegisterBroker(stale));
+            let stale = Err(KafkaErrorCode::INVALID_REQUEST);
+            return Controller::answer(ControllerResponse::RegisterBroker(stale));
         }
-        Outcome {
+        BaseDecision {
             records: vec![MetadataRecord::RegisterBroker(request)],
-            reply: ControllerReply::RegisterBroker(Ok(())),
+            reply: ControllerResponse::RegisterBroker(Ok(())),
         }
     }
 }

@@ -2,7 +2,7 @@
 //! was given out since must not be given out again.
 
 use super::machine::Controller;
-use super::request::{ControllerReply, LogsAhead, Outcome};
+use super::request::{BaseDecision, ControllerResponse, LogsAhead};
 use crate::metadata::{MetadataRecord, ProducerIdsRecord};
 use crate::types::{LeaderEpoch, PartitionIndex, TopicIdPartition};
 
@@ -46,7 +46,7 @@ impl Controller {
     }
 
     /// Only what is behind changes.
-    pub(super) fn catch_up(&self, ahead: &LogsAhead) -> Outcome {
+    pub(super) fn catch_up(&self, ahead: &LogsAhead) -> BaseDecision {
         let partitions = ahead
             .leader_epochs
             .iter()
@@ -61,9 +61,9 @@ impl Controller {
                 next_producer_id: ahead.next_producer_id,
             }));
         }
-        Outcome {
+        BaseDecision {
             records,
-            reply: ControllerReply::CatchUp,
+            reply: ControllerResponse::CatchUp,
         }
     }
 }

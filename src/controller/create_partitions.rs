@@ -7,10 +7,10 @@ use super::directories::DirectoryPlacer;
 use super::machine::Controller;
 use super::placement::{Placement, Refusal};
 use super::request::{
-    ControllerReply, CreatePartitions, CreatePartitionsResult, GrownTopic, Outcome,
+    BaseDecision, ControllerResponse, CreatePartitions, GrownTopic, PartitionCreation,
 };
 use crate::metadata::{MetadataRecord, TopicImage};
-use crate::types::{ErrorCode, FILE_NAME_SIZE_MAX, TopicIdPartition};
+use crate::types::{FILE_NAME_SIZE_MAX, KafkaErrorCode, TopicIdPartition};
 
 impl Controller {
     /// The duplicates are answered first, then the others in their order.
@@ -18,14 +18,14 @@ impl Controller {
         &self,
         request: CreatePartitions,
         mut placer: DirectoryPlacer,
-    ) -> Outcome {
+    ) -> BaseDecision {
         let (topics, duplicates) = split_duplicates(request.topics);
         let mut results = Vec::new();
         for name in duplicates {
             let message = Some("Duplicate topic name.".to_owned());
-            results.push(CreatePartitionsResult {
+            results.push(PartitionCreation {
                 name,
-                error: ErrorCode::InvalidRequest,
+                error: KafkaErrorCode::INVALID_REQUEST,
                 message,
             });
         }
@@ -35,11 +35,11 @@ impl Controller {
             let grown =
                 present.map(|present| self.grow(&topic, present, &mut records, &mut placer));
             let (error, message) = match grown {
-                None => (ErrorCode::UnknownTopicOrPartition, None),
-                Some(Ok(())) => (ErrorCode::None, None),
+                None => (KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
+                Some(Ok(())) => (KafkaErrorCode::NONE, None),
                 Some(Err(Refusal(error, message))) => (error, Some(message)),
             };
-            results.push(CreatePartitionsResult {
+            results.push(PartitionCreation {
                 name: topic.name,
                 error,
                 message,
@@ -48,9 +48,9 @@ impl Controller {
         if request.validate_only {
             records.clear();
         }
-        Outcome {
+        BaseDecision {
             records,
-            reply: ControllerReply::CreatePartitions(results),
+            reply: ControllerResponse::CreatePartitions(results),
         }
     }
 
@@ -65,7 +65,7 @@ impl Controller {
         let additional = additional(grown, present)?;
         if additional > RECORDS_PER_REQUEST_MAX - records.len() {
             return Err(Refusal(
-                ErrorCode::PolicyViolation,
+                KafkaErrorCode::POLICY_VIOLATION,
                 "Excessively large number of partitions per request.".to_owned(),
             ));
         }
@@ -96,7 +96,7 @@ impl Controller {
             let factor = i16::try_from(replica_count).unwrap_or(i16::MAX);
             return self
                 .spread(topic.topic_id, partitions, factor)
-                .map_err(|message| Refusal(ErrorCode::InvalidReplicationFactor, message));
+                .map_err(|message| Refusal(KafkaErrorCode::INVALID_REPLICATION_FACTOR, message));
         };
         for (broker_ids, partition) in assignments.iter().zip(present..) {
             self.check_assignment(broker_ids, Some(replica_count))?;
@@ -116,7 +116,7 @@ fn partitions_max(topic: &str) -> usize {
 
 /// By how many partitions a topic is to grow that has `present` of them.
 fn additional(grown: &GrownTopic, present: usize) -> Result<usize, Refusal> {
-    let invalid = |message| Err(Refusal(ErrorCode::InvalidPartitions, message));
+    let invalid = |message| Err(Refusal(KafkaErrorCode::INVALID_PARTITIONS, message));
     let wanted = usize::try_from(grown.count).unwrap_or(0);
     if wanted == present {
         return invalid(format!("Topic already has {present} partition(s)."));
@@ -138,7 +138,7 @@ fn additional(grown: &GrownTopic, present: usize) -> Result<usize, Refusal> {
     let additional = wanted - present;
     match &grown.assignments {
         Some(assignments) if assignments.len() != additional => Err(Refusal(
-            ErrorCode::InvalidReplicaAssignment,
+            KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
             format!(
                 "Attempted to add {additional} additional partition(s), but only {} assignment(s) \
                  were specified.",

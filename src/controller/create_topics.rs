@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::directories::DirectoryPlacer;
 use super::machine::Controller;
 use super::placement::{Placement, Refusal};
-use super::request::{ControllerReply, CreateTopicResult, CreateTopics, NewTopic, Outcome};
+use super::request::{BaseDecision, ControllerResponse, CreateTopics, NewTopic, TopicCreation};
 use crate::config::Source;
 use crate::metadata::{
     CLUSTER_METADATA_TOPIC, ConfigRecord, ConfigResource, GROUP_METADATA_TOPIC, MetadataRecord,
     SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC, TopicRecord, collision_key,
     validate_topic_name,
 };
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{KafkaErrorCode, TopicId};
 
 /// Records of one request, hence of one atomic batch, at most (Kafka's
 /// `MAX_RECORDS_PER_USER_OP`): a request for more partitions is refused before it reserves memory.
@@ -26,7 +26,7 @@ impl Controller {
         &self,
         request: CreateTopics,
         mut placer: DirectoryPlacer,
-    ) -> Outcome {
+    ) -> BaseDecision {
         let (topics, duplicates) = split_duplicates(request.topics);
         let refuse_all = self.too_many_partitions(&topics);
         let mut records = Vec::new();
@@ -34,29 +34,29 @@ impl Controller {
         for topic in topics {
             let created = match refuse_all {
                 true => Err(Refusal(
-                    ErrorCode::PolicyViolation,
+                    KafkaErrorCode::POLICY_VIOLATION,
                     "Excessively large number of partitions per request.".to_owned(),
                 )),
                 false => self.create_topic(&topic, &mut records, &mut placer),
             };
             results.push(created.unwrap_or_else(|Refusal(error, message)| {
-                CreateTopicResult::error(&topic.name, error, message)
+                TopicCreation::error(&topic.name, error, message)
             }));
         }
         for name in duplicates {
             let message = "Duplicate topic name.".to_owned();
-            results.push(CreateTopicResult::error(
+            results.push(TopicCreation::error(
                 &name,
-                ErrorCode::InvalidRequest,
+                KafkaErrorCode::INVALID_REQUEST,
                 message,
             ));
         }
         if request.validate_only {
             records.clear();
         }
-        Outcome {
+        BaseDecision {
             records,
-            reply: ControllerReply::CreateTopics(results),
+            reply: ControllerResponse::CreateTopics(results),
         }
     }
 
@@ -64,7 +64,7 @@ impl Controller {
         &self,
         topics: Vec<(String, TopicId)>,
         mut placer: DirectoryPlacer,
-    ) -> Outcome {
+    ) -> BaseDecision {
         let mut records = Vec::new();
         let mut results = Vec::new();
         let mut seen = BTreeSet::new();
@@ -74,10 +74,10 @@ impl Controller {
             }
             if let Some(topic) = self.image.topic_by_name(&name) {
                 let replication_factor = topic.partitions.first().map_or(0, |p| p.replicas.len());
-                results.push(CreateTopicResult {
+                results.push(TopicCreation {
                     name,
                     topic_id: topic.topic_id,
-                    error: ErrorCode::None,
+                    error: KafkaErrorCode::NONE,
                     message: None,
                     partition_count: topic.partitions.len() as i32,
                     replication_factor: replication_factor as i16,
@@ -87,25 +87,25 @@ impl Controller {
             }
             if name == CLUSTER_METADATA_TOPIC {
                 // Not refused as a creation is: nobody asked for one.
-                let (error, message) = (ErrorCode::UnknownTopicOrPartition, String::new());
-                results.push(CreateTopicResult::error(&name, error, message));
+                let (error, message) = (KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, String::new());
+                results.push(TopicCreation::error(&name, error, message));
                 continue;
             }
             let topic = self.auto_created(name, topic_id);
             let created = match self.too_many_records(&topic, records.len()) {
                 true => Err(Refusal(
-                    ErrorCode::PolicyViolation,
+                    KafkaErrorCode::POLICY_VIOLATION,
                     "Excessively large number of partitions per request.".to_owned(),
                 )),
                 false => self.create_topic(&topic, &mut records, &mut placer),
             };
             results.push(created.unwrap_or_else(|Refusal(error, message)| {
-                CreateTopicResult::error(&topic.name, error, message)
+                TopicCreation::error(&topic.name, error, message)
             }));
         }
-        Outcome {
+        BaseDecision {
             records,
-            reply: ControllerReply::CreateTopics(results),
+            reply: ControllerResponse::CreateTopics(results),
         }
     }
 
@@ -202,12 +202,12 @@ impl Controller {
         topic: &NewTopic,
         records: &mut Vec<MetadataRecord>,
         placer: &mut DirectoryPlacer,
-    ) -> Result<CreateTopicResult, Refusal> {
+    ) -> Result<TopicCreation, Refusal> {
         self.check_name(&topic.name)?;
         let configs = self.check_configs(topic)?;
         let placement = self.place(topic)?;
         self.check_restore(&configs, placement.len(), records)
-            .map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
+            .map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
         records.push(MetadataRecord::Topic(TopicRecord {
             topic_id: topic.topic_id,
             name: topic.name.as_str().into(),
@@ -220,10 +220,10 @@ impl Controller {
             }));
         }
         records.extend(self.partition_records(topic.topic_id, 0, &placement, placer));
-        Ok(CreateTopicResult {
+        Ok(TopicCreation {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
-            error: ErrorCode::None,
+            error: KafkaErrorCode::NONE,
             message: None,
             partition_count: placement.len() as i32,
             replication_factor: placement[0].len() as i16,
@@ -234,13 +234,13 @@ impl Controller {
     fn check_name(&self, name: &str) -> Result<(), Refusal> {
         if name == CLUSTER_METADATA_TOPIC {
             let message = format!("Creation of internal topic {name} is prohibited.");
-            return Err(Refusal(ErrorCode::InvalidRequest, message));
+            return Err(Refusal(KafkaErrorCode::INVALID_REQUEST, message));
         }
         if self.image.topic_by_name(name).is_some() {
             let message = format!("Topic '{name}' already exists.");
-            return Err(Refusal(ErrorCode::TopicAlreadyExists, message));
+            return Err(Refusal(KafkaErrorCode::TOPIC_ALREADY_EXISTS, message));
         }
-        let invalid = |message| Refusal(ErrorCode::InvalidTopicException, message);
+        let invalid = |message| Refusal(KafkaErrorCode::INVALID_TOPIC_EXCEPTION, message);
         validate_topic_name(name).map_err(invalid)?;
         let colliding = collision_key(name).and_then(|key| self.colliding.get(&key)?.first());
         match colliding {
@@ -252,7 +252,7 @@ impl Controller {
     }
 
     fn check_configs(&self, topic: &NewTopic) -> Result<BTreeMap<String, String>, Refusal> {
-        let invalid = |message| Refusal(ErrorCode::InvalidConfig, message);
+        let invalid = |message| Refusal(KafkaErrorCode::INVALID_CONFIG, message);
         let mut configs = BTreeMap::new();
         let mut without_value = Vec::new();
         for (key, value) in &topic.configs {
@@ -286,13 +286,16 @@ impl Controller {
             let message =
                 "Replication factor must be larger than 0, or -1 to use the default value.";
             return Err(Refusal(
-                ErrorCode::InvalidReplicationFactor,
+                KafkaErrorCode::INVALID_REPLICATION_FACTOR,
                 message.to_owned(),
             ));
         }
         if topic.partition_count < -1 || topic.partition_count == 0 {
             let message = "Number of partitions was set to an invalid non-positive value.";
-            return Err(Refusal(ErrorCode::InvalidPartitions, message.to_owned()));
+            return Err(Refusal(
+                KafkaErrorCode::INVALID_PARTITIONS,
+                message.to_owned(),
+            ));
         }
         let replication_factor = match topic.replication_factor {
             -1 => self.config.default_replication_factor,
@@ -302,7 +305,7 @@ impl Controller {
         self.spread(topic.topic_id, partitions, replication_factor)
             .map_err(|message| {
                 Refusal(
-                    ErrorCode::InvalidReplicationFactor,
+                    KafkaErrorCode::INVALID_REPLICATION_FACTOR,
                     format!(
                         "Unable to replicate the partition {replication_factor} time(s): {message}"
                     ),
@@ -313,7 +316,7 @@ impl Controller {
     fn place_manually(&self, topic: &NewTopic) -> Result<Placement, Refusal> {
         let invalid = |message: &str| {
             let message = format!("A manual partition assignment was specified, but {message}");
-            Refusal(ErrorCode::InvalidRequest, message)
+            Refusal(KafkaErrorCode::INVALID_REQUEST, message)
         };
         if topic.replication_factor != -1 {
             return Err(invalid("replication factor was not set to -1."));
@@ -327,7 +330,7 @@ impl Controller {
             let partition = assignment.partition;
             if placed.contains_key(&partition) {
                 return Err(Refusal(
-                    ErrorCode::InvalidReplicaAssignment,
+                    KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
                     format!(
                         "Found multiple manual partition assignments for partition {partition}"
                     ),
@@ -340,7 +343,7 @@ impl Controller {
         }
         if placed.keys().copied().ne(0..placed.len() as i32) {
             return Err(Refusal(
-                ErrorCode::InvalidReplicaAssignment,
+                KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
                 "partitions should be a consecutive 0-based integer sequence".to_owned(),
             ));
         }

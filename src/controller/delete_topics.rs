@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::machine::Controller;
-use super::request::{ControllerReply, DeleteTopicResult, DeleteTopics, Outcome, TopicReference};
+use super::request::{
+    BaseDecision, ControllerResponse, DeleteTopics, TopicDeletion, TopicReference,
+};
 use crate::metadata::{MetadataRecord, RemoveTopicRecord};
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{KafkaErrorCode, TopicId};
 
 impl Controller {
-    pub(super) fn delete_topics(&self, request: DeleteTopics) -> Outcome {
+    pub(super) fn delete_topics(&self, request: DeleteTopics) -> BaseDecision {
         let mut records = Vec::new();
         let results = match self.config.delete_topic_enable {
             true => {
@@ -21,9 +23,9 @@ impl Controller {
             }
             false => request.topics.into_iter().map(deletion_disabled).collect(),
         };
-        Outcome {
+        BaseDecision {
             records,
-            reply: ControllerReply::DeleteTopics(results),
+            reply: ControllerResponse::DeleteTopics(results),
         }
     }
 
@@ -53,7 +55,7 @@ impl Controller {
         repeated: bool,
         doubly: &BTreeSet<TopicId>,
         records: &mut Vec<MetadataRecord>,
-    ) -> Option<DeleteTopicResult> {
+    ) -> Option<TopicDeletion> {
         let by_id = reference.topic_id != TopicId::ZERO;
         let refused = match (&reference.name, by_id) {
             (None, false) => Some("Neither topic name nor id were specified."),
@@ -63,7 +65,7 @@ impl Controller {
             _ => None,
         };
         if let Some(message) = refused {
-            let error = ErrorCode::InvalidRequest;
+            let error = KafkaErrorCode::INVALID_REQUEST;
             return Some(deletion_failed(reference, error, message));
         }
         let found = match &reference.name {
@@ -83,31 +85,31 @@ impl Controller {
         };
         if is_named_both_ways {
             let message = "The provided topic name maps to an ID that was already supplied.";
-            let error = ErrorCode::InvalidRequest;
+            let error = KafkaErrorCode::INVALID_REQUEST;
             return Some(deletion_failed(reference, error, message));
         }
         records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord {
             topic_id: topic.topic_id,
         }));
-        Some(DeleteTopicResult {
+        Some(TopicDeletion {
             name: reference.name,
             topic_id: reference.topic_id,
-            error: ErrorCode::None,
+            error: KafkaErrorCode::NONE,
             message: None,
         })
     }
 }
 
-fn unknown(reference: TopicReference) -> DeleteTopicResult {
+fn unknown(reference: TopicReference) -> TopicDeletion {
     match reference.topic_id == TopicId::ZERO {
         true => deletion_failed(
             reference,
-            ErrorCode::UnknownTopicOrPartition,
+            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             "This server does not host this topic-partition.",
         ),
         false => deletion_failed(
             reference,
-            ErrorCode::UnknownTopicId,
+            KafkaErrorCode::UNKNOWN_TOPIC_ID,
             "This server does not host this topic ID.",
         ),
     }
@@ -129,21 +131,21 @@ fn distinct(references: Vec<TopicReference>) -> Vec<(TopicReference, bool)> {
 }
 
 /// As for a whole request that is refused, there is no sentence.
-fn deletion_disabled(reference: TopicReference) -> DeleteTopicResult {
-    DeleteTopicResult {
+fn deletion_disabled(reference: TopicReference) -> TopicDeletion {
+    TopicDeletion {
         name: reference.name,
         topic_id: reference.topic_id,
-        error: ErrorCode::TopicDeletionDisabled,
+        error: KafkaErrorCode::TOPIC_DELETION_DISABLED,
         message: None,
     }
 }
 
 fn deletion_failed(
     reference: TopicReference,
-    error: ErrorCode,
+    error: KafkaErrorCode,
     message: &str,
-) -> DeleteTopicResult {
-    DeleteTopicResult {
+) -> TopicDeletion {
+    TopicDeletion {
         name: reference.name,
         topic_id: reference.topic_id,
         error,

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::machine::Controller;
-use super::request::{ControllerReply, Outcome};
+use super::request::{BaseDecision, ControllerResponse};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
@@ -104,7 +104,10 @@ fn has_more_room(a: &(DirectorySpace, u64), b: &(DirectorySpace, u64)) -> bool {
 impl Controller {
     /// Records where this node has found partitions that the metadata has elsewhere or nowhere
     /// (Kafka's AssignReplicasToDirs, KIP-858). Those that are not known are left out.
-    pub(super) fn assign_directories(&self, found: &[(TopicIdPartition, DirectoryId)]) -> Outcome {
+    pub(super) fn assign_directories(
+        &self,
+        found: &[(TopicIdPartition, DirectoryId)],
+    ) -> BaseDecision {
         let node_id = self.config.node_id;
         let records = found.iter().filter_map(|&(of, directory)| {
             let partition = self.image.partition(of)?;
@@ -113,9 +116,9 @@ impl Controller {
             let record = || MetadataRecord::Partition(partition.assigned(of, node_id, directory));
             (is_new && is_ours).then(record)
         });
-        Outcome {
+        BaseDecision {
             records: records.collect(),
-            reply: ControllerReply::AssignDirectories,
+            reply: ControllerResponse::AssignDirectories,
         }
     }
 }

@@ -7,7 +7,7 @@ use super::machine::Controller;
 use super::request::AlterResource;
 use crate::config::{VALUE_SIZE_MAX, group_overrides};
 use crate::metadata::{AnyRecord, GroupConfigRecord};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// The number of groups that may have settings. Each change copies the image's map of them.
 pub(super) const CONFIGURED_GROUPS_MAX: usize = 10_000;
@@ -31,16 +31,16 @@ impl Controller {
         let current = current.cloned().unwrap_or_default();
         let wanted = wanted(&resource.change, &current, group_overrides::key)?;
         let wanted = group_overrides::validate(&self.config.settings, &wanted)
-            .map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
+            .map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
         let storable = self.image.check_storable(&current, &wanted);
-        storable.map_err(|message| Refusal(ErrorCode::InvalidConfig, message))?;
+        storable.map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
         if current.is_empty() && !wanted.is_empty() {
             *room = room.checked_sub(1).ok_or_else(|| {
                 let message = format!(
                     "At most {CONFIGURED_GROUPS_MAX} groups can have settings. Delete those of \
                      groups that no longer exist."
                 );
-                Refusal(ErrorCode::PolicyViolation, message)
+                Refusal(KafkaErrorCode::POLICY_VIOLATION, message)
             })?;
         }
         let group_id: Arc<str> = resource.name.as_str().into();

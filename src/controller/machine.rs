@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::cluster::{ClusterSettings, SoftState};
 use super::directories::{DirectoryPlacer, DirectorySpace};
-use super::request::{ControllerReply, ControllerRequest, Decision, Outcome};
+use super::request::{BaseDecision, ControllerRequest, ControllerResponse, Decision};
 use crate::config::{BrokerConfig, DynamicBrokerConfig};
 use crate::metadata::{
     AnyRecord, ApplyError, ClusterRecord, ConfigResourceType, MetadataDelta, MetadataImage,
@@ -70,13 +70,13 @@ impl Controller {
     /// are those of this node that take new partitions. The time is part of every machine's
     /// signature; nothing that one node is asked depends on it yet.
     ///
-    /// An [`Outcome`] cannot hold the settings of groups, so changes to them are rejected here.
-    pub fn handle(
+    /// A [`BaseDecision`] cannot hold the settings of groups, so changes to them are rejected here.
+    pub(crate) fn evaluate(
         &self,
         _now: Monotonic,
         directories: &[DirectorySpace],
         request: ControllerRequest,
-    ) -> Outcome {
+    ) -> BaseDecision {
         let placer = || match self.cluster {
             Some(_) => self.cluster_directory_placer(),
             None => DirectoryPlacer::new(directories, &self.image, self.config.node_id),
@@ -94,7 +94,7 @@ impl Controller {
                 let Decision { records, reply } = self.alter_configs(request, false, None);
                 let records = records.iter().filter_map(AnyRecord::as_base);
                 let records = records.cloned().collect();
-                Outcome { records, reply }
+                BaseDecision { records, reply }
             }
             ControllerRequest::AllocateProducerIds(now) => self.allocate_producer_ids(now),
             ControllerRequest::RegisterBroker(request) => self.register_broker(request),
@@ -103,7 +103,7 @@ impl Controller {
         }
     }
 
-    /// Like [`Controller::handle`], for every record type. The broker uses this one.
+    /// Like [`Controller::evaluate`], for every record type. The broker uses this one.
     pub(crate) fn decide(
         &self,
         now: Monotonic,
@@ -117,7 +117,7 @@ impl Controller {
                 self.alter_configs(request, true, validated)
             }
             request => {
-                let Outcome { records, reply } = self.handle(now, directories, request);
+                let BaseDecision { records, reply } = self.evaluate(now, directories, request);
                 let records = AnyRecord::from_base(records);
                 Decision { records, reply }
             }
@@ -185,8 +185,8 @@ impl Controller {
     }
 
     /// An outcome that changes nothing.
-    pub(super) fn answer(reply: ControllerReply) -> Outcome {
-        Outcome {
+    pub(super) fn answer(reply: ControllerResponse) -> BaseDecision {
+        BaseDecision {
             records: Vec::new(),
             reply,
         }

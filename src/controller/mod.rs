@@ -1,7 +1,7 @@
 //! The controller: requests for topics, settings, producer ids and brokers become metadata records.
 //!
-//! [`Controller::handle`] reads and answers with records; only [`Controller::replay`] changes
-//! anything. Shard 0 drives it: it appends the records of an [`Outcome`] to the metadata log as one
+//! [`Controller::decide`] reads and answers with records; only [`Controller::replay`] changes
+//! anything. Shard 0 drives it: it appends the records of a decision to the metadata log as one
 //! atomic batch, replays them, publishes the image to all shards, and then sends the reply.
 //! Sans-IO: topic ids and incarnation ids are random bytes that come with the request.
 //!
@@ -27,6 +27,7 @@ mod group_configs;
 mod machine;
 mod placement;
 mod producer_ids;
+mod released;
 mod request;
 mod security;
 mod tiering;
@@ -44,11 +45,17 @@ pub use create_topics::RECORDS_PER_REQUEST_MAX;
 pub use directories::DirectorySpace;
 pub use machine::Controller;
 pub use producer_ids::PRODUCER_ID_BLOCK_SIZE;
+pub use released::{
+    AlterResult, ControllerReply, CreatePartitionsResult, CreateTopicResult, DeleteTopicResult,
+    Outcome,
+};
 pub use request::{
-    AlterConfigs, AlterResource, AlterResult, ConfigChange, ConfigOperation, ControllerReply,
-    ControllerRequest, CreatePartitions, CreatePartitionsResult, CreateTopicResult, CreateTopics,
-    DeleteTopicResult, DeleteTopics, GrownTopic, LogsAhead, ManualAssignment, NewTopic, Outcome,
-    ProducerIdBlock, TopicReference,
+    AlterConfigs, AlterResource, ConfigChange, ConfigOperation, ControllerRequest,
+    CreatePartitions, CreateTopics, DeleteTopics, GrownTopic, LogsAhead, ManualAssignment,
+    NewTopic, ProducerIdBlock, TopicReference,
+};
+pub(crate) use request::{
+    ConfigAlteration, ControllerResponse, PartitionCreation, TopicCreation, TopicDeletion,
 };
 pub(crate) use security::{
     SECURITY_CHANGES_MAX, SECURITY_CHANGES_SIZE_MAX, SECURITY_NAME_SIZE_MAX, SecurityRequest,

@@ -7,14 +7,14 @@ use std::ops::Range;
 use super::directories::DirectoryPlacer;
 use super::machine::Controller;
 use crate::metadata::{MetadataRecord, PartitionRecord};
-use crate::types::{DirectoryId, ErrorCode, NodeId, PartitionIndex, TopicId};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId, PartitionIndex, TopicId};
 
 pub(super) const NO_USABLE_BROKER: &str =
     "All brokers are currently fenced, or have all their log directories cordoned.";
 
 /// Why something is refused: the code, and the sentence that goes with it.
 #[derive(Debug)]
-pub(super) struct Refusal(pub(super) ErrorCode, pub(super) String);
+pub(super) struct Refusal(pub(super) KafkaErrorCode, pub(super) String);
 
 /// Replicas of each of some partitions, in their order.
 pub(super) type Placement = Vec<Vec<NodeId>>;
@@ -85,7 +85,7 @@ impl Controller {
     ) -> Result<(), Refusal> {
         let refuse = |what: String| {
             let message = format!("The manual partition assignment includes {what}");
-            Err(Refusal(ErrorCode::InvalidReplicaAssignment, message))
+            Err(Refusal(KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
         };
         if broker_ids.is_empty() {
             return refuse("an empty replica list.".to_owned());
@@ -132,7 +132,7 @@ impl Controller {
             "All brokers specified in the manual partition assignment for partition {partition} \
              are fenced or in controlled shutdown."
         );
-        Err(Refusal(ErrorCode::InvalidReplicaAssignment, message))
+        Err(Refusal(KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
     }
 
     /// The records of a topic's new partitions, numbered from `first` on.

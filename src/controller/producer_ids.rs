@@ -7,9 +7,9 @@
 //! one, whatever the metadata have forgotten.
 
 use super::machine::Controller;
-use super::request::{ControllerReply, Outcome, ProducerIdBlock};
+use super::request::{BaseDecision, ControllerResponse, ProducerIdBlock};
 use crate::metadata::{MetadataRecord, ProducerIdsRecord};
-use crate::types::{ErrorCode, Timestamp};
+use crate::types::{KafkaErrorCode, Timestamp};
 
 /// Ids in a block: a shard asks the controller once for so many producers.
 pub const PRODUCER_ID_BLOCK_SIZE: i64 = 1000;
@@ -17,22 +17,22 @@ pub const PRODUCER_ID_BLOCK_SIZE: i64 = 1000;
 impl Controller {
     /// A block is spent when its record is durable, whether the shard uses it or not: an id is
     /// never handed out twice. `now` is the wall clock: where it has gone back, the metadata know.
-    pub(super) fn allocate_producer_ids(&self, now: Timestamp) -> Outcome {
+    pub(super) fn allocate_producer_ids(&self, now: Timestamp) -> BaseDecision {
         let of_now = now.checked_mul(PRODUCER_ID_BLOCK_SIZE).unwrap_or(0);
         let first = self.image.next_producer_id().max(of_now);
         let Some(next_producer_id) = first.checked_add(PRODUCER_ID_BLOCK_SIZE) else {
-            let exhausted = Err(ErrorCode::UnknownServerError);
-            return Controller::answer(ControllerReply::AllocateProducerIds(exhausted));
+            let exhausted = Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR);
+            return Controller::answer(ControllerResponse::AllocateProducerIds(exhausted));
         };
         let block = ProducerIdBlock {
             first,
             count: PRODUCER_ID_BLOCK_SIZE,
         };
-        Outcome {
+        BaseDecision {
             records: vec![MetadataRecord::ProducerIds(ProducerIdsRecord {
                 next_producer_id,
             })],
-            reply: ControllerReply::AllocateProducerIds(Ok(block)),
+            reply: ControllerResponse::AllocateProducerIds(Ok(block)),
         }
     }
 }

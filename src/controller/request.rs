@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::metadata::{AnyRecord, MetadataRecord, RegisterBroker};
 use crate::types::{
-    DirectoryId, ErrorCode, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Timestamp, TopicId,
-    TopicIdPartition,
+    DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Timestamp,
+    TopicId, TopicIdPartition,
 };
 
 /// A request to the controller.
@@ -36,30 +36,30 @@ pub enum ControllerRequest {
 /// The answer to the [`ControllerRequest`] of the same name; AutoCreateTopics is answered as
 /// CreateTopics.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum ControllerReply {
-    CreateTopics(Vec<CreateTopicResult>),
-    DeleteTopics(Vec<DeleteTopicResult>),
-    CreatePartitions(Vec<CreatePartitionsResult>),
+pub(crate) enum ControllerResponse {
+    CreateTopics(Vec<TopicCreation>),
+    DeleteTopics(Vec<TopicDeletion>),
+    CreatePartitions(Vec<PartitionCreation>),
     /// One for each resource, in their order.
-    AlterConfigs(Vec<AlterResult>),
+    AlterConfigs(Vec<ConfigAlteration>),
     /// `UNKNOWN_SERVER_ERROR` when there are no ids left.
-    AllocateProducerIds(Result<ProducerIdBlock, ErrorCode>),
+    AllocateProducerIds(Result<ProducerIdBlock, KafkaErrorCode>),
     /// `INVALID_REQUEST` when the broker epoch does not exceed that of the last registration.
-    RegisterBroker(Result<(), ErrorCode>),
+    RegisterBroker(Result<(), KafkaErrorCode>),
     AssignDirectories,
     CatchUp,
 }
 
-impl ControllerReply {
+impl ControllerResponse {
     /// The answer when no partition of it is made after all.
-    pub fn refused(mut self, error: ErrorCode, message: &str) -> ControllerReply {
+    pub(crate) fn refused(mut self, error: KafkaErrorCode, message: &str) -> ControllerResponse {
         match &mut self {
-            ControllerReply::CreateTopics(results) => {
+            ControllerResponse::CreateTopics(results) => {
                 for result in results.iter_mut().filter(|result| !result.error.is_error()) {
-                    *result = CreateTopicResult::error(&result.name, error, message.to_owned());
+                    *result = TopicCreation::error(&result.name, error, message.to_owned());
                 }
             }
-            ControllerReply::CreatePartitions(results) => {
+            ControllerResponse::CreatePartitions(results) => {
                 for result in results.iter_mut().filter(|result| !result.error.is_error()) {
                     (result.error, result.message) = (error, Some(message.to_owned()));
                 }
@@ -73,15 +73,15 @@ impl ControllerReply {
 /// Records to append as one atomic batch (perhaps none), and the reply to send once they are
 /// durable and replayed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Outcome {
-    pub records: Vec<MetadataRecord>,
-    pub reply: ControllerReply,
+pub(crate) struct BaseDecision {
+    pub(crate) records: Vec<MetadataRecord>,
+    pub(crate) reply: ControllerResponse,
 }
 
-/// An [`Outcome`] that can hold every record type.
+/// A [`BaseDecision`] that can hold every record type.
 pub(crate) struct Decision {
     pub(crate) records: Vec<AnyRecord>,
-    pub(crate) reply: ControllerReply,
+    pub(crate) reply: ControllerResponse,
 }
 
 /// A CreateTopics request.
@@ -131,23 +131,23 @@ pub struct ManualAssignment {
 
 /// What became of one topic of a CreateTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct CreateTopicResult {
-    pub name: String,
+pub(crate) struct TopicCreation {
+    pub(crate) name: String,
     /// Zero on an error.
-    pub topic_id: TopicId,
-    pub error: ErrorCode,
-    pub message: Option<String>,
+    pub(crate) topic_id: TopicId,
+    pub(crate) error: KafkaErrorCode,
+    pub(crate) message: Option<String>,
     /// -1 on an error.
-    pub partition_count: i32,
+    pub(crate) partition_count: i32,
     /// -1 on an error.
-    pub replication_factor: i16,
+    pub(crate) replication_factor: i16,
     /// What the request set; the defaults are added by whoever answers.
-    pub configs: BTreeMap<String, String>,
+    pub(crate) configs: BTreeMap<String, String>,
 }
 
-impl CreateTopicResult {
-    pub(super) fn error(name: &str, error: ErrorCode, message: String) -> CreateTopicResult {
-        CreateTopicResult {
+impl TopicCreation {
+    pub(super) fn error(name: &str, error: KafkaErrorCode, message: String) -> TopicCreation {
+        TopicCreation {
             name: name.to_owned(),
             topic_id: TopicId::ZERO,
             error,
@@ -175,12 +175,12 @@ pub struct TopicReference {
 
 /// What became of one topic of a DeleteTopics request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct DeleteTopicResult {
-    pub name: Option<String>,
-    pub topic_id: TopicId,
+pub(crate) struct TopicDeletion {
+    pub(crate) name: Option<String>,
+    pub(crate) topic_id: TopicId,
     /// `TOPIC_DELETION_DISABLED` is known from v3 on; below, answer `INVALID_REQUEST`.
-    pub error: ErrorCode,
-    pub message: Option<String>,
+    pub(crate) error: KafkaErrorCode,
+    pub(crate) message: Option<String>,
 }
 
 /// A CreatePartitions request.
@@ -204,10 +204,10 @@ pub struct GrownTopic {
 
 /// What became of one topic of a CreatePartitions request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct CreatePartitionsResult {
-    pub name: String,
-    pub error: ErrorCode,
-    pub message: Option<String>,
+pub(crate) struct PartitionCreation {
+    pub(crate) name: String,
+    pub(crate) error: KafkaErrorCode,
+    pub(crate) message: Option<String>,
 }
 
 /// An AlterConfigs or IncrementalAlterConfigs request.
@@ -249,11 +249,11 @@ pub struct ConfigOperation {
 
 /// What became of one resource.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct AlterResult {
-    pub resource_type: i8,
-    pub name: String,
-    pub error: ErrorCode,
-    pub message: Option<String>,
+pub(crate) struct ConfigAlteration {
+    pub(crate) resource_type: i8,
+    pub(crate) name: String,
+    pub(crate) error: KafkaErrorCode,
+    pub(crate) message: Option<String>,
 }
 
 /// Where logs are ahead of the metadata.

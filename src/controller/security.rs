@@ -3,12 +3,12 @@
 //! The broker that receives a request validates it and derives its records, so a salted password
 //! never leaves that broker. The controller checks what depends on the current metadata.
 
-use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 
 use super::machine::Controller;
 use crate::metadata::{AnyRecord, SecurityRecord, SecurityState};
 use crate::security::acl::{Acl, AclFilter};
+use crate::types::KafkaErrorCode;
 
 /// The longest resource name, principal, host, user name, client ID or salt, in bytes.
 pub(crate) const SECURITY_NAME_SIZE_MAX: usize = 1024;
@@ -89,7 +89,7 @@ impl Controller {
 }
 
 fn policy_violation(message: String) -> (i16, String) {
-    (ResponseError::PolicyViolation.code(), message)
+    (KafkaErrorCode::POLICY_VIOLATION.code(), message)
 }
 
 /// The state after the accepted parts of a request.
@@ -120,7 +120,10 @@ impl SecurityDraft {
                 credential: None, ..
             } if !self.state.is_changed_by(record) => {
                 let message = "Attempt to delete a user credential that does not exist";
-                return Err((ResponseError::ResourceNotFound.code(), message.to_owned()));
+                return Err((
+                    KafkaErrorCode::RESOURCE_NOT_FOUND.code(),
+                    message.to_owned(),
+                ));
             }
             SecurityRecord::AddAcl(acl)
                 if (acls.count() >= ACLS_MAX

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::*;
 use crate::config::BrokerConfig;
 use crate::metadata::{ConfigResource, MetadataDelta, MetadataRecord, RegisterBroker};
-use crate::types::{DirectoryId, ErrorCode, Monotonic, TopicId, TopicIdPartition};
+use crate::types::{DirectoryId, KafkaErrorCode, Monotonic, TopicId, TopicIdPartition};
 
 /// A controller whose records are replayed at once, with broker 7 registered.
 struct Driven {
@@ -32,7 +32,7 @@ impl Driven {
         driven
     }
 
-    fn register(&mut self, node_id: i32, broker_epoch: i64) -> ControllerReply {
+    fn register(&mut self, node_id: i32, broker_epoch: i64) -> ControllerResponse {
         self.handle(ControllerRequest::RegisterBroker(RegisterBroker {
             node_id,
             incarnation_id: [1; 16],
@@ -42,10 +42,10 @@ impl Driven {
         }))
     }
 
-    fn handle(&mut self, request: ControllerRequest) -> ControllerReply {
+    fn handle(&mut self, request: ControllerRequest) -> ControllerResponse {
         let outcome = self
             .controller
-            .handle(Monotonic(0), &self.directories, request);
+            .evaluate(Monotonic(0), &self.directories, request);
         let mut delta = MetadataDelta::default();
         for record in &outcome.records {
             let decoded = MetadataRecord::decode(&record.encode()).expect("decodes");
@@ -59,18 +59,18 @@ impl Driven {
         NewTopic::with_defaults(name, TopicId([self.topic_ids; 16]))
     }
 
-    fn create(&mut self, topics: Vec<NewTopic>) -> Vec<CreateTopicResult> {
+    fn create(&mut self, topics: Vec<NewTopic>) -> Vec<TopicCreation> {
         let request = CreateTopics {
             topics,
             validate_only: false,
         };
         match self.handle(ControllerRequest::CreateTopics(request)) {
-            ControllerReply::CreateTopics(results) => results,
+            ControllerResponse::CreateTopics(results) => results,
             reply => panic!("{reply:?}"),
         }
     }
 
-    fn create_one(&mut self, topic: NewTopic) -> (ErrorCode, Option<String>) {
+    fn create_one(&mut self, topic: NewTopic) -> (KafkaErrorCode, Option<String>) {
         let results = self.create(vec![topic]);
         assert_eq!(results.len(), 1);
         (results[0].error, results[0].message.clone())
@@ -79,13 +79,13 @@ impl Driven {
     fn created(&mut self, name: &str) -> TopicId {
         let topic = self.topic(name);
         let topic_id = topic.topic_id;
-        assert_eq!(self.create_one(topic), (ErrorCode::None, None));
+        assert_eq!(self.create_one(topic), (KafkaErrorCode::NONE, None));
         topic_id
     }
 
-    fn delete(&mut self, topics: Vec<TopicReference>) -> Vec<DeleteTopicResult> {
+    fn delete(&mut self, topics: Vec<TopicReference>) -> Vec<TopicDeletion> {
         match self.handle(ControllerRequest::DeleteTopics(DeleteTopics { topics })) {
-            ControllerReply::DeleteTopics(results) => results,
+            ControllerResponse::DeleteTopics(results) => results,
             reply => panic!("{reply:?}"),
         }
     }
@@ -128,7 +128,7 @@ fn a_topic_is_created_as_asked() {
     topic.replication_factor = 1;
     topic.configs = vec![("retention.ms".to_owned(), Some("5000".to_owned()))];
     let results = driven.create(vec![topic.clone()]);
-    assert_eq!(results[0].error, ErrorCode::None);
+    assert_eq!(results[0].error, KafkaErrorCode::NONE);
     assert_eq!(results[0].topic_id, topic.topic_id);
     assert_eq!(
         (results[0].partition_count, results[0].replication_factor),
@@ -161,7 +161,7 @@ fn defaults_come_from_the_broker() {
 type Change = fn(NewTopic) -> NewTopic;
 
 /// Each topic, changed so, is refused with this code and message, and leaves no trace.
-fn check_refusals(cases: &[(&str, Change, ErrorCode, &str)]) {
+fn check_refusals(cases: &[(&str, Change, KafkaErrorCode, &str)]) {
     let mut driven = Driven::new();
     driven.created("there_is");
     let before = driven.controller.image().clone();
@@ -179,26 +179,26 @@ fn a_bad_name_is_refused_with_kafkas_message() {
         (
             "a/b",
             |t| t,
-            ErrorCode::InvalidTopicException,
+            KafkaErrorCode::INVALID_TOPIC_EXCEPTION,
             "Topic name is invalid: 'a/b' contains one or more characters other than ASCII \
              alphanumerics, '.', '_' and '-'",
         ),
         (
             "there_is",
             |t| t,
-            ErrorCode::TopicAlreadyExists,
+            KafkaErrorCode::TOPIC_ALREADY_EXISTS,
             "Topic 'there_is' already exists.",
         ),
         (
             "there.is",
             |t| t,
-            ErrorCode::InvalidTopicException,
+            KafkaErrorCode::INVALID_TOPIC_EXCEPTION,
             "Topic 'there.is' collides with existing topic: there_is",
         ),
         (
             "__cluster_metadata",
             |t| t,
-            ErrorCode::InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Creation of internal topic __cluster_metadata is prohibited.",
         ),
     ]);
@@ -213,7 +213,7 @@ fn bad_numbers_are_refused_with_kafkas_message() {
                 t.partition_count = 0;
                 t
             },
-            ErrorCode::InvalidPartitions,
+            KafkaErrorCode::INVALID_PARTITIONS,
             "Number of partitions was set to an invalid non-positive value.",
         ),
         (
@@ -222,7 +222,7 @@ fn bad_numbers_are_refused_with_kafkas_message() {
                 t.partition_count = -2;
                 t
             },
-            ErrorCode::InvalidPartitions,
+            KafkaErrorCode::INVALID_PARTITIONS,
             "Number of partitions was set to an invalid non-positive value.",
         ),
         (
@@ -231,7 +231,7 @@ fn bad_numbers_are_refused_with_kafkas_message() {
                 t.replication_factor = 0;
                 t
             },
-            ErrorCode::InvalidReplicationFactor,
+            KafkaErrorCode::INVALID_REPLICATION_FACTOR,
             "Replication factor must be larger than 0, or -1 to use the default value.",
         ),
         (
@@ -240,7 +240,7 @@ fn bad_numbers_are_refused_with_kafkas_message() {
                 t.replication_factor = 3;
                 t
             },
-            ErrorCode::InvalidReplicationFactor,
+            KafkaErrorCode::INVALID_REPLICATION_FACTOR,
             "Unable to replicate the partition 3 time(s): The target replication factor of 3 \
              cannot be reached because only 1 broker(s) are registered or some brokers have all \
              their log directories cordoned.",
@@ -251,7 +251,7 @@ fn bad_numbers_are_refused_with_kafkas_message() {
                 t.partition_count = i32::MAX;
                 t
             },
-            ErrorCode::PolicyViolation,
+            KafkaErrorCode::POLICY_VIOLATION,
             "Excessively large number of partitions per request.",
         ),
     ]);
@@ -266,7 +266,7 @@ fn bad_configs_are_refused_with_kafkas_message() {
                 t.configs = vec![("x".to_owned(), None), ("y".to_owned(), None)];
                 t
             },
-            ErrorCode::InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Null value not supported for topic configs: x,y",
         ),
         (
@@ -275,7 +275,7 @@ fn bad_configs_are_refused_with_kafkas_message() {
                 t.configs = vec![("no.such.key".to_owned(), Some("1".to_owned()))];
                 t
             },
-            ErrorCode::InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Unknown topic config name: no.such.key",
         ),
     ]);
@@ -290,7 +290,7 @@ fn a_bad_assignment_is_refused_with_kafkas_message() {
                 t.partition_count = 1;
                 assigned(t, &[(0, &[7])])
             },
-            ErrorCode::InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "A manual partition assignment was specified, but numPartitions was not set to -1.",
         ),
         (
@@ -299,44 +299,44 @@ fn a_bad_assignment_is_refused_with_kafkas_message() {
                 t.replication_factor = 1;
                 assigned(t, &[(0, &[7])])
             },
-            ErrorCode::InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "A manual partition assignment was specified, but replication factor was not set to \
              -1.",
         ),
         (
             "a",
             |t| assigned(t, &[(0, &[7]), (0, &[7])]),
-            ErrorCode::InvalidReplicaAssignment,
+            KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
             "Found multiple manual partition assignments for partition 0",
         ),
         (
             "a",
             |t| assigned(t, &[(0, &[7]), (2, &[7])]),
-            ErrorCode::InvalidReplicaAssignment,
+            KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
             "partitions should be a consecutive 0-based integer sequence",
         ),
         (
             "a",
             |t| assigned(t, &[(0, &[])]),
-            ErrorCode::InvalidReplicaAssignment,
+            KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
             "The manual partition assignment includes an empty replica list.",
         ),
         (
             "a",
             |t| assigned(t, &[(0, &[8])]),
-            ErrorCode::InvalidReplicaAssignment,
+            KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
             "The manual partition assignment includes broker 8, but no such broker is registered.",
         ),
         (
             "a",
             |t| assigned(t, &[(0, &[9, 8, 9])]),
-            ErrorCode::InvalidReplicaAssignment,
+            KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
             "The manual partition assignment includes broker 8, but no such broker is registered.",
         ),
         (
             "a",
             |t| assigned(t, &[(0, &[7, 7])]),
-            ErrorCode::InvalidReplicaAssignment,
+            KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
             "The manual partition assignment includes the broker 7 more than once.",
         ),
     ]);
@@ -348,7 +348,7 @@ fn manual_assignments_are_kept_in_the_order_of_the_partitions() {
     driven.register(8, 2);
     let topic = driven.topic("a");
     let topic = assigned(topic, &[(1, &[8, 7]), (0, &[7, 8])]);
-    assert_eq!(driven.create_one(topic), (ErrorCode::None, None));
+    assert_eq!(driven.create_one(topic), (KafkaErrorCode::NONE, None));
     let created = driven.controller.image().topic_by_name("a").expect("a");
     let replicas: Vec<_> = created.partitions.iter().map(|p| &p.replicas[..]).collect();
     assert_eq!(replicas, [&[7, 8][..], &[8, 7][..]]);
@@ -356,7 +356,7 @@ fn manual_assignments_are_kept_in_the_order_of_the_partitions() {
 
     let topic = driven.topic("b");
     let (error, message) = driven.create_one(assigned(topic, &[(0, &[7]), (1, &[7, 8])]));
-    assert_eq!(error, ErrorCode::InvalidReplicaAssignment);
+    assert_eq!(error, KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT);
     assert_eq!(
         message.as_deref(),
         Some(
@@ -374,7 +374,7 @@ fn placement_spreads_leaders_over_the_brokers() {
     let mut topic = driven.topic("a");
     topic.partition_count = 6;
     topic.replication_factor = 2;
-    assert_eq!(driven.create_one(topic), (ErrorCode::None, None));
+    assert_eq!(driven.create_one(topic), (KafkaErrorCode::NONE, None));
     let created = driven.controller.image().topic_by_name("a").expect("a");
     for broker in 7..=9 {
         let led = created.partitions.iter().filter(|p| p.leader == broker);
@@ -393,10 +393,10 @@ fn one_bad_topic_does_not_hinder_the_others_and_a_doubled_name_is_not_created() 
     let results = driven.create(topics);
     let results: Vec<_> = results.iter().map(|r| (r.name.as_str(), r.error)).collect();
     let expected = [
-        ("a", ErrorCode::None),
-        ("bad name", ErrorCode::InvalidTopicException),
-        ("c", ErrorCode::None),
-        ("b", ErrorCode::InvalidRequest),
+        ("a", KafkaErrorCode::NONE),
+        ("bad name", KafkaErrorCode::INVALID_TOPIC_EXCEPTION),
+        ("c", KafkaErrorCode::NONE),
+        ("b", KafkaErrorCode::INVALID_REQUEST),
     ];
     assert_eq!(results, expected);
     assert!(driven.exists("a") && driven.exists("c") && !driven.exists("b"));
@@ -412,11 +412,11 @@ fn the_limit_of_a_request_counts_all_its_topics() {
     assert!(
         results
             .iter()
-            .all(|r| r.error == ErrorCode::PolicyViolation)
+            .all(|r| r.error == KafkaErrorCode::POLICY_VIOLATION)
     );
     topics[1].partition_count = 1;
     let results = driven.create(topics);
-    assert!(results.iter().all(|r| r.error == ErrorCode::None));
+    assert!(results.iter().all(|r| r.error == KafkaErrorCode::NONE));
 }
 
 #[test]
@@ -426,14 +426,14 @@ fn validate_only_answers_and_changes_nothing() {
         topics: vec![driven.topic("a")],
         validate_only: true,
     });
-    let outcome = driven.controller.handle(Monotonic(0), &[], request);
+    let outcome = driven.controller.evaluate(Monotonic(0), &[], request);
     assert!(outcome.records.is_empty());
-    let ControllerReply::CreateTopics(results) = outcome.reply else {
+    let ControllerResponse::CreateTopics(results) = outcome.reply else {
         panic!("{:?}", outcome.reply);
     };
     assert_eq!(
         (results[0].error, results[0].partition_count),
-        (ErrorCode::None, 1)
+        (KafkaErrorCode::NONE, 1)
     );
 }
 
@@ -452,7 +452,7 @@ fn auto_creation_is_idempotent_and_knows_the_internal_topics() {
     let names = names.iter().zip(100u8..);
     let names = names.map(|(name, n)| ((*name).to_owned(), TopicId([n; 16])));
     let request = ControllerRequest::AutoCreateTopics(names.collect());
-    let ControllerReply::CreateTopics(results) = driven.handle(request) else {
+    let ControllerResponse::CreateTopics(results) = driven.handle(request) else {
         panic!("another reply");
     };
     let results: Vec<_> = results
@@ -460,23 +460,23 @@ fn auto_creation_is_idempotent_and_knows_the_internal_topics() {
         .map(|r| (r.name.as_str(), r.error, r.topic_id, r.partition_count))
         .collect();
     let expected = [
-        ("new", ErrorCode::None, TopicId([100; 16]), 1),
-        ("known", ErrorCode::None, known, 1),
+        ("new", KafkaErrorCode::NONE, TopicId([100; 16]), 1),
+        ("known", KafkaErrorCode::NONE, known, 1),
         (
             "__consumer_offsets",
-            ErrorCode::None,
+            KafkaErrorCode::NONE,
             TopicId([102; 16]),
             50,
         ),
         (
             "bad/name",
-            ErrorCode::InvalidTopicException,
+            KafkaErrorCode::INVALID_TOPIC_EXCEPTION,
             TopicId::ZERO,
             -1,
         ),
         (
             "__cluster_metadata",
-            ErrorCode::UnknownTopicOrPartition,
+            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             TopicId::ZERO,
             -1,
         ),
@@ -497,7 +497,10 @@ fn topics_are_deleted_by_name_and_by_id() {
     let (_, b) = (driven.created("a"), driven.created("b"));
     let results = driven.delete(vec![by_name("a"), by_id(b)]);
     for (result, name) in results.iter().zip(["a", "b"]) {
-        assert_eq!((result.error, &result.message), (ErrorCode::None, &None));
+        assert_eq!(
+            (result.error, &result.message),
+            (KafkaErrorCode::NONE, &None)
+        );
         assert_eq!(result.name.as_deref(), Some(name));
         assert_ne!(result.topic_id, TopicId::ZERO);
         assert!(!driven.exists(name));
@@ -518,14 +521,20 @@ fn a_bad_deletion_is_refused_with_kafkas_code() {
         topic_id: a,
     };
     let cases = [
-        (vec![by_name("x")], ErrorCode::UnknownTopicOrPartition),
-        (vec![by_id(nowhere)], ErrorCode::UnknownTopicId),
-        (vec![by_id(TopicId::ZERO)], ErrorCode::InvalidRequest),
-        (vec![both], ErrorCode::InvalidRequest),
-        (vec![by_name("a"), by_name("a")], ErrorCode::InvalidRequest),
+        (
+            vec![by_name("x")],
+            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        ),
+        (vec![by_id(nowhere)], KafkaErrorCode::UNKNOWN_TOPIC_ID),
+        (vec![by_id(TopicId::ZERO)], KafkaErrorCode::INVALID_REQUEST),
+        (vec![both], KafkaErrorCode::INVALID_REQUEST),
+        (
+            vec![by_name("a"), by_name("a")],
+            KafkaErrorCode::INVALID_REQUEST,
+        ),
         (
             vec![by_id(a), by_id(a), by_id(a)],
-            ErrorCode::InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
         ),
     ];
     for (references, error) in cases {
@@ -544,17 +553,20 @@ fn a_bad_deletion_is_refused_with_kafkas_code() {
             results[0].topic_id,
             results[0].error,
         );
-        assert_eq!(told, (Some("a"), a, ErrorCode::InvalidRequest));
+        assert_eq!(told, (Some("a"), a, KafkaErrorCode::INVALID_REQUEST));
         assert!(driven.exists("a"));
     }
     // Named twice by id, the name has an answer of its own.
     let results = driven.delete(vec![by_id(a), by_id(a), by_name("a")]);
     let errors: Vec<_> = results.iter().map(|r| r.error).collect();
-    assert_eq!(errors, [ErrorCode::InvalidRequest; 2]);
+    assert_eq!(errors, [KafkaErrorCode::INVALID_REQUEST; 2]);
     // Named twice by name, the id counts.
     let results = driven.delete(vec![by_name("a"), by_name("a"), by_id(a)]);
     let errors: Vec<_> = results.iter().map(|r| r.error).collect();
-    assert_eq!(errors, [ErrorCode::InvalidRequest, ErrorCode::None]);
+    assert_eq!(
+        errors,
+        [KafkaErrorCode::INVALID_REQUEST, KafkaErrorCode::NONE]
+    );
     assert!(!driven.exists("a"));
 }
 
@@ -568,7 +580,7 @@ fn deletion_can_be_switched_off() {
     assert!(
         results
             .iter()
-            .all(|r| r.error == ErrorCode::TopicDeletionDisabled)
+            .all(|r| r.error == KafkaErrorCode::TOPIC_DELETION_DISABLED)
     );
     assert!(driven.exists("a"));
 }
@@ -580,7 +592,7 @@ fn no_producer_id_is_handed_out_twice() {
     // In the same millisecond, and after the clock has gone back.
     for now in [5, 5, 2, i64::MAX, -1] {
         let reply = driven.handle(ControllerRequest::AllocateProducerIds(now));
-        let ControllerReply::AllocateProducerIds(Ok(block)) = reply else {
+        let ControllerResponse::AllocateProducerIds(Ok(block)) = reply else {
             panic!("{reply:?}");
         };
         assert_eq!((block.first, block.count), (next, PRODUCER_ID_BLOCK_SIZE));
@@ -593,8 +605,8 @@ fn no_producer_id_is_handed_out_twice() {
         successor.replay(&record, &mut delta).expect("fits");
     }
     let request = ControllerRequest::AllocateProducerIds(0);
-    let outcome = successor.handle(Monotonic(0), &[], request);
-    let ControllerReply::AllocateProducerIds(Ok(block)) = outcome.reply else {
+    let outcome = successor.evaluate(Monotonic(0), &[], request);
+    let ControllerResponse::AllocateProducerIds(Ok(block)) = outcome.reply else {
         panic!("{:?}", outcome.reply);
     };
     assert_eq!(block.first, next);
@@ -611,10 +623,10 @@ fn a_restart_starts_a_new_leader_epoch() {
     assert_eq!(epoch(&driven), 0);
     assert_eq!(
         driven.register(7, 20),
-        ControllerReply::RegisterBroker(Ok(()))
+        ControllerResponse::RegisterBroker(Ok(()))
     );
     assert_eq!(epoch(&driven), 1);
-    let stale = ControllerReply::RegisterBroker(Err(ErrorCode::InvalidRequest));
+    let stale = ControllerResponse::RegisterBroker(Err(KafkaErrorCode::INVALID_REQUEST));
     assert_eq!(driven.register(7, 20), stale);
     assert_eq!(epoch(&driven), 1);
 }
@@ -671,7 +683,7 @@ impl Driven {
     fn create_with(&mut self, name: &str, partition_count: i32) {
         let mut topic = self.topic(name);
         topic.partition_count = partition_count;
-        assert_eq!(self.create_one(topic), (ErrorCode::None, None));
+        assert_eq!(self.create_one(topic), (KafkaErrorCode::NONE, None));
     }
 
     /// In which directories a topic's partitions are, by their first byte.
@@ -739,7 +751,7 @@ fn a_partition_that_was_found_elsewhere_is_recorded_there_once() {
     driven.handle(found(3, 0));
     assert_eq!((driven.places("moved"), epoch(&driven)), (vec![3], (0, 1)));
     let unchanged = |request| {
-        let outcome = driven.controller.handle(Monotonic(0), &[], request);
+        let outcome = driven.controller.evaluate(Monotonic(0), &[], request);
         outcome.records.is_empty()
     };
     assert!(unchanged(found(3, 0)));

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
-
 use crate::batch::TransactionMarker;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::types::{Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// Identifies a request until its response. Each token gets exactly one response.
 pub(crate) type Token = u64;
@@ -19,15 +17,15 @@ pub(crate) struct Now {
 }
 
 /// Why a whole request failed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
-    pub(crate) error: ResponseError,
+    pub(crate) error: KafkaErrorCode,
     /// For the APIs whose responses carry a message.
     pub(crate) message: Option<String>,
 }
 
 impl Failure {
-    pub(crate) fn new(error: ResponseError, message: impl Into<String>) -> Failure {
+    pub(crate) fn new(error: KafkaErrorCode, message: impl Into<String>) -> Failure {
         Failure {
             error,
             message: Some(message.into()),
@@ -35,8 +33,17 @@ impl Failure {
     }
 }
 
-impl From<ResponseError> for Failure {
-    fn from(error: ResponseError) -> Failure {
+impl std::fmt::Debug for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Failure")
+            .field("error", &self.error.camel_case_name())
+            .field("message", &self.message)
+            .finish()
+    }
+}
+
+impl From<KafkaErrorCode> for Failure {
+    fn from(error: KafkaErrorCode) -> Failure {
         Failure {
             error,
             message: None,

@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
 use super::machine::{Failure, Loader, Now, Output, Record, StateMachine, Token};
 use crate::batch::{BatchBuilder, BatchOptions, Producer, TransactionMarker, ValidatedBatch};
 use crate::log_state::TransactionStatus;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::types::{Monotonic, ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{KafkaErrorCode, Monotonic, ProducerEpoch, ProducerId, Timestamp};
 
 /// A batch takes no further operations beyond this many bytes. One operation can be larger.
 const BATCH_SIZE_MAX: usize = 512 << 10;
@@ -357,7 +355,7 @@ impl<M: StateMachine> Runtime<M> {
 
 fn unavailable() -> Failure {
     Failure::new(
-        ResponseError::CoordinatorNotAvailable,
+        KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
         "The coordinator cannot commit its records because its disk is full or slow; retry later.",
     )
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::session::{FetchSession, PartitionAnswer, next_epoch};
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::FetchTopic;
-use crate::types::{ErrorCode, Monotonic, TOPIC_NAME_SIZE_MAX};
+use crate::types::{KafkaErrorCode, Monotonic, TOPIC_NAME_SIZE_MAX};
 
 /// A session that was not used for so long goes for any new one, and one that is not as old never
 /// goes for a larger one (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
@@ -85,14 +85,14 @@ impl IncrementalFetch {
     /// Which partitions of the answer the client must see; the answers are those of the request's
     /// partitions, in their order. `INVALID_FETCH_SESSION_EPOCH` when another request of the same
     /// session has begun meanwhile.
-    pub fn finish(
+    pub(crate) fn finish_request(
         &self,
         answers: impl Iterator<Item = PartitionAnswer>,
-    ) -> Result<Vec<bool>, ErrorCode> {
+    ) -> Result<Vec<bool>, KafkaErrorCode> {
         let mut session = self.session.borrow_mut();
         match session.epoch == self.epoch {
             true => Ok(session.answer(answers)),
-            false => Err(ErrorCode::InvalidFetchSessionEpoch),
+            false => Err(KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH),
         }
     }
 }
@@ -154,12 +154,12 @@ impl SessionCache {
     /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, or
     /// `FETCH_SESSION_TOPIC_ID_ERROR` when the session's topics go by id and the request's by name,
     /// or the other way round.
-    pub fn begin(
+    pub(crate) fn begin_request(
         &mut self,
         now: Monotonic,
         api_version: i16,
         request: &mut FetchRequest,
-    ) -> Result<FetchContext, ErrorCode> {
+    ) -> Result<FetchContext, KafkaErrorCode> {
         let id = request.session_id;
         match request.session_epoch {
             FINAL_EPOCH => {
@@ -173,14 +173,14 @@ impl SessionCache {
             _ => {}
         }
         let entry = self.sessions.get(&id);
-        let entry = entry.ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let entry = entry.ok_or(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         let session = Rc::clone(&entry.session);
         let mut updated = session.borrow_mut();
         if updated.epoch != request.session_epoch {
-            return Err(ErrorCode::InvalidFetchSessionEpoch);
+            return Err(KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH);
         }
         if updated.uses_topic_ids != (api_version >= TOPIC_ID_VERSION_MIN) {
-            return Err(ErrorCode::FetchSessionTopicIdError);
+            return Err(KafkaErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
         }
         updated.update(&request.topics, &request.forgotten_topics_data);
         let size = updated.partition_count();
@@ -191,7 +191,7 @@ impl SessionCache {
         let all_size = self.partition_count - entry.partition_count + size;
         if all_size > self.partitions_max || !request.topics.iter().all(may_exist) {
             self.evict(id);
-            return Err(ErrorCode::FetchSessionIdNotFound);
+            return Err(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
         updated.epoch = next_epoch(updated.epoch);
         request.topics = updated.topics();

@@ -2,9 +2,9 @@
 //! changes; the broker answers only for those that have something to say.
 //!
 //! A [`SessionCache`] is one shard's: it decides who gets a session and who loses one.
-//! [`SessionCache::begin`] turns an incremental request into one that names every partition of its
-//! session, so that whoever reads needs to know of no session; [`IncrementalFetch::finish`] says
-//! which partitions of the answer the client must see.
+//! [`SessionCache::begin_request`] turns an incremental request into one that names every partition
+//! of its session, so that whoever reads needs to know of no session;
+//! [`IncrementalFetch::finish_request`] says which partitions of the answer the client must see.
 //!
 //! # Non-obvious
 //! - A session's epoch moves on when a request begins, so that a repeated request is seen to be
@@ -13,6 +13,7 @@
 //!   records goes to the end, so that the first do not starve the others.
 
 mod cache;
+mod released;
 mod session;
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use crate::types::{ErrorCode, Offset};
+use crate::types::{KafkaErrorCode, Offset};
 
 /// Why a log cannot do what it was asked for. Cheap to clone: a failed directory gives the same
 /// error to all of its logs.
@@ -136,17 +136,17 @@ impl LogError {
 
     /// What a client is told. Damage is CORRUPT_MESSAGE, as where Kafka finds some in its log: a
     /// consumer tells its user, where KAFKA_STORAGE_ERROR would let it ask for ever.
-    pub fn error_code(&self) -> ErrorCode {
+    pub(crate) fn kafka_code(&self) -> KafkaErrorCode {
         match self {
-            LogError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            LogError::OffsetOutOfRange { .. } => KafkaErrorCode::OFFSET_OUT_OF_RANGE,
             LogError::Io { .. }
             | LogError::Flush { .. }
             | LogError::NotTrusted { .. }
             | LogError::Failed { .. }
             | LogError::Full { .. }
-            | LogError::Elsewhere { .. } => ErrorCode::KafkaStorageError,
-            LogError::Corrupt { .. } => ErrorCode::CorruptMessage,
-            LogError::Closed => ErrorCode::NotLeaderOrFollower,
+            | LogError::Elsewhere { .. } => KafkaErrorCode::KAFKA_STORAGE_ERROR,
+            LogError::Corrupt { .. } => KafkaErrorCode::CORRUPT_MESSAGE,
+            LogError::Closed => KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
         }
     }
 }

@@ -42,6 +42,7 @@ mod offset_files;
 mod probe;
 mod read;
 mod recovery;
+mod released;
 mod replica;
 mod retention;
 mod segment;

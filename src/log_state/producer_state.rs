@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::producer_entry::{BATCHES_RETAINED, BatchMetadata, NO_SEQUENCE, ProducerEntry};
 use super::transactions::{Ended, Transactions};
 use super::{AbortedTransaction, FormatError};
-use crate::types::{ErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const SNAPSHOT_VERSION: i16 = 1;
 const SNAPSHOT_HEADER_SIZE: usize = 10;
@@ -44,15 +44,15 @@ impl ProducerBatch {
     }
 }
 
-/// What [`ProducerState::check`] says of a batch.
+/// What [`ProducerState::check_sequence`] says of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SequenceCheck {
+pub(crate) enum SequenceVerdict {
     /// Next in its producer's sequence: append it.
     New,
     /// A retry of a batch that is in the log: answer with that one's offsets.
     Duplicate(BatchMetadata),
-    /// Refuse it: [`ErrorCode::InvalidProducerEpoch`] or [`ErrorCode::OutOfOrderSequenceNumber`].
-    Refused(ErrorCode),
+    /// Reject it with INVALID_PRODUCER_EPOCH or OUT_OF_ORDER_SEQUENCE_NUMBER.
+    Refused(KafkaErrorCode),
 }
 
 /// The producers that have written to a partition, by id.
@@ -67,26 +67,26 @@ impl ProducerState {
     ///
     /// An unknown producer may start with any sequence: its earlier batches may have been deleted
     /// by retention.
-    pub fn check(&self, batch: &ProducerBatch) -> SequenceCheck {
+    pub(crate) fn check_sequence(&self, batch: &ProducerBatch) -> SequenceVerdict {
         let Some(entry) = self.entries.get(&batch.producer_id) else {
-            return SequenceCheck::New;
+            return SequenceVerdict::New;
         };
         if batch.producer_epoch < entry.producer_epoch {
-            return SequenceCheck::Refused(ErrorCode::InvalidProducerEpoch);
+            return SequenceVerdict::Refused(KafkaErrorCode::INVALID_PRODUCER_EPOCH);
         }
         let expected = if batch.producer_epoch > entry.producer_epoch {
             0
         } else {
             let last_sequence = batch.last_sequence();
             if let Some(found) = entry.find_duplicate(batch.base_sequence, last_sequence) {
-                return SequenceCheck::Duplicate(found);
+                return SequenceVerdict::Duplicate(found);
             }
             next_sequence(entry.last_sequence())
         };
         if batch.base_sequence == expected {
-            SequenceCheck::New
+            SequenceVerdict::New
         } else {
-            SequenceCheck::Refused(ErrorCode::OutOfOrderSequenceNumber)
+            SequenceVerdict::Refused(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
         }
     }
 

@@ -23,6 +23,7 @@ mod groups;
 mod histogram;
 pub mod names;
 mod prometheus;
+mod released;
 mod replication;
 mod shard_metrics;
 mod shares;

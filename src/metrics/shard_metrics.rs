@@ -7,7 +7,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 use super::histogram::ShardHistogram;
 use super::names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge};
@@ -160,14 +160,10 @@ impl ShardMetrics {
         self.defer(Series::Request(api_key), nanoseconds(time));
     }
 
-    /// An answer carried this code: once for a request, or for each of its partitions where the
+    /// Counts an error code of a response: once for the request, or once for each partition if the
     /// response has a code for each.
-    pub fn count_error(&self, api_key: i16, error: ErrorCode) {
-        self.count_error_code(api_key, error.code());
-    }
-
-    /// As [`ShardMetrics::count_error`], also for the codes that [`ErrorCode`] lacks.
-    pub(crate) fn count_error_code(&self, api_key: i16, error: i16) {
+    pub(crate) fn count_error_code(&self, api_key: i16, error: KafkaErrorCode) {
+        let error = error.code();
         self.with_api(api_key, |api| {
             match api.errors.iter_mut().find(|(known, _)| *known == error) {
                 Some((_, count)) => *count += 1,

@@ -2,7 +2,7 @@ use super::{ExtraCounter, ExtraGauge};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::types::{ErrorCode, Monotonic};
+use crate::types::{KafkaErrorCode, Monotonic};
 
 use super::histogram::{ShardHistogram, VALUE_MAX};
 use super::names::FAMILIES;
@@ -56,9 +56,9 @@ fn what_is_recorded_shows_in_the_snapshot_and_nothing_else_does() {
     component.adjust(Gauge::Connections, -1);
     component.set(Gauge::Partitions, 7);
     component.record(Distribution::FlushLogs, 4);
-    component.count_error(FETCH, ErrorCode::None);
-    component.count_error(FETCH, ErrorCode::OffsetOutOfRange);
-    component.count_error(FETCH, ErrorCode::None);
+    component.count_error_code(FETCH, KafkaErrorCode::NONE);
+    component.count_error_code(FETCH, KafkaErrorCode::OFFSET_OUT_OF_RANGE);
+    component.count_error_code(FETCH, KafkaErrorCode::NONE);
 
     let snapshot = metrics.snapshot();
     assert_eq!(snapshot.counter(Counter::DiskFlushes), 1);
@@ -116,7 +116,7 @@ fn sample(values: &[u64]) -> Snapshot {
         metrics.record(Distribution::DiskWriteSize, value);
         metrics.record_stage(PRODUCE, Stage::Write, Duration::from_nanos(value));
         metrics.record_request(PRODUCE, Duration::from_nanos(value));
-        metrics.count_error(PRODUCE, ErrorCode::None);
+        metrics.count_error_code(PRODUCE, KafkaErrorCode::NONE);
     }
     metrics.snapshot()
 }
@@ -136,7 +136,7 @@ fn the_difference_of_two_snapshots_is_what_came_between() {
     let metrics = ShardMetrics::new();
     metrics.record(Distribution::SendSize, 10);
     metrics.increment(Counter::DiskReads);
-    metrics.count_error(FETCH, ErrorCode::None);
+    metrics.count_error_code(FETCH, KafkaErrorCode::NONE);
     let earlier = metrics.snapshot();
     metrics.record(Distribution::SendSize, 20);
     metrics.record_request(PRODUCE, Duration::from_nanos(30));
@@ -213,7 +213,7 @@ fn full_counts_fold_without_losing_a_value() {
 fn an_api_key_out_of_range_is_counted_apart() {
     let metrics = ShardMetrics::new();
     for api_key in [-1, 128, i16::MAX] {
-        metrics.count_error(api_key, ErrorCode::UnsupportedVersion);
+        metrics.count_error_code(api_key, KafkaErrorCode::UNSUPPORTED_VERSION);
     }
     assert_eq!(metrics.snapshot().apis[&127].errors[&35], 3);
 }
@@ -234,8 +234,8 @@ fn the_text_for_prometheus() {
         api_name: |key| (key == PRODUCE).then_some("Produce"),
     };
     let second = ShardMetrics::new();
-    second.count_error(PRODUCE, ErrorCode::NotEnoughReplicas);
-    second.count_error(FETCH, ErrorCode::OffsetOutOfRange);
+    second.count_error_code(PRODUCE, KafkaErrorCode::NOT_ENOUGH_REPLICAS);
+    second.count_error_code(FETCH, KafkaErrorCode::OFFSET_OUT_OF_RANGE);
     let text = prometheus_text(
         &broker,
         &[sample(&[1_000, 1_024, 3_000_000]), second.snapshot()],

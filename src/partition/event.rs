@@ -2,7 +2,7 @@
 
 use crate::config::AckClass;
 use crate::log_state::ProducerBatch;
-use crate::types::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
 
 /// The driver's name for a produce request to one partition; unique among those unanswered.
 pub type Ticket = u64;
@@ -21,12 +21,12 @@ pub enum Acks {
 
 impl Acks {
     /// The wire's number; anything else is `INVALID_REQUIRED_ACKS`.
-    pub fn from_wire(acks: i16) -> Result<Acks, ErrorCode> {
+    pub(crate) fn decode(acks: i16) -> Result<Acks, KafkaErrorCode> {
         match acks {
             0 => Ok(Acks::None),
             1 => Ok(Acks::Leader),
             -1 => Ok(Acks::All),
-            _ => Err(ErrorCode::InvalidRequiredAcks),
+            _ => Err(KafkaErrorCode::INVALID_REQUIRED_ACKS),
         }
     }
 }
@@ -81,7 +81,7 @@ pub enum Event {
     },
     /// Writes or flushes of the log have completed.
     Progress(Progress),
-    /// The timer of [`Effect::SetTimer`]. Early, late or stale ones do no harm.
+    /// The timer of [`LeaderEffect::SetTimer`]. Early, late or stale ones do no harm.
     Timer {
         /// The log's disk takes nothing any more.
         is_disk_hanging: bool,
@@ -100,7 +100,7 @@ pub enum Event {
 
 /// What is to be done.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Effect {
+pub(crate) enum LeaderEffect {
     /// The epoch cache has a new entry: write its checkpoint (a copy only, no hurry).
     EpochStarted {
         leader_epoch: LeaderEpoch,
@@ -117,7 +117,7 @@ pub enum Effect {
     /// The ticket is answered and forgotten.
     Complete {
         ticket: Ticket,
-        outcome: ProduceOutcome,
+        outcome: ProduceResult,
     },
     /// Records below this offset may be read: wake whoever watches.
     HighWatermark(Offset),
@@ -127,20 +127,20 @@ pub enum Effect {
 
 /// The answer to a produce request for one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ProduceOutcome {
-    pub error: ErrorCode,
-    pub error_message: Option<String>,
+pub(crate) struct ProduceResult {
+    pub(crate) error: KafkaErrorCode,
+    pub(crate) error_message: Option<String>,
     /// Of the batch, or of the first try that this one repeats; -1 on an error.
-    pub base_offset: Offset,
+    pub(crate) base_offset: Offset,
     /// -1 unless the topic has `LogAppendTime`, and on an error.
-    pub log_append_time: Timestamp,
+    pub(crate) log_append_time: Timestamp,
     /// -1 on an error, unless the leader refused the batch.
-    pub log_start_offset: Offset,
+    pub(crate) log_start_offset: Offset,
 }
 
-impl ProduceOutcome {
-    pub fn failed(error: ErrorCode, error_message: Option<String>) -> ProduceOutcome {
-        ProduceOutcome {
+impl ProduceResult {
+    pub(crate) fn failed(error: KafkaErrorCode, error_message: Option<String>) -> ProduceResult {
+        ProduceResult {
             error,
             error_message,
             base_offset: -1,

@@ -2,7 +2,7 @@
 //! truncates.
 
 use crate::log_state::LogState;
-use crate::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset};
 
 /// The state of a replica while another broker leads the partition, or none does.
 ///
@@ -96,14 +96,18 @@ impl Follower {
         current_leader_epoch: LeaderEpoch,
         offset: Offset,
         log: &LogState,
-    ) -> Result<(), ErrorCode> {
+    ) -> Result<(), KafkaErrorCode> {
         let has_offset = (log.log_start_offset..=log.log_end_offset).contains(&offset);
         match current_leader_epoch {
-            _ if !self.is_in_sync || self.source.is_none() => Err(ErrorCode::NotLeaderOrFollower),
-            epoch if epoch > self.leader_epoch => Err(ErrorCode::UnknownLeaderEpoch),
-            epoch if (0..self.leader_epoch).contains(&epoch) => Err(ErrorCode::FencedLeaderEpoch),
+            _ if !self.is_in_sync || self.source.is_none() => {
+                Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)
+            }
+            epoch if epoch > self.leader_epoch => Err(KafkaErrorCode::UNKNOWN_LEADER_EPOCH),
+            epoch if (0..self.leader_epoch).contains(&epoch) => {
+                Err(KafkaErrorCode::FENCED_LEADER_EPOCH)
+            }
             _ if has_offset => Ok(()),
-            _ => Err(ErrorCode::NotLeaderOrFollower),
+            _ => Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
         }
     }
 }

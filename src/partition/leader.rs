@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::event::{
-    Acks, BatchSummary, Effect, Event, LeaderPolicy, ProduceOutcome, Progress, Ticket,
+    Acks, BatchSummary, Event, LeaderEffect, LeaderPolicy, ProduceResult, Progress, Ticket,
 };
 use super::isr::{Assignment, InSyncReplicas};
 use crate::config::AckClass;
-use crate::log_state::{LogState, SequenceCheck, TransactionStatus};
+use crate::log_state::{LogState, SequenceVerdict, TransactionStatus};
 use crate::purgatory::DelayedProduce;
-use crate::types::{ErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
 
 /// How often a batch with acks=0 that is not written in time looks whether its disk hangs.
 const HELD_BACK_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,20 +37,20 @@ enum Role {
 }
 
 impl Role {
-    fn check_read(self) -> Result<(), ErrorCode> {
+    fn check_read(self) -> Result<(), KafkaErrorCode> {
         match self {
             Role::Full => Ok(()),
             role => role.check_append(),
         }
     }
 
-    fn check_append(self) -> Result<(), ErrorCode> {
+    fn check_append(self) -> Result<(), KafkaErrorCode> {
         match self {
             Role::Leading => Ok(()),
-            Role::Full => Err(ErrorCode::KafkaStorageError),
-            Role::NotLeading => Err(ErrorCode::NotLeaderOrFollower),
-            Role::Failed => Err(ErrorCode::KafkaStorageError),
-            Role::Deleted => Err(ErrorCode::UnknownTopicOrPartition),
+            Role::Full => Err(KafkaErrorCode::KAFKA_STORAGE_ERROR),
+            Role::NotLeading => Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
+            Role::Failed => Err(KafkaErrorCode::KAFKA_STORAGE_ERROR),
+            Role::Deleted => Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         }
     }
 }
@@ -84,7 +84,7 @@ pub struct Leader {
     waiting_for_write: DelayedProduce<Waiter>,
     /// acks=all, by the high watermark that they need.
     waiting_for_commit: DelayedProduce<Waiter>,
-    /// The time of the last [`Effect::SetTimer`], until it has come.
+    /// The time of the last [`LeaderEffect::SetTimer`], until it has come.
     timer: Option<Monotonic>,
 }
 
@@ -116,12 +116,12 @@ impl Leader {
     }
 
     /// Takes in one event. What is to be done about it is added to `effects`, in order.
-    pub fn step(
+    pub(crate) fn handle(
         &mut self,
         now: Monotonic,
         event: Event,
         log: &mut LogState,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<LeaderEffect>,
     ) {
         match event {
             Event::BecomeLeader {
@@ -145,7 +145,7 @@ impl Leader {
                 deadline,
             } => match self.append(ticket, &batch, acks, log, effects) {
                 Ok((waiter, end)) => self.park(waiter, end, deadline, log, effects),
-                Err(outcome) => effects.push(Effect::Complete { ticket, outcome }),
+                Err(outcome) => effects.push(LeaderEffect::Complete { ticket, outcome }),
             },
             Event::Progress(progress) => self.take_progress(progress, log, effects),
             Event::Timer { is_disk_hanging } => self.expire(now, is_disk_hanging, log, effects),
@@ -205,12 +205,15 @@ impl Leader {
     /// Whether a request that reads may be served that was sent to the leader of
     /// `current_leader_epoch` (-1: the client does not say): `FENCED_LEADER_EPOCH`,
     /// `UNKNOWN_LEADER_EPOCH`, or what the partition answers while it does not lead.
-    pub fn check_serving(&self, current_leader_epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+    pub(crate) fn check_leadership(
+        &self,
+        current_leader_epoch: LeaderEpoch,
+    ) -> Result<(), KafkaErrorCode> {
         self.role.check_read()?;
         match current_leader_epoch {
             -1 => Ok(()),
-            epoch if epoch < self.leader_epoch => Err(ErrorCode::FencedLeaderEpoch),
-            epoch if epoch > self.leader_epoch => Err(ErrorCode::UnknownLeaderEpoch),
+            epoch if epoch < self.leader_epoch => Err(KafkaErrorCode::FENCED_LEADER_EPOCH),
+            epoch if epoch > self.leader_epoch => Err(KafkaErrorCode::UNKNOWN_LEADER_EPOCH),
             _ => Ok(()),
         }
     }
@@ -224,7 +227,7 @@ impl Leader {
     }
 
     /// Returns the bound for such a reader in a log without unstable transactions.
-    /// [`Leader::check_fetch`] also takes those into account.
+    /// [`Leader::fetch_bound`] also takes those into account.
     pub fn read_bound(&self, isolation: Isolation) -> Offset {
         match isolation {
             Isolation::LogEnd => self.progress.written_end,
@@ -234,15 +237,15 @@ impl Leader {
 
     /// The bound for a fetch that starts at `fetch_offset`; `OFFSET_OUT_OF_RANGE` outside the log.
     /// A bound at or below `fetch_offset` means that there is nothing to read yet.
-    pub fn check_fetch(
+    pub(crate) fn fetch_bound(
         &self,
         fetch_offset: Offset,
         isolation: Isolation,
         log: &LogState,
-    ) -> Result<Offset, ErrorCode> {
+    ) -> Result<Offset, KafkaErrorCode> {
         match (log.log_start_offset..=log.log_end_offset).contains(&fetch_offset) {
             true => Ok(self.stable_bound(isolation, log)),
-            false => Err(ErrorCode::OffsetOutOfRange),
+            false => Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE),
         }
     }
 
@@ -258,7 +261,7 @@ impl Leader {
         leader_epoch: LeaderEpoch,
         assignment: Assignment<'_>,
         log: &mut LogState,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<LeaderEffect>,
     ) {
         if leader_epoch <= self.leader_epoch
             || !matches!(self.role, Role::Leading | Role::NotLeading)
@@ -271,7 +274,7 @@ impl Leader {
         self.isr = InSyncReplicas::new(self.node_id, now, assignment);
         // Before the first append under this epoch (rule R2).
         if log.epochs.assign(leader_epoch, log.log_end_offset) {
-            effects.push(Effect::EpochStarted {
+            effects.push(LeaderEffect::EpochStarted {
                 leader_epoch,
                 start_offset: log.log_end_offset,
             });
@@ -286,27 +289,27 @@ impl Leader {
         batch: &BatchSummary,
         acks: Acks,
         log: &mut LogState,
-        effects: &mut Vec<Effect>,
-    ) -> Result<(Waiter, Offset), ProduceOutcome> {
-        let failed = |error| ProduceOutcome::failed(error, None);
+        effects: &mut Vec<LeaderEffect>,
+    ) -> Result<(Waiter, Offset), ProduceResult> {
+        let failed = |error| ProduceResult::failed(error, None);
         self.role.check_append().map_err(failed)?;
         // Whoever is refused by a leader learns where its log starts, as from Kafka.
         let log_start_offset = log.log_start_offset;
-        let refused = |outcome| ProduceOutcome {
+        let refused = |outcome| ProduceResult {
             log_start_offset,
             ..outcome
         };
         self.check_insync_replicas(acks).map_err(refused)?;
         assert!(batch.last_offset_delta >= 0, "a batch has a record");
         if let Some(producer) = &batch.producer {
-            match log.producers.check(producer) {
-                SequenceCheck::New if producer.is_transactional => {}
-                SequenceCheck::New => {
+            match log.producers.check_sequence(producer) {
+                SequenceVerdict::New if producer.is_transactional => {}
+                SequenceVerdict::New => {
                     if TransactionStatus::of(&log.producers, producer.producer_id).is_open {
-                        return Err(refused(failed(ErrorCode::InvalidTxnState)));
+                        return Err(refused(failed(KafkaErrorCode::INVALID_TXN_STATE)));
                     }
                 }
-                SequenceCheck::Duplicate(first_try) => {
+                SequenceVerdict::Duplicate(first_try) => {
                     let waiter = Waiter {
                         ticket,
                         acks,
@@ -318,7 +321,7 @@ impl Leader {
                     };
                     return Ok((waiter, first_try.last_offset + 1));
                 }
-                SequenceCheck::Refused(error) => return Err(refused(failed(error))),
+                SequenceVerdict::Refused(error) => return Err(refused(failed(error))),
             }
         }
         let base_offset = log.log_end_offset;
@@ -328,7 +331,7 @@ impl Leader {
                 .apply(producer, base_offset, batch.max_timestamp);
         }
         log.log_end_offset = last_offset + 1;
-        effects.push(Effect::Append {
+        effects.push(LeaderEffect::Append {
             ticket,
             base_offset,
             last_offset,
@@ -343,7 +346,7 @@ impl Leader {
         Ok((waiter, last_offset + 1))
     }
 
-    fn check_insync_replicas(&self, acks: Acks) -> Result<(), ProduceOutcome> {
+    fn check_insync_replicas(&self, acks: Acks) -> Result<(), ProduceResult> {
         let required = self.isr.required(self.policy.min_insync_replicas);
         if acks != Acks::All || self.isr.count() >= required {
             return Ok(());
@@ -353,8 +356,8 @@ impl Leader {
              requirement of {required}",
             self.isr.count()
         );
-        Err(ProduceOutcome::failed(
-            ErrorCode::NotEnoughReplicas,
+        Err(ProduceResult::failed(
+            KafkaErrorCode::NOT_ENOUGH_REPLICAS,
             Some(message),
         ))
     }
@@ -365,7 +368,7 @@ impl Leader {
         end: Offset,
         deadline: Monotonic,
         log: &LogState,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<LeaderEffect>,
     ) {
         let (queue, reached) = match waiter.acks {
             Acks::None | Acks::Leader => (&mut self.waiting_for_write, self.progress.written_end),
@@ -378,7 +381,12 @@ impl Leader {
         self.wake_by(deadline, effects);
     }
 
-    fn take_progress(&mut self, progress: Progress, log: &LogState, effects: &mut Vec<Effect>) {
+    fn take_progress(
+        &mut self,
+        progress: Progress,
+        log: &LogState,
+        effects: &mut Vec<LeaderEffect>,
+    ) {
         self.check_progress(progress, log);
         self.progress = progress;
         while let Some(waiter) = self.waiting_for_write.pop_through(progress.written_end) {
@@ -399,7 +407,11 @@ impl Leader {
         );
     }
 
-    pub(super) fn advance_high_watermark(&mut self, log: &LogState, effects: &mut Vec<Effect>) {
+    pub(super) fn advance_high_watermark(
+        &mut self,
+        log: &LogState,
+        effects: &mut Vec<LeaderEffect>,
+    ) {
         // Nor does a failed log commit what completes beside the write that failed.
         if self.role != Role::Leading {
             return;
@@ -418,7 +430,7 @@ impl Leader {
             return;
         };
         self.high_watermark = high_watermark;
-        effects.push(Effect::HighWatermark(high_watermark));
+        effects.push(LeaderEffect::HighWatermark(high_watermark));
         while let Some(waiter) = self.waiting_for_commit.pop_through(high_watermark) {
             complete(waiter, log, effects);
         }
@@ -429,7 +441,7 @@ impl Leader {
         now: Monotonic,
         is_disk_hanging: bool,
         log: &LogState,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<LeaderEffect>,
     ) {
         if self.timer.is_none_or(|timer| timer > now) {
             return;
@@ -448,7 +460,7 @@ impl Leader {
                     // It was promised nothing, and its batch is written when the disk takes it.
                     Acks::None => complete(waiter, log, effects),
                     Acks::Leader | Acks::All => {
-                        fail(waiter, ErrorCode::RequestTimedOut, effects);
+                        fail(waiter, KafkaErrorCode::REQUEST_TIMED_OUT, effects);
                     }
                 }
             }
@@ -464,23 +476,23 @@ impl Leader {
 
     /// Fails the requests that wait, so that their clients look for another leader. A coordinator's
     /// batches have no deadline and keep waiting, because its state already includes them.
-    pub(crate) fn redirect_waiters(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn redirect_waiters(&mut self, effects: &mut Vec<LeaderEffect>) {
         let last_deadline = Monotonic(Monotonic::MAX.0 - 1);
         for queue in [&mut self.waiting_for_write, &mut self.waiting_for_commit] {
             for waiter in queue.expire(last_deadline) {
-                fail(waiter, ErrorCode::NotLeaderOrFollower, effects);
+                fail(waiter, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER, effects);
             }
         }
     }
 
-    fn wake_by(&mut self, deadline: Monotonic, effects: &mut Vec<Effect>) {
+    fn wake_by(&mut self, deadline: Monotonic, effects: &mut Vec<LeaderEffect>) {
         if deadline < self.timer.unwrap_or(Monotonic::MAX) {
             self.timer = Some(deadline);
-            effects.push(Effect::SetTimer(deadline));
+            effects.push(LeaderEffect::SetTimer(deadline));
         }
     }
 
-    fn leave(&mut self, role: Role, effects: &mut Vec<Effect>) {
+    fn leave(&mut self, role: Role, effects: &mut Vec<LeaderEffect>) {
         // A failed log stays failed and a deleted one deleted, whatever comes after.
         self.role = match (self.role, role) {
             (Role::Deleted, _) => Role::Deleted,
@@ -500,11 +512,11 @@ impl Leader {
     }
 }
 
-fn complete(waiter: Waiter, log: &LogState, effects: &mut Vec<Effect>) {
-    effects.push(Effect::Complete {
+fn complete(waiter: Waiter, log: &LogState, effects: &mut Vec<LeaderEffect>) {
+    effects.push(LeaderEffect::Complete {
         ticket: waiter.ticket,
-        outcome: ProduceOutcome {
-            error: ErrorCode::None,
+        outcome: ProduceResult {
+            error: KafkaErrorCode::NONE,
             error_message: None,
             base_offset: waiter.base_offset,
             log_append_time: waiter.log_append_time,
@@ -513,9 +525,9 @@ fn complete(waiter: Waiter, log: &LogState, effects: &mut Vec<Effect>) {
     });
 }
 
-fn fail(waiter: Waiter, error: ErrorCode, effects: &mut Vec<Effect>) {
-    effects.push(Effect::Complete {
+fn fail(waiter: Waiter, error: KafkaErrorCode, effects: &mut Vec<LeaderEffect>) {
+    effects.push(LeaderEffect::Complete {
         ticket: waiter.ticket,
-        outcome: ProduceOutcome::failed(error, None),
+        outcome: ProduceResult::failed(error, None),
     });
 }

@@ -2,7 +2,7 @@
 
 use super::leader::{Isolation, Leader};
 use crate::log_state::LogState;
-use crate::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
 
 /// What a ListOffsets request asks for with its `timestamp` field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,7 +24,7 @@ pub enum OffsetSpec {
 impl OffsetSpec {
     /// Reads the field of a request of `api_version`; `UNSUPPORTED_VERSION` for a special value
     /// that this version does not have, and for any other negative one.
-    pub fn from_wire(timestamp: i64, api_version: i16) -> Result<OffsetSpec, ErrorCode> {
+    pub(crate) fn decode(timestamp: i64, api_version: i16) -> Result<OffsetSpec, KafkaErrorCode> {
         let (spec, since) = match timestamp {
             -1 => (OffsetSpec::Latest, 0),
             -2 => (OffsetSpec::Earliest, 0),
@@ -34,18 +34,18 @@ impl OffsetSpec {
             // The same without tiering: no offset awaits an upload either.
             -6 => (OffsetSpec::LatestTiered, 11),
             0.. => (OffsetSpec::Timestamp(timestamp), 0),
-            _ => return Err(ErrorCode::UnsupportedVersion),
+            _ => return Err(KafkaErrorCode::UNSUPPORTED_VERSION),
         };
         match api_version >= since {
             true => Ok(spec),
-            false => Err(ErrorCode::UnsupportedVersion),
+            false => Err(KafkaErrorCode::UNSUPPORTED_VERSION),
         }
     }
 }
 
 /// The answer, or what to look up for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OffsetAnswer {
+pub(crate) enum OffsetPlan {
     /// Answer this, with timestamp -1. An epoch of -1 is "none".
     Known {
         offset: Offset,
@@ -56,10 +56,13 @@ pub enum OffsetAnswer {
     SearchTimestamp {
         timestamp: Timestamp,
         end: Offset,
-        not_found: ErrorCode,
+        not_found: KafkaErrorCode,
     },
     /// The same for the record with the highest timestamp.
-    SearchMaxTimestamp { end: Offset, not_found: ErrorCode },
+    SearchMaxTimestamp {
+        end: Offset,
+        not_found: KafkaErrorCode,
+    },
 }
 
 impl Leader {
@@ -67,38 +70,38 @@ impl Leader {
     ///
     /// `OFFSET_NOT_AVAILABLE` (known from v5 on; below, answer `LEADER_NOT_AVAILABLE`) while a new
     /// leader does not know how far its predecessor had committed.
-    pub fn list_offset(
+    pub(crate) fn plan_list_offset(
         &self,
         spec: OffsetSpec,
         isolation: Isolation,
         log: &LogState,
-    ) -> Result<OffsetAnswer, ErrorCode> {
+    ) -> Result<OffsetPlan, KafkaErrorCode> {
         let end = self.stable_bound(isolation, log);
         let lagging = isolation != Isolation::LogEnd && self.lags_behind_epoch_start();
         let not_found = match lagging {
-            true => ErrorCode::OffsetNotAvailable,
-            false => ErrorCode::None,
+            true => KafkaErrorCode::OFFSET_NOT_AVAILABLE,
+            false => KafkaErrorCode::NONE,
         };
         match spec {
-            OffsetSpec::Latest if lagging => Err(ErrorCode::OffsetNotAvailable),
-            OffsetSpec::Latest => Ok(OffsetAnswer::Known {
+            OffsetSpec::Latest if lagging => Err(KafkaErrorCode::OFFSET_NOT_AVAILABLE),
+            OffsetSpec::Latest => Ok(OffsetPlan::Known {
                 offset: end,
                 leader_epoch: self.leader_epoch(),
             }),
             // The shard looks up what a tiered partition has before its local log.
-            OffsetSpec::Earliest | OffsetSpec::EarliestLocal => Ok(OffsetAnswer::Known {
+            OffsetSpec::Earliest | OffsetSpec::EarliestLocal => Ok(OffsetPlan::Known {
                 offset: log.log_start_offset,
                 leader_epoch: log
                     .epochs
                     .epoch_for_offset(log.log_start_offset)
                     .unwrap_or(-1),
             }),
-            OffsetSpec::LatestTiered => Ok(OffsetAnswer::Known {
+            OffsetSpec::LatestTiered => Ok(OffsetPlan::Known {
                 offset: -1,
                 leader_epoch: -1,
             }),
-            OffsetSpec::MaxTimestamp => Ok(OffsetAnswer::SearchMaxTimestamp { end, not_found }),
-            OffsetSpec::Timestamp(timestamp) => Ok(OffsetAnswer::SearchTimestamp {
+            OffsetSpec::MaxTimestamp => Ok(OffsetPlan::SearchMaxTimestamp { end, not_found }),
+            OffsetSpec::Timestamp(timestamp) => Ok(OffsetPlan::SearchTimestamp {
                 timestamp,
                 end,
                 not_found,

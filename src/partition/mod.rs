@@ -1,9 +1,10 @@
 //! A partition's protocol: what may be appended, when it is acknowledged, what may be read.
 //!
 //! [`Leader`] is a sans-IO machine: `step(now, event, log, effects)`. The shard that owns the
-//! partition runs its [`Effect`]s on the log and the connections, and hands what happened back as
-//! [`Event`]s. It reads and changes the log's [`LogState`](crate::log_state::LogState), never a
-//! file. A replica that does not lead is a [`Follower`]; each promotion builds a new leader.
+//! partition runs its [`LeaderEffect`]s on the log and the connections, and hands what happened
+//! back as [`Event`]s. It reads and changes the log's [`LogState`](crate::log_state::LogState),
+//! never a file. A replica that does not lead is a [`Follower`]; each promotion builds a new
+//! leader.
 //!
 //! # Non-obvious
 //!
@@ -23,17 +24,19 @@ mod follower;
 mod isr;
 mod leader;
 mod list_offsets;
+mod released;
 mod replication;
 mod transaction_gate;
 
 #[cfg(test)]
 mod tests;
 
-pub use event::{
-    Acks, BatchSummary, Effect, Event, LeaderPolicy, ProduceOutcome, Progress, Ticket,
-};
+pub use event::{Acks, BatchSummary, Event, LeaderPolicy, Progress, Ticket};
+pub(crate) use event::{LeaderEffect, ProduceResult};
 pub(crate) use follower::{Follower, truncation_point};
 pub(crate) use isr::{Assignment, FollowerFetch};
 pub use leader::{Isolation, Leader};
-pub use list_offsets::{OffsetAnswer, OffsetSpec};
+pub(crate) use list_offsets::OffsetPlan;
+pub use list_offsets::OffsetSpec;
+pub use released::{Effect, OffsetAnswer, ProduceOutcome};
 pub(crate) use transaction_gate::{Admission, TransactionGate, Verdict};

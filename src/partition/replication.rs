@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::event::{Effect, LeaderPolicy, Progress};
+use super::event::{LeaderEffect, LeaderPolicy, Progress};
 use super::isr::{Assignment, FollowerFetch, FollowerProgress, IsrProposal, LeaderOffsets};
 use super::leader::Leader;
 use crate::log_state::LogState;
@@ -34,7 +34,7 @@ impl Leader {
         leader_epoch: LeaderEpoch,
         assignment: Assignment<'_>,
         log: &mut LogState,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<LeaderEffect>,
     ) {
         if leader_epoch == self.leader_epoch() {
             self.isr.update(now, assignment);
@@ -50,7 +50,7 @@ impl Leader {
         now: Monotonic,
         fetch: FollowerFetch,
         log: &LogState,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<LeaderEffect>,
     ) {
         assert!(
             fetch.offset <= log.log_end_offset,
@@ -74,7 +74,7 @@ impl Leader {
         now: Monotonic,
         lag_max: Duration,
         log: &LogState,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<LeaderEffect>,
     ) {
         self.isr.check_lag(now, lag_max, self.progress.written_end);
         self.advance_high_watermark(log, effects);
@@ -84,7 +84,7 @@ impl Leader {
     pub(crate) fn isr_proposal(&self) -> Option<&IsrProposal> {
         self.isr
             .proposal()
-            .filter(|_| self.check_serving(-1).is_ok())
+            .filter(|_| self.check_leadership(-1).is_ok())
     }
 
     pub(crate) fn followers(&self) -> &[FollowerProgress] {

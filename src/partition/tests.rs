@@ -3,7 +3,7 @@
 use super::*;
 use crate::config::AckClass;
 use crate::log_state::{LogState, ProducerBatch};
-use crate::types::{ErrorCode, Monotonic};
+use crate::types::{KafkaErrorCode, Monotonic};
 
 mod model;
 mod replication;
@@ -78,17 +78,17 @@ impl Driven {
         driven
     }
 
-    fn step(&mut self, event: Event) -> Vec<Effect> {
+    fn step(&mut self, event: Event) -> Vec<LeaderEffect> {
         self.step_at(Monotonic(0), event)
     }
 
-    fn step_at(&mut self, now: Monotonic, event: Event) -> Vec<Effect> {
+    fn step_at(&mut self, now: Monotonic, event: Event) -> Vec<LeaderEffect> {
         let mut effects = Vec::new();
-        self.leader.step(now, event, &mut self.log, &mut effects);
+        self.leader.handle(now, event, &mut self.log, &mut effects);
         effects
     }
 
-    fn produce(&mut self, batch: BatchSummary, acks: Acks) -> Vec<Effect> {
+    fn produce(&mut self, batch: BatchSummary, acks: Acks) -> Vec<LeaderEffect> {
         self.tickets += 1;
         self.step(Event::Produce {
             ticket: self.tickets,
@@ -99,16 +99,16 @@ impl Driven {
     }
 
     /// What these events complete: ticket, error, base offset.
-    fn completed(&mut self, event: Event) -> Vec<(Ticket, ErrorCode, i64)> {
+    fn completed(&mut self, event: Event) -> Vec<(Ticket, KafkaErrorCode, i64)> {
         completed(&self.step(event))
     }
 }
 
-fn completed(effects: &[Effect]) -> Vec<(Ticket, ErrorCode, i64)> {
+fn completed(effects: &[LeaderEffect]) -> Vec<(Ticket, KafkaErrorCode, i64)> {
     effects
         .iter()
         .filter_map(|effect| match effect {
-            Effect::Complete { ticket, outcome } => {
+            LeaderEffect::Complete { ticket, outcome } => {
                 Some((*ticket, outcome.error, outcome.base_offset))
             }
             _ => None,
@@ -116,17 +116,17 @@ fn completed(effects: &[Effect]) -> Vec<(Ticket, ErrorCode, i64)> {
         .collect()
 }
 
-const OK: ErrorCode = ErrorCode::None;
+const OK: KafkaErrorCode = KafkaErrorCode::NONE;
 
 #[test]
 fn batches_get_consecutive_offsets_and_the_leaders_epoch() {
     let mut driven = Driven::idle(AckClass::PowerSafe);
     driven.step(leads(4));
-    let appends: Vec<Effect> = [3, 1]
+    let appends: Vec<LeaderEffect> = [3, 1]
         .into_iter()
         .map(|count| driven.produce(batch(count), Acks::All).remove(0))
         .collect();
-    let append = |ticket, base_offset, last_offset| Effect::Append {
+    let append = |ticket, base_offset, last_offset| LeaderEffect::Append {
         ticket,
         base_offset,
         last_offset,
@@ -153,7 +153,7 @@ fn acks_one_waits_for_the_write() {
 fn acks_all_waits_for_the_flush_in_class_p_and_for_the_write_in_class_k() {
     let mut driven = Driven::new(AckClass::PowerSafe);
     driven.produce(batch(2), Acks::All);
-    assert_eq!(driven.step(written(2, 1)), [Effect::HighWatermark(1)]);
+    assert_eq!(driven.step(written(2, 1)), [LeaderEffect::HighWatermark(1)]);
     assert_eq!(driven.completed(written(2, 2)), [(1, OK, 0)]);
     assert_eq!(driven.leader.high_watermark(), 2);
 
@@ -175,7 +175,7 @@ fn acks_zero_is_complete_when_it_is_written_or_its_disk_hangs() {
     driven.produce(batch(1), Acks::None);
     assert_eq!(driven.completed(written(1, 0)), [(1, OK, 0)]);
     let late = driven.step_at(LATER, TIMER);
-    let [Effect::SetTimer(later)] = late[..] else {
+    let [LeaderEffect::SetTimer(later)] = late[..] else {
         panic!("it waits on: {late:?}");
     };
     let is_disk_hanging = true;
@@ -218,12 +218,12 @@ fn a_gap_in_the_sequence_or_an_old_epoch_is_refused_and_changes_nothing() {
     let refused = driven.produce(gap, Acks::None);
     assert_eq!(
         completed(&refused),
-        [(2, ErrorCode::OutOfOrderSequenceNumber, -1)]
+        [(2, KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, -1)]
     );
     let refused = driven.produce(from_producer(1, 1), Acks::All);
     assert_eq!(
         completed(&refused),
-        [(3, ErrorCode::InvalidProducerEpoch, -1)]
+        [(3, KafkaErrorCode::INVALID_PRODUCER_EPOCH, -1)]
     );
     assert_eq!(driven.log, before);
 }
@@ -242,7 +242,7 @@ fn log_append_time_comes_back_also_for_a_retry() {
         .step(written(1, 0))
         .iter()
         .filter_map(|effect| match effect {
-            Effect::Complete { outcome, .. } => Some(outcome.log_append_time),
+            LeaderEffect::Complete { outcome, .. } => Some(outcome.log_append_time),
             _ => None,
         })
         .collect();
@@ -262,13 +262,16 @@ fn too_few_in_sync_replicas_refuse_acks_all_only_and_hold_the_high_watermark() {
         isr: vec![7],
     });
     let refused = driven.produce(batch(1), Acks::All);
-    assert_eq!(completed(&refused), [(1, ErrorCode::NotEnoughReplicas, -1)]);
+    assert_eq!(
+        completed(&refused),
+        [(1, KafkaErrorCode::NOT_ENOUGH_REPLICAS, -1)]
+    );
     assert_eq!(driven.log.log_end_offset, 0);
     driven.produce(batch(1), Acks::Leader);
     assert_eq!(driven.completed(written(1, 1)), [(2, OK, 0)]);
     assert_eq!(driven.leader.high_watermark(), 0);
     let lower = Event::PolicyChanged(policy(AckClass::KillSafe));
-    assert_eq!(driven.step(lower), [Effect::HighWatermark(1)]);
+    assert_eq!(driven.step(lower), [LeaderEffect::HighWatermark(1)]);
 }
 
 #[test]
@@ -299,7 +302,7 @@ fn an_epoch_starts_in_the_cache_before_its_first_append() {
     let mut driven = Driven::new(AckClass::KillSafe);
     driven.produce(batch(5), Acks::Leader);
     let effects = driven.step(leads(3));
-    let started = Effect::EpochStarted {
+    let started = LeaderEffect::EpochStarted {
         leader_epoch: 3,
         start_offset: 5,
     };
@@ -334,9 +337,9 @@ fn an_epoch_that_is_not_empty_stays_in_the_history() {
 #[test]
 fn whoever_waits_is_told_when_the_leader_stops() {
     let cases = [
-        (Event::LogFailed, ErrorCode::KafkaStorageError),
-        (Event::Resign, ErrorCode::NotLeaderOrFollower),
-        (Event::Deleted, ErrorCode::UnknownTopicOrPartition),
+        (Event::LogFailed, KafkaErrorCode::KAFKA_STORAGE_ERROR),
+        (Event::Resign, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
+        (Event::Deleted, KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
     ];
     for (event, error) in cases {
         let mut driven = Driven::new(AckClass::PowerSafe);
@@ -348,7 +351,7 @@ fn whoever_waits_is_told_when_the_leader_stops() {
         let refused = driven.produce(batch(1), Acks::All);
         assert_eq!(completed(&refused), [(3, error, -1)]);
         assert_eq!(driven.log.log_end_offset, 2);
-        assert_eq!(driven.leader.check_serving(-1), Err(error));
+        assert_eq!(driven.leader.check_leadership(-1), Err(error));
     }
 }
 
@@ -358,22 +361,22 @@ fn a_full_log_takes_nothing_and_is_read_up_to_what_was_acknowledged() {
     driven.produce(batch(1), Acks::All);
     driven.step(written(1, 1));
     driven.produce(batch(1), Acks::All);
-    let error = ErrorCode::KafkaStorageError;
+    let error = KafkaErrorCode::KAFKA_STORAGE_ERROR;
     assert_eq!(driven.completed(Event::LogFull), [(2, error, -1)]);
     // What completes beside the write that failed is not shown.
     assert_eq!(driven.step(written(2, 2)), []);
     let refused = driven.produce(batch(1), Acks::Leader);
     assert_eq!(completed(&refused), [(3, error, -1)]);
-    assert_eq!(driven.leader.check_serving(-1), Ok(()));
+    assert_eq!(driven.leader.check_leadership(-1), Ok(()));
     assert_eq!(driven.leader.read_bound(Isolation::ReadUncommitted), 1);
     // It never takes records again, and a failure of another kind ends reading, too.
     driven.step(leads(9));
     let refused = driven.produce(batch(1), Acks::Leader);
     assert_eq!(completed(&refused), [(4, error, -1)]);
     driven.step(Event::LogFailed);
-    assert_eq!(driven.leader.check_serving(-1), Err(error));
+    assert_eq!(driven.leader.check_leadership(-1), Err(error));
     driven.step(Event::LogFull);
-    assert_eq!(driven.leader.check_serving(-1), Err(error));
+    assert_eq!(driven.leader.check_leadership(-1), Err(error));
 }
 
 #[test]
@@ -385,13 +388,13 @@ fn a_failed_log_acknowledges_nothing_any_more_and_never_leads_again() {
     driven.step(Event::Resign);
     driven.step(leads(9));
     assert_eq!(
-        driven.leader.check_serving(-1),
-        Err(ErrorCode::KafkaStorageError)
+        driven.leader.check_leadership(-1),
+        Err(KafkaErrorCode::KAFKA_STORAGE_ERROR)
     );
     driven.step(Event::Deleted);
     assert_eq!(
-        driven.leader.check_serving(-1),
-        Err(ErrorCode::UnknownTopicOrPartition)
+        driven.leader.check_leadership(-1),
+        Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     );
 }
 
@@ -400,9 +403,9 @@ fn a_leader_that_resigned_may_lead_again_at_a_higher_epoch() {
     let mut driven = Driven::new(AckClass::KillSafe);
     driven.step(Event::Resign);
     driven.step(leads(0));
-    assert!(driven.leader.check_serving(-1).is_err());
+    assert!(driven.leader.check_leadership(-1).is_err());
     driven.step(leads(1));
-    assert_eq!(driven.leader.check_serving(1), Ok(()));
+    assert_eq!(driven.leader.check_leadership(1), Ok(()));
 }
 
 #[test]
@@ -410,10 +413,16 @@ fn a_request_of_another_epoch_is_refused() {
     let mut driven = Driven::new(AckClass::KillSafe);
     driven.step(leads(5));
     let leader = &driven.leader;
-    assert_eq!(leader.check_serving(-1), Ok(()));
-    assert_eq!(leader.check_serving(5), Ok(()));
-    assert_eq!(leader.check_serving(4), Err(ErrorCode::FencedLeaderEpoch));
-    assert_eq!(leader.check_serving(6), Err(ErrorCode::UnknownLeaderEpoch));
+    assert_eq!(leader.check_leadership(-1), Ok(()));
+    assert_eq!(leader.check_leadership(5), Ok(()));
+    assert_eq!(
+        leader.check_leadership(4),
+        Err(KafkaErrorCode::FENCED_LEADER_EPOCH)
+    );
+    assert_eq!(
+        leader.check_leadership(6),
+        Err(KafkaErrorCode::UNKNOWN_LEADER_EPOCH)
+    );
 }
 
 #[test]
@@ -427,9 +436,9 @@ fn one_timer_serves_all_waiters_and_is_set_anew_for_the_rest() {
             deadline: Monotonic(deadline),
         })
     };
-    let timer = |effects: &[Effect]| -> Vec<u64> {
+    let timer = |effects: &[LeaderEffect]| -> Vec<u64> {
         let times = effects.iter().filter_map(|effect| match effect {
-            Effect::SetTimer(at) => Some(at.0),
+            LeaderEffect::SetTimer(at) => Some(at.0),
             _ => None,
         });
         times.collect()
@@ -439,7 +448,10 @@ fn one_timer_serves_all_waiters_and_is_set_anew_for_the_rest() {
     assert_eq!(timer(&produce(3, Acks::Leader, 40)), [40]);
     assert_eq!(driven.step_at(Monotonic(39), TIMER), []);
     let effects = driven.step_at(Monotonic(40), TIMER);
-    assert_eq!(completed(&effects), [(3, ErrorCode::RequestTimedOut, -1)]);
+    assert_eq!(
+        completed(&effects),
+        [(3, KafkaErrorCode::REQUEST_TIMED_OUT, -1)]
+    );
     assert_eq!(timer(&effects), [50]);
     let effects = driven.step_at(Monotonic(70), TIMER);
     assert_eq!(completed(&effects).len(), 2);
@@ -472,12 +484,12 @@ fn readers_see_what_their_isolation_allows() {
     assert_eq!(bound(Isolation::ReadCommitted), 2);
     let check = |offset| {
         let isolation = Isolation::ReadUncommitted;
-        driven.leader.check_fetch(offset, isolation, &driven.log)
+        driven.leader.fetch_bound(offset, isolation, &driven.log)
     };
-    assert_eq!(check(0), Err(ErrorCode::OffsetOutOfRange));
+    assert_eq!(check(0), Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE));
     assert_eq!(check(1), Ok(2));
     assert_eq!(check(4), Ok(2), "not readable yet, but not out of range");
-    assert_eq!(check(5), Err(ErrorCode::OffsetOutOfRange));
+    assert_eq!(check(5), Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE));
 }
 
 #[test]
@@ -485,19 +497,19 @@ fn special_timestamps_are_known_from_their_version_on() {
     let cases = [
         (-1, 1, Ok(OffsetSpec::Latest)),
         (-2, 1, Ok(OffsetSpec::Earliest)),
-        (-3, 6, Err(ErrorCode::UnsupportedVersion)),
+        (-3, 6, Err(KafkaErrorCode::UNSUPPORTED_VERSION)),
         (-3, 7, Ok(OffsetSpec::MaxTimestamp)),
-        (-4, 7, Err(ErrorCode::UnsupportedVersion)),
+        (-4, 7, Err(KafkaErrorCode::UNSUPPORTED_VERSION)),
         (-4, 8, Ok(OffsetSpec::EarliestLocal)),
-        (-5, 8, Err(ErrorCode::UnsupportedVersion)),
+        (-5, 8, Err(KafkaErrorCode::UNSUPPORTED_VERSION)),
         (-5, 9, Ok(OffsetSpec::LatestTiered)),
-        (-6, 10, Err(ErrorCode::UnsupportedVersion)),
-        (i64::MIN, 10, Err(ErrorCode::UnsupportedVersion)),
+        (-6, 10, Err(KafkaErrorCode::UNSUPPORTED_VERSION)),
+        (i64::MIN, 10, Err(KafkaErrorCode::UNSUPPORTED_VERSION)),
         (0, 1, Ok(OffsetSpec::Timestamp(0))),
         (i64::MAX, 1, Ok(OffsetSpec::Timestamp(i64::MAX))),
     ];
     for (timestamp, version, expected) in cases {
-        let spec = OffsetSpec::from_wire(timestamp, version);
+        let spec = OffsetSpec::decode(timestamp, version);
         assert_eq!(spec, expected, "{timestamp} in v{version}");
     }
 }
@@ -510,10 +522,10 @@ fn list_offsets_answers_from_the_bounds() {
     driven.log.log_start_offset = 1;
     let ask = |spec| {
         let isolation = Isolation::ReadUncommitted;
-        driven.leader.list_offset(spec, isolation, &driven.log)
+        driven.leader.plan_list_offset(spec, isolation, &driven.log)
     };
     let known = |offset, leader_epoch| {
-        Ok(OffsetAnswer::Known {
+        Ok(OffsetPlan::Known {
             offset,
             leader_epoch,
         })
@@ -522,7 +534,7 @@ fn list_offsets_answers_from_the_bounds() {
     assert_eq!(ask(OffsetSpec::Earliest), known(1, 0));
     assert_eq!(ask(OffsetSpec::EarliestLocal), known(1, 0));
     assert_eq!(ask(OffsetSpec::LatestTiered), known(-1, -1));
-    let search = OffsetAnswer::SearchTimestamp {
+    let search = OffsetPlan::SearchTimestamp {
         timestamp: 9,
         end: 3,
         not_found: OK,
@@ -536,12 +548,13 @@ fn a_new_leader_does_not_know_the_latest_offset_until_its_epoch_is_committed() {
     driven.produce(batch(4), Acks::None);
     driven.step(written(4, 2));
     driven.step(leads(1));
-    let ask =
-        |driven: &Driven, spec, isolation| driven.leader.list_offset(spec, isolation, &driven.log);
+    let ask = |driven: &Driven, spec, isolation| {
+        driven.leader.plan_list_offset(spec, isolation, &driven.log)
+    };
     let consumer = Isolation::ReadUncommitted;
-    let unknown = ErrorCode::OffsetNotAvailable;
+    let unknown = KafkaErrorCode::OFFSET_NOT_AVAILABLE;
     assert_eq!(ask(&driven, OffsetSpec::Latest, consumer), Err(unknown));
-    let search = OffsetAnswer::SearchMaxTimestamp {
+    let search = OffsetPlan::SearchMaxTimestamp {
         end: 2,
         not_found: unknown,
     };
@@ -549,7 +562,7 @@ fn a_new_leader_does_not_know_the_latest_offset_until_its_epoch_is_committed() {
     assert!(ask(&driven, OffsetSpec::Earliest, consumer).is_ok());
     assert!(ask(&driven, OffsetSpec::Latest, Isolation::LogEnd).is_ok());
     driven.step(written(4, 4));
-    let latest = OffsetAnswer::Known {
+    let latest = OffsetPlan::Known {
         offset: 4,
         leader_epoch: 1,
     };
@@ -567,7 +580,7 @@ fn after_recovery_all_that_was_kept_is_readable_and_a_retry_is_known() {
     let policy = policy(AckClass::PowerSafe);
     driven.leader = Leader::new(7, policy, progress, &driven.log);
     let effects = driven.step(leads(1));
-    assert_eq!(effects[1..], [Effect::HighWatermark(3)]);
+    assert_eq!(effects[1..], [LeaderEffect::HighWatermark(3)]);
     let effects = driven.produce(from_producer(0, 3), Acks::All);
     assert_eq!(completed(&effects), [(2, OK, 0)]);
 }
@@ -580,11 +593,14 @@ fn a_log_that_claims_more_than_was_appended_is_a_bug() {
 
 #[test]
 fn acks_come_from_the_wire() {
-    assert_eq!(Acks::from_wire(0), Ok(Acks::None));
-    assert_eq!(Acks::from_wire(1), Ok(Acks::Leader));
-    assert_eq!(Acks::from_wire(-1), Ok(Acks::All));
+    assert_eq!(Acks::decode(0), Ok(Acks::None));
+    assert_eq!(Acks::decode(1), Ok(Acks::Leader));
+    assert_eq!(Acks::decode(-1), Ok(Acks::All));
     for other in [2, -2, i16::MAX, i16::MIN] {
-        assert_eq!(Acks::from_wire(other), Err(ErrorCode::InvalidRequiredAcks));
+        assert_eq!(
+            Acks::decode(other),
+            Err(KafkaErrorCode::INVALID_REQUIRED_ACKS)
+        );
     }
 }
 
@@ -595,6 +611,9 @@ fn a_plain_batch_cannot_enter_an_open_transaction() {
     first.producer.as_mut().unwrap().is_transactional = true;
     driven.produce(first, Acks::All);
     let rejected = driven.produce(from_producer(1, 1), Acks::All);
-    assert_eq!(completed(&rejected), [(2, ErrorCode::InvalidTxnState, -1)]);
+    assert_eq!(
+        completed(&rejected),
+        [(2, KafkaErrorCode::INVALID_TXN_STATE, -1)]
+    );
     assert_eq!(driven.log.log_end_offset, 1);
 }

@@ -9,25 +9,20 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kafka_protocol::ResponseError::{
-    self, ConcurrentTransactions, CoordinatorLoadInProgress, InvalidProducerEpoch,
-    NotLeaderOrFollower, TransactionCoordinatorFenced,
-};
-
 use crate::batch::TransactionMarker;
 use crate::log_state::TransactionStatus;
-use crate::types::{LeaderEpoch, ProducerEpoch, ProducerId};
+use crate::types::{KafkaErrorCode, LeaderEpoch, ProducerEpoch, ProducerId};
 
 /// The writes of one producer that may wait on one partition. Clients have at most five in flight.
 const WAITING_WRITES_MAX: usize = 64;
 
 /// The outcome of an enlistment.
-pub(crate) type Verdict = Result<(), ResponseError>;
+pub(crate) type Verdict = Result<(), KafkaErrorCode>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
     Append,
-    Reject(ResponseError),
+    Reject(KafkaErrorCode),
     /// The write must be passed to [`TransactionGate::wait`].
     Wait,
 }
@@ -63,12 +58,12 @@ impl<W> TransactionGate<W> {
         verdict: Option<Verdict>,
     ) -> Admission {
         if producer_epoch < status.producer_epoch {
-            return Admission::Reject(InvalidProducerEpoch);
+            return Admission::Reject(KafkaErrorCode::INVALID_PRODUCER_EPOCH);
         }
         if let Some(pending) = self.pending.get(&producer_id) {
             return match pending.writes.len() < WAITING_WRITES_MAX {
                 true => Admission::Wait,
-                false => Admission::Reject(CoordinatorLoadInProgress),
+                false => Admission::Reject(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
             };
         }
         match verdict {
@@ -76,7 +71,9 @@ impl<W> TransactionGate<W> {
             None => Admission::Wait,
             Some(Err(error)) => Admission::Reject(error),
             // The write would share the outcome of an earlier epoch's transaction.
-            Some(Ok(())) if status.is_open => Admission::Reject(ConcurrentTransactions),
+            Some(Ok(())) if status.is_open => {
+                Admission::Reject(KafkaErrorCode::CONCURRENT_TRANSACTIONS)
+            }
             Some(Ok(())) => Admission::Append,
         }
     }
@@ -112,12 +109,14 @@ impl<W> TransactionGate<W> {
         let pending = pending.expect("an enlistment ends once");
         let verdict = match response {
             // Another leader may have appended the marker.
-            _ if leader_epoch != Some(pending.leader_epoch) => Err(NotLeaderOrFollower),
-            Ok(()) if pending.is_overtaken => Err(ConcurrentTransactions),
+            _ if leader_epoch != Some(pending.leader_epoch) => {
+                Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)
+            }
+            Ok(()) if pending.is_overtaken => Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS),
             response => response,
         };
         // A final error may not hold for later writes: they can belong to the next transaction.
-        let is_shared = verdict.err().is_none_or(is_temporary);
+        let is_shared = verdict.err().is_none_or(KafkaErrorCode::is_retriable);
         let enlisted_epoch = pending.producer_epoch;
         let writes = pending.writes.into_iter().enumerate();
         writes.map(move |(index, (epoch, write))| {
@@ -132,12 +131,12 @@ impl<W> TransactionGate<W> {
         &mut self,
         marker: &TransactionMarker,
         status: TransactionStatus,
-    ) -> Result<bool, ResponseError> {
+    ) -> Result<bool, KafkaErrorCode> {
         if marker.producer_epoch < status.producer_epoch {
-            return Err(InvalidProducerEpoch);
+            return Err(KafkaErrorCode::INVALID_PRODUCER_EPOCH);
         }
         if marker.coordinator_epoch < status.coordinator_epoch {
-            return Err(TransactionCoordinatorFenced);
+            return Err(KafkaErrorCode::TRANSACTION_COORDINATOR_FENCED);
         }
         let can_end = |epoch: ProducerEpoch| match marker.is_epoch_bumped {
             true => epoch < marker.producer_epoch,
@@ -151,11 +150,6 @@ impl<W> TransactionGate<W> {
         }
         Ok(true)
     }
-}
-
-/// Returns whether the client should send a rejected write again.
-fn is_temporary(error: ResponseError) -> bool {
-    error == ConcurrentTransactions || error.is_retriable()
 }
 
 #[cfg(test)]

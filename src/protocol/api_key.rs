@@ -7,7 +7,6 @@ use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 use super::StrBytes;
 use super::api::{Api, ApiSpec, OrderingClass};
 use super::codec::{Unencodable, encode_request_frame};
-use super::fetch_response::FetchResponseParts;
 use super::frame::{FrameError, Header, Parsed};
 use super::gather::FramePiece;
 use super::hostile::{Direction, Fill, Sample};
@@ -306,14 +305,6 @@ pub fn describe_configs_response(
     results: &[Bytes],
 ) -> Result<Vec<FramePiece>, EncodeError> {
     Ok(Header::from(header).encode_describe_configs(results)?)
-}
-
-impl FetchResponseParts {
-    /// Returns the frame as pieces in order, size prefix included. Records are not copied. Gaps are
-    /// in the order of the partitions that have one.
-    pub fn encode(&self, header: &RequestHeader) -> Result<Vec<FramePiece>, EncodeError> {
-        Ok(self.encode_for(&header.into())?)
-    }
 }
 
 /// See [`ApiSpec::sample`].

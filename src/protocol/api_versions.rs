@@ -9,7 +9,7 @@ use super::messages::ApiVersionsResponse;
 use super::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// A feature of the cluster (KIP-584): the levels that this broker supports and the one in force.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -129,7 +129,7 @@ pub fn unknown_version_reply(correlation_id: i32) -> Bytes {
     let mut frame = BytesMut::with_capacity(FRAME_PREFIX_SIZE + HEADER_SIZE + BODY_SIZE);
     frame.put_i32((HEADER_SIZE + BODY_SIZE) as i32);
     frame.put_i32(correlation_id);
-    frame.put_i16(ErrorCode::UnsupportedVersion.code());
+    frame.put_i16(KafkaErrorCode::UNSUPPORTED_VERSION.code());
     frame.put_i32(1);
     frame.put_i16(row.key.code());
     frame.put_i16(row.advertised.min);

@@ -9,21 +9,21 @@ use super::codec::{Unencodable, put_response_header};
 use super::frame::Header;
 use super::gather::{FramePiece, Gather};
 use super::messages::fetch_response::{NodeEndpoint, PartitionData};
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{KafkaErrorCode, TopicId};
 
 /// A Fetch response of any version from 4 on; what a version does not have is left out.
 #[derive(Clone, PartialEq, Debug)]
-pub struct FetchResponseParts {
-    pub throttle_time_ms: i32,
-    pub error: ErrorCode,
+pub(crate) struct FetchResponseBody {
+    pub(crate) throttle_time_ms: i32,
+    pub(crate) error: KafkaErrorCode,
     /// 0 outside of a session.
-    pub session_id: i32,
-    pub topics: Vec<FetchTopicParts>,
+    pub(crate) session_id: i32,
+    pub(crate) topics: Vec<FetchTopicParts>,
     /// From v16 on, for leaders named in `current_leader`.
-    pub node_endpoints: Vec<NodeEndpoint>,
+    pub(crate) node_endpoints: Vec<NodeEndpoint>,
 }
 
-/// A topic of a [`FetchResponseParts`]: the name goes out up to v12, the id from v13 on.
+/// A topic of a [`FetchResponseBody`]: the name goes out up to v12, the id from v13 on.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchTopicParts {
     pub topic: StrBytes,
@@ -45,7 +45,7 @@ pub struct FetchedPartition {
 /// A partition's fields take about this much, bytes; more is no harm.
 const PARTITION_SIZE_HINT: usize = 64;
 
-impl FetchResponseParts {
+impl FetchResponseBody {
     /// The frame as pieces in order, size prefix included. Records are not copied. Gaps are in the
     /// order of the partitions that have one.
     pub(crate) fn encode_for(&self, header: &Header) -> Result<Vec<FramePiece>, Unencodable> {

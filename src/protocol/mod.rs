@@ -4,7 +4,7 @@
 //! For a request, [`request_frame_size`] bounds the frame, [`Header::parse`] splits off the header,
 //! [`Api::check_request`] checks every length and computes the memory that decoding needs, and
 //! [`CheckedBody::decode_request`] decodes. [`Header::encode_response`] encodes the response;
-//! [`FetchResponseParts`] does so without copying records.
+//! [`FetchResponseBody`] does so without copying records.
 //!
 //! [`ApiKey`] and the items that mention it cover only 20 APIs. Use [`Api`], which covers all.
 //!
@@ -38,6 +38,7 @@ pub mod layout;
 mod length_check;
 mod lossy_text;
 mod produce_request;
+mod released;
 mod remote_log;
 mod share_fetch_response;
 #[cfg(test)]
@@ -60,7 +61,8 @@ pub use authorized_operations::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_
 pub use codec::{Unencodable, decode_response, encode_request_frame};
 pub use coordinator_key::{coordinator_partition, java_hash};
 pub use describe_configs_response::encode_described_configs;
-pub use fetch_response::{FetchResponseParts, FetchTopicParts, FetchedPartition};
+pub(crate) use fetch_response::FetchResponseBody;
+pub use fetch_response::{FetchTopicParts, FetchedPartition};
 pub use frame::{
     FRAME_PREFIX_SIZE, FrameError, Header, Parsed, REQUEST_HEADER_SIZE_MIN, request_frame_size,
     response_correlation_id, response_frame_size,
@@ -74,6 +76,7 @@ pub use length_check::{
     decoded_size_limit,
 };
 pub use produce_request::{ProduceRequestParts, ProduceTopicParts, ProducedPartition};
+pub use released::FetchResponseParts;
 pub use remote_log::RemoteLog;
 pub(crate) use share_fetch_response::{RecordPieces, encode_share_fetch_response};
 pub use topic_id::{from_uuid, to_uuid};

@@ -14,7 +14,7 @@ use super::codec::directory_text;
 use crate::config::{ClusterConfig, InitialVoter};
 use crate::io::{Closer, Reader, Writer};
 use crate::log_state::FirstQuorum;
-use crate::types::{DirectoryId, NodeId, Timestamp};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Timestamp};
 
 /// The identity and configuration of one node.
 #[derive(Clone, Debug)]
@@ -140,9 +140,8 @@ pub(crate) enum QuorumReply {
 
 impl QuorumReply {
     pub(crate) fn not_registered(node_id: NodeId) -> QuorumReply {
-        const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
         QuorumReply::Rejected {
-            code: CONTROLLER_ID_NOT_REGISTERED,
+            code: KafkaErrorCode::CONTROLLER_ID_NOT_REGISTERED.code(),
             message: format!("Controller ID {node_id} is not currently registered."),
         }
     }

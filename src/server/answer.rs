@@ -18,6 +18,7 @@ use super::node::Node;
 use crate::io::{FileSlice, Permit, Semaphore};
 use crate::protocol::{Api, FRAME_PREFIX_SIZE, FramePiece, throttle_time_position};
 use crate::shard::{DeferredRange, DeferredRecords, RangeChunk, RangeQuery};
+use crate::types::KafkaErrorCode;
 
 /// Bytes of records that a connection may hold at a time.
 pub(super) const WINDOW_SIZE_MAX: usize = 1 << 20;
@@ -238,7 +239,7 @@ impl Answer {
     fn fill(
         &mut self,
         slots: Vec<Piece>,
-        reads: Vec<Result<RangeChunk, crate::types::ErrorCode>>,
+        reads: Vec<Result<RangeChunk, KafkaErrorCode>>,
     ) -> Result<Vec<Bytes>, CloseReason> {
         let mut reads = reads.into_iter();
         let mut pieces = Vec::new();

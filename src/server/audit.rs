@@ -15,7 +15,7 @@ use super::dispatch::Call;
 use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::io::LineWriter;
 use crate::security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
-use crate::types::{Timestamp, date_time_text, error_name};
+use crate::types::{KafkaErrorCode, Timestamp, date_time_text, error_name};
 
 const FILE_KEY: &str = "audit.log.file";
 const THREAD_NAME: &str = "audit";
@@ -249,13 +249,12 @@ impl Call {
         error_code: i16,
         details: impl FnOnce() -> Value,
     ) {
-        use kafka_protocol::ResponseError::{
-            self, ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
-        };
-        let kind = match ResponseError::try_from_code(error_code) {
+        let kind = match KafkaErrorCode::error_of(error_code) {
             None => Kind::Change,
             Some(
-                ClusterAuthorizationFailed | GroupAuthorizationFailed | TopicAuthorizationFailed,
+                KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED
+                | KafkaErrorCode::GROUP_AUTHORIZATION_FAILED
+                | KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
             ) => return,
             Some(_) => Kind::FailedChange,
         };

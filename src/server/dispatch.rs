@@ -24,7 +24,7 @@ use crate::protocol::{
     Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
     Parsed, Unencodable, unknown_version_reply,
 };
-use crate::types::{ErrorCode, Monotonic, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
 
 /// What a request may take beyond its size without being counted: nearly all do.
 const UNCOUNTED_SIZE_MAX: usize = 4 << 10;
@@ -64,7 +64,7 @@ pub(super) enum CloseReason {
     #[error("a Produce request with acks=0 failed: {0}")]
     UnacknowledgedProduce(String),
     #[error("records in a response became unavailable before they were sent: {0}")]
-    RecordsGone(ErrorCode),
+    RecordsGone(KafkaErrorCode),
     #[error("the client speaks TLS, but this listener does not; check its security.protocol")]
     UnexpectedTls,
     #[error("the controller listener does not serve {0}; connect the client to a broker")]

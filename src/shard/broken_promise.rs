@@ -7,9 +7,9 @@ use super::PartitionRead;
 use super::core::Core;
 use crate::batch::BatchHeader;
 use crate::log::{BrokenRule, Log};
-use crate::log_state::SequenceCheck;
-use crate::partition::{BatchSummary, ProduceOutcome};
-use crate::types::ErrorCode;
+use crate::log_state::SequenceVerdict;
+use crate::partition::{BatchSummary, ProduceResult};
+use crate::types::KafkaErrorCode;
 
 /// What a shard does wrong. Handed in by [`ShardPlan::instrumented`](super::ShardPlan) by tests
 /// and the simulator alone: no configuration and no command leads here.
@@ -105,25 +105,25 @@ pub(super) fn at_produce(
     core: &Core,
     log: &Log,
     summary: &mut BatchSummary,
-) -> Option<ProduceOutcome> {
+) -> Option<ProduceResult> {
     if core.breaks_one_in(BrokenPromise::RefusesAtRandom, 64) {
-        return Some(ProduceOutcome::failed(ErrorCode::InvalidRecord, None));
+        return Some(ProduceResult::failed(KafkaErrorCode::INVALID_RECORD, None));
     }
     let state = log.state();
-    match state.producers.check(summary.producer.as_ref()?) {
-        SequenceCheck::New => {}
-        SequenceCheck::Duplicate(_) => {
+    match state.producers.check_sequence(summary.producer.as_ref()?) {
+        SequenceVerdict::New => {}
+        SequenceVerdict::Duplicate(_) => {
             if core.breaks(BrokenPromise::MovesDuplicates) {
-                return Some(ProduceOutcome {
+                return Some(ProduceResult {
                     base_offset: state.log_end_offset,
-                    ..ProduceOutcome::failed(ErrorCode::None, None)
+                    ..ProduceResult::failed(KafkaErrorCode::NONE, None)
                 });
             }
             if core.breaks(BrokenPromise::RepeatsDuplicates) {
                 summary.producer = None;
             }
         }
-        SequenceCheck::Refused(_) => {
+        SequenceVerdict::Refused(_) => {
             if core.breaks(BrokenPromise::AcceptsGaps) {
                 summary.producer = None;
             }
@@ -133,7 +133,7 @@ pub(super) fn at_produce(
 }
 
 /// What a broken shard makes of an acknowledgement.
-pub(super) fn at_acknowledgement(core: &Core, outcome: &mut ProduceOutcome) {
+pub(super) fn at_acknowledgement(core: &Core, outcome: &mut ProduceResult) {
     if outcome.error.is_error() {
         return;
     }

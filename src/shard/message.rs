@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 
 use super::activity::Sample;
 use super::coordinators::group_metrics::HighWatermarks;
@@ -27,7 +26,7 @@ use super::replication::status::ReplicaStatus;
 use super::share::message::{ShareNotice, ShareReply, ShareRequest};
 use super::startup::lifecycle::ServerStart;
 use crate::batch::{TransactionMarker, ValidatedBatch};
-use crate::controller::{ClusterReply, ControllerReply, LogEndReport};
+use crate::controller::{ClusterReply, ControllerResponse, LogEndReport};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{GroupRequest, GroupResponse};
 use crate::coordinator::share::{ShareStateRequest, ShareStateResponse};
@@ -39,7 +38,7 @@ use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::{GroupScrape, Snapshot, StageClock};
 use crate::partition::{Isolation, OffsetSpec};
 use crate::quorum::{QuorumReply, QuorumRequest};
-use crate::types::{ErrorCode, LeaderEpoch, Offset, ShardId, Timestamp, TopicIdPartition};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, ShardId, Timestamp, TopicIdPartition};
 
 /// Between two shards, FIFO.
 pub(super) enum Message {
@@ -187,22 +186,22 @@ pub(super) enum Command {
 
 pub(super) enum Reply {
     Produce(Produced),
-    Marker(Result<(), ResponseError>),
+    Marker(Result<(), KafkaErrorCode>),
     Fetch(Vec<PartitionRead>),
     Share(ShareReply),
     FetchSession(Option<Box<FetchSession>>),
-    Ranges(Vec<Result<RangeChunk, ErrorCode>>),
-    ListOffsets(Vec<ListedOffset>),
+    Ranges(Vec<Result<RangeChunk, KafkaErrorCode>>),
+    ListOffsets(Vec<OffsetResult>),
     LogSizes(Vec<LogSize>, RemoteLogs),
     Producers(Vec<Producers>),
     /// Where each log starts now.
-    RecordsDeleted(Vec<Result<Offset, ErrorCode>>),
-    ReplicasMoving(Vec<ErrorCode>),
+    RecordsDeleted(Vec<Result<Offset, KafkaErrorCode>>),
+    ReplicasMoving(Vec<KafkaErrorCode>),
     Moves(Vec<(TopicIdPartition, MoveProgress)>),
-    EpochEnds(Vec<Result<EpochEnd, ErrorCode>>),
-    Controller(Result<ControllerReply, ErrorCode>),
-    Cluster(Result<ClusterReply, ErrorCode>),
-    Quorum(Result<QuorumReply, ErrorCode>),
+    EpochEnds(Vec<Result<EpochEnd, KafkaErrorCode>>),
+    Controller(Result<ControllerResponse, KafkaErrorCode>),
+    Cluster(Result<ClusterReply, KafkaErrorCode>),
+    Quorum(Result<QuorumReply, KafkaErrorCode>),
     LogEnds(Vec<Option<LogEndReport>>),
     FaultsReported,
     ReplicaStates(Vec<ReplicaStatus>),
@@ -315,70 +314,11 @@ pub struct RangeRead {
     pub rest: Option<RecordsRange>,
 }
 
-/// What a read of one partition gave.
-#[derive(Clone, Debug)]
-pub struct FetchOutcome {
-    pub error: ErrorCode,
-    /// -1 with an error.
-    pub high_watermark: Offset,
-    pub last_stable_offset: Offset,
-    pub log_start_offset: Offset,
-    /// Where the client's log parts from the leader's.
-    pub diverging_epoch: Option<DivergingEpoch>,
-    /// Whole batches.
-    pub records: Vec<Bytes>,
-    /// Whole batches behind `records`.
-    pub rest: Option<RecordsRange>,
-    pub is_from_disk: bool,
-    /// A limit has ended it, not the log: to wait for more would bring nothing.
-    pub is_cut_short: bool,
-}
-
 /// The largest epoch that both logs may share, and where it ends on the leader (KIP-595).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DivergingEpoch {
     pub epoch: LeaderEpoch,
     pub end_offset: Offset,
-}
-
-impl FetchOutcome {
-    pub fn failed(error: ErrorCode) -> FetchOutcome {
-        FetchOutcome {
-            error,
-            high_watermark: -1,
-            last_stable_offset: -1,
-            log_start_offset: -1,
-            diverging_epoch: None,
-            records: Vec::new(),
-            rest: None,
-            is_from_disk: false,
-            is_cut_short: false,
-        }
-    }
-
-    /// There is no room for the records in the answer.
-    pub fn leave_out(&mut self) {
-        if self.size_in_bytes() > 0 {
-            self.records = Vec::new();
-            self.rest = None;
-            self.is_cut_short = true;
-        }
-    }
-
-    /// Whether a waiting client must hear of it at once.
-    pub fn ends_the_wait(&self) -> bool {
-        self.error.is_error() || self.diverging_epoch.is_some()
-    }
-
-    /// Bytes of records, those that were not taken too.
-    pub fn size_in_bytes(&self) -> usize {
-        self.taken_size() + self.rest.map_or(0, |rest| rest.size)
-    }
-
-    /// Bytes of records that are held.
-    pub fn taken_size(&self) -> usize {
-        self.records.iter().map(Bytes::len).sum()
-    }
 }
 
 /// A question for an offset of one partition.
@@ -393,26 +333,26 @@ pub struct ListOffsetsItem {
 
 /// The answer: -1 for what there is not.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ListedOffset {
-    pub error: ErrorCode,
-    pub timestamp: Timestamp,
-    pub offset: Offset,
-    pub leader_epoch: LeaderEpoch,
+pub(crate) struct OffsetResult {
+    pub(crate) error: KafkaErrorCode,
+    pub(crate) timestamp: Timestamp,
+    pub(crate) offset: Offset,
+    pub(crate) leader_epoch: LeaderEpoch,
 }
 
-impl ListedOffset {
+impl OffsetResult {
     /// There is no such offset, which is no error.
-    pub const NONE: ListedOffset = ListedOffset {
-        error: ErrorCode::None,
+    pub(crate) const NONE: OffsetResult = OffsetResult {
+        error: KafkaErrorCode::NONE,
         timestamp: -1,
         offset: -1,
         leader_epoch: -1,
     };
 
-    pub fn failed(error: ErrorCode) -> ListedOffset {
-        ListedOffset {
+    pub(crate) fn failed(error: KafkaErrorCode) -> OffsetResult {
+        OffsetResult {
             error,
-            ..ListedOffset::NONE
+            ..OffsetResult::NONE
         }
     }
 }

@@ -32,6 +32,7 @@ mod owners;
 mod peers;
 mod plan;
 mod profiling;
+mod released;
 mod replicas;
 mod replication;
 mod share;
@@ -51,21 +52,24 @@ pub(crate) use fetch::query::{
     DeferredRange, DeferredRecords, DiskPath, FetchQuery, FetchReader, PartitionQuery,
     PartitionRead, RangeChunk, RangeQuery,
 };
+pub use fetch::released::FetchOutcome;
 pub use fetch::wait::FetchWait;
 pub(crate) use image_log::ImageLog;
+pub(crate) use message::OffsetResult;
 pub use message::{
-    DeleteRecordsItem, EpochEndItem, FetchItem, FetchLimits, FetchOutcome, Incoming,
-    ListOffsetsItem, ListedOffset, ProduceItem, RangeItem, RangeRead, RecordsRange, ServerEvent,
+    DeleteRecordsItem, EpochEndItem, FetchItem, FetchLimits, Incoming, ListOffsetsItem,
+    ProduceItem, RangeItem, RangeRead, RecordsRange, ServerEvent,
 };
 pub use metadata::state::TopicView;
 pub use plan::ShardPlan;
+pub use released::{ListedOffset, ProduceOutcome};
 pub(crate) use replicas::describe::RemoteLogs;
 pub use replicas::describe::{DescribedLogDir, LogSize};
 pub(crate) use replicas::enlistment::Transaction;
 pub use replicas::leader_epochs::EpochEnd;
 pub(crate) use replicas::list_offsets::OffsetQuery;
 pub(crate) use replicas::moves::MoveProgress;
-pub use replicas::replica::ProduceOutcome;
+pub(crate) use replicas::replica::ProduceResult;
 pub(crate) use replication::BrokenReplication;
 pub(crate) use share::message::{AcquireTerms, AcquiredRecords, Capacity};
 pub(crate) use share::session::{ShareConnection, ShareSession, ShareWait};

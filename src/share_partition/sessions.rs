@@ -4,10 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
-
 use super::state::Holder;
-use crate::types::TopicIdPartition;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// The epoch of a request that opens a session.
 const INITIAL_EPOCH: i32 = 0;
@@ -92,17 +90,17 @@ impl ShareSessions {
         key: &SessionKey,
         connection: u64,
         request: &SessionRequest,
-    ) -> Result<(SessionIds, Vec<TopicIdPartition>), ResponseError> {
+    ) -> Result<(SessionIds, Vec<TopicIdPartition>), KafkaErrorCode> {
         match request.epoch {
-            INITIAL_EPOCH if !request.is_fetch => Err(ResponseError::InvalidShareSessionEpoch),
-            INITIAL_EPOCH if request.has_acknowledgements => Err(ResponseError::InvalidRequest),
+            INITIAL_EPOCH if !request.is_fetch => Err(KafkaErrorCode::INVALID_SHARE_SESSION_EPOCH),
+            INITIAL_EPOCH if request.has_acknowledgements => Err(KafkaErrorCode::INVALID_REQUEST),
             INITIAL_EPOCH => {
                 let ids = self.open(key, connection, &request.added)?;
                 Ok((ids, request.added.iter().copied().collect()))
             }
             FINAL_EPOCH => {
                 let session = self.sessions.remove(key);
-                let session = session.ok_or(ResponseError::ShareSessionNotFound)?;
+                let session = session.ok_or(KafkaErrorCode::SHARE_SESSION_NOT_FOUND)?;
                 self.partition_count -= session.partitions.len();
                 Ok((session.ids, Vec::new()))
             }
@@ -115,11 +113,11 @@ impl ShareSessions {
         key: &SessionKey,
         connection: u64,
         partitions: &BTreeSet<TopicIdPartition>,
-    ) -> Result<SessionIds, ResponseError> {
+    ) -> Result<SessionIds, KafkaErrorCode> {
         let id = self.new_id();
         let replaced = self.sessions.get(key);
         if replaced.is_none() && self.sessions.len() >= self.sessions_max {
-            return Err(ResponseError::ShareSessionLimitReached);
+            return Err(KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED);
         }
         let before = replaced.map_or(0, |it| it.partitions.len());
         self.partition_count = resized(self.partition_count, before, partitions.len())?;
@@ -141,11 +139,11 @@ impl ShareSessions {
         &mut self,
         key: &SessionKey,
         request: &SessionRequest,
-    ) -> Result<(SessionIds, Vec<TopicIdPartition>), ResponseError> {
+    ) -> Result<(SessionIds, Vec<TopicIdPartition>), KafkaErrorCode> {
         let session = self.sessions.get_mut(key);
-        let session = session.ok_or(ResponseError::ShareSessionNotFound)?;
+        let session = session.ok_or(KafkaErrorCode::SHARE_SESSION_NOT_FOUND)?;
         if request.epoch != session.next_epoch {
-            return Err(ResponseError::InvalidShareSessionEpoch);
+            return Err(KafkaErrorCode::INVALID_SHARE_SESSION_EPOCH);
         }
         let partitions = &mut session.partitions;
         let added = request.added.difference(&request.forgotten).copied();
@@ -190,10 +188,10 @@ impl ShareSessions {
 }
 
 /// Returns the partition count of all sessions after one of them has changed its size.
-fn resized(total: usize, before: usize, after: usize) -> Result<usize, ResponseError> {
+fn resized(total: usize, before: usize, after: usize) -> Result<usize, KafkaErrorCode> {
     let total = total - before + after;
     match after <= PARTITIONS_PER_SESSION_MAX && total <= PARTITIONS_MAX {
         true => Ok(total),
-        false => Err(ResponseError::ShareSessionLimitReached),
+        false => Err(KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED),
     }
 }

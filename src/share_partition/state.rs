@@ -2,11 +2,9 @@
 
 use std::ops::Range;
 
-use kafka_protocol::ResponseError;
-
 use super::acknowledgement::{AcknowledgeType, Acknowledgement};
 use crate::metrics::ShareCounts;
-use crate::types::{Monotonic, Offset};
+use crate::types::{KafkaErrorCode, Monotonic, Offset};
 
 /// Records whose acknowledgements are being written do not count against the record lock limit, so
 /// that other members can work meanwhile. Together with them, the window is at most this many times
@@ -392,7 +390,7 @@ impl SharePartition {
         holder: Holder,
         acknowledgements: &[Acknowledgement],
         renewed_until: Monotonic,
-    ) -> Result<(), ResponseError> {
+    ) -> Result<(), KafkaErrorCode> {
         self.check_held(holder, acknowledgements)?;
         let limits = self.limits;
         for Acknowledgement { offsets, kind } in acknowledgements {
@@ -425,7 +423,7 @@ impl SharePartition {
         Ok(())
     }
 
-    fn check_held(&self, holder: Holder, all: &[Acknowledgement]) -> Result<(), ResponseError> {
+    fn check_held(&self, holder: Holder, all: &[Acknowledgement]) -> Result<(), KafkaErrorCode> {
         let mut checked_end = self.start_offset;
         for Acknowledgement { offsets, .. } in all {
             if offsets.end <= self.start_offset {
@@ -433,8 +431,8 @@ impl SharePartition {
             }
             if offsets.end > self.end_offset() {
                 return Err(match self.spans.is_empty() {
-                    true => ResponseError::InvalidRecordState,
-                    false => ResponseError::InvalidRequest,
+                    true => KafkaErrorCode::INVALID_RECORD_STATE,
+                    false => KafkaErrorCode::INVALID_REQUEST,
                 });
             }
             let first = offsets.start.max(self.start_offset);
@@ -442,7 +440,7 @@ impl SharePartition {
             let spans = self.spans[index..].iter();
             let mut spans = spans.take_while(|span| span.first < offsets.end);
             if first < checked_end || !spans.all(|span| span.is_held_by(holder)) {
-                return Err(ResponseError::InvalidRecordState);
+                return Err(KafkaErrorCode::INVALID_RECORD_STATE);
             }
             checked_end = offsets.end;
         }

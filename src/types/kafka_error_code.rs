@@ -2,11 +2,10 @@
 
 use std::fmt;
 
-use super::ErrorCode;
-
 /// Any error code of the Kafka protocol. A number that this release does not know is kept.
 ///
-/// The constants can be used as patterns. [`ErrorCode`] is a subset, and `From` converts both ways.
+/// The constants can be used as patterns. [`ErrorCode`](super::ErrorCode) is a subset, and `From`
+/// converts both ways.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct KafkaErrorCode(i16);
 
@@ -25,18 +24,21 @@ impl KafkaErrorCode {
     pub const fn code(self) -> i16 {
         self.0
     }
-}
 
-impl From<ErrorCode> for KafkaErrorCode {
-    fn from(code: ErrorCode) -> KafkaErrorCode {
-        KafkaErrorCode(code.code())
+    /// Returns whether this is any code but NONE.
+    pub(crate) const fn is_error(self) -> bool {
+        self.0 != 0
     }
-}
 
-impl From<KafkaErrorCode> for ErrorCode {
-    /// Converts a code without a variant to [`ErrorCode::UnknownServerError`].
-    fn from(code: KafkaErrorCode) -> ErrorCode {
-        ErrorCode::from_code(code.0)
+    /// Returns the name as some messages spell it: `NotCoordinator`, or `Unknown(9999)`.
+    pub(crate) fn camel_case_name(self) -> impl fmt::Display + fmt::Debug {
+        fmt::from_fn(move |f| {
+            let Some(name) = self.name() else {
+                return write!(f, "Unknown({})", self.0);
+            };
+            let mut words = name.split('_');
+            words.try_for_each(|word| write!(f, "{}{}", &word[..1], word[1..].to_lowercase()))
+        })
     }
 }
 
@@ -231,32 +233,13 @@ codes! {
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::ResponseError;
 
     use super::*;
-
-    #[test]
-    fn the_table_has_no_gaps_and_agrees_with_the_protocol_crate() {
-        for number in (-1..=136).filter(|number| *number != 0) {
-            let code = KafkaErrorCode::from_code(number);
-            let name = code.name().unwrap().replace('_', "");
-            match ResponseError::try_from_code(number).unwrap() {
-                ResponseError::Unknown(_) => assert!(number > 133, "{code}"),
-                known => {
-                    assert_eq!(name, format!("{known:?}").to_uppercase());
-                    // The crate has this one as final, but Kafka 4.4 retries it.
-                    let is_newer = code == KafkaErrorCode::CONCURRENT_TRANSACTIONS;
-                    assert_eq!(code.is_retriable(), known.is_retriable() || is_newer);
-                }
-            }
-        }
-    }
 
     #[test]
     fn an_unknown_number_is_kept() {
         let code = KafkaErrorCode::from_code(9999);
         assert_eq!((code.code(), code.name()), (9999, None));
         assert_eq!(code.to_string(), "error code 9999");
-        assert_eq!(ErrorCode::from(code), ErrorCode::UnknownServerError);
     }
 }

@@ -1,18 +1,18 @@
 //! Basic types of the domain, and their text forms. No IO.
 
-mod error_code;
 mod ids;
 mod kafka_error_code;
+mod released;
 mod serialization;
 mod time;
 mod time_text;
 
-pub use error_code::ErrorCode;
 pub use ids::{
     DirectoryId, FILE_NAME_SIZE_MAX, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, ShardId, TOPIC_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition,
 };
 pub use kafka_error_code::KafkaErrorCode;
 pub(crate) use kafka_error_code::error_name;
+pub use released::ErrorCode;
 pub use time::{Monotonic, Timestamp};
 pub(crate) use time_text::{date_time_text, parse_date_time, parse_duration};

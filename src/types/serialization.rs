@@ -3,7 +3,7 @@
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{DirectoryId, ErrorCode, TopicId};
+use super::{DirectoryId, KafkaErrorCode, TopicId};
 
 impl Serialize for TopicId {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -30,14 +30,14 @@ impl<'de> Deserialize<'de> for DirectoryId {
     }
 }
 
-impl Serialize for ErrorCode {
+impl Serialize for KafkaErrorCode {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_i16(self.code())
     }
 }
 
-impl<'de> Deserialize<'de> for ErrorCode {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ErrorCode, D::Error> {
-        i16::deserialize(deserializer).map(ErrorCode::from_code)
+impl<'de> Deserialize<'de> for KafkaErrorCode {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<KafkaErrorCode, D::Error> {
+        i16::deserialize(deserializer).map(KafkaErrorCode::from_code)
     }
 }

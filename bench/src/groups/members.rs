@@ -15,6 +15,7 @@ use ringlog::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
 use ringlog::protocol::{Api, StrBytes};
+use ringlog::types::KafkaErrorCode;
 
 use super::command::Figures;
 use super::requests::{Cluster, commit_request, is_served, text};
@@ -22,9 +23,6 @@ use super::requests::{Cluster, commit_request, is_served, text};
 /// The defaults of Kafka's consumer.
 const SESSION_TIMEOUT_MS: i32 = 45_000;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
-
-const REBALANCE_IN_PROGRESS: i16 = 27;
-const MEMBER_ID_REQUIRED: i16 = 79;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct MembersArgs {
@@ -136,7 +134,8 @@ impl Member {
     async fn rebalance(&mut self) -> Result<Option<i32>> {
         let joined = self.join().await?;
         self.member_id = joined.member_id.clone();
-        if joined.error_code == MEMBER_ID_REQUIRED || !succeeded(Api::JoinGroup, joined.error_code)?
+        if joined.error_code == KafkaErrorCode::MEMBER_ID_REQUIRED.code()
+            || !succeeded(Api::JoinGroup, joined.error_code)?
         {
             return Ok(None);
         }
@@ -200,7 +199,7 @@ impl Member {
 }
 
 fn succeeded(api: Api, error_code: i16) -> Result<bool> {
-    Ok(error_code != REBALANCE_IN_PROGRESS && is_served(api, error_code)?)
+    Ok(error_code != KafkaErrorCode::REBALANCE_IN_PROGRESS.code() && is_served(api, error_code)?)
 }
 
 /// Encodes version 0 of the consumer protocol: a subscription to `topic`, or with `partition` an

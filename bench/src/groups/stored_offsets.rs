@@ -14,7 +14,7 @@ use ringlog::protocol::messages::metadata_request::MetadataRequestTopic;
 use ringlog::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use ringlog::protocol::messages::{MetadataRequest, OffsetFetchRequest};
 use ringlog::protocol::{Api, coordinator_partition};
-use ringlog::types::ErrorCode;
+use ringlog::types::KafkaErrorCode;
 
 use super::command::Figures;
 use super::requests::{Cluster, commit_request, is_served, text};
@@ -54,7 +54,9 @@ pub(super) async fn store(cluster: &Cluster, args: &OffsetsArgs) -> Result<Figur
     };
     for created in Admin::new(&client).create_topics(&[topic], false).await? {
         match created.result {
-            Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => bail!(error),
+            Err(error) if error.kafka_code() != Some(KafkaErrorCode::TOPIC_ALREADY_EXISTS) => {
+                bail!(error)
+            }
             _ => {}
         }
     }

@@ -1,7 +1,7 @@
 //! The error of a call to a cluster.
 
 use ringlog::client::{ClientError, GroupError};
-use ringlog::types::{ErrorCode, KafkaErrorCode};
+use ringlog::types::KafkaErrorCode;
 
 /// Why a call to a cluster failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,7 +31,7 @@ impl KafkaError {
 
 impl From<ClientError> for KafkaError {
     fn from(error: ClientError) -> KafkaError {
-        let is_unknown = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+        let is_unknown = error.kafka_code() == Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let has_expired = matches!(error, ClientError::DeliveryTimeout { .. });
         match (error.is_retriable() && !is_unknown) || has_expired {
             true => KafkaError::Unavailable(error.to_string()),

@@ -12,7 +12,7 @@ use ringlog::batch::{BatchIter, BatchView, CrcCheck, Decompressor, RecordIter, S
 use ringlog::protocol::messages::FetchRequest;
 use ringlog::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ringlog::protocol::messages::fetch_response::PartitionData;
-use ringlog::types::{ErrorCode, NodeId, Offset, PartitionIndex, Timestamp};
+use ringlog::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, Timestamp};
 
 use super::bridge::{Bridge, Lane};
 use super::error::KafkaError;
@@ -102,7 +102,7 @@ impl Fetched {
 
     /// Returns whether the fetch offset is outside the log, for example after retention.
     pub fn is_out_of_range(&self) -> bool {
-        self.error_code == ErrorCode::OffsetOutOfRange.code()
+        self.error_code == KafkaErrorCode::OFFSET_OUT_OF_RANGE.code()
     }
 
     /// Returns whether the log has records at the fetch offset, but the broker sent none.

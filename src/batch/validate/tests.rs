@@ -4,7 +4,7 @@ use crate::batch::header::{CRC_START, HEADER_SIZE, MAGIC_POSITION, NO_TIMESTAMP}
 use crate::batch::{
     BatchBuilder, BatchOptions, DECOMPRESSED_SIZE_MAX, RecordIter, with_log_append_time,
 };
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 use proptest::prelude::*;
 
 const NOW: Timestamp = 1_700_000_000_000;
@@ -33,7 +33,7 @@ fn validate(records: &[u8], limits: &ProduceLimits) -> Result<ValidatedBatch, Ba
 fn code(records: &[u8], limits: &ProduceLimits) -> i16 {
     match validate(records, limits) {
         Ok(_) => 0,
-        Err(error) => error.error_code().code(),
+        Err(error) => error.kafka_code().code(),
     }
 }
 
@@ -312,7 +312,7 @@ fn all_records_that_break_a_rule_are_found() {
             let faults = faulty_records(&refused, &bytes, &limits, decompressor, max);
             let found = faults
                 .iter()
-                .map(|fault| (fault.record_index(), fault.error_code().code()));
+                .map(|fault| (fault.record_index(), fault.kafka_code().code()));
             found.collect::<Vec<_>>()
         };
         let all = [(Some(1), 87), (Some(2), 32), (Some(3), 87)];
@@ -368,7 +368,7 @@ fn a_compacted_topic_needs_keys() {
         with_null.append(NOW, None, Some(b"v"), &[]);
         let error = validate(&with_null.close(), &limits).unwrap_err();
         assert_eq!(error, BatchError::MissingKey(1));
-        assert_eq!(error.error_code(), ErrorCode::InvalidRecord);
+        assert_eq!(error.kafka_code(), KafkaErrorCode::INVALID_RECORD);
     }
 }
 
@@ -484,7 +484,7 @@ fn a_bomb_is_refused_and_the_next_batch_is_not() {
             BatchError::DecompressedTooLarge(1024 * 1024),
             "{codec:?}"
         );
-        assert_eq!(error.error_code(), ErrorCode::InvalidRecord);
+        assert_eq!(error.kafka_code(), KafkaErrorCode::INVALID_RECORD);
         let good = Bytes::from(batch_of(*codec, &[NOW]));
         assert!(validate_produce(&good, &limits, &mut decompressor).is_ok());
     }

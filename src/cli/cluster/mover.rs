@@ -16,7 +16,7 @@ use crate::cli::log_output::LogOutput;
 use crate::cli::session::Session;
 use crate::cli::topic_sizes::Sizes;
 use crate::client::{Admin, Election, PartitionChanges};
-use crate::types::{ErrorCode, Monotonic, NodeId, TopicPartition};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, TopicPartition};
 
 /// The partitions that move at the same time. This bounds the extra disk space, and keeps a
 /// topic's list of throttled replicas within a protocol string.
@@ -241,7 +241,9 @@ fn id_set(ids: &[NodeId]) -> BTreeSet<NodeId> {
 /// Fails if the controller has rejected a partition that still exists.
 pub(super) fn all_changed(changes: PartitionChanges) -> Result<()> {
     let mut errors = changes.into_values().filter_map(Result::err);
-    match errors.find(|error| error.code() != Some(ErrorCode::UnknownTopicOrPartition)) {
+    match errors
+        .find(|error| error.broker_code() != Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
+    {
         Some(error) => Err(error.into()),
         None => Ok(()),
     }

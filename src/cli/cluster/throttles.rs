@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::layout::{Layout, Move, Scope};
 use crate::client::{Admin, ClientError, ConfigEdit, ConfigTarget};
-use crate::types::{ErrorCode, NodeId};
+use crate::types::{KafkaErrorCode, NodeId};
 
 const REPLICA_KEYS: [&str; 2] = [
     "leader.replication.throttled.replicas",
@@ -169,7 +169,7 @@ async fn alter(
 /// Returns whether the topic has been deleted or the broker fenced.
 fn is_gone(error: &ClientError) -> bool {
     matches!(error, ClientError::UnknownBroker(_))
-        || error.code() == Some(ErrorCode::UnknownTopicOrPartition)
+        || error.broker_code() == Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }
 
 #[cfg(test)]

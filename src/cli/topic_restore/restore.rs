@@ -18,7 +18,7 @@ use crate::cli::text::{write_json, write_table};
 use crate::client::{Admin, ClientProperties, ClientRole, ConfigTarget, OffsetLookup};
 use crate::config::{RESTORED_FROM, StoreLocation};
 use crate::remote::catalog::StoredTopic;
-use crate::types::{ErrorCode, Offset};
+use crate::types::{KafkaErrorCode, Offset};
 
 /// How long the leaders may take to read their manifests.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -91,7 +91,9 @@ async fn describe_brokers(admin: &Admin) -> Result<Brokers> {
     for &id in admin.describe_cluster().await?.brokers.keys() {
         let target = ConfigTarget::Broker(id);
         let entries = match admin.describe_configs(&target, Some(&keys)).await {
-            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            Err(error)
+                if error.broker_code() == Some(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED) =>
+            {
                 return Ok(Brokers::new());
             }
             entries => entries?.into_iter(),
@@ -106,7 +108,7 @@ async fn create(admin: &Admin, plan: &Plan, validate_only: bool) -> Result<()> {
     let topics = std::slice::from_ref(&plan.topic);
     for topic in admin.create_topics(topics, validate_only).await? {
         match topic.result {
-            Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+            Err(error) if error.broker_code() == Some(KafkaErrorCode::TOPIC_ALREADY_EXISTS) => {
                 bail!(
                     "topic `{}` already exists; choose another name with --as",
                     topic.name

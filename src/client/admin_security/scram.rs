@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::{AclOperation, SecurityAdminError, check, omitted, wire};
 use crate::client::admin::{Admin, check_controller};
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -138,7 +138,7 @@ impl Admin {
             ScramMechanism::ITERATIONS_MIN,
             ScramMechanism::ITERATIONS_MAX,
         );
-        let invalid = |reason: String| ClientError::Invalid(reason.into()).into();
+        let invalid = |reason: String| CallError::Invalid(reason.into()).into();
         if !(min..=max).contains(&iterations) {
             return Err(invalid(format!(
                 "{iterations} iterations are outside the range of {min} to {max}"
@@ -178,7 +178,7 @@ impl Admin {
     async fn alter_scram(
         &self,
         request: &AlterUserScramCredentialsRequest,
-    ) -> Result<Vec<altered::AlterUserScramCredentialsResult>, ClientError> {
+    ) -> Result<Vec<altered::AlterUserScramCredentialsResult>, CallError> {
         let results = self.call_controller(request).await?.results;
         let codes = results.iter().map(|result| result.error_code);
         check_controller("AlterUserScramCredentials request", codes)?;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::Request;
 
 use super::{Answer, InFlight, Outgoing, Shared};
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::io::oneshot;
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use crate::protocol::{Api, StrBytes, encode_request_frame};
@@ -43,7 +43,7 @@ pub(super) struct Session {
 
 impl Shared {
     /// Authenticates a new connection with SaslAuthenticate requests of `version`.
-    pub(super) async fn authenticate(self: &Rc<Self>, version: i16) -> Result<(), ClientError> {
+    pub(super) async fn authenticate(self: &Rc<Self>, version: i16) -> Result<(), CallError> {
         self.state.borrow_mut().session.version = version;
         let renew_at = self.exchange().await?;
         self.state.borrow_mut().session.renew_at = renew_at;
@@ -97,7 +97,7 @@ impl Shared {
     }
 
     /// Runs one exchange. Returns when to re-authenticate, if the session expires.
-    async fn exchange(self: &Rc<Self>) -> Result<Option<Monotonic>, ClientError> {
+    async fn exchange(self: &Rc<Self>) -> Result<Option<Monotonic>, CallError> {
         let Some(sasl) = &self.security.sasl else {
             return Ok(None);
         };
@@ -115,14 +115,14 @@ impl Shared {
                 return Err(self.rejected(sasl, response.error_code, message));
             }
             let next = exchange.step(&response.auth_bytes);
-            match next.map_err(|error| ClientError::authentication(&self.peer, error))? {
+            match next.map_err(|error| CallError::authentication(&self.peer, error))? {
                 Some(next) => message = next,
                 None => return Ok(self.renewal_time(sent_at, response.session_lifetime_ms)),
             }
         }
     }
 
-    async fn select_mechanism(self: &Rc<Self>, mechanism: &'static str) -> Result<(), ClientError> {
+    async fn select_mechanism(self: &Rc<Self>, mechanism: &'static str) -> Result<(), CallError> {
         let request = SaslHandshakeRequest::default();
         let request = request.with_mechanism(StrBytes::from_static_str(mechanism));
         let response = self.call_ahead(HANDSHAKE_VERSION, &request).await?;
@@ -142,12 +142,10 @@ impl Shared {
             ),
             _ => code.to_string(),
         };
-        Err(ClientError::authentication_rejected(
-            &self.peer, code, reason,
-        ))
+        Err(CallError::authentication_rejected(&self.peer, code, reason))
     }
 
-    async fn log_in(&self, sasl: &SaslClient) -> Result<(ClientExchange, Vec<u8>), ClientError> {
+    async fn log_in(&self, sasl: &SaslClient) -> Result<(ClientExchange, Vec<u8>), CallError> {
         let now_ms = self.reactor.wall_clock();
         let started = if sasl.may_block() {
             let sasl = sasl.clone();
@@ -157,11 +155,11 @@ impl Shared {
         };
         started.map_err(|error| match error.is_retriable {
             true => self.broken(error),
-            false => ClientError::authentication(&self.peer, error),
+            false => CallError::authentication(&self.peer, error),
         })
     }
 
-    fn rejected(&self, sasl: &SaslClient, code: i16, message: Option<&str>) -> ClientError {
+    fn rejected(&self, sasl: &SaslClient, code: i16, message: Option<&str>) -> CallError {
         let advice = match sasl.mechanism() {
             "OAUTHBEARER" => "the broker's audit log says why it rejected the token",
             _ => "check the user name, the password and sasl.mechanism",
@@ -171,7 +169,7 @@ impl Shared {
             Some(message) => format!("{code}: {message}; {advice}"),
             None => format!("{code}; {advice}"),
         };
-        ClientError::authentication_rejected(&self.peer, code, reason)
+        CallError::authentication_rejected(&self.peer, code, reason)
     }
 
     /// Picks a time between 85 and 95 % of the session's lifetime, as Kafka's client does.
@@ -188,7 +186,7 @@ impl Shared {
         self: &Rc<Self>,
         version: i16,
         request: &R,
-    ) -> Result<R::Response, ClientError> {
+    ) -> Result<R::Response, CallError> {
         let (sender, receiver) = oneshot();
         let now = self.throttled_until().unwrap_or(self.reactor.now());
         {
@@ -199,7 +197,7 @@ impl Shared {
             let correlation_id = state.next_correlation_id;
             let client_id = Some(self.client_id.as_str());
             let frame = encode_request_frame(version, correlation_id, client_id, request)
-                .map_err(|error| ClientError::Invalid(Arc::from(error.to_string())))?;
+                .map_err(|error| CallError::Invalid(Arc::from(error.to_string())))?;
             state.next_correlation_id = correlation_id.wrapping_add(1);
             let position = state.in_flight.len().saturating_sub(state.unwritten_count);
             // The broker responds in order, so the timeout starts after the earlier requests.

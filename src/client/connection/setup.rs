@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Shared;
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::io::{Reactor, Stream};
 use crate::protocol::FRAME_PREFIX_SIZE;
 use crate::security::tls::ClientTls;
@@ -20,12 +20,12 @@ pub(super) async fn start_tls(
     host: &str,
     peer: &Arc<str>,
     timeout: Duration,
-) -> Result<Stream, ClientError> {
+) -> Result<Stream, CallError> {
     let handshake = stream.connect_tls(tls.config(), host);
     let reason = match reactor.timeout(timeout, handshake).await {
         Some(Ok(stream)) => return Ok(stream),
         Some(Err(error)) if error.kind() == ErrorKind::InvalidData => {
-            return Err(ClientError::authentication(peer, error));
+            return Err(CallError::authentication(peer, error));
         }
         Some(Err(error)) => format!(
             "the TLS handshake was interrupted ({error}); if the listener does not use TLS, set \
@@ -33,7 +33,7 @@ pub(super) async fn start_tls(
         ),
         None => format!("no TLS handshake within {} ms", timeout.as_millis()),
     };
-    Err(ClientError::Connection {
+    Err(CallError::Connection {
         peer: Arc::clone(peer),
         reason: reason.into(),
     })
@@ -41,11 +41,11 @@ pub(super) async fn start_tls(
 
 impl Shared {
     /// Returns an error if the first bytes from the broker are a TLS alert.
-    pub(super) fn detect_tls(&self, prefix: [u8; FRAME_PREFIX_SIZE]) -> Option<ClientError> {
+    pub(super) fn detect_tls(&self, prefix: [u8; FRAME_PREFIX_SIZE]) -> Option<CallError> {
         if self.state.borrow().response_count > 0 || !prefix.starts_with(&TLS_ALERT) {
             return None;
         }
-        Some(ClientError::authentication(
+        Some(CallError::authentication(
             &self.peer,
             "the listener uses TLS; set security.protocol to SSL or SASL_SSL",
         ))
@@ -54,12 +54,12 @@ impl Shared {
     /// Returns the error for a socket that failed, or that the broker closed (`None`). A listener
     /// closes the connection of a client with the wrong protocol without a response, so an early
     /// end gets a hint. It stays retriable, because a broker that stops looks the same.
-    pub(super) fn disconnected(&self, error: Option<Error>) -> ClientError {
+    pub(super) fn disconnected(&self, error: Option<Error>) -> CallError {
         let state = self.state.borrow();
         let reason = match &error {
             // With TLS 1.3 the broker's verdict on the client's certificate follows the handshake.
             Some(error) if error.kind() == ErrorKind::InvalidData && state.response_count == 0 => {
-                return ClientError::authentication(&self.peer, error);
+                return CallError::authentication(&self.peer, error);
             }
             Some(error) => error.to_string(),
             None => "the broker closed the connection".to_owned(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_lite::future::{or, pending};
 
 use super::assignment::{self, Candidate, Claim};
-use super::error::ConsumerError;
+use super::error::{AttemptError, ConsumerError};
 use super::membership::{Exit, Protocol, send_heartbeat};
 use super::options::Assignor;
 use super::state::{Member, Partitions, Proposal, Shared, State};
@@ -115,7 +115,7 @@ impl<'a> Classic<'a> {
                     KafkaErrorCode::MEMBER_ID_REQUIRED | KafkaErrorCode::REBALANCE_IN_PROGRESS,
                 ) => {}
                 _ if error.is_retriable() => {}
-                _ => return Err(error),
+                _ => return Err(error.into()),
             }
             shared.reactor.sleep(backoff.next(&shared.reactor)).await;
         }
@@ -125,7 +125,7 @@ impl<'a> Classic<'a> {
         &mut self,
         coordinator: &Coordinator,
         topics: Vec<String>,
-    ) -> Result<Generation, ConsumerError> {
+    ) -> Result<Generation, AttemptError> {
         let joined = self.send_join(coordinator, &topics).await?;
         let member = Member {
             id: joined.member_id.clone(),
@@ -167,7 +167,7 @@ impl<'a> Classic<'a> {
         &mut self,
         coordinator: &Coordinator,
         topics: &[String],
-    ) -> Result<JoinGroupResponse, ConsumerError> {
+    ) -> Result<JoinGroupResponse, AttemptError> {
         let options = &self.shared.options;
         let owned = self.shared.state.borrow().assignment();
         let protocols = options.assignors.iter().map(|&assignor| {
@@ -203,7 +203,7 @@ impl<'a> Classic<'a> {
     async fn lead(
         &self,
         joined: &JoinGroupResponse,
-    ) -> Result<(Vec<SyncGroupRequestAssignment>, PartitionCounts), ConsumerError> {
+    ) -> Result<(Vec<SyncGroupRequestAssignment>, PartitionCounts), AttemptError> {
         let name = joined.protocol_name.as_deref().unwrap_or_default();
         let assignor = Assignor::from_name(name).ok_or_else(|| {
             ConsumerError::invalid(format!(

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use super::error::ConsumerError;
+use super::error::{AttemptError, ConsumerError};
 use super::state::{Member, Shared, by_topic};
 use crate::client::admin::topic_name;
 use crate::client::coordinator::Coordinator;
@@ -176,7 +176,7 @@ async fn commit(shared: &Shared, mut offsets: Offsets, deadline: Monotonic) -> F
 fn classify(
     shared: &Shared,
     partition: &TopicPartition,
-    error: ConsumerError,
+    error: AttemptError,
 ) -> (ConsumerError, bool) {
     let may_retry = match error.response_error() {
         // The next heartbeat or rebalance either updates the epoch or ends the membership.
@@ -190,10 +190,10 @@ fn classify(
         }
         Some(KafkaErrorCode::UNKNOWN_MEMBER_ID | KafkaErrorCode::FENCED_MEMBER_EPOCH) => false,
         // Retrying for a deleted topic would delay its revocation.
-        Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return (error, false),
+        Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return (error.into(), false),
         _ => {
             let may_retry = error.is_retriable();
-            return (error, may_retry);
+            return (error.into(), may_retry);
         }
     };
     shared.update(|state| state.needs_heartbeat = true);
@@ -208,7 +208,10 @@ pub(super) fn not_a_member(shared: &Shared) -> ConsumerError {
 }
 
 /// Sends one OffsetCommit request and returns the partitions that it failed for.
-async fn send(shared: &Shared, offsets: &Offsets) -> Result<Failures, ConsumerError> {
+async fn send(
+    shared: &Shared,
+    offsets: &Offsets,
+) -> Result<BTreeMap<TopicPartition, AttemptError>, AttemptError> {
     let coordinator = shared.coordinator()?;
     let mut request = OffsetCommitRequest::default()
         .with_group_id(coordinator.group_id())
@@ -248,7 +251,7 @@ async fn send(shared: &Shared, offsets: &Offsets) -> Result<Failures, ConsumerEr
             Some(&code) => ConsumerError::check(code, subject, None),
             None => ConsumerError::check(-1, subject, Some("the response omits this partition")),
         };
-        Some((key.clone(), checked.err()?))
+        Some((key.clone(), checked.err()?.into()))
     };
     Ok(offsets.keys().filter_map(failure).collect())
 }
@@ -257,7 +260,7 @@ async fn send(shared: &Shared, offsets: &Offsets) -> Result<Failures, ConsumerEr
 pub(super) async fn fetch(
     shared: &Shared,
     partitions: &[TopicPartition],
-) -> Result<Offsets, ConsumerError> {
+) -> Result<Offsets, AttemptError> {
     let coordinator = shared.coordinator()?;
     let barrier = shared.state.borrow().commits.last_outcome.upgrade();
     if let Some(outcome) = barrier {
@@ -270,8 +273,12 @@ pub(super) async fn fetch(
         let offsets = read_offsets(coordinator, &coordinator.call(request).await?);
         let pause = backoff.next(&shared.reactor);
         let is_late = shared.reactor.now() + pause > deadline;
-        if is_late || !offsets.as_ref().is_err_and(ConsumerError::is_retriable) {
-            return offsets;
+        if is_late
+            || !offsets
+                .as_ref()
+                .is_err_and(ConsumerError::has_retriable_code)
+        {
+            return Ok(offsets?);
         }
         shared.reactor.sleep(pause).await;
     }

@@ -169,7 +169,7 @@ impl<'a> ConsumerGroup<'a> {
             let checked = sent.map(|sent| sent.and_then(|it| check(coordinator, &it).map(|()| it)));
             let response = match checked {
                 Some(Ok(response)) => response,
-                Some(Err(error)) if !error.is_retriable() => return error,
+                Some(Err(error)) if !error.has_retriable_code() => return error,
                 _ => {
                     shared.reactor.sleep(backoff.next(&shared.reactor)).await;
                     continue;

@@ -6,16 +6,16 @@ use bytes::Bytes;
 use futures_lite::future::or;
 
 use super::consumer_handle::Consumer;
-use super::error::ConsumerError;
+use super::error::{AttemptError, ConsumerError};
 use super::options::AutoOffsetReset;
 use super::record::{ConsumerRecord, Cursor};
 use super::state::{Partition, Position, Shared};
 use super::topics::INTERVAL_MIN;
 use super::{membership, positions};
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::client::fetcher::StartOffset;
 use crate::client::serialization::{Deserializer, SerdeError};
-use crate::types::{ErrorCode, Monotonic, TopicId, TopicPartition};
+use crate::types::{KafkaErrorCode, Monotonic, TopicId, TopicPartition};
 
 /// The longest single sleep, so that any timeout fits a timer.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
@@ -198,8 +198,8 @@ impl Consumer {
             match read {
                 Ok(true) => {}
                 Ok(false) => _ = self.cursor.replace(Some(cursor)),
-                Err(ConsumerError::Fetch { partition, error }) => self.recover(partition, error),
-                Err(error) => {
+                Err(AttemptError::Call(error)) => self.recover(cursor.partition.clone(), error),
+                Err(AttemptError::Consumer(error)) => {
                     // The cursor stays at the invalid record, so the next poll meets it again.
                     self.cursor.replace(Some(cursor));
                     return if records.is_empty() {
@@ -219,16 +219,13 @@ impl Consumer {
         cursor: &mut Cursor,
         convert: &impl Fn(&mut ConsumerRecord) -> Converted<K, V>,
         records: &mut Vec<ConsumerRecord<K, V>>,
-    ) -> Result<bool, ConsumerError> {
+    ) -> Result<bool, AttemptError> {
         let mut decompressor = self.decompressor.borrow_mut();
         while records.len() < self.shared.options.max_poll_records {
             let record = cursor.read(&mut decompressor);
-            let record = record.map_err(|fault| ConsumerError::Fetch {
-                partition: cursor.partition.clone(),
-                error: ClientError::Corrupt {
-                    subject: cursor.partition.to_string().into(),
-                    reason: fault.to_string().into(),
-                },
+            let record = record.map_err(|fault| CallError::Corrupt {
+                subject: cursor.partition.to_string().into(),
+                reason: fault.to_string().into(),
             })?;
             let Some(mut record) = record else {
                 return Ok(true);
@@ -241,7 +238,8 @@ impl Consumer {
                         partition: cursor.partition.clone(),
                         offset,
                         reason: reason.to_string().into(),
-                    });
+                    }
+                    .into());
                 }
             }
         }
@@ -261,7 +259,7 @@ impl Consumer {
     }
 
     /// Resets the position of a partition that cannot be fetched, or schedules its error.
-    fn recover(&self, key: TopicPartition, error: ClientError) {
+    fn recover(&self, key: TopicPartition, error: CallError) {
         self.stop_fetching(&key);
         let policy = self.shared.options.auto_offset_reset;
         let reset = policy.start(self.shared.reactor.wall_clock());
@@ -271,23 +269,28 @@ impl Consumer {
         self.change(&key, |partition| {
             let is_recreated = partition.topic_id != TopicId::ZERO
                 && topic_id.is_some_and(|id| id != partition.topic_id);
-            match (error.code(), reset) {
+            match (error.broker_code(), reset) {
                 // No record of the new topic has been read, whatever the policy.
                 _ if is_recreated && policy != AutoOffsetReset::None => {
                     partition.topic_id = TopicId::ZERO;
                     partition.end_offset = None;
                     partition.position = Position::Start(StartOffset::Earliest);
                 }
-                (Some(ErrorCode::OffsetOutOfRange), Some(start)) => {
+                (Some(KafkaErrorCode::OFFSET_OUT_OF_RANGE), Some(start)) => {
                     partition.position = Position::Start(start);
                 }
                 // The topic may appear, or a rebalance may revoke it.
-                (Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId), _)
-                    if !is_recreated => {}
+                (
+                    Some(
+                        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                        | KafkaErrorCode::UNKNOWN_TOPIC_ID,
+                    ),
+                    _,
+                ) if !is_recreated => {}
                 _ => {
                     partition.error = Some(ConsumerError::Fetch {
                         partition: key.clone(),
-                        error,
+                        error: error.into(),
                     });
                 }
             }

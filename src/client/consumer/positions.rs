@@ -8,7 +8,7 @@ use super::error::ConsumerError;
 use super::state::{Partition, Position, Shared};
 use super::topics::INTERVAL_MIN;
 use crate::client::admin::{Admin, OffsetSpec, leader_of};
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::client::fetcher::StartOffset;
 use crate::types::{Offset, TopicPartition};
 
@@ -98,7 +98,7 @@ impl Lookup {
                 (None, None) => self.fail(partition, ConsumerError::NoOffset(key.clone())),
             },
             Err(error) if error.is_retriable() => {}
-            Err(error) => self.fail(partition, error.clone()),
+            Err(error) => self.fail(partition, error.clone().into()),
         });
     }
 
@@ -125,13 +125,13 @@ impl Lookup {
                 (Ok(_), Err(error)) => Some(error.clone()),
                 // The group can assign a new partition before the metadata has it.
                 (Err(_), _) => leader(key).err().filter(|error| {
-                    is_manual || !matches!(error, ClientError::UnknownPartition { .. })
+                    is_manual || !matches!(error, CallError::UnknownPartition { .. })
                 }),
             };
             if let Some(error) = error.filter(|error| !error.is_retriable()) {
                 let failure = ConsumerError::Fetch {
                     partition: key.clone(),
-                    error,
+                    error: error.into(),
                 };
                 self.fail(partition, failure);
             }
@@ -144,14 +144,14 @@ async fn list_offsets(
     topic: &str,
     partitions: &[i32],
     start: StartOffset,
-) -> Result<Vec<Option<Offset>>, ClientError> {
+) -> Result<Vec<Option<Offset>>, CallError> {
     if partitions.is_empty() {
         return Ok(Vec::new());
     }
     let admin = Admin::new(&shared.client);
     let list = async |spec: OffsetSpec| {
         let specs: Vec<_> = partitions.iter().map(|&index| (index, spec)).collect();
-        admin.list_offsets(topic, &specs).await
+        admin.offsets_of(topic, &specs).await
     };
     let end = shared.options.fetch.isolation.end();
     match start {

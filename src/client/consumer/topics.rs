@@ -9,7 +9,7 @@ use regex_lite::Regex;
 
 use super::state::{Shared, State, Subscription};
 use crate::client::admin::Admin;
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 
 /// How often metadata is requested while a subscribed topic does not exist.
 const MISSING_TOPIC_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,10 +56,10 @@ async fn follow_regex(shared: &Shared, regex: &Regex) {
 pub(super) async fn partition_counts(
     shared: &Shared,
     names: &[&str],
-) -> Result<PartitionCounts, ClientError> {
+) -> Result<PartitionCounts, CallError> {
     let mut counts: PartitionCounts = names.iter().map(|&name| (name.to_owned(), 0)).collect();
     let admin = Admin::new(&shared.client);
-    for topic in admin.describe_topics(Some(names)).await? {
+    for topic in admin.topic_views(Some(names)).await? {
         if let Some(count) = counts.get_mut(&*topic.name) {
             *count = topic.partitions.len() as i32;
         }

@@ -10,7 +10,8 @@ use crate::batch::{
     BatchHeader, BatchIter, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record, RecordIter,
     ScanEnd,
 };
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
+use crate::client::released::ClientError;
 use crate::types::{Offset, PartitionIndex, ProducerId, TopicPartition};
 
 /// Whole batches of one partition. Without batches it says that the end was reached: once for each
@@ -47,7 +48,7 @@ impl FetchedPartition {
         partition: &TopicPartition,
         records: Bytes,
         crc_check: CrcCheck,
-    ) -> (FetchedPartition, Option<ClientError>) {
+    ) -> (FetchedPartition, Option<CallError>) {
         let mut fetched = FetchedPartition {
             topic: Arc::clone(&partition.topic),
             partition: partition.partition,
@@ -109,7 +110,7 @@ impl FetchedPartition {
 
     /// Cuts `records` behind the last sound batch and takes `next_offset` from it. Returns what is
     /// wrong there, if anything but that the rest of a batch is missing.
-    pub(super) fn cut(&mut self, crc_check: CrcCheck) -> Option<ClientError> {
+    pub(super) fn cut(&mut self, crc_check: CrcCheck) -> Option<CallError> {
         let given = self.records.len();
         let mut batches = BatchIter::new(&self.records, crc_check);
         let mut next_offset = self.fetch_offset;
@@ -136,9 +137,9 @@ impl FetchedPartition {
         Some(self.corrupt(next_offset, reason))
     }
 
-    fn corrupt(&self, offset: Offset, reason: impl ToString) -> ClientError {
+    fn corrupt(&self, offset: Offset, reason: impl ToString) -> CallError {
         let (topic, partition) = (&self.topic, self.partition);
-        ClientError::Corrupt {
+        CallError::Corrupt {
             subject: format!("{topic}-{partition} at offset {offset}").into(),
             reason: reason.to_string().into(),
         }

@@ -6,7 +6,8 @@ use super::fetched::FetchedPartition;
 use super::options::{FetchOptions, Isolation, StartOffset};
 use super::poll::Shared;
 use crate::client::admin::{Admin, OffsetSpec};
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
+use crate::client::released::ClientError;
 use crate::client::routing::Client;
 use crate::types::{Offset, PartitionIndex, TopicId, TopicPartition};
 
@@ -81,7 +82,7 @@ impl Fetcher {
         loop {
             let arrived = self.shared.arrived.notified();
             if let Some((_, fetched)) = self.shared.take() {
-                return fetched;
+                return Ok(fetched?);
             }
             arrived.await;
         }
@@ -90,7 +91,7 @@ impl Fetcher {
     /// As [`Fetcher::next`], but names the partition and does not wait.
     pub(in crate::client) fn try_next(
         &self,
-    ) -> Option<(TopicPartition, Result<FetchedPartition, ClientError>)> {
+    ) -> Option<(TopicPartition, Result<FetchedPartition, CallError>)> {
         self.shared.take()
     }
 
@@ -122,11 +123,11 @@ pub(super) async fn start_position(
     partition: PartitionIndex,
     start: StartOffset,
     isolation: Isolation,
-) -> Result<Offset, ClientError> {
+) -> Result<Offset, CallError> {
     let admin = Admin::new(client);
     let look_up = async |spec| {
-        let offsets = admin.list_offsets(topic, &[(partition, spec)]).await?;
-        Ok::<_, ClientError>(offsets.first().copied().flatten())
+        let offsets = admin.offsets_of(topic, &[(partition, spec)]).await?;
+        Ok::<_, CallError>(offsets.first().copied().flatten())
     };
     let spec = match start {
         StartOffset::Offset(offset) => return Ok(offset),

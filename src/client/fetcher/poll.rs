@@ -15,14 +15,14 @@ use super::session::{Plan, Session, Told};
 use crate::batch::CrcCheck;
 use crate::client::backoff::Backoff;
 use crate::client::connection::Connection;
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::client::routing::Client;
 use crate::io::{Notify, Reactor};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use crate::protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 use crate::protocol::messages::{FetchRequest, FetchResponse, TopicName};
 use crate::protocol::{Api, StrBytes, from_uuid, to_uuid};
-use crate::types::{ErrorCode, KafkaErrorCode, Monotonic, NodeId, Offset, TopicId, TopicPartition};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicId, TopicPartition};
 
 /// First version in which topics go by id alone.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -52,7 +52,7 @@ pub(super) struct Shared {
 
 struct Arrival {
     partition: TopicPartition,
-    fetched: Result<FetchedPartition, ClientError>,
+    fetched: Result<FetchedPartition, CallError>,
 }
 
 struct Broker {
@@ -91,7 +91,7 @@ impl Shared {
     }
 
     /// The oldest arrival.
-    pub(super) fn take(&self) -> Option<(TopicPartition, Result<FetchedPartition, ClientError>)> {
+    pub(super) fn take(&self) -> Option<(TopicPartition, Result<FetchedPartition, CallError>)> {
         let arrival = self.arrivals.borrow_mut().pop_front()?;
         self.shrink_to(self.buffered_size.get() - arrival.size());
         Some((arrival.partition, arrival.fetched))
@@ -144,16 +144,16 @@ impl Shared {
         let shared = Rc::clone(self);
         let part = async move {
             if let Some(plan) = session.end()
-                && let Ok(version) = connection.api_version(Api::Fetch, i16::MAX)
+                && let Ok(version) = connection.negotiate(Api::Fetch, i16::MAX)
             {
                 let request = shared.request(version, &plan, &[]);
                 let request = request.with_max_wait_ms(0).with_min_bytes(0);
                 // The connection closes whatever the result. The outer timeout also covers a
                 // throttle time.
-                let ended = connection.call_within(version, &request, SESSION_END_TIMEOUT);
+                let ended = connection.request_within(version, &request, SESSION_END_TIMEOUT);
                 drop(shared.reactor.timeout(SESSION_END_TIMEOUT, ended).await);
             }
-            connection.close(ClientError::Closed);
+            connection.end(CallError::Closed);
             if let Some(broker) = shared.brokers.borrow_mut().get_mut(&node) {
                 broker.is_busy = false;
             }
@@ -238,15 +238,15 @@ impl Shared {
                 Some(leader) => by_leader.entry(leader).or_default().push(wanted),
                 None => {
                     let code = topic
-                        .map(|topic| topic.error)
+                        .map(|topic| topic.kafka_code())
                         .filter(|code| code.is_error());
-                    leaderless.push((wanted, code.unwrap_or(ErrorCode::LeaderNotAvailable)));
+                    leaderless.push((wanted, code.unwrap_or(KafkaErrorCode::LEADER_NOT_AVAILABLE)));
                 }
             }
         }
         drop(assignment);
         for (wanted, code) in leaderless {
-            self.refused(&wanted, code.into());
+            self.refused(&wanted, code);
         }
         for wanted in made_anew {
             self.start_anew(wanted);
@@ -401,7 +401,7 @@ impl Shared {
         let reset = self.options.reset;
         if reset == OffsetReset::Error {
             let code = KafkaErrorCode::OFFSET_OUT_OF_RANGE;
-            return self.fail(part, ClientError::broker(part.place(), code, None));
+            return self.fail(part, CallError::broker(part.place(), code, None));
         }
         let part = Wanted {
             partition: part.partition.clone(),
@@ -448,7 +448,7 @@ impl Shared {
     }
 
     /// Where to go on with a partition whose position is outside the log.
-    async fn new_position(&self, part: &Wanted, reset: OffsetReset) -> Result<Offset, ClientError> {
+    async fn new_position(&self, part: &Wanted, reset: OffsetReset) -> Result<Offset, CallError> {
         if reset == OffsetReset::Latest {
             return self.look_up(part, StartOffset::Latest).await;
         }
@@ -462,7 +462,7 @@ impl Shared {
     }
 
     /// What a start means now. As polls do, it outlasts a cluster that is gone for long.
-    async fn look_up(&self, part: &Wanted, start: StartOffset) -> Result<Offset, ClientError> {
+    async fn look_up(&self, part: &Wanted, start: StartOffset) -> Result<Offset, CallError> {
         let TopicPartition { topic, partition } = &part.partition;
         let isolation = self.options.isolation;
         let mut backoff = self.client.retry_backoff();
@@ -497,7 +497,7 @@ impl Shared {
             || is_unknown_topic(code) && assigned.backoff.attempts() >= UNKNOWN_TOPIC_ATTEMPTS_MAX;
         if !code.is_retriable() || is_given_up {
             drop(assignment);
-            let error = ClientError::broker(part.partition.to_string(), code, None);
+            let error = CallError::broker(part.partition.to_string(), code, None);
             return self.fail(part, error);
         }
         assigned.retry_at = now + assigned.backoff.next(&self.reactor);
@@ -507,7 +507,7 @@ impl Shared {
     }
 
     /// Ends the reading of a partition.
-    fn fail(&self, part: &Wanted, error: ClientError) {
+    fn fail(&self, part: &Wanted, error: CallError) {
         let mut assignment = self.assignment.borrow_mut();
         if assignment.get(&part.partition, part.number).is_some() {
             assignment.partitions.remove(&part.partition);
@@ -516,7 +516,7 @@ impl Shared {
         }
     }
 
-    fn arrive(&self, partition: &TopicPartition, fetched: Result<FetchedPartition, ClientError>) {
+    fn arrive(&self, partition: &TopicPartition, fetched: Result<FetchedPartition, CallError>) {
         let arrival = Arrival {
             partition: partition.clone(),
             fetched,
@@ -532,7 +532,7 @@ impl Shared {
         self: &Rc<Self>,
         leader: NodeId,
         mut session: Session,
-        result: Result<Connection, ClientError>,
+        result: Result<Connection, CallError>,
     ) {
         if result.is_err() {
             session.restart();
@@ -594,20 +594,20 @@ fn aborted(transactions: Option<Vec<AbortedTransaction>>) -> Vec<Aborted> {
 
 /// Asking again would give the same for ever, though the code says that one may: it is made for
 /// records on their way to a broker. As Kafka's `FetchCollector.handleInitializeErrors`.
-fn damaged(part: &Wanted) -> ClientError {
+fn damaged(part: &Wanted) -> CallError {
     let told = "the batch is corrupt on the broker's disk; see the broker's log for the file, or \
                 resume from a later offset";
-    ClientError::Broker {
+    CallError::Broker {
         subject: part.place().into(),
-        code: ErrorCode::CorruptMessage,
+        code: KafkaErrorCode::CORRUPT_MESSAGE,
         message: Some(told.into()),
     }
 }
 
-fn replaced(part: &Wanted) -> ClientError {
-    ClientError::Broker {
+fn replaced(part: &Wanted) -> CallError {
+    CallError::Broker {
         subject: part.place().into(),
-        code: ErrorCode::UnknownTopicId,
+        code: KafkaErrorCode::UNKNOWN_TOPIC_ID,
         message: Some("the topic was deleted and recreated".into()),
     }
 }
@@ -628,9 +628,9 @@ async fn poll(
 ) {
     let session = &mut session;
     let result = async {
-        let connection = match connection.filter(|connection| connection.ended().is_none()) {
+        let connection = match connection.filter(|connection| connection.end_reason().is_none()) {
             Some(connection) => connection,
-            None => shared.client.open(leader).await?,
+            None => shared.client.open_node(leader).await?,
         };
         let has_ids = wanted.iter().all(|part| part.topic_id != TopicId::ZERO);
         let max = if has_ids {
@@ -638,21 +638,23 @@ async fn poll(
         } else {
             TOPIC_IDS_FROM - 1
         };
-        let version = connection.api_version(Api::Fetch, max)?;
+        let version = connection.negotiate(Api::Fetch, max)?;
         let plan = session.plan(version, version >= TOPIC_IDS_FROM, &wanted);
         let request = shared.request(version, &plan, &wanted);
         let timeout = shared.client.options().request_timeout + shared.options.max_wait;
-        let response = connection.call_within(version, &request, timeout).await?;
+        let response = connection
+            .request_within(version, &request, timeout)
+            .await?;
         if session.refused(KafkaErrorCode::from_code(response.error_code)) {
             // The next poll opens another one.
             return Ok(connection);
         }
-        ClientError::check(response.error_code, || "Fetch request".into(), None)?;
+        CallError::check(response.error_code, || "Fetch request".into(), None)?;
         session.answered(response.session_id);
         shared.received(version, session, &wanted, response);
         Ok(connection)
     };
-    let result: Result<Connection, ClientError> = result.await;
+    let result: Result<Connection, CallError> = result.await;
     if let Err(error) = &result
         && error.is_authentication_failure()
     {

@@ -11,7 +11,7 @@ use crate::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE};
 use crate::protocol::messages::consumer_group_describe_response::Member;
 use crate::protocol::messages::describe_groups_response::DescribedGroupMember;
 use crate::protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
-use crate::types::{ErrorCode, KafkaErrorCode, NodeId, TopicPartition};
+use crate::types::{KafkaErrorCode, NodeId, TopicPartition};
 
 /// A group and its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +73,9 @@ async fn describe_consumer_group(
     let request =
         |_| ConsumerGroupDescribeRequest::default().with_group_ids(vec![coordinator.group_id()]);
     let group = match coordinator.call(request).await {
-        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => return Ok(None),
+        Err(error) if error.broker_code() == Some(KafkaErrorCode::UNSUPPORTED_VERSION) => {
+            return Ok(None);
+        }
         response => response?.groups.pop(),
     };
     let group = group.ok_or_else(|| GroupError::omitted(coordinator.subject()))?;

@@ -1,6 +1,7 @@
 //! Errors of the group admin calls.
 
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
+use crate::client::released::ClientError;
 use crate::types::KafkaErrorCode;
 
 /// An error of a group admin call.
@@ -21,6 +22,12 @@ pub enum GroupError {
     Rejected { subject: String, code: i16 },
     #[error(transparent)]
     Client(#[from] ClientError),
+}
+
+impl From<CallError> for GroupError {
+    fn from(error: CallError) -> GroupError {
+        GroupError::Client(error.into())
+    }
 }
 
 impl GroupError {
@@ -66,9 +73,9 @@ impl GroupError {
 
     /// Returns the error for a response that lacks a requested group or partition.
     pub(super) fn omitted(subject: String) -> GroupError {
-        GroupError::Client(ClientError::Broker {
+        GroupError::from(CallError::Broker {
             subject: subject.into(),
-            code: crate::types::ErrorCode::UnknownServerError,
+            code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
             message: Some("the broker's response omits it".into()),
         })
     }

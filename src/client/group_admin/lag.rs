@@ -8,10 +8,10 @@ use super::describe::GroupDescription;
 use super::error::GroupError;
 use crate::batch::Decompressor;
 use crate::client::admin::{Admin, OffsetSpec};
-use crate::client::cluster_view::TopicView;
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::client::fetcher::{FetchOptions, Fetcher, OffsetReset, StartOffset};
-use crate::types::{ErrorCode, Offset, Timestamp, TopicPartition};
+use crate::client::released::{ClientError, TopicView};
+use crate::types::{KafkaErrorCode, Offset, Timestamp, TopicPartition};
 
 /// Only one record of each partition is needed. A first batch that is larger is still returned.
 const PARTITION_FETCH_SIZE: i32 = 16 << 10;
@@ -87,12 +87,16 @@ impl Admin {
                     available.push((key.partition, lag));
                     continue;
                 }
-                Some(_) => ErrorCode::LeaderNotAvailable,
+                Some(_) => KafkaErrorCode::LEADER_NOT_AVAILABLE,
                 // A deleted topic can stay in an assignment until the next rebalance.
-                None if topic.error == ErrorCode::UnknownTopicOrPartition => continue,
-                None => topic.error,
+                None if topic.kafka_code() == KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+                    continue;
+                }
+                None => topic.kafka_code(),
             };
-            lag.error = ClientError::check(code.code(), || key.to_string(), None).err();
+            lag.error = CallError::check(code.code(), || key.to_string(), None)
+                .err()
+                .map(ClientError::from);
         }
         if available.is_empty() {
             return;
@@ -159,9 +163,9 @@ impl Admin {
                 }
                 None => {
                     for (key, lag) in pending {
-                        let (code, subject) = (ErrorCode::RequestTimedOut, || key.to_string());
+                        let code = KafkaErrorCode::REQUEST_TIMED_OUT;
                         let message = Some("cannot fetch the first unconsumed record");
-                        lag.error = ClientError::check(code.code(), subject, message).err();
+                        lag.error = Some(CallError::broker(key.to_string(), code, message).into());
                     }
                     return;
                 }

@@ -18,7 +18,7 @@ use crate::protocol::messages::share_group_describe_response::Member;
 use crate::protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
 };
-use crate::types::{ErrorCode, KafkaErrorCode, Offset, TopicPartition};
+use crate::types::{KafkaErrorCode, Offset, TopicPartition};
 
 const SHARE: &str = "share";
 
@@ -52,7 +52,7 @@ impl Admin {
         let request =
             |_| ShareGroupDescribeRequest::default().with_group_ids(vec![coordinator.group_id()]);
         let group = match coordinator.call(request).await {
-            Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
+            Err(error) if error.broker_code() == Some(KafkaErrorCode::UNSUPPORTED_VERSION) => {
                 return Err(not_found());
             }
             response => response?.groups.pop(),

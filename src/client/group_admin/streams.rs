@@ -8,7 +8,7 @@ use crate::client::admin::Admin;
 use crate::client::coordinator::Coordinator;
 use crate::protocol::latest::StreamsGroupDescribeRequest;
 use crate::protocol::latest::streams_group_describe_response::{Assignment, DescribedGroup};
-use crate::types::{ErrorCode, KafkaErrorCode};
+use crate::types::KafkaErrorCode;
 
 impl Admin {
     /// Describes a streams group. A member's assignment is the input of its active tasks.
@@ -21,7 +21,7 @@ impl Admin {
             |_| StreamsGroupDescribeRequest::default().with_group_ids(vec![coordinator.group_id()]);
         let not_found = || GroupError::NotFound(group_id.to_owned());
         let group = match coordinator.call(request).await {
-            Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
+            Err(error) if error.broker_code() == Some(KafkaErrorCode::UNSUPPORTED_VERSION) => {
                 return Err(not_found());
             }
             response => response?.groups.pop(),

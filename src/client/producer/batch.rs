@@ -10,7 +10,7 @@ use crate::batch::{
     BatchBuilder, BatchOptions, BatchView, Compression, Decompressor, HEADER_SIZE, Header,
     Producer, RecordIter,
 };
-use crate::client::error::ClientError;
+use crate::client::released::ClientError;
 use crate::io::{Notify, Permit};
 use crate::types::{Monotonic, Offset, PartitionIndex, Timestamp};
 

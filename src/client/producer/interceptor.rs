@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::batch::RecordMetadata;
 use super::producer_handle::ProducerRecord;
 use crate::batch::Header;
-use crate::client::error::ClientError;
+use crate::client::released::ClientError;
 use crate::types::{PartitionIndex, Timestamp};
 
 /// Observes, changes or rejects a producer's records, like Kafka's `ProducerInterceptor`.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::batch::BatchReport;
 use crate::batch::Compression;
-use crate::client::error::ClientError;
+use crate::client::released::ClientError;
 
 /// Most requests in flight with which a broker can tell repetitions of an idempotent producer: it
 /// remembers five batches.

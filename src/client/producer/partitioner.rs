@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::producer_handle::ProducerRecord;
-use crate::client::cluster_view::TopicView;
+use crate::client::released::TopicView;
 use crate::types::PartitionIndex;
 
 /// Chooses the partition of each record that names none. Closures implement it too.

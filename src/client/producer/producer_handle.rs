@@ -14,7 +14,7 @@ use super::sender::{Shared, TopicState};
 use super::transaction_error::TransactionError;
 use super::transaction_state::Transactions;
 use crate::batch::{BatchBuilder, BatchOptions, Header};
-use crate::client::error::ClientError;
+use crate::client::released::ClientError;
 use crate::client::routing::Client;
 use crate::io::Permit;
 use crate::types::{PartitionIndex, Timestamp};
@@ -183,7 +183,7 @@ impl TopicProducer {
             false => Box::pin(self.send_intercepted(record)).await,
         };
         if let (Some(transactions), Err(error)) = (transactions, &sent) {
-            transactions.fail(TransactionError::from_client(error));
+            transactions.fail(TransactionError::from_client(error.kafka_code(), error));
         }
         sent
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::accumulator::Partition;
 use super::batch::{Acknowledged, Batch};
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::protocol::messages::ProduceResponse;
 use crate::protocol::messages::produce_response::PartitionProduceResponse;
 use crate::protocol::{ProduceRequestParts, ProduceTopicParts, ProducedPartition, from_uuid};
@@ -27,14 +27,14 @@ pub(super) struct Sent {
 pub(super) enum Verdict {
     Acknowledged(Acknowledged),
     /// Send it again.
-    Retry(ClientError),
+    Retry(CallError),
     /// Send it again under a new epoch: the broker does not know the sequence before it.
-    Restart(ClientError),
+    Restart(CallError),
     /// Send it again soon: the previous transaction is still being completed.
-    Postpone(ClientError),
+    Postpone(CallError),
     /// Send it again in two parts: it is too large for the topic.
     Halve,
-    GiveUp(ClientError),
+    GiveUp(CallError),
 }
 
 /// The newest version that can say these batches.
@@ -148,7 +148,7 @@ fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
     let record_fault = record_fault.and_then(|fault| fault.batch_index_error_message.as_deref());
     let message = part.error_message.as_deref().or(record_fault);
     let subject = || format!("{}-{}", sent.partition.topic.name, sent.partition.index);
-    let Err(error) = ClientError::check(part.error_code, subject, message) else {
+    let Err(error) = CallError::check(part.error_code, subject, message) else {
         return Verdict::Acknowledged(Acknowledged {
             base_offset: part.base_offset,
             log_append_time: (part.log_append_time_ms >= 0).then_some(part.log_append_time_ms),
@@ -186,7 +186,7 @@ fn verdict(part: &PartitionProduceResponse, sent: &Sent) -> Verdict {
 
 /// Whether a batch may be stored whose sending has ended so. NOT_LEADER_OR_FOLLOWER leaves doubt:
 /// leadership may have ended behind the append.
-pub(super) fn leaves_doubt(error: &ClientError) -> bool {
+pub(super) fn leaves_doubt(error: &CallError) -> bool {
     !matches!(
         error.kafka_code(),
         Some(

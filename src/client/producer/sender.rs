@@ -16,8 +16,8 @@ use super::partitioner::StickyPartitioner;
 use super::request::Sent;
 use super::transaction_state::Transactions;
 use crate::client::backoff::Backoff;
-use crate::client::cluster_view::TopicView;
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
+use crate::client::released::TopicView;
 use crate::client::routing::Client;
 use crate::io::{Notify, Reactor, Semaphore};
 use crate::protocol::StrBytes;
@@ -319,12 +319,12 @@ impl Shared {
         by_leader
     }
 
-    fn expired(&self, batch: &Batch) -> ClientError {
+    fn expired(&self, batch: &Batch) -> CallError {
         let reason = batch
             .last_fault
             .clone()
             .or_else(|| self.obstacle.borrow().clone());
-        ClientError::DeliveryTimeout {
+        CallError::DeliveryTimeout {
             timeout: self.options.delivery_timeout,
             reason: reason
                 .unwrap_or_else(|| "the broker has not responded to earlier requests".into()),

@@ -9,7 +9,8 @@ use super::request::{Answers, Sent, Verdict, leaves_doubt, request_parts, versio
 use super::sender::{Shared, Wake};
 use super::transaction_requests::{CONCURRENT_BACKOFF, PRODUCE_V2_FROM};
 use crate::client::connection::{Answer, Connection};
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
+use crate::client::released::ClientError;
 use crate::io::Permit;
 use crate::protocol::messages::ProduceRequest;
 use crate::protocol::{Api, Unencodable};
@@ -31,7 +32,7 @@ impl Shared {
                 .encode(version, correlation_id, Some(client_id))
                 .map_err(Unencodable::from)
         };
-        let retry = |error: ClientError| Verdict::Retry(error);
+        let retry = |error: CallError| Verdict::Retry(error);
         let shared = Rc::clone(self);
         if self.options.acks == Acks::None {
             match connection.send_unanswered(encode) {
@@ -61,14 +62,10 @@ impl Shared {
     }
 
     /// Selects the request's version, which also tells the broker the transaction protocol.
-    fn produce_version(
-        &self,
-        connection: &Connection,
-        batches: &[Sent],
-    ) -> Result<i16, ClientError> {
-        let version = connection.api_version(Api::Produce, version_max(batches))?;
+    fn produce_version(&self, connection: &Connection, batches: &[Sent]) -> Result<i16, CallError> {
+        let version = connection.negotiate(Api::Produce, version_max(batches))?;
         match self.transactions.as_ref().map(|it| it.is_v2.get()) {
-            Some(false) => connection.api_version(Api::Produce, PRODUCE_V2_FROM - 1),
+            Some(false) => connection.negotiate(Api::Produce, PRODUCE_V2_FROM - 1),
             Some(true) if version < PRODUCE_V2_FROM => Err(connection.lacks(Api::Produce)),
             _ => Ok(version),
         }
@@ -76,7 +73,7 @@ impl Shared {
 
     /// The end of a request without an answer.
     fn settle_written(&self, connection: &Connection, batches: Vec<Sent>, is_written: bool) {
-        let error = || connection.ended().unwrap_or(ClientError::Closed);
+        let error = || connection.end_reason().unwrap_or(CallError::Closed);
         self.settle_all(batches, || match is_written {
             true => Verdict::Acknowledged(Acknowledged {
                 base_offset: -1,
@@ -111,13 +108,13 @@ impl Shared {
         let mut has_failed = false;
         for (sent, id) in batches.into_iter().zip(ids) {
             let verdict = answers.verdict(&sent, id).unwrap_or_else(|| {
-                let error = ClientError::malformed(
+                let error = CallError::malformed(
                     connection.peer(),
                     Api::Produce,
                     "a requested partition is missing",
                 );
                 // Without it nothing else of this broker can be relied on.
-                connection.close(error.clone());
+                connection.end(error.clone());
                 Verdict::Retry(error)
             });
             has_failed |= !matches!(
@@ -152,7 +149,7 @@ impl Shared {
             Verdict::Retry(_) | Verdict::Restart(_) | Verdict::Postpone(_) | Verdict::Halve
                 if self.is_closed.get() =>
             {
-                Verdict::GiveUp(ClientError::Closed)
+                Verdict::GiveUp(CallError::Closed)
             }
             // Only the coordinator can give a transactional producer a new epoch.
             Verdict::Restart(error) if self.transactions.is_some() => Verdict::GiveUp(error),
@@ -203,7 +200,7 @@ impl Shared {
         &self,
         partition: &Partition,
         batch: Batch,
-        result: Result<Acknowledged, ClientError>,
+        result: Result<Acknowledged, CallError>,
     ) {
         if let (Some(transactions), Err(error)) = (&self.transactions, &result) {
             transactions.batch_failed(&batch, error);
@@ -211,7 +208,7 @@ impl Shared {
         let now = self.reactor.now();
         batch.settle(
             &partition.topic.name,
-            result,
+            result.map_err(ClientError::from),
             now,
             self.options.on_batch.as_deref(),
         );
@@ -223,7 +220,7 @@ impl Shared {
     }
 
     /// Gives up everything that is not in flight.
-    pub(super) fn give_up_waiting(&self, error: &ClientError) {
+    pub(super) fn give_up_waiting(&self, error: &CallError) {
         let topics = self.topics.borrow();
         for state in topics.values() {
             for partition in &*state.partitions.borrow() {
@@ -238,10 +235,10 @@ impl Shared {
 
     /// The producer was closed: what waits is given up, and so is what is in flight.
     pub(super) fn shut_down(&self) {
-        self.give_up_waiting(&ClientError::Closed);
+        self.give_up_waiting(&CallError::Closed);
         let brokers = std::mem::take(&mut *self.brokers.borrow_mut());
         for connection in brokers.into_values().filter_map(|broker| broker.connection) {
-            connection.close(ClientError::Closed);
+            connection.end(CallError::Closed);
         }
     }
 }

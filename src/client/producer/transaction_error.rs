@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::client::error::ClientError;
 use crate::types::KafkaErrorCode;
 
 /// What an application may do after a [`TransactionError`].
@@ -91,8 +90,8 @@ impl TransactionError {
     }
 
     /// Classifies the failure of a record or a request that will not be retried.
-    pub(super) fn from_client(error: &ClientError) -> Self {
-        let code = error.kafka_code().map(KafkaErrorCode::code);
+    pub(super) fn from_client(code: Option<KafkaErrorCode>, error: &dyn fmt::Display) -> Self {
+        let code = code.map(KafkaErrorCode::code);
         TransactionError {
             kind: code.map_or(TransactionErrorKind::Abortable, kind_of),
             code,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{ClientProperties, Entry, invalid};
-use crate::client::error::ClientError;
+use crate::client::released::ClientError;
 use crate::config::jaas::{self, JaasFile, LoginModule};
 use crate::config::providers::{self, Providers, Unlisted, Unresolved};
 use crate::config::{Host, client_names as names};

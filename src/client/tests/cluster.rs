@@ -10,7 +10,7 @@ use crate::client::{
     StartOffset,
 };
 use crate::protocol::Api;
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// Long enough that a request sent during it would time out.
 const THROTTLE_TIME: Duration = REQUEST_TIMEOUT.saturating_mul(3);
@@ -35,7 +35,7 @@ fn a_created_topic_is_awaited_until_metadata_has_it() {
             ..options()
         };
         let client = Client::connect(&reactor, options).await.unwrap();
-        broker.state.borrow_mut().topic_error = ErrorCode::UnknownTopicOrPartition;
+        broker.state.borrow_mut().topic_error = KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         let mut waiting = Box::pin(client.created_topic(TOPIC));
         assert!(
             reactor
@@ -43,10 +43,13 @@ fn a_created_topic_is_awaited_until_metadata_has_it() {
                 .await
                 .is_none()
         );
-        broker.state.borrow_mut().topic_error = ErrorCode::None;
+        broker.state.borrow_mut().topic_error = KafkaErrorCode::NONE;
         assert_eq!(waiting.await.unwrap().partitions.len(), 1);
         let error = client.created_topic("missing").await.unwrap_err();
-        assert_eq!(error.code(), Some(ErrorCode::UnknownTopicOrPartition));
+        assert_eq!(
+            error.broker_code(),
+            Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        );
     });
 }
 

@@ -18,7 +18,7 @@ use crate::protocol::messages::offset_fetch_response::{
 };
 use crate::protocol::messages::*;
 use crate::protocol::{Api, Header, Parsed, StrBytes, api_versions_response};
-use crate::types::{ErrorCode, TopicPartition};
+use crate::types::{KafkaErrorCode, TopicPartition};
 
 /// Node N listens on this port plus N.
 const FIRST_PORT: i32 = 9092;
@@ -145,7 +145,7 @@ fn a_request_follows_the_coordinator_and_waits_while_it_loads() {
 
 #[test]
 fn retries_end_with_the_last_error() {
-    let code = ErrorCode::CoordinatorLoadInProgress;
+    let code = KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
     let script = Script {
         deletions: vec![Some(code.code()); 1000].into(),
         ..Script::default()

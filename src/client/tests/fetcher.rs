@@ -13,7 +13,7 @@ use crate::client::{
     OffsetReset, StartOffset,
 };
 use crate::io::Reactor;
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// A batch of records `base_offset..base_offset + count`, each with its offset as value.
 fn batch(base_offset: i64, count: i64, codec: Codec) -> Bytes {
@@ -58,14 +58,18 @@ fn offsets(fetched: &FetchedPartition) -> Vec<i64> {
     offsets
 }
 
-async fn fetcher(reactor: &Reactor, broker: &Broker, answers: Vec<(ErrorCode, Bytes)>) -> Fetcher {
+async fn fetcher(
+    reactor: &Reactor,
+    broker: &Broker,
+    answers: Vec<(KafkaErrorCode, Bytes)>,
+) -> Fetcher {
     fetcher_with(reactor, broker, answers, OffsetReset::Earliest).await
 }
 
 async fn fetcher_with(
     reactor: &Reactor,
     broker: &Broker,
-    answers: Vec<(ErrorCode, Bytes)>,
+    answers: Vec<(KafkaErrorCode, Bytes)>,
     reset: OffsetReset,
 ) -> Fetcher {
     broker.state.borrow_mut().fetches = answers.into();
@@ -94,8 +98,8 @@ fn batches_cut_anywhere_give_each_record_once() {
                 false => rest,
             };
             let answers = vec![
-                (ErrorCode::None, all.slice(..cut)),
-                (ErrorCode::None, second),
+                (KafkaErrorCode::NONE, all.slice(..cut)),
+                (KafkaErrorCode::NONE, second),
             ];
             let fetcher = fetcher(&reactor, &broker, answers).await;
             // Offset 2 lies inside the first batch.
@@ -116,7 +120,7 @@ fn batches_cut_anywhere_give_each_record_once() {
 #[test]
 fn the_end_is_reported_once() {
     with_broker(1, 1, |reactor, broker| async move {
-        let answers = vec![(ErrorCode::None, batch(0, 9, Codec::None))];
+        let answers = vec![(KafkaErrorCode::NONE, batch(0, 9, Codec::None))];
         let fetcher = fetcher(&reactor, &broker, answers).await;
         fetcher
             .assign(TOPIC, 0, StartOffset::Offset(0))
@@ -125,7 +129,7 @@ fn the_end_is_reported_once() {
         let first = fetcher.next().await.unwrap();
         assert!(!first.is_end(), "the high watermark is 10");
         // From here on there is nothing new; 9 < 10, so no end either, until one more arrives.
-        let more = (ErrorCode::None, batch(9, 1, Codec::None));
+        let more = (KafkaErrorCode::NONE, batch(9, 1, Codec::None));
         broker.state.borrow_mut().fetches.push_back(more);
         let last = fetcher.next().await.unwrap();
         assert!(last.is_end());
@@ -141,10 +145,10 @@ fn the_end_is_reported_once() {
 fn errors_of_a_partition_are_repeated_reset_or_told() {
     with_broker(2, 1, |reactor, broker| async move {
         let answers = vec![
-            (ErrorCode::NotLeaderOrFollower, Bytes::new()),
-            (ErrorCode::OffsetOutOfRange, Bytes::new()),
-            (ErrorCode::None, batch(3, 7, Codec::None)),
-            (ErrorCode::TopicAuthorizationFailed, Bytes::new()),
+            (KafkaErrorCode::NOT_LEADER_OR_FOLLOWER, Bytes::new()),
+            (KafkaErrorCode::OFFSET_OUT_OF_RANGE, Bytes::new()),
+            (KafkaErrorCode::NONE, batch(3, 7, Codec::None)),
+            (KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED, Bytes::new()),
         ];
         let fetcher = fetcher(&reactor, &broker, answers).await;
         fetcher
@@ -158,7 +162,10 @@ fn errors_of_a_partition_are_repeated_reset_or_told() {
         );
         assert_eq!(broker.state.borrow().fetch_offsets[..3], [100, 100, 3]);
         let error = fetcher.next().await.unwrap_err();
-        assert_eq!(error.code(), Some(ErrorCode::TopicAuthorizationFailed));
+        assert_eq!(
+            error.broker_code(),
+            Some(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        );
         assert_eq!(fetcher.position(TOPIC, 0), None, "it is no longer assigned");
     });
 }
@@ -166,7 +173,7 @@ fn errors_of_a_partition_are_repeated_reset_or_told() {
 #[test]
 fn a_partition_that_is_refused_for_too_long_ends_where_that_is_wanted() {
     with_broker(13, 1, |reactor, broker| async move {
-        let offline = || (ErrorCode::KafkaStorageError, Bytes::new());
+        let offline = || (KafkaErrorCode::KAFKA_STORAGE_ERROR, Bytes::new());
         broker.state.borrow_mut().fetches = std::iter::repeat_with(offline).take(1000).collect();
         let options = FetchOptions {
             refusal_timeout: Some(Duration::from_secs(15)),
@@ -177,14 +184,17 @@ fn a_partition_that_is_refused_for_too_long_ends_where_that_is_wanted() {
         fetcher.assign(TOPIC, 0, start).await.unwrap();
         reactor.sleep(Duration::from_secs(10)).await;
         // A break: from here on it counts anew.
-        let sound = (ErrorCode::None, batch(0, 2, Codec::None));
+        let sound = (KafkaErrorCode::NONE, batch(0, 2, Codec::None));
         broker.state.borrow_mut().fetches.push_front(sound);
         assert_eq!(offsets(&fetcher.next().await.unwrap()), [0, 1]);
         let is_early = reactor.timeout(Duration::from_secs(10), fetcher.next());
         assert!(is_early.await.is_none());
         let next = reactor.timeout(Duration::from_secs(10), fetcher.next());
         let error = next.await.expect("it ends").unwrap_err();
-        assert_eq!(error.code(), Some(ErrorCode::KafkaStorageError));
+        assert_eq!(
+            error.broker_code(),
+            Some(KafkaErrorCode::KAFKA_STORAGE_ERROR)
+        );
     });
 }
 
@@ -194,8 +204,8 @@ fn reading_goes_on_at_the_end_of_the_log_that_is_nearer() {
     for (position, expected) in [(100, 10), (1, 3), (5, 5)] {
         with_broker(12, 1, move |reactor, broker| async move {
             let answers = vec![
-                (ErrorCode::OffsetOutOfRange, Bytes::new()),
-                (ErrorCode::None, batch(expected, 2, Codec::None)),
+                (KafkaErrorCode::OFFSET_OUT_OF_RANGE, Bytes::new()),
+                (KafkaErrorCode::NONE, batch(expected, 2, Codec::None)),
             ];
             let fetcher = fetcher_with(&reactor, &broker, answers, OffsetReset::Nearest).await;
             let start = StartOffset::Offset(position);
@@ -218,13 +228,13 @@ fn a_position_does_not_count_in_a_topic_that_was_made_anew() {
     ];
     for reset in resets {
         with_broker(14, 1, move |reactor, broker| async move {
-            let answers = vec![(ErrorCode::None, batch(3, 4, Codec::None))];
+            let answers = vec![(KafkaErrorCode::NONE, batch(3, 4, Codec::None))];
             let fetcher = fetcher_with(&reactor, &broker, answers, reset).await;
             let start = StartOffset::Earliest;
             fetcher.assign(TOPIC, 0, start).await.unwrap();
             assert_eq!(offsets(&fetcher.next().await.unwrap()), [3, 4, 5, 6]);
             broker.replace_topic(1);
-            let answer = (ErrorCode::None, batch(3, 7, Codec::None));
+            let answer = (KafkaErrorCode::NONE, batch(3, 7, Codec::None));
             broker.state.borrow_mut().fetches.push_back(answer);
             match (reset, fetcher.next().await) {
                 (OffsetReset::Error, fetched) => {
@@ -247,8 +257,8 @@ fn a_position_does_not_count_in_a_topic_that_was_made_anew() {
 fn a_connection_that_is_lost_while_a_position_is_looked_up_ends_no_reading() {
     with_broker(9, 1, |reactor, broker| async move {
         let answers = vec![
-            (ErrorCode::OffsetOutOfRange, Bytes::new()),
-            (ErrorCode::None, batch(3, 7, Codec::None)),
+            (KafkaErrorCode::OFFSET_OUT_OF_RANGE, Bytes::new()),
+            (KafkaErrorCode::NONE, batch(3, 7, Codec::None)),
         ];
         let fetcher = fetcher(&reactor, &broker, answers).await;
         broker.state.borrow_mut().lost_lookup_count = 1;
@@ -264,8 +274,8 @@ fn a_connection_that_is_lost_while_a_position_is_looked_up_ends_no_reading() {
 fn a_position_is_looked_up_for_as_long_as_the_cluster_is_gone() {
     with_broker(10, 1, |reactor, broker| async move {
         let answers = vec![
-            (ErrorCode::OffsetOutOfRange, Bytes::new()),
-            (ErrorCode::None, batch(3, 7, Codec::None)),
+            (KafkaErrorCode::OFFSET_OUT_OF_RANGE, Bytes::new()),
+            (KafkaErrorCode::NONE, batch(3, 7, Codec::None)),
         ];
         let fetcher = fetcher(&reactor, &broker, answers).await;
         broker.state.borrow_mut().lost_lookup_count = usize::MAX;
@@ -282,16 +292,16 @@ fn a_position_is_looked_up_for_as_long_as_the_cluster_is_gone() {
 fn what_a_broker_calls_damaged_is_not_asked_for_again() {
     with_broker(4, 1, |reactor, broker| async move {
         let answers = vec![
-            (ErrorCode::None, batch(0, 4, Codec::None)),
-            (ErrorCode::CorruptMessage, Bytes::new()),
-            (ErrorCode::None, batch(4, 6, Codec::None)),
+            (KafkaErrorCode::NONE, batch(0, 4, Codec::None)),
+            (KafkaErrorCode::CORRUPT_MESSAGE, Bytes::new()),
+            (KafkaErrorCode::NONE, batch(4, 6, Codec::None)),
         ];
         let fetcher = fetcher(&reactor, &broker, answers).await;
         let start = StartOffset::Offset(0);
         fetcher.assign(TOPIC, 0, start).await.unwrap();
         assert_eq!(offsets(&fetcher.next().await.unwrap()), [0, 1, 2, 3]);
         let error = fetcher.next().await.unwrap_err();
-        assert_eq!(error.code(), Some(ErrorCode::CorruptMessage));
+        assert_eq!(error.broker_code(), Some(KafkaErrorCode::CORRUPT_MESSAGE));
         let told = format!("{TOPIC}-0 at offset 4: CORRUPT_MESSAGE (2): the batch is corrupt");
         assert!(error.to_string().starts_with(&told), "{error}");
         assert_eq!(fetcher.position(TOPIC, 0), None, "it is no longer assigned");
@@ -311,7 +321,7 @@ fn damage_is_found_and_told() {
     ];
     for (name, records) in cases {
         with_broker(3, 1, move |reactor, broker| async move {
-            let fetcher = fetcher(&reactor, &broker, vec![(ErrorCode::None, records)]).await;
+            let fetcher = fetcher(&reactor, &broker, vec![(KafkaErrorCode::NONE, records)]).await;
             fetcher
                 .assign(TOPIC, 0, StartOffset::Offset(2))
                 .await
@@ -332,7 +342,7 @@ fn what_is_sound_before_damage_is_read() {
     for damage in [Bytes::from(flipped), Bytes::from(vec![0; 200])] {
         with_broker(3, 1, move |reactor, broker| async move {
             let all = together(&[batch(0, 4, Codec::None), damage]);
-            let fetcher = fetcher(&reactor, &broker, vec![(ErrorCode::None, all)]).await;
+            let fetcher = fetcher(&reactor, &broker, vec![(KafkaErrorCode::NONE, all)]).await;
             let start = StartOffset::Offset(0);
             fetcher.assign(TOPIC, 0, start).await.unwrap();
             assert_eq!(offsets(&fetcher.next().await.unwrap()), [0, 1, 2, 3]);
@@ -366,8 +376,8 @@ fn a_partition_that_was_added_since_is_found_and_others_are_not() {
 fn what_is_dropped_from_a_full_buffer_makes_room_for_others() {
     with_broker(5, 2, |reactor, broker| async move {
         broker.state.borrow_mut().fetches = [
-            (ErrorCode::None, batch(0, 4, Codec::None)),
-            (ErrorCode::None, batch(0, 10, Codec::None)),
+            (KafkaErrorCode::NONE, batch(0, 4, Codec::None)),
+            (KafkaErrorCode::NONE, batch(0, 10, Codec::None)),
         ]
         .into();
         let options = FetchOptions {
@@ -411,7 +421,7 @@ fn a_cluster_that_is_gone_for_long_is_not_asked_without_a_pause() {
             let most = 20 + 10 * second;
             assert!(count <= most, "{count} connections in {second} s");
         }
-        let answer = (ErrorCode::None, batch(0, 10, Codec::None));
+        let answer = (KafkaErrorCode::NONE, batch(0, 10, Codec::None));
         broker.state.borrow_mut().fetches.push_back(answer);
         broker.state.borrow_mut().is_broken = false;
         assert_eq!(offsets(&fetcher.next().await.unwrap()).len(), 10);
@@ -425,9 +435,9 @@ fn an_old_leader_that_answers_late_repeats_nothing() {
             let mut state = broker.state.borrow_mut();
             state.is_first_reading_slowly = true;
             state.fetches = [
-                (ErrorCode::None, batch(0, 5, Codec::None)),
-                (ErrorCode::None, batch(0, 5, Codec::None)),
-                (ErrorCode::None, batch(5, 5, Codec::None)),
+                (KafkaErrorCode::NONE, batch(0, 5, Codec::None)),
+                (KafkaErrorCode::NONE, batch(0, 5, Codec::None)),
+                (KafkaErrorCode::NONE, batch(5, 5, Codec::None)),
             ]
             .into();
         }
@@ -495,7 +505,7 @@ fn committed_records_are_read_without_aborted_ones_up_to_the_first_open_transact
         with_broker(8, 1, move |reactor, broker| async move {
             {
                 let mut state = broker.state.borrow_mut();
-                state.fetches = [(ErrorCode::None, transactions())].into();
+                state.fetches = [(KafkaErrorCode::NONE, transactions())].into();
                 state.aborted = vec![(1, 0)];
                 state.last_stable_offset = 8;
             }
@@ -526,8 +536,8 @@ fn reading_committed_records_from_the_end_starts_at_the_first_open_transaction()
                 let mut state = broker.state.borrow_mut();
                 state.last_stable_offset = 8;
                 state.fetches = [
-                    (ErrorCode::OffsetOutOfRange, Bytes::new()),
-                    (ErrorCode::None, batch(end, 1, Codec::None)),
+                    (KafkaErrorCode::OFFSET_OUT_OF_RANGE, Bytes::new()),
+                    (KafkaErrorCode::NONE, batch(end, 1, Codec::None)),
                 ]
                 .into();
             }

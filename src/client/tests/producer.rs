@@ -10,7 +10,7 @@ use crate::client::{
     TopicProducer,
 };
 use crate::io::{Reactor, Task};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// Each record is a batch of its own: `batch_size` is less than a record takes.
 fn one_record_a_batch() -> ProducerOptions {
@@ -67,7 +67,7 @@ fn whatever_fails_on_the_way_records_arrive_once_and_in_order() {
     for seed in 0..60 {
         with_broker(seed, 1, move |reactor, broker| async move {
             let faults = (0..40).map(|_| match reactor.random() % 6 {
-                0 => Fault::Refuse(0, ErrorCode::NotLeaderOrFollower),
+                0 => Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
                 1 => Fault::CloseBefore,
                 2 => Fault::CloseAfter,
                 _ => Fault::None,
@@ -184,7 +184,7 @@ fn what_a_deleted_topic_acknowledges_says_nothing_of_the_new_one() {
         let topic = producer.topic(TOPIC).await.unwrap();
         broker.release();
         last.wait().await.unwrap();
-        let refusal = Fault::Refuse(0, ErrorCode::NotLeaderOrFollower);
+        let refusal = Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
         broker.state.borrow_mut().faults = [refusal].into();
         let deliveries = [
             send(&topic, None, "record-0").await,
@@ -234,7 +234,8 @@ fn a_batch_whose_answer_was_lost_is_acknowledged_where_it_is() {
 #[test]
 fn one_partition_fails_and_goes_on_under_a_new_epoch_the_others_do_not_notice() {
     with_broker(2, 2, |reactor, broker| async move {
-        broker.state.borrow_mut().faults = [Fault::Refuse(1, ErrorCode::MessageTooLarge)].into();
+        broker.state.borrow_mut().faults =
+            [Fault::Refuse(1, KafkaErrorCode::MESSAGE_TOO_LARGE)].into();
         let options = ProducerOptions {
             linger: Duration::from_millis(50),
             ..ProducerOptions::default()
@@ -244,7 +245,7 @@ fn one_partition_fails_and_goes_on_under_a_new_epoch_the_others_do_not_notice() 
         let bad = send(&topic, Some(1), "bad").await;
         assert_eq!(good.wait().await.unwrap().offset, 0);
         let error = bad.wait().await.unwrap_err();
-        assert_eq!(error.code(), Some(ErrorCode::MessageTooLarge));
+        assert_eq!(error.broker_code(), Some(KafkaErrorCode::MESSAGE_TOO_LARGE));
         assert_eq!(error.to_string(), "logs-1: MESSAGE_TOO_LARGE (10)");
         let next = send(&topic, Some(1), "next").await;
         let other = send(&topic, Some(0), "other").await;
@@ -273,7 +274,7 @@ fn one_partition_fails_and_goes_on_under_a_new_epoch_the_others_do_not_notice() 
 #[test]
 fn what_cannot_be_delivered_is_given_up_in_time_with_the_reason() {
     with_broker(3, 1, |reactor, broker| async move {
-        broker.state.borrow_mut().always = Fault::Refuse(0, ErrorCode::NotEnoughReplicas);
+        broker.state.borrow_mut().always = Fault::Refuse(0, KafkaErrorCode::NOT_ENOUGH_REPLICAS);
         let delivery_timeout = Duration::from_secs(5);
         let options = ProducerOptions {
             delivery_timeout,
@@ -375,9 +376,9 @@ fn what_waits_before_a_batch_that_is_given_up_keeps_its_sequence() {
             // The first is stored, and its failure is told all the same: a disk that fails after
             // the write. What follows is told what a broker says that has not stored it.
             state.faults = [
-                Fault::StoreAndRefuse(ErrorCode::KafkaStorageError),
-                Fault::Refuse(0, ErrorCode::MessageTooLarge),
-                Fault::Refuse(0, ErrorCode::OutOfOrderSequenceNumber),
+                Fault::StoreAndRefuse(KafkaErrorCode::KAFKA_STORAGE_ERROR),
+                Fault::Refuse(0, KafkaErrorCode::MESSAGE_TOO_LARGE),
+                Fault::Refuse(0, KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
             ]
             .into();
         }
@@ -388,7 +389,7 @@ fn what_waits_before_a_batch_that_is_given_up_keeps_its_sequence() {
         broker.release();
         assert_eq!(first.wait().await.unwrap().offset, 1);
         let error = second.wait().await.unwrap_err();
-        assert_eq!(error.code(), Some(ErrorCode::MessageTooLarge));
+        assert_eq!(error.broker_code(), Some(KafkaErrorCode::MESSAGE_TOO_LARGE));
         assert_eq!(third.wait().await.unwrap().offset, 2);
         assert_eq!(broker.log(0), ["begun", "first", "third"]);
     });
@@ -404,9 +405,9 @@ fn whatever_is_given_up_the_rest_is_there_once_and_in_order() {
 fn some_are_given_up(seed: u64) -> usize {
     with_broker(seed, 1, move |reactor, broker| async move {
         let faults = (0..60).map(|_| match reactor.random() % 9 {
-            8 => Fault::StoreAndRefuse(ErrorCode::KafkaStorageError),
-            0 => Fault::Refuse(0, ErrorCode::NotLeaderOrFollower),
-            1 => Fault::Refuse(0, ErrorCode::MessageTooLarge),
+            8 => Fault::StoreAndRefuse(KafkaErrorCode::KAFKA_STORAGE_ERROR),
+            0 => Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
+            1 => Fault::Refuse(0, KafkaErrorCode::MESSAGE_TOO_LARGE),
             2 => Fault::CloseBefore,
             3 => Fault::CloseAfter,
             4 => Fault::Mute,
@@ -536,8 +537,12 @@ fn a_record_that_is_too_large_fails_alone_after_a_lost_connection() {
         producer.flush().await;
         for (delivery, value) in deliveries.iter().zip(&values) {
             let error = delivery.wait().await.err();
-            let expected = (*value == large).then_some(ErrorCode::MessageTooLarge);
-            assert_eq!(error.and_then(|error| error.code()), expected, "{value}");
+            let expected = (*value == large).then_some(KafkaErrorCode::MESSAGE_TOO_LARGE);
+            assert_eq!(
+                error.and_then(|error| error.broker_code()),
+                expected,
+                "{value}"
+            );
         }
         assert_eq!(broker.log(0)[1..], numbered(40));
     });
@@ -549,7 +554,7 @@ fn whatever_the_limit_of_a_topic_becomes_records_are_there_once_and_in_order() {
     for seed in 0..60 {
         with_broker(seed, 1, move |reactor, broker| async move {
             let faults = (0..60).map(|_| match reactor.random() % 6 {
-                0 => Fault::Refuse(0, ErrorCode::NotLeaderOrFollower),
+                0 => Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
                 1 => Fault::CloseBefore,
                 2 => Fault::CloseAfter,
                 _ => Fault::None,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::producer::send;
 use super::scripted_broker::{TOPIC, client, options, with_broker};
 use crate::client::{Admin, Client, ClientError, ClientOptions, Producer, ProducerOptions};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 #[test]
 fn a_call_that_fails_leaves_a_topic_to_its_other_users() {
@@ -13,12 +13,12 @@ fn a_call_that_fails_leaves_a_topic_to_its_other_users() {
         let client = client(&reactor).await;
         let producer = Producer::new(&client, ProducerOptions::default()).unwrap();
         let topic = producer.topic(TOPIC).await.unwrap();
-        let refusal = ErrorCode::TopicAuthorizationFailed;
+        let refusal = KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED;
         broker.state.borrow_mut().topic_error = refusal;
         client.refresh().await.unwrap();
         let error = client.topic(TOPIC).await.unwrap_err();
-        assert_eq!(error.code(), Some(refusal));
-        broker.state.borrow_mut().topic_error = ErrorCode::None;
+        assert_eq!(error.broker_code(), Some(refusal));
+        broker.state.borrow_mut().topic_error = KafkaErrorCode::NONE;
         assert_eq!(client.topic(TOPIC).await.unwrap().partitions.len(), 1);
         let delivery = send(&topic, None, "value").await;
         assert_eq!(delivery.wait().await.unwrap().offset, 0);
@@ -28,7 +28,7 @@ fn a_call_that_fails_leaves_a_topic_to_its_other_users() {
 #[test]
 fn a_call_that_gives_up_leaves_a_topic_to_one_that_still_waits() {
     with_broker(2, 1, |reactor, broker| async move {
-        broker.state.borrow_mut().topic_error = ErrorCode::LeaderNotAvailable;
+        broker.state.borrow_mut().topic_error = KafkaErrorCode::LEADER_NOT_AVAILABLE;
         let client = client(&reactor).await;
         let api_timeout = client.options().api_timeout;
         let waiting = |client: Client| async move { client.topic(TOPIC).await };
@@ -36,8 +36,11 @@ fn a_call_that_gives_up_leaves_a_topic_to_one_that_still_waits() {
         reactor.sleep(api_timeout / 2).await;
         let second = reactor.spawn(waiting(client));
         let error = first.await.unwrap_err();
-        assert_eq!(error.code(), Some(ErrorCode::LeaderNotAvailable));
-        broker.state.borrow_mut().topic_error = ErrorCode::None;
+        assert_eq!(
+            error.broker_code(),
+            Some(KafkaErrorCode::LEADER_NOT_AVAILABLE)
+        );
+        broker.state.borrow_mut().topic_error = KafkaErrorCode::NONE;
         assert_eq!(second.await.unwrap().partitions.len(), 1);
     });
 }
@@ -58,8 +61,12 @@ fn administration_tells_at_once_that_a_topic_does_not_exist() {
             admin.list_offsets("x", &[]).await.unwrap_err(),
         ];
         for error in errors {
-            let code = error.code();
-            assert_eq!(code, Some(ErrorCode::UnknownTopicOrPartition), "{error}");
+            let code = error.broker_code();
+            assert_eq!(
+                code,
+                Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+                "{error}"
+            );
         }
         assert!(reactor.now() - started < Duration::from_secs(3));
     });

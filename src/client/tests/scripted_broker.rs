@@ -29,7 +29,7 @@ use crate::protocol::messages::*;
 use crate::protocol::{
     Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, from_uuid, to_uuid, unknown_version_reply,
 };
-use crate::types::{ErrorCode, Monotonic, TopicId};
+use crate::types::{KafkaErrorCode, Monotonic, TopicId};
 
 pub(super) const ADDRESS: &str = "127.0.0.1:9092";
 /// Of the other node, where there are two.
@@ -49,9 +49,9 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) enum Fault {
     None,
     /// This partition is answered with a code and not appended.
-    Refuse(i32, ErrorCode),
+    Refuse(i32, KafkaErrorCode),
     /// Appended, and answered with a code all the same.
-    StoreAndRefuse(ErrorCode),
+    StoreAndRefuse(KafkaErrorCode),
     /// The connection ends before the append.
     CloseBefore,
     /// The connection ends after the append: the answer is lost.
@@ -96,7 +96,7 @@ pub(crate) struct State {
     /// The other node takes nothing: its Produce requests wait.
     pub(super) is_other_holding: bool,
     /// The next Fetch answers, instead of what the logs have: code, records.
-    pub(super) fetches: VecDeque<(ErrorCode, Bytes)>,
+    pub(super) fetches: VecDeque<(KafkaErrorCode, Bytes)>,
     pub(super) fetch_offsets: Vec<i64>,
     /// So many requests for offsets end their connections.
     pub(super) lost_lookup_count: usize,
@@ -120,7 +120,7 @@ pub(crate) struct State {
     /// The nodes lead each other's partitions.
     pub(super) is_swapped: bool,
     /// What Metadata says of the topic.
-    pub(super) topic_error: ErrorCode,
+    pub(super) topic_error: KafkaErrorCode,
     pub(super) metadata_count: usize,
     /// The number of Metadata responses that advertise a port on which nothing listens.
     pub(super) closed_port_count: usize,
@@ -255,7 +255,7 @@ impl Broker {
                 garbage: None,
                 is_leaderless: false,
                 is_swapped: false,
-                topic_error: ErrorCode::None,
+                topic_error: KafkaErrorCode::NONE,
                 metadata_count: 0,
                 closed_port_count: 0,
                 throttle_time_ms: 0,
@@ -433,8 +433,8 @@ impl Broker {
             .enumerate()
             .map(|(index, topic)| {
                 let code = match index > 0 && throttle_time_ms > 0 {
-                    true => ErrorCode::ThrottlingQuotaExceeded,
-                    false => ErrorCode::None,
+                    true => KafkaErrorCode::THROTTLING_QUOTA_EXCEEDED,
+                    false => KafkaErrorCode::NONE,
                 };
                 CreatableTopicResult::default()
                     .with_name(topic.name)
@@ -455,7 +455,7 @@ impl Broker {
             TOPIC => self.topic_metadata(name),
             _ => MetadataResponseTopic::default()
                 .with_name(Some(name))
-                .with_error_code(ErrorCode::UnknownTopicOrPartition.code()),
+                .with_error_code(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code()),
         });
         let closed_port_count = self.state.borrow().closed_port_count;
         self.state.borrow_mut().closed_port_count = closed_port_count.saturating_sub(1);
@@ -568,11 +568,11 @@ impl Broker {
             let result = match fault {
                 Fault::StoreAndRefuse(code) => log.append(&seen.header, batch).and(Err(code)),
                 Fault::Refuse(partition, code) if partition == data.index => Err(code),
-                _ if is_gone => Err(ErrorCode::UnknownTopicId),
+                _ if is_gone => Err(KafkaErrorCode::UNKNOWN_TOPIC_ID),
                 _ if data.index >= self.partition_count.get() => {
-                    Err(ErrorCode::UnknownTopicOrPartition)
+                    Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
                 }
-                _ if is_too_large => Err(ErrorCode::MessageTooLarge),
+                _ if is_too_large => Err(KafkaErrorCode::MESSAGE_TOO_LARGE),
                 _ => log.append(&seen.header, batch),
             };
             answers.push(match result {
@@ -591,14 +591,14 @@ impl Broker {
         if asked_id != self.topic_id.get() {
             let gone = PartitionData::default()
                 .with_partition_index(asked.partition)
-                .with_error_code(ErrorCode::UnknownTopicId.code());
+                .with_error_code(KafkaErrorCode::UNKNOWN_TOPIC_ID.code());
             return fetched(asked_id, gone);
         }
         state.fetch_offsets.push(asked.fetch_offset);
         let (code, records) = state
             .fetches
             .pop_front()
-            .unwrap_or((ErrorCode::None, Bytes::new()));
+            .unwrap_or((KafkaErrorCode::NONE, Bytes::new()));
         let aborted = state.aborted.iter().map(|&(producer_id, first_offset)| {
             AbortedTransaction::default()
                 .with_producer_id(producer_id.into())
@@ -624,14 +624,14 @@ fn fetched(topic_id: TopicId, data: PartitionData) -> FetchResponse {
 
 impl Log {
     /// As Kafka's ProducerAppendInfo: a repetition gets its first answer, a gap is refused.
-    fn append(&mut self, header: &BatchHeader, batch: Bytes) -> Result<i64, ErrorCode> {
+    fn append(&mut self, header: &BatchHeader, batch: Bytes) -> Result<i64, KafkaErrorCode> {
         if let Some(producer) = header.producer() {
             if producer.epoch > self.epoch {
                 self.epoch = producer.epoch;
                 self.next_sequence = 0;
                 self.remembered.clear();
             } else if producer.epoch < self.epoch {
-                return Err(ErrorCode::InvalidProducerEpoch);
+                return Err(KafkaErrorCode::INVALID_PRODUCER_EPOCH);
             }
             let known = self.remembered.iter().find(|(first, count, _)| {
                 (*first, *count) == (producer.base_sequence, header.record_count)
@@ -643,7 +643,7 @@ impl Log {
                 self.next_sequence = producer.base_sequence;
             }
             if producer.base_sequence != self.next_sequence {
-                return Err(ErrorCode::OutOfOrderSequenceNumber);
+                return Err(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
             }
             self.next_sequence += header.record_count;
             self.remembered.push_back((

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 
 use crate::protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
@@ -14,6 +13,7 @@ use crate::protocol::messages::txn_offset_commit_response::{
 };
 use crate::protocol::messages::*;
 use crate::protocol::{Api, Header, api_versions_response};
+use crate::types::KafkaErrorCode;
 
 const PRODUCER_ID: i64 = 78;
 
@@ -22,7 +22,7 @@ pub(super) struct Coordinators {
     /// The finalized level of `transaction.version`, if it differs from Ringlog's.
     pub(super) version: Option<i16>,
     /// Each fault applies to the next request of its API. `None` closes the connection.
-    pub(super) faults: VecDeque<(Api, Option<ResponseError>)>,
+    pub(super) faults: VecDeque<(Api, Option<KafkaErrorCode>)>,
     /// A line for each transactional request, except FindCoordinator.
     pub(super) requests: Vec<String>,
     /// The key type of each FindCoordinator request.
@@ -121,7 +121,7 @@ impl Coordinators {
         let results = indexes.iter().map(|&index| {
             // As in Kafka, only the last partition has the cause.
             let is_secondary = code != 0 && Some(&index) != indexes.last();
-            let skipped = ResponseError::OperationNotAttempted.code();
+            let skipped = KafkaErrorCode::OPERATION_NOT_ATTEMPTED.code();
             AddPartitionsToTxnPartitionResult::default()
                 .with_partition_index(index)
                 .with_partition_error_code(if is_secondary { skipped } else { code })

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures_lite::future::{poll_once, zip};
-use kafka_protocol::ResponseError as Code;
 
 use super::producer::send;
 use super::scripted_broker::{Broker, Fault, TOPIC, client, options, with_broker};
@@ -14,7 +13,7 @@ use crate::client::{
 };
 use crate::io::Reactor;
 use crate::protocol::Api;
-use crate::types::{ErrorCode, TopicPartition};
+use crate::types::{KafkaErrorCode, TopicPartition};
 
 const LINGER: Duration = Duration::from_secs(30);
 const MAX_BLOCK: Duration = Duration::from_secs(5);
@@ -83,7 +82,7 @@ impl Fixture {
         assert_eq!(self.requests(), if self.version == 1 { v1 } else { v2 });
     }
 
-    fn fail(&self, api: Api, error: Option<Code>) {
+    fn fail(&self, api: Api, error: Option<KafkaErrorCode>) {
         let mut state = self.broker.state.borrow_mut();
         state.coordinators.faults.push_back((api, error));
     }
@@ -171,11 +170,11 @@ fn offsets_go_to_the_group_coordinator() {
 #[test]
 fn a_failed_batch_prevents_the_commit_and_the_next_transaction_has_a_new_epoch() {
     let codes = [
-        Code::InvalidRecord,
-        Code::OutOfOrderSequenceNumber,
-        Code::UnknownProducerId,
-        Code::InvalidProducerEpoch,
-        Code::TransactionAbortable,
+        KafkaErrorCode::INVALID_RECORD,
+        KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+        KafkaErrorCode::UNKNOWN_PRODUCER_ID,
+        KafkaErrorCode::INVALID_PRODUCER_EPOCH,
+        KafkaErrorCode::TRANSACTION_ABORTABLE,
     ];
     for code in codes {
         run(&[1, 2], lingering(), async move |it| {
@@ -216,7 +215,10 @@ fn a_record_that_send_rejects_prevents_the_commit() {
 #[test]
 fn rejected_or_cancelled_offsets_prevent_the_commit() {
     run(&[1, 2], lingering(), async |it| {
-        it.fail(Api::TxnOffsetCommit, Some(Code::IllegalGeneration));
+        it.fail(
+            Api::TxnOffsetCommit,
+            Some(KafkaErrorCode::ILLEGAL_GENERATION),
+        );
         let error = it.send_offset().await.unwrap_err();
         assert_eq!((error.kind(), error.code()), (Kind::Abortable, Some(22)));
         assert_eq!(it.commit().await, Err(error));
@@ -263,7 +265,7 @@ fn a_commit_with_an_unknown_outcome_can_only_be_repeated() {
 #[test]
 fn a_commit_that_times_out_before_end_txn_can_be_aborted() {
     run(&[1, 2], lingering(), async |it| {
-        it.broker.state.borrow_mut().always = Fault::Refuse(0, ErrorCode::NotEnoughReplicas);
+        it.broker.state.borrow_mut().always = Fault::Refuse(0, KafkaErrorCode::NOT_ENOUGH_REPLICAS);
         it.send("a").await;
         assert_eq!(kind(it.commit().await), Kind::Retriable);
         it.abort().await.unwrap();
@@ -291,9 +293,9 @@ fn protocol_1_aborts_a_transaction_that_the_coordinator_never_started() {
     run(&[1], lingering(), async |it| {
         it.fail(
             Api::AddPartitionsToTxn,
-            Some(Code::TopicAuthorizationFailed),
+            Some(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED),
         );
-        it.fail(Api::EndTxn, Some(Code::InvalidTxnState));
+        it.fail(Api::EndTxn, Some(KafkaErrorCode::INVALID_TXN_STATE));
         it.send("a").await;
         send(&it.topic, Some(1), "b").await;
         assert_eq!(it.commit().await.unwrap_err().code(), Some(29));
@@ -310,7 +312,7 @@ fn concurrent_transactions_is_retried_after_20_ms() {
         it.commit().await.unwrap();
         let first = [Api::AddPartitionsToTxn, Api::Produce][it.version as usize - 1];
         for api in [first, first, first, Api::EndTxn] {
-            it.fail(api, Some(Code::ConcurrentTransactions));
+            it.fail(api, Some(KafkaErrorCode::CONCURRENT_TRANSACTIONS));
         }
         let start = it.reactor.now();
         it.commit_another().await;
@@ -323,8 +325,11 @@ fn concurrent_transactions_is_retried_after_20_ms() {
 #[test]
 fn the_producer_follows_a_coordinator_that_moves() {
     run(&[1, 2], lingering(), async |it| {
-        it.fail(Api::EndTxn, Some(Code::NotCoordinator));
-        it.fail(Api::EndTxn, Some(Code::CoordinatorLoadInProgress));
+        it.fail(Api::EndTxn, Some(KafkaErrorCode::NOT_COORDINATOR));
+        it.fail(
+            Api::EndTxn,
+            Some(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
+        );
         it.send("a").await;
         it.commit().await.unwrap();
         assert_eq!(it.broker.state.borrow().coordinators.lookups, [1, 1]);
@@ -334,10 +339,18 @@ fn the_producer_follows_a_coordinator_that_moves() {
 #[test]
 fn fatal_errors_are_permanent() {
     let cases = [
-        (Api::Produce, Code::ProducerFenced, Kind::Fenced),
-        (Api::Produce, Code::InvalidProducerIdMapping, Kind::Fatal),
-        (Api::EndTxn, Code::ProducerFenced, Kind::Fenced),
-        (Api::EndTxn, Code::UnknownServerError, Kind::Fatal),
+        (Api::Produce, KafkaErrorCode::PRODUCER_FENCED, Kind::Fenced),
+        (
+            Api::Produce,
+            KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING,
+            Kind::Fatal,
+        ),
+        (Api::EndTxn, KafkaErrorCode::PRODUCER_FENCED, Kind::Fenced),
+        (
+            Api::EndTxn,
+            KafkaErrorCode::UNKNOWN_SERVER_ERROR,
+            Kind::Fatal,
+        ),
     ];
     for (api, code, expected) in cases {
         run(&[1, 2], lingering(), async move |it| {
@@ -355,7 +368,10 @@ fn fatal_errors_are_permanent() {
 
 #[test]
 fn a_transaction_that_timed_out_can_be_aborted() {
-    for code in [Code::InvalidTxnState, Code::InvalidProducerEpoch] {
+    for code in [
+        KafkaErrorCode::INVALID_TXN_STATE,
+        KafkaErrorCode::INVALID_PRODUCER_EPOCH,
+    ] {
         run(&[2], lingering(), async move |it| {
             it.fail(Api::EndTxn, Some(code));
             it.send("a").await;
@@ -369,7 +385,7 @@ fn a_transaction_that_timed_out_can_be_aborted() {
 #[test]
 fn an_invalid_epoch_at_the_commit_means_fenced_in_protocol_1() {
     run(&[1], lingering(), async |it| {
-        it.fail(Api::EndTxn, Some(Code::InvalidProducerEpoch));
+        it.fail(Api::EndTxn, Some(KafkaErrorCode::INVALID_PRODUCER_EPOCH));
         it.send("a").await;
         assert_eq!(kind(it.commit().await), Kind::Fenced);
     });
@@ -406,7 +422,7 @@ fn retries_neither_duplicate_nor_reorder_records_across_transactions() {
         let mut sent = Vec::new();
         for _ in 0..40 {
             let faults = (0..3).map(|_| match it.reactor.random() % 6 {
-                0 => Fault::Refuse(0, ErrorCode::NotLeaderOrFollower),
+                0 => Fault::Refuse(0, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
                 1 => Fault::CloseBefore,
                 2 => Fault::CloseAfter,
                 _ => Fault::None,

@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::error::{TransactionAdminError, check_retriable, omitted, subject_of};
 use crate::client::admin::{Admin, millis};
 use crate::client::connection::Connection;
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::protocol::messages::{
     DescribeTransactionsRequest, FindCoordinatorRequest, InitProducerIdRequest,
     ListTransactionsRequest, ProducerId, TransactionalId,
 };
 use crate::protocol::{Api, StrBytes};
-use crate::types::{ErrorCode, KafkaErrorCode, NodeId, Timestamp, TopicPartition};
+use crate::types::{KafkaErrorCode, NodeId, Timestamp, TopicPartition};
 
 /// The `key_type` of a transactional ID in FindCoordinator.
 const TRANSACTION_KEY_TYPE: i8 = 1;
@@ -85,7 +85,7 @@ impl Admin {
     ) -> Result<Vec<TransactionListing>, TransactionAdminError> {
         let listed = self.read(|| async move {
             let mut listed = BTreeMap::new();
-            for &node in self.client.refresh().await?.brokers.keys() {
+            for &node in self.client.refresh_view().await?.brokers.keys() {
                 for listing in self.list_transactions_of(node, filter).await? {
                     listed.insert(listing.transactional_id.clone(), listing);
                 }
@@ -99,9 +99,9 @@ impl Admin {
         &self,
         node: NodeId,
         filter: &TransactionFilter,
-    ) -> Result<Vec<TransactionListing>, ClientError> {
+    ) -> Result<Vec<TransactionListing>, CallError> {
         let connection = self.client.connection(node).await?;
-        let version = connection.version_of::<ListTransactionsRequest>(i16::MAX)?;
+        let version = connection.negotiate_for::<ListTransactionsRequest>(i16::MAX)?;
         if (filter.older_than.is_some() && version < 1)
             || (filter.id_pattern.is_some() && version < 2)
         {
@@ -119,16 +119,16 @@ impl Admin {
             )
             .with_duration_filter(filter.older_than.map_or(-1, age_ms))
             .with_transactional_id_pattern(filter.id_pattern.as_deref().map(text));
-        let response = connection.call(version, &request).await?;
+        let response = connection.request(version, &request).await?;
         if response.error_code == KafkaErrorCode::INVALID_REGULAR_EXPRESSION.code() {
             let message = "the pattern for transactional IDs is not a valid regular expression";
-            return Err(ClientError::Invalid(message.into()));
+            return Err(CallError::Invalid(message.into()));
         }
         let subject = || format!("ListTransactions request to broker {node}");
-        ClientError::check(response.error_code, subject, None)?;
+        CallError::check(response.error_code, subject, None)?;
         if let Some(state) = response.unknown_state_filters.first() {
             let message = format!("`{state}` is not a transaction state");
-            return Err(ClientError::Invalid(message.into()));
+            return Err(CallError::Invalid(message.into()));
         }
         let listings = response
             .transaction_states
@@ -152,9 +152,9 @@ impl Admin {
         let subject = || subject_of(transactional_id);
         let described = self.read(|| async move {
             let (node, connection) = self.transaction_coordinator(transactional_id).await?;
-            let version = connection.version_of::<DescribeTransactionsRequest>(i16::MAX)?;
+            let version = connection.negotiate_for::<DescribeTransactionsRequest>(i16::MAX)?;
             let state = connection
-                .call(version, request)
+                .request(version, request)
                 .await?
                 .transaction_states
                 .pop();
@@ -196,8 +196,8 @@ impl Admin {
             .with_transaction_timeout_ms(millis(timeout).max(1));
         let response = self.read(|| async move {
             let (_, connection) = self.transaction_coordinator(transactional_id).await?;
-            let version = connection.version_of::<InitProducerIdRequest>(i16::MAX)?;
-            let response = connection.call(version, request).await?;
+            let version = connection.negotiate_for::<InitProducerIdRequest>(i16::MAX)?;
+            let response = connection.request(version, request).await?;
             check_retriable(response.error_code, || subject_of(transactional_id))?;
             Ok(response)
         });
@@ -213,19 +213,23 @@ impl Admin {
     async fn transaction_coordinator(
         &self,
         transactional_id: &str,
-    ) -> Result<(NodeId, Connection), ClientError> {
+    ) -> Result<(NodeId, Connection), CallError> {
         let connection = self.client.any_connection().await?;
-        let version = connection.version_of::<FindCoordinatorRequest>(SINGLE_KEY_VERSION_MAX)?;
+        let version = connection.negotiate_for::<FindCoordinatorRequest>(SINGLE_KEY_VERSION_MAX)?;
         let request = FindCoordinatorRequest::default()
             .with_key(text(transactional_id))
             .with_key_type(TRANSACTION_KEY_TYPE);
-        let found = connection.call(version, &request).await?;
+        let found = connection.request(version, &request).await?;
         let subject = || subject_of(transactional_id);
-        ClientError::check(found.error_code, subject, None)?;
+        CallError::check(found.error_code, subject, None)?;
         let node = found.node_id.0;
         if !self.client.view().brokers.contains_key(&node) {
             // The retry refreshes the list of brokers.
-            ClientError::check(ErrorCode::CoordinatorNotAvailable.code(), subject, None)?;
+            CallError::check(
+                KafkaErrorCode::COORDINATOR_NOT_AVAILABLE.code(),
+                subject,
+                None,
+            )?;
         }
         Ok((node, self.client.connection(node).await?))
     }

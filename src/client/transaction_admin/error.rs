@@ -1,7 +1,8 @@
 //! Errors of the transaction admin calls.
 
-use crate::client::error::ClientError;
-use crate::types::{ErrorCode, KafkaErrorCode, Offset, TopicPartition};
+use crate::client::error::CallError;
+use crate::client::released::ClientError;
+use crate::types::{KafkaErrorCode, Offset, TopicPartition};
 
 /// An error of a transaction admin call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,6 +21,12 @@ pub enum TransactionAdminError {
     Rejected { subject: String, code: i16 },
     #[error(transparent)]
     Client(#[from] ClientError),
+}
+
+impl From<CallError> for TransactionAdminError {
+    fn from(error: CallError) -> TransactionAdminError {
+        TransactionAdminError::Client(error.into())
+    }
 }
 
 impl TransactionAdminError {
@@ -46,22 +53,26 @@ pub(super) fn subject_of(transactional_id: &str) -> String {
 pub(super) fn check_retriable(
     code: i16,
     subject: impl FnOnce() -> String,
-) -> Result<(), ClientError> {
+) -> Result<(), CallError> {
     if code == KafkaErrorCode::CONCURRENT_TRANSACTIONS.code() {
         let message = "its previous transaction has not completed yet";
-        return ClientError::check(ErrorCode::RequestTimedOut.code(), subject, Some(message));
+        return CallError::check(
+            KafkaErrorCode::REQUEST_TIMED_OUT.code(),
+            subject,
+            Some(message),
+        );
     }
     match KafkaErrorCode::from_code(code).is_retriable() {
-        true => ClientError::check(code, subject, None),
+        true => CallError::check(code, subject, None),
         false => Ok(()),
     }
 }
 
 /// Returns the error for a response that lacks a requested entry.
-pub(super) fn omitted(subject: String) -> ClientError {
-    ClientError::Broker {
+pub(super) fn omitted(subject: String) -> CallError {
+    CallError::Broker {
         subject: subject.into(),
-        code: ErrorCode::UnknownServerError,
+        code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
         message: Some("the broker's response omits it".into()),
     }
 }

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use super::coordinators::TransactionFilter;
 use super::error::{TransactionAdminError, check_retriable, omitted};
 use crate::client::admin::{Admin, leader_of, topic_name};
-use crate::client::cluster_view::{PartitionView, TopicView};
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
+use crate::client::released::{PartitionView, TopicView};
 use crate::protocol::messages::describe_producers_request::TopicRequest;
 use crate::protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use crate::protocol::messages::{DescribeProducersRequest, ProducerId, WriteTxnMarkersRequest};
 use crate::types::{
-    ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicPartition,
+    KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicPartition,
 };
 
 const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
@@ -53,7 +53,7 @@ impl Admin {
         let open = self.read(|| async move {
             let names = topic.as_ref().map(std::slice::from_ref);
             let mut open = Vec::new();
-            for (leader, partitions) in by_leader(&self.describe_topics(names).await?)? {
+            for (leader, partitions) in by_leader(&self.topic_views(names).await?)? {
                 for chunk in partitions.chunks(PARTITIONS_PER_REQUEST_MAX) {
                     open.extend(self.open_transactions_at(leader, chunk).await?);
                 }
@@ -93,7 +93,7 @@ impl Admin {
         &self,
         leader: NodeId,
         partitions: &[TopicPartition],
-    ) -> Result<Vec<OpenTransaction>, ClientError> {
+    ) -> Result<Vec<OpenTransaction>, CallError> {
         let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|run| {
             TopicRequest::default()
                 .with_name(topic_name(&run[0].topic))
@@ -101,14 +101,14 @@ impl Admin {
         });
         let request = DescribeProducersRequest::default().with_topics(topics.collect());
         let connection = self.client.connection(leader).await?;
-        let version = connection.version_of::<DescribeProducersRequest>(i16::MAX)?;
+        let version = connection.negotiate_for::<DescribeProducersRequest>(i16::MAX)?;
         let mut open = Vec::new();
-        for topic in connection.call(version, &request).await?.topics {
+        for topic in connection.request(version, &request).await?.topics {
             let name: Arc<str> = topic.name.0.as_str().into();
             for described in topic.partitions {
                 let partition = TopicPartition::new(Arc::clone(&name), described.partition_index);
                 let message = described.error_message.as_deref();
-                ClientError::check(described.error_code, || partition.to_string(), message)?;
+                CallError::check(described.error_code, || partition.to_string(), message)?;
                 let producers = described.active_producers.iter();
                 let producers = producers.filter(|it| it.current_txn_start_offset >= 0);
                 open.extend(producers.map(|producer| OpenTransaction {
@@ -168,7 +168,7 @@ impl Admin {
         if self.read(|| self.coordinator_leaders()).await? != leaders {
             let message = Some("a coordinator moved during the search; try again");
             let subject = || TRANSACTION_STATE_TOPIC.to_owned();
-            ClientError::check(ErrorCode::NotCoordinator.code(), subject, message)?;
+            CallError::check(KafkaErrorCode::NOT_COORDINATOR.code(), subject, message)?;
         }
         let mut coordinated = BTreeSet::new();
         for listing in listed {
@@ -183,13 +183,11 @@ impl Admin {
     }
 
     /// Returns the leader and leader epoch of each partition of `__transaction_state`.
-    async fn coordinator_leaders(&self) -> Result<Vec<(NodeId, LeaderEpoch)>, ClientError> {
-        let mut topics = self
-            .describe_topics(Some(&[TRANSACTION_STATE_TOPIC]))
-            .await?;
+    async fn coordinator_leaders(&self) -> Result<Vec<(NodeId, LeaderEpoch)>, CallError> {
+        let mut topics = self.topic_views(Some(&[TRANSACTION_STATE_TOPIC])).await?;
         let topic = topics
             .pop()
-            .filter(|it| it.error != ErrorCode::UnknownTopicOrPartition);
+            .filter(|it| it.kafka_code() != KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let Some(topic) = topic else {
             return Ok(Vec::new());
         };
@@ -224,8 +222,8 @@ impl Admin {
         let code = self.change(|| async move {
             let leader = leader_of(&self.client.view(), topic, partition)?;
             let connection = self.client.connection(leader).await?;
-            let version = connection.version_of::<WriteTxnMarkersRequest>(i16::MAX)?;
-            let markers = connection.call(version, request).await?.markers;
+            let version = connection.negotiate_for::<WriteTxnMarkersRequest>(i16::MAX)?;
+            let markers = connection.request(version, request).await?.markers;
             let topics = markers.into_iter().flat_map(|marker| marker.topics);
             let result = topics.flat_map(|topic| topic.partitions).next();
             let code = result.ok_or_else(|| omitted(subject()))?.error_code;
@@ -242,7 +240,7 @@ impl Admin {
     }
 }
 
-fn by_leader(topics: &[TopicView]) -> Result<BTreeMap<NodeId, Vec<TopicPartition>>, ClientError> {
+fn by_leader(topics: &[TopicView]) -> Result<BTreeMap<NodeId, Vec<TopicPartition>>, CallError> {
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for topic in topics {
         for partition in checked_partitions(topic)? {
@@ -256,12 +254,12 @@ fn by_leader(topics: &[TopicView]) -> Result<BTreeMap<NodeId, Vec<TopicPartition
     Ok(by_leader)
 }
 
-fn checked_partitions(topic: &TopicView) -> Result<&[PartitionView], ClientError> {
-    if topic.error == ErrorCode::UnknownTopicOrPartition {
+fn checked_partitions(topic: &TopicView) -> Result<&[PartitionView], CallError> {
+    if topic.kafka_code() == KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
         let message = format!("topic `{}` does not exist", topic.name);
-        return Err(ClientError::Invalid(message.into()));
+        return Err(CallError::Invalid(message.into()));
     }
-    ClientError::check(
+    CallError::check(
         topic.error.code(),
         || format!("topic `{}`", topic.name),
         None,
@@ -269,10 +267,10 @@ fn checked_partitions(topic: &TopicView) -> Result<&[PartitionView], ClientError
     Ok(&topic.partitions)
 }
 
-fn leader(topic: &TopicView, partition: &PartitionView) -> Result<NodeId, ClientError> {
-    partition.leader.ok_or_else(|| ClientError::Broker {
+fn leader(topic: &TopicView, partition: &PartitionView) -> Result<NodeId, CallError> {
+    partition.leader.ok_or_else(|| CallError::Broker {
         subject: format!("{}-{}", topic.name, partition.partition).into(),
-        code: ErrorCode::LeaderNotAvailable,
+        code: KafkaErrorCode::LEADER_NOT_AVAILABLE,
         message: None,
     })
 }

@@ -74,7 +74,10 @@ impl Controller {
             }
             Err(Rejection(code, message)) => ClusterDecision {
                 records: Vec::new(),
-                reply: ClusterReply::Rejected { code, message },
+                reply: ClusterReply::Rejected {
+                    code: code.code(),
+                    message,
+                },
                 notices: Vec::new(),
             },
         }

@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use super::partition_change::PartitionChange;
 use super::request::{ClusterDecision, ClusterReply, Rejection};
 use crate::metadata::{AnyRecord, MetadataDelta, MetadataImage, PartitionImage};
-use crate::types::{ErrorCode, Monotonic, PartitionIndex, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, PartitionIndex, TopicIdPartition};
 
 /// Collects changes, so that later steps of a decision see the earlier ones and each partition gets
 /// at most one record.
@@ -72,7 +72,7 @@ impl Draft {
             written.ok_or_else(|| {
                 let name = partition_name(&self.image, of);
                 let message = format!("An epoch of partition {name} has reached its maximum.");
-                Rejection::of(ErrorCode::UnknownServerError, message)
+                Rejection::of(KafkaErrorCode::UNKNOWN_SERVER_ERROR, message)
             })?;
         }
         Ok(ClusterDecision {

@@ -5,16 +5,13 @@ use std::cmp::Reverse;
 
 use super::draft::{Draft, all_partitions, partition_name};
 use super::partition_change::{NO_LEADER, PartitionChange};
-use super::request::{
-    ClusterReply, ELECTION_NOT_NEEDED, ELIGIBLE_LEADERS_NOT_AVAILABLE, Heartbeat,
-    PREFERRED_LEADER_NOT_AVAILABLE, PartitionResult, Rejection,
-};
+use super::request::{ClusterReply, Heartbeat, PartitionResult, Rejection};
 use super::soft_state::Report;
 use crate::config::{Overrides, allows_unclean_election};
 use crate::controller::Controller;
 use crate::metadata::{ConfigResource, MetadataImage, PartitionImage};
 use crate::types::{
-    ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicIdPartition,
+    KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicIdPartition,
 };
 
 /// The most automatic preferred elections in one entry, as in Kafka. The next tick continues.
@@ -179,7 +176,7 @@ impl Controller {
             .map(|(name, indexes)| name.len().saturating_mul(indexes.len()));
         if sizes.fold(0, usize::saturating_add) > RESULT_NAMES_SIZE_MAX {
             let message = "The request names too many partitions. Split it into smaller ones.";
-            return Err(Rejection::of(ErrorCode::PolicyViolation, message));
+            return Err(Rejection::of(KafkaErrorCode::POLICY_VIOLATION, message));
         }
         for (topic, indexes) in partitions {
             for index in indexes {
@@ -197,7 +194,8 @@ impl Controller {
         partition: PartitionIndex,
         is_unclean: bool,
     ) -> Result<(), Rejection> {
-        let unknown = |message: String| Rejection::of(ErrorCode::UnknownTopicOrPartition, message);
+        let unknown =
+            |message: String| Rejection::of(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message);
         let topic = self.image.topic_by_name(name);
         let topic = topic.ok_or_else(|| unknown(format!("No such topic as {name}")))?;
         let of = TopicIdPartition {
@@ -209,19 +207,19 @@ impl Controller {
             .ok_or_else(|| unknown(format!("No such partition as {name}-{partition}")))?;
         let (code, message) = if !is_needed {
             let message = "Leader election not needed for topic partition.";
-            (ELECTION_NOT_NEEDED, message)
+            (KafkaErrorCode::ELECTION_NOT_NEEDED, message)
         } else if is_unclean {
             if self.recover(draft, of, true) {
                 return Ok(());
             }
             let message = "Eligible topic partition leaders are not available.";
-            (ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
+            (KafkaErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
         } else {
             if draft.change(of, |change, _| elect_preferred(change)) == Some(true) {
                 return Ok(());
             }
             let message = "The preferred leader was not available.";
-            (PREFERRED_LEADER_NOT_AVAILABLE, message)
+            (KafkaErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, message)
         };
         Err(Rejection(code, message.to_owned()))
     }

@@ -5,12 +5,12 @@
 
 use super::draft::Draft;
 use super::partition_change::PartitionChange;
-use super::request::{ClusterReply, NO_REASSIGNMENT_IN_PROGRESS, PartitionResult, Rejection};
+use super::request::{ClusterReply, PartitionResult, Rejection};
 use crate::controller::Controller;
 use crate::controller::directories::DirectoryPlacer;
 use crate::controller::placement::Refusal;
 use crate::metadata::MetadataImage;
-use crate::types::{ErrorCode, NodeId, PartitionIndex, TopicIdPartition};
+use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
 
 impl Controller {
     pub(super) fn alter_reassignments(
@@ -20,7 +20,8 @@ impl Controller {
         partitions: Vec<(String, PartitionIndex, Option<Vec<NodeId>>)>,
     ) -> ClusterReply {
         let mut placer = self.cluster_directory_placer();
-        let unknown = |message: String| Rejection::of(ErrorCode::UnknownTopicOrPartition, message);
+        let unknown =
+            |message: String| Rejection::of(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message);
         let mut alter = |name: &str, partition: PartitionIndex, target: Option<Vec<NodeId>>| {
             let Some(topic) = self.image.topic_by_name(name) else {
                 return Err(unknown(format!("Unable to find a topic named {name}.")));
@@ -58,7 +59,10 @@ impl Controller {
         if !allows_factor_change && factor != target.len() {
             let to = target.len();
             let message = format!("The replication factor is changed from {factor} to {to}");
-            return Err(Rejection::of(ErrorCode::InvalidReplicationFactor, message));
+            return Err(Rejection::of(
+                KafkaErrorCode::INVALID_REPLICATION_FACTOR,
+                message,
+            ));
         }
         Ok(())
     }
@@ -111,7 +115,10 @@ impl PartitionChange {
     ) -> Result<(), Rejection> {
         if !self.extra.is_reassigning() {
             let message = "No partition reassignment is in progress.".to_owned();
-            return Err(Rejection(NO_REASSIGNMENT_IN_PROGRESS, message));
+            return Err(Rejection(
+                KafkaErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
+                message,
+            ));
         }
         let original = without(&self.state.replicas, &self.extra.adding);
         if !allows_unclean && let Some(harm) = self.harm_of_reverting(image, &original) {
@@ -119,7 +126,10 @@ impl PartitionChange {
                 "Unable to revert partition assignment for {topic}:{} because it would {harm}.",
                 self.of.partition
             );
-            return Err(Rejection::of(ErrorCode::InvalidReplicaAssignment, message));
+            return Err(Rejection::of(
+                KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
+                message,
+            ));
         }
         self.end_reassignment(original);
         Ok(())

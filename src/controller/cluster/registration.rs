@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::draft::{Draft, all_partitions};
-use super::request::{
-    ClusterReply, DUPLICATE_BROKER_REGISTRATION, Registration, Rejection, ReplicaFault,
-    STALE_BROKER_EPOCH,
-};
+use super::request::{ClusterReply, Registration, Rejection, ReplicaFault};
 use crate::controller::directories::DirectoryPlacer;
 use crate::controller::{Controller, DirectorySpace};
 use crate::metadata::{AnyRecord, BrokerState, BrokerStatus, ClusterRecord, RegisterBroker};
-use crate::types::{DirectoryId, NodeId, TopicIdPartition};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId, TopicIdPartition};
 
 /// The most listeners, and the most log directories, of one broker.
 const LIST_SIZE_MAX: usize = 1024;
@@ -31,7 +28,7 @@ impl Controller {
             None => Err(Rejection::not_registered(node_id)),
             Some(current) if current == broker_epoch => Ok(()),
             Some(current) => Err(Rejection(
-                STALE_BROKER_EPOCH,
+                KafkaErrorCode::STALE_BROKER_EPOCH,
                 format!("Expected broker epoch {current}, but got broker epoch {broker_epoch}"),
             )),
         }
@@ -208,5 +205,5 @@ fn duplicate(previous: &RegisterBroker) -> Rejection {
         address.unwrap_or_default(),
         previous.node_id
     );
-    Rejection(DUPLICATE_BROKER_REGISTRATION, message)
+    Rejection(KafkaErrorCode::DUPLICATE_BROKER_REGISTRATION, message)
 }

@@ -4,22 +4,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{
-    AlterConfigs, ControllerReply, ControllerRequest, DirectorySpace, SecurityRequest,
+    AlterConfigs, ControllerRequest, ControllerResponse, DirectorySpace, SecurityRequest,
     SecurityResult,
 };
 use crate::metadata::{AnyRecord, RegisterBroker};
 use crate::types::{
-    DirectoryId, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicIdPartition,
+    DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicIdPartition,
 };
-
-// Kafka's error codes that the public `ErrorCode` lacks.
-pub(crate) const STALE_BROKER_EPOCH: i16 = 77;
-pub(super) const PREFERRED_LEADER_NOT_AVAILABLE: i16 = 80;
-pub(super) const ELIGIBLE_LEADERS_NOT_AVAILABLE: i16 = 83;
-pub(super) const ELECTION_NOT_NEEDED: i16 = 84;
-pub(super) const NO_REASSIGNMENT_IN_PROGRESS: i16 = 85;
-pub(crate) const DUPLICATE_BROKER_REGISTRATION: i16 = 101;
-pub(crate) const BROKER_ID_NOT_REGISTERED: i16 = 102;
 
 /// Any request can also get [`ClusterReply::Rejected`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -185,7 +176,7 @@ pub(crate) enum ReplicaFault {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum ClusterReply {
-    Base(ControllerReply),
+    Base(ControllerResponse),
     Done,
     Registered {
         broker_epoch: i64,
@@ -222,7 +213,7 @@ impl PartitionResult {
         PartitionResult {
             topic: topic.to_owned(),
             partition,
-            code: rejection.as_ref().map_or(0, |rejection| rejection.0),
+            code: rejection.as_ref().map_or(0, |rejection| rejection.0.code()),
             message: rejection.map(|rejection| rejection.1),
         }
     }
@@ -239,19 +230,19 @@ pub(crate) struct ClusterDecision {
 
 /// Kafka's error code and a message.
 #[derive(Debug)]
-pub(super) struct Rejection(pub(super) i16, pub(super) String);
+pub(super) struct Rejection(pub(super) KafkaErrorCode, pub(super) String);
 
 impl Rejection {
-    pub(super) fn of(code: ErrorCode, message: impl Into<String>) -> Rejection {
-        Rejection(code.code(), message.into())
+    pub(super) fn of(code: KafkaErrorCode, message: impl Into<String>) -> Rejection {
+        Rejection(code, message.into())
     }
 
     pub(super) fn invalid(message: impl Into<String>) -> Rejection {
-        Rejection::of(ErrorCode::InvalidRequest, message)
+        Rejection::of(KafkaErrorCode::INVALID_REQUEST, message)
     }
 
     pub(super) fn not_registered(node_id: NodeId) -> Rejection {
         let message = format!("Broker ID {node_id} is not currently registered");
-        Rejection(BROKER_ID_NOT_REGISTERED, message)
+        Rejection(KafkaErrorCode::BROKER_ID_NOT_REGISTERED, message)
     }
 }

@@ -258,7 +258,7 @@ impl Cluster {
         reply == ClusterReply::Released(vec![of])
     }
 
-    fn create(&mut self, name: &str, edit: impl FnOnce(&mut NewTopic)) -> CreateTopicResult {
+    fn create(&mut self, name: &str, edit: impl FnOnce(&mut NewTopic)) -> TopicCreation {
         let mut topic = NewTopic::with_defaults(name, TopicId(self.next_id()));
         edit(&mut topic);
         let request = ControllerRequest::CreateTopics(CreateTopics {
@@ -266,7 +266,7 @@ impl Cluster {
             validate_only: false,
         });
         match self.send(ClusterRequest::Base(request)) {
-            ClusterReply::Base(ControllerReply::CreateTopics(mut results)) => results.remove(0),
+            ClusterReply::Base(ControllerResponse::CreateTopics(mut results)) => results.remove(0),
             reply => panic!("{reply:?}"),
         }
     }
@@ -295,7 +295,7 @@ impl Cluster {
         self.send(ClusterRequest::Base(request));
     }
 
-    fn configure(&mut self, resource: (i8, &str), key: &str, value: &str) -> ErrorCode {
+    fn configure(&mut self, resource: (i8, &str), key: &str, value: &str) -> KafkaErrorCode {
         let request = ControllerRequest::AlterConfigs(AlterConfigs {
             resources: vec![AlterResource {
                 resource_type: resource.0,
@@ -309,7 +309,7 @@ impl Cluster {
             validate_only: false,
         });
         match self.send(ClusterRequest::Base(request)) {
-            ClusterReply::Base(ControllerReply::AlterConfigs(results)) => results[0].error,
+            ClusterReply::Base(ControllerResponse::AlterConfigs(results)) => results[0].error,
             reply => panic!("{reply:?}"),
         }
     }

@@ -63,9 +63,6 @@ impl Controller {
              with `ringlog cluster decommission`.",
             obstacles.join(", ")
         );
-        Err(Rejection(
-            KafkaErrorCode::INVALID_UPDATE_VERSION.code(),
-            message,
-        ))
+        Err(Rejection(KafkaErrorCode::INVALID_UPDATE_VERSION, message))
     }
 }

@@ -41,7 +41,7 @@ fn replace(resource_type: i8, name: &str, values: &[(&str, Option<&str>)]) -> Al
 }
 
 impl Driven {
-    fn alter(&mut self, resources: Vec<AlterResource>) -> Vec<(ErrorCode, Option<String>)> {
+    fn alter(&mut self, resources: Vec<AlterResource>) -> Vec<(KafkaErrorCode, Option<String>)> {
         self.alter_with(resources, false)
     }
 
@@ -49,7 +49,7 @@ impl Driven {
         &mut self,
         resources: Vec<AlterResource>,
         validate_only: bool,
-    ) -> Vec<(ErrorCode, Option<String>)> {
+    ) -> Vec<(KafkaErrorCode, Option<String>)> {
         let named: Vec<_> = resources
             .iter()
             .map(|resource| (resource.resource_type, resource.name.clone()))
@@ -58,7 +58,7 @@ impl Driven {
             resources,
             validate_only,
         });
-        let ControllerReply::AlterConfigs(results) = self.handle(request) else {
+        let ControllerResponse::AlterConfigs(results) = self.handle(request) else {
             panic!("another answer");
         };
         let answered = results
@@ -76,7 +76,7 @@ impl Driven {
         &mut self,
         (resource_type, resource): (i8, &str),
         (name, kind, value): (&str, i8, Option<&str>),
-    ) -> (ErrorCode, Option<String>) {
+    ) -> (KafkaErrorCode, Option<String>) {
         let resource = each(resource_type, resource, &[(name, kind, value)]);
         self.alter(vec![resource]).remove(0)
     }
@@ -93,11 +93,11 @@ impl Driven {
     }
 }
 
-fn refused(code: ErrorCode, message: &str) -> (ErrorCode, Option<String>) {
+fn refused(code: KafkaErrorCode, message: &str) -> (KafkaErrorCode, Option<String>) {
     (code, Some(message.to_owned()))
 }
 
-const DONE: (ErrorCode, Option<String>) = (ErrorCode::None, None);
+const DONE: (KafkaErrorCode, Option<String>) = (KafkaErrorCode::NONE, None);
 
 #[test]
 fn keys_of_a_topic_are_set_and_taken_away() {
@@ -142,49 +142,48 @@ fn lists_are_appended_to_and_subtracted_from() {
 
 #[test]
 fn what_a_topic_cannot_have_is_refused_as_kafka_refuses_it() {
-    use ErrorCode::{InvalidConfig, InvalidRequest};
     let mut driven = Driven::new();
     driven.created("t");
     let cases = [
         (
             ("retention.ms", SET, Some("x")),
-            InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Invalid value x for configuration retention.ms: Not a number of type LONG",
         ),
         (
             ("segment.bytes", SET, Some("10")),
-            InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Invalid value 10 for configuration segment.bytes: Value must be at least 1048576",
         ),
         (
             ("nope", SET, Some("1")),
-            InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Unknown topic config name: nope",
         ),
         (
             ("retention.ms", SET, None),
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Null value not supported for : retention.ms",
         ),
         (
             ("retention.ms", APPEND, Some("1")),
-            InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Can't APPEND to key retention.ms because its type is not LIST.",
         ),
         (
             ("nope", SUBTRACT, Some("1")),
-            InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Can't SUBTRACT to key nope because its type is not LIST.",
         ),
         (
             ("cleanup.policy", APPEND, Some("bad")),
-            InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Invalid value delete,bad for configuration cleanup.policy: String must be one of: \
              compact, delete",
         ),
         (
             ("retention.ms", 9, Some("1")),
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Unknown operations type 9",
         ),
     ];
@@ -199,47 +198,56 @@ fn what_a_topic_cannot_have_is_refused_as_kafka_refuses_it() {
     let message =
         "conflict topic config setting min.compaction.lag.ms (100) > max.compaction.lag.ms (10)";
     let answer = driven.alter(vec![each(TOPIC, "t", &lags)]);
-    assert_eq!(answer, [refused(InvalidConfig, message)]);
+    assert_eq!(answer, [refused(KafkaErrorCode::INVALID_CONFIG, message)]);
     assert_eq!(driven.set_of(&ConfigResource::topic("t")), []);
 }
 
 #[test]
 fn resources_that_there_are_not() {
-    use ErrorCode::{InvalidRequest, InvalidTopicException, UnknownTopicOrPartition};
     let cases = [
         (
             TOPIC,
             "nope",
-            UnknownTopicOrPartition,
+            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             "The topic 'nope' does not exist.",
         ),
         (
             TOPIC,
             "",
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Default topic resources are not allowed.",
         ),
         (
             TOPIC,
             "a b",
-            InvalidTopicException,
+            KafkaErrorCode::INVALID_TOPIC_EXCEPTION,
             "Topic name is invalid: 'a b' contains one or more characters other than ASCII \
              alphanumerics, '.', '_' and '-'",
         ),
         (
             BROKER,
             "8",
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Unexpected broker id, expected 7, but received 8",
         ),
         (
             BROKER,
             "x",
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Node id must be an integer, but it is: x",
         ),
-        (3, "t", InvalidRequest, "Unknown resource type 3"),
-        (8, "7", InvalidRequest, "Unknown resource type 8"),
+        (
+            3,
+            "t",
+            KafkaErrorCode::INVALID_REQUEST,
+            "Unknown resource type 3",
+        ),
+        (
+            8,
+            "7",
+            KafkaErrorCode::INVALID_REQUEST,
+            "Unknown resource type 8",
+        ),
     ];
     let mut seven = Driven::with(BrokerConfig {
         node_id: 7,
@@ -260,7 +268,7 @@ fn what_stands_twice_is_refused() {
     let one = [("retention.ms", SET, Some("1"))];
     let twice = [one[0], one[0]];
     let duplicate = refused(
-        ErrorCode::InvalidRequest,
+        KafkaErrorCode::INVALID_REQUEST,
         "Error due to duplicate config keys",
     );
     assert_eq!(driven.alter(vec![each(TOPIC, "t", &twice)]), [duplicate]);
@@ -270,7 +278,7 @@ fn what_stands_twice_is_refused() {
         each(TOPIC, "t", &[]),
     ];
     let once = "Each resource must appear at most once.";
-    let repeated = refused(ErrorCode::InvalidRequest, once);
+    let repeated = refused(KafkaErrorCode::INVALID_REQUEST, once);
     assert_eq!(driven.alter(resources), [repeated.clone(), DONE, repeated]);
     assert_eq!(driven.of_topic("t", "retention.ms"), None);
     assert_eq!(driven.of_topic("u", "retention.ms").as_deref(), Some("1"));
@@ -287,7 +295,7 @@ fn a_resource_is_changed_whole_or_not_at_all() {
     ];
     let good = [("retention.ms", SET, Some("2"))];
     let answers = driven.alter(vec![each(TOPIC, "t", &half), each(TOPIC, "u", &good)]);
-    assert_eq!(answers[0].0, ErrorCode::InvalidConfig);
+    assert_eq!(answers[0].0, KafkaErrorCode::INVALID_CONFIG);
     assert_eq!(answers[1], DONE);
     assert_eq!(driven.of_topic("t", "retention.ms"), None);
     assert_eq!(driven.of_topic("u", "retention.ms").as_deref(), Some("2"));
@@ -302,7 +310,7 @@ fn validate_only_checks_and_records_nothing() {
     assert_eq!(driven.alter_with(vec![good], true), [DONE]);
     assert_eq!(
         driven.alter_with(vec![bad], true)[0].0,
-        ErrorCode::InvalidConfig
+        KafkaErrorCode::INVALID_CONFIG
     );
     assert_eq!(driven.set_of(&ConfigResource::topic("t")), []);
 }
@@ -318,7 +326,7 @@ fn a_whole_configuration_takes_the_place_of_the_old_one() {
     assert_eq!(set, [("retention.bytes".to_owned(), "12345".to_owned())]);
     let null = driven.alter(vec![replace(TOPIC, "t", &[("retention.bytes", None)])]);
     let message = "Null value not supported for : retention.bytes";
-    assert_eq!(null, [refused(ErrorCode::InvalidRequest, message)]);
+    assert_eq!(null, [refused(KafkaErrorCode::INVALID_REQUEST, message)]);
     assert_eq!(driven.alter(vec![replace(TOPIC, "t", &[])]), [DONE]);
     assert_eq!(driven.set_of(&ConfigResource::topic("t")), []);
 }
@@ -332,7 +340,7 @@ fn what_is_set_for_brokers_is_what_new_topics_are_checked_against() {
     let mut topic = driven.topic("t");
     topic.configs = vec![("min.compaction.lag.ms".to_owned(), Some("60".to_owned()))];
     let refused = driven.create_one(topic.clone());
-    assert_eq!(refused.0, ErrorCode::InvalidConfig, "{refused:?}");
+    assert_eq!(refused.0, KafkaErrorCode::INVALID_CONFIG, "{refused:?}");
     let own = [("log.cleaner.max.compaction.lag.ms", SET, Some("70"))];
     assert_eq!(driven.alter(vec![each(BROKER, &node, &own)]), [DONE]);
     assert_eq!(driven.create_one(topic), DONE);
@@ -340,51 +348,50 @@ fn what_is_set_for_brokers_is_what_new_topics_are_checked_against() {
 
 #[test]
 fn what_a_broker_cannot_have_is_refused() {
-    use ErrorCode::{InvalidConfig, InvalidRequest};
     let mut driven = Driven::new();
     let node = driven.controller.config.node_id.to_string();
     // Kafka's code for a wrong value of a broker is INVALID_REQUEST (KAFKA-13609).
     let cases = [
         (
             ("num.partitions", "3"),
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Cannot update these configs dynamically: Set(num.partitions)",
         ),
         (
             ("log.retention.hours", "3"),
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Cannot update these configs dynamically: Set(log.retention.hours)",
         ),
         (
             ("log.retention.ms", "x"),
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Invalid value x for configuration log.retention.ms: Not a number of type LONG",
         ),
         (
             ("log.retention.ms", "0"),
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Invalid value 0 for configuration log.retention.ms: the retention time cannot be 0; \
              use -1 for unlimited retention, or at least 1",
         ),
         (
             ("queued.max.requests", "9"),
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Cannot update these configs dynamically: Set(queued.max.requests)",
         ),
         (
             ("log.retentoin.ms", "1"),
-            InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Unknown config name: log.retentoin.ms; did you mean `log.retention.ms`?",
         ),
         (
             ("retention.ms", "1"),
-            InvalidConfig,
+            KafkaErrorCode::INVALID_CONFIG,
             "Unknown config name: retention.ms; it is a topic setting, and its broker default is \
              `log.retention.ms`",
         ),
         (
             ("num.io.threads", "0"),
-            InvalidRequest,
+            KafkaErrorCode::INVALID_REQUEST,
             "Invalid value 0 for configuration num.io.threads: Value must be at least 1",
         ),
     ];
@@ -410,7 +417,10 @@ fn what_a_broker_cannot_have_is_refused() {
 fn security_keys_and_keys_of_missing_listeners_are_not_stored() {
     let mut driven = Driven::new();
     let node = driven.controller.config.node_id.to_string();
-    let (unknown, read_only) = (ErrorCode::InvalidConfig, ErrorCode::InvalidRequest);
+    let (unknown, read_only) = (
+        KafkaErrorCode::INVALID_CONFIG,
+        KafkaErrorCode::INVALID_REQUEST,
+    );
     for (name, expected, reason) in [
         ("ssl.engine.factory.class", unknown, "Java classes"),
         ("authorizer.class.name", read_only, "Cannot update"),
@@ -449,7 +459,7 @@ fn a_limit_of_all_brokers_yields_to_this_ones() {
     // Without its own limit the broker would have 50 and 10.
     let without = ("log.cleaner.max.compaction.lag.ms", DELETE, None);
     let answer = driven.operate((BROKER, &node), without);
-    assert_eq!(answer.0, ErrorCode::InvalidRequest, "{answer:?}");
+    assert_eq!(answer.0, KafkaErrorCode::INVALID_REQUEST, "{answer:?}");
 }
 
 #[test]
@@ -459,7 +469,7 @@ fn values_that_no_answer_could_hold_are_refused() {
     let long = "0:1,".repeat(10_000);
     let list = ("leader.replication.throttled.replicas", SET, Some(&*long));
     let (code, message) = driven.operate((TOPIC, "t"), list);
-    assert_eq!(code, ErrorCode::InvalidConfig);
+    assert_eq!(code, KafkaErrorCode::INVALID_CONFIG);
     let message = message.expect("a refusal has a message");
     assert!(
         message.ends_with("Value must be no longer than 32767 bytes"),

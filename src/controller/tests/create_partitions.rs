@@ -20,13 +20,13 @@ fn placed(name: &str, count: i32, assignments: &[&[i32]]) -> GrownTopic {
 }
 
 impl Driven {
-    fn grow(&mut self, topics: Vec<GrownTopic>) -> Vec<(String, ErrorCode, Option<String>)> {
+    fn grow(&mut self, topics: Vec<GrownTopic>) -> Vec<(String, KafkaErrorCode, Option<String>)> {
         let request = CreatePartitions {
             topics,
             validate_only: false,
         };
         match self.handle(ControllerRequest::CreatePartitions(request)) {
-            ControllerReply::CreatePartitions(results) => results
+            ControllerResponse::CreatePartitions(results) => results
                 .into_iter()
                 .map(|result| (result.name, result.error, result.message))
                 .collect(),
@@ -34,7 +34,7 @@ impl Driven {
         }
     }
 
-    fn grow_one(&mut self, topic: GrownTopic) -> (ErrorCode, Option<String>) {
+    fn grow_one(&mut self, topic: GrownTopic) -> (KafkaErrorCode, Option<String>) {
         let mut results = self.grow(vec![topic]);
         assert_eq!(results.len(), 1);
         let (_, error, message) = results.remove(0);
@@ -55,7 +55,7 @@ fn new_partitions_continue_the_numbers_and_leave_the_others_alone() {
     let before = driven.controller.image().topic_by_name("a").expect("a");
     let before = before.partitions.clone();
     assert_eq!(before[0].leader_epoch, 1);
-    assert_eq!(driven.grow_one(grown("a", 4)), (ErrorCode::None, None));
+    assert_eq!(driven.grow_one(grown("a", 4)), (KafkaErrorCode::NONE, None));
     let topic = driven.controller.image().topic_by_name("a").expect("a");
     assert_eq!(topic.partitions.len(), 4);
     assert_eq!(topic.partitions[..1], before);
@@ -77,11 +77,11 @@ fn a_partition_whose_directory_would_have_too_long_a_name_is_refused() {
     for count in (10_000..=100_000).step_by(10_000) {
         assert_eq!(
             driven.grow_one(grown(&name, count)),
-            (ErrorCode::None, None)
+            (KafkaErrorCode::NONE, None)
         );
     }
     let (error, message) = driven.grow_one(grown(&name, 100_001));
-    assert_eq!(error, ErrorCode::InvalidPartitions);
+    assert_eq!(error, KafkaErrorCode::INVALID_PARTITIONS);
     assert!(message.is_some_and(|message| message.contains("at most 100000")));
 }
 
@@ -90,7 +90,7 @@ fn a_request_that_is_no_increase_is_refused_with_kafkas_message() {
     let mut driven = Driven::new();
     let mut topic = driven.topic("a");
     topic.partition_count = 3;
-    assert_eq!(driven.create_one(topic), (ErrorCode::None, None));
+    assert_eq!(driven.create_one(topic), (KafkaErrorCode::NONE, None));
     let no_increase = |count| {
         format!("The topic a currently has 3 partition(s); {count} would not be an increase.")
     };
@@ -110,12 +110,12 @@ fn a_request_that_is_no_increase_is_refused_with_kafkas_message() {
         let refused = driven.grow_one(topic.clone());
         assert_eq!(
             refused,
-            (ErrorCode::InvalidPartitions, Some(message)),
+            (KafkaErrorCode::INVALID_PARTITIONS, Some(message)),
             "{topic:?}"
         );
     }
     let unknown = driven.grow_one(grown("nowhere", 5));
-    assert_eq!(unknown, (ErrorCode::UnknownTopicOrPartition, None));
+    assert_eq!(unknown, (KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None));
     assert_eq!(driven.partition_count("a"), 3);
 }
 
@@ -155,7 +155,7 @@ fn a_bad_assignment_of_new_partitions_is_refused_with_kafkas_message() {
         let (error, told) = driven.grow_one(placed("a", 3, assignments));
         assert_eq!(
             error,
-            ErrorCode::InvalidReplicaAssignment,
+            KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
             "{assignments:?}"
         );
         assert_eq!(told.as_deref(), Some(message));
@@ -163,7 +163,7 @@ fn a_bad_assignment_of_new_partitions_is_refused_with_kafkas_message() {
     assert_eq!(driven.partition_count("a"), 1);
     assert_eq!(
         driven.grow_one(placed("a", 3, &[&[8], &[7]])),
-        (ErrorCode::None, None)
+        (KafkaErrorCode::NONE, None)
     );
     let topic = driven.controller.image().topic_by_name("a").expect("a");
     let leaders: Vec<_> = topic.partitions[1..].iter().map(|p| p.leader).collect();
@@ -176,8 +176,8 @@ fn new_partitions_have_as_many_replicas_as_the_others() {
     driven.register(8, 2);
     let mut topic = driven.topic("a");
     topic.replication_factor = 2;
-    assert_eq!(driven.create_one(topic), (ErrorCode::None, None));
-    assert_eq!(driven.grow_one(grown("a", 5)), (ErrorCode::None, None));
+    assert_eq!(driven.create_one(topic), (KafkaErrorCode::NONE, None));
+    assert_eq!(driven.grow_one(grown("a", 5)), (KafkaErrorCode::NONE, None));
     let topic = driven.controller.image().topic_by_name("a").expect("a");
     for pair in topic.partitions.windows(2) {
         assert_eq!(pair[0].replicas.len(), 2);
@@ -196,10 +196,10 @@ fn one_bad_topic_does_not_hinder_the_growth_of_others_and_doubled_names_do_not_g
     let results = driven.grow(asked.map(|(name, count)| grown(name, count)).to_vec());
     let results: Vec<_> = results.iter().map(|r| (r.0.as_str(), r.1)).collect();
     let expected = [
-        ("b", ErrorCode::InvalidRequest),
-        ("a", ErrorCode::None),
-        ("x", ErrorCode::UnknownTopicOrPartition),
-        ("c", ErrorCode::None),
+        ("b", KafkaErrorCode::INVALID_REQUEST),
+        ("a", KafkaErrorCode::NONE),
+        ("x", KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        ("c", KafkaErrorCode::NONE),
     ];
     assert_eq!(results, expected);
     let counts = ["a", "b", "c"].map(|name| driven.partition_count(name));
@@ -216,9 +216,9 @@ fn a_request_for_too_many_partitions_reserves_nothing() {
     let results = driven.grow(vec![grown("a", i32::MAX), grown("b", fits), grown("c", 3)]);
     let errors: Vec<_> = results.iter().map(|result| result.1).collect();
     let expected = [
-        ErrorCode::PolicyViolation,
-        ErrorCode::None,
-        ErrorCode::PolicyViolation,
+        KafkaErrorCode::POLICY_VIOLATION,
+        KafkaErrorCode::NONE,
+        KafkaErrorCode::POLICY_VIOLATION,
     ];
     assert_eq!(errors, expected);
     assert_eq!(driven.partition_count("b"), RECORDS_PER_REQUEST_MAX);
@@ -232,15 +232,18 @@ fn a_growth_that_is_only_validated_changes_nothing() {
         topics: vec![grown("a", 3), grown("x", 3)],
         validate_only: true,
     });
-    let outcome = driven.controller.handle(Monotonic(0), &[], request);
+    let outcome = driven.controller.evaluate(Monotonic(0), &[], request);
     assert!(outcome.records.is_empty());
-    let ControllerReply::CreatePartitions(results) = outcome.reply else {
+    let ControllerResponse::CreatePartitions(results) = outcome.reply else {
         panic!("{:?}", outcome.reply);
     };
     let errors: Vec<_> = results.iter().map(|result| result.error).collect();
     assert_eq!(
         errors,
-        [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]
+        [
+            KafkaErrorCode::NONE,
+            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        ]
     );
 }
 
@@ -249,6 +252,9 @@ fn new_partitions_of_a_topic_go_where_the_space_is() {
     let mut driven = with_directories(&SPACES);
     driven.create_with("wide", 3);
     assert_eq!(driven.places("wide"), [1, 2, 1]);
-    assert_eq!(driven.grow_one(grown("wide", 7)), (ErrorCode::None, None));
+    assert_eq!(
+        driven.grow_one(grown("wide", 7)),
+        (KafkaErrorCode::NONE, None)
+    );
     assert_eq!(driven.places("wide"), [1, 2, 1, 2, 3, 1, 2]);
 }

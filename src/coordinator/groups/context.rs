@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
 use super::limits::{MEMBERS_SIZE_MAX, STRING_SIZE_MAX};
 use super::request::GroupResponse;
 use super::share::DeletedEpochs;
@@ -14,7 +12,7 @@ use crate::coordinator::memory::MemoryShare;
 pub(super) use crate::coordinator::wire::own;
 use crate::metadata::MetadataImage;
 use crate::protocol::StrBytes;
-use crate::types::{Monotonic, TopicId};
+use crate::types::{KafkaErrorCode, Monotonic, TopicId};
 
 /// The shortest time between two warnings about the memory limit.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -60,7 +58,7 @@ impl Shared {
 
 pub(super) fn memory_exhausted() -> Failure {
     Failure::new(
-        ResponseError::GroupMaxSizeReached,
+        KafkaErrorCode::GROUP_MAX_SIZE_REACHED,
         "The broker's groups have reached group.coordinator.memory.bytes; delete unused groups or \
          raise the limit.",
     )
@@ -117,7 +115,7 @@ impl Context<'_> {
     }
 
     /// Fails a waiting request, if there is one.
-    pub(super) fn fail(&mut self, token: Option<Token>, error: ResponseError) {
+    pub(super) fn fail(&mut self, token: Option<Token>, error: KafkaErrorCode) {
         if let Some(token) = token {
             self.output.respond(token, Err(error.into()));
         }
@@ -132,7 +130,10 @@ impl Context<'_> {
                 "The members of the group would take more than {MEMBERS_SIZE_MAX} bytes; use fewer \
                  members or less metadata."
             );
-            return Err(Failure::new(ResponseError::GroupMaxSizeReached, message));
+            return Err(Failure::new(
+                KafkaErrorCode::GROUP_MAX_SIZE_REACHED,
+                message,
+            ));
         }
         match self.shared.has_room(self.now, growth) {
             true => Ok(()),

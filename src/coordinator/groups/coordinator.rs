@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError::{self, GroupIdNotFound, UnknownMemberId};
-
 use super::context::{Context, Shared, memory_exhausted, own};
 use super::group::{Group, Membership};
 use super::limits::{GROUP_SIZE, STRING_SIZE};
@@ -19,7 +17,7 @@ use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::GroupMetrics;
 use crate::protocol::StrBytes;
 use crate::purgatory::{TimerId, TimingWheel};
-use crate::types::{Monotonic, Offset, ProducerId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerId, TopicIdPartition};
 
 type Out = Output<GroupResponse>;
 
@@ -248,7 +246,7 @@ impl GroupCoordinator {
             if !self.shared.has_room(now, group_size(&group_id)) {
                 return Err(match call {
                     GroupCall::CommitOffsets(_) | GroupCall::CommitInTransaction(..) => {
-                        ResponseError::InvalidCommitOffsetSize.into()
+                        KafkaErrorCode::INVALID_COMMIT_OFFSET_SIZE.into()
                     }
                     _ => memory_exhausted(),
                 });
@@ -355,32 +353,32 @@ fn without_group(group_id: &str, client: &Client, call: GroupCall) -> Handled {
             false,
         ))),
         GroupCall::Leave(request) => Ok(done(classic::leave_response(&request, |_| {
-            Err(UnknownMemberId)
+            Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
         }))),
         GroupCall::Join(_) | GroupCall::Sync(_) | GroupCall::Heartbeat(_) => {
-            Err(UnknownMemberId.into())
+            Err(KafkaErrorCode::UNKNOWN_MEMBER_ID.into())
         }
         GroupCall::CommitOffsets(_) if client.api_version < 9 => {
-            Err(ResponseError::IllegalGeneration.into())
+            Err(KafkaErrorCode::ILLEGAL_GENERATION.into())
         }
         GroupCall::CommitInTransaction(..) if client.api_version < 6 => {
-            Err(ResponseError::IllegalGeneration.into())
+            Err(KafkaErrorCode::ILLEGAL_GENERATION.into())
         }
         GroupCall::ConsumerHeartbeat(request) if request.member_epoch > 0 => {
             let message = format!("Consumer group {group_id} not found.");
-            Err(Failure::new(GroupIdNotFound, message))
+            Err(Failure::new(KafkaErrorCode::GROUP_ID_NOT_FOUND, message))
         }
         GroupCall::StreamsHeartbeat(request) if request.member_epoch > 0 => {
             let message = format!("Streams group {group_id} not found.");
-            Err(Failure::new(GroupIdNotFound, message))
+            Err(Failure::new(KafkaErrorCode::GROUP_ID_NOT_FOUND, message))
         }
         GroupCall::ShareHeartbeat(request) if request.member_epoch > 0 => {
             let message = format!("Share group {group_id} not found.");
-            Err(Failure::new(GroupIdNotFound, message))
+            Err(Failure::new(KafkaErrorCode::GROUP_ID_NOT_FOUND, message))
         }
         GroupCall::SharePartitions => Ok(done(GroupResponse::SharePartitions(Vec::new()))),
         _ => Err(Failure::new(
-            GroupIdNotFound,
+            KafkaErrorCode::GROUP_ID_NOT_FOUND,
             format!("Group {group_id} not found."),
         )),
     }
@@ -401,7 +399,9 @@ fn call_group(
             .map(done),
         (GroupCall::DescribeStreams, Streams(it)) => Ok(done(it.describe())),
         (GroupCall::DescribeStreams, _) => Err(streams::not_a_streams_group(context)),
-        (GroupCall::Sync(_) | GroupCall::Heartbeat(_), Streams(_)) => Err(UnknownMemberId.into()),
+        (GroupCall::Sync(_) | GroupCall::Heartbeat(_), Streams(_)) => {
+            Err(KafkaErrorCode::UNKNOWN_MEMBER_ID.into())
+        }
         (call, Share(it)) => it.call(context, token, client, call),
         (GroupCall::Join(request), _) => membership
             .join(context, token, client, &request)
@@ -439,7 +439,7 @@ fn call_group(
         (GroupCall::DescribeConsumer, Consumer(it)) => Ok(done(it.describe(context))),
         (GroupCall::DescribeClassic, _) => {
             let message = format!("Group {} is not a classic group.", context.group_id);
-            Err(Failure::new(GroupIdNotFound, message))
+            Err(Failure::new(KafkaErrorCode::GROUP_ID_NOT_FOUND, message))
         }
         (GroupCall::DescribeConsumer, _) => Err(consumer::not_a_consumer_group(context)),
         (GroupCall::Delete, _) => group.delete(context).map(done),

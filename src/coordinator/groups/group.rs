@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError;
-
 use super::classic::{ClassicGroup, State};
 use super::consumer::{ConsumerGroup, not_a_consumer_group};
 use super::context::Context;
@@ -17,7 +15,7 @@ use crate::protocol::consumer_protocol::PROTOCOL_TYPE;
 use crate::protocol::latest::OffsetCommitRequest;
 use crate::protocol::messages::GroupId;
 use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::types::TopicId;
+use crate::types::{KafkaErrorCode, TopicId};
 
 /// A group that only stores offsets is an empty classic group without a protocol type.
 #[derive(Debug)]
@@ -107,7 +105,7 @@ impl Membership {
             Membership::Streams(group)
                 if client.api_version < 9 && group.members.contains_key(&request.member_id) =>
             {
-                Err(ResponseError::UnsupportedVersion.into())
+                Err(KafkaErrorCode::UNSUPPORTED_VERSION.into())
             }
             Membership::Streams(group) => Ok(group.check_commit(request)?),
         }
@@ -128,12 +126,12 @@ impl Membership {
         let current = match self {
             Membership::Classic(group) => group.generation_of(request)?,
             Membership::Consumer(group) => return group.check_commit_epoch(context, request),
-            Membership::Share(_) => return Err(ResponseError::GroupIdNotFound.into()),
+            Membership::Share(_) => return Err(KafkaErrorCode::GROUP_ID_NOT_FOUND.into()),
             Membership::Streams(group) => return Ok(group.check_commit(request)?),
         };
         match generation == current {
             true => Ok(()),
-            false => Err(ResponseError::IllegalGeneration.into()),
+            false => Err(KafkaErrorCode::ILLEGAL_GENERATION.into()),
         }
     }
 
@@ -180,7 +178,7 @@ impl Group {
     /// deleted only by its own task, after its state.
     pub(super) fn delete(&mut self, context: &mut Context<'_>) -> Result<(), Failure> {
         if !self.membership.is_empty() {
-            return Err(ResponseError::NonEmptyGroup.into());
+            return Err(KafkaErrorCode::NON_EMPTY_GROUP.into());
         }
         self.offsets
             .delete_where(context, |_| Some(|_: &Committed| true));

@@ -6,10 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError::{
-    GroupIdNotFound, InconsistentGroupProtocol, RebalanceInProgress, UnknownMemberId,
-};
-
 use super::classic::{self, ClassicGroup, ClassicMember, State};
 use super::consumer::{
     self, ClassicMetadata, ConsumerGroup, ConsumerMember, Current, MemberMetadata, Partitions,
@@ -26,6 +22,7 @@ use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, JoinGroupRequest,
     LeaveGroupRequest, LeaveGroupResponse,
 };
+use crate::types::KafkaErrorCode;
 
 impl Membership {
     /// Unless this fails, it responds to `token` now or later.
@@ -40,7 +37,7 @@ impl Membership {
             Membership::Classic(group) => group.join(context, token, client, request),
             Membership::Streams(group) if group.members.is_empty() => {
                 if !request.member_id.is_empty() {
-                    return Err(UnknownMemberId.into());
+                    return Err(KafkaErrorCode::UNKNOWN_MEMBER_ID.into());
                 }
                 group.write_tombstones(context);
                 let mut classic = ClassicGroup::default();
@@ -48,7 +45,9 @@ impl Membership {
                 *self = Membership::Classic(classic);
                 self.join(context, token, client, request)
             }
-            Membership::Share(_) | Membership::Streams(_) => Err(InconsistentGroupProtocol.into()),
+            Membership::Share(_) | Membership::Streams(_) => {
+                Err(KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL.into())
+            }
             Membership::Consumer(group) if group.members.is_empty() => {
                 let mut classic = ClassicGroup::default();
                 // The tombstones precede anything that the new group writes.
@@ -81,10 +80,13 @@ impl Membership {
             Membership::Classic(group) => return group.leave(context, request),
             Membership::Consumer(group) => group,
             Membership::Streams(_) => {
-                return classic::leave_response(request, |_| Err(UnknownMemberId));
+                return classic::leave_response(request, |_| {
+                    Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
+                });
             }
             Membership::Share(_) => {
-                return LeaveGroupResponse::default().with_error_code(UnknownMemberId.code());
+                return LeaveGroupResponse::default()
+                    .with_error_code(KafkaErrorCode::UNKNOWN_MEMBER_ID.code());
             }
         };
         let mut leaving = Vec::new();
@@ -168,11 +170,11 @@ impl Membership {
             let message = format!(
                 "Cannot upgrade classic group {group_id} to consumer group because {reason}."
             );
-            Failure::new(GroupIdNotFound, message)
+            Failure::new(KafkaErrorCode::GROUP_ID_NOT_FOUND, message)
         })?;
         for member in classic.members.values() {
-            context.fail(member.join, RebalanceInProgress);
-            context.fail(member.sync, RebalanceInProgress);
+            context.fail(member.join, KafkaErrorCode::REBALANCE_IN_PROGRESS);
+            context.fail(member.sync, KafkaErrorCode::REBALANCE_IN_PROGRESS);
         }
         classic.write_tombstone(context);
         context.write(records::consumer::group_epoch(group_id, group.epoch, 0));

@@ -1,7 +1,5 @@
 //! OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete for one group.
 
-use kafka_protocol::ResponseError;
-
 use super::context::{Context, own};
 use super::group::Group;
 use super::limits::COMMIT_SIZE_MAX;
@@ -23,7 +21,7 @@ use crate::protocol::messages::offset_delete_response::{
 };
 use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 use crate::protocol::{from_uuid, to_uuid};
-use crate::types::{ProducerId, TopicId};
+use crate::types::{KafkaErrorCode, ProducerId, TopicId};
 
 /// The bytes of an offset record without its group ID, topic and metadata.
 const RECORD_OVERHEAD: usize = 64;
@@ -61,7 +59,7 @@ impl Group {
                 .sum::<usize>();
         }
         if size > COMMIT_SIZE_MAX {
-            return Err(ResponseError::InvalidCommitOffsetSize.into());
+            return Err(KafkaErrorCode::INVALID_COMMIT_OFFSET_SIZE.into());
         }
         let expire_timestamp = match request.retention_time_ms {
             -1 => -1,
@@ -90,20 +88,20 @@ impl Group {
             let response = OffsetCommitResponsePartition::default().with_partition_index(index);
             let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
             if differ(topic.topic_id, topic_id) {
-                return response.with_error_code(ResponseError::UnknownTopicId.code());
+                return response.with_error_code(KafkaErrorCode::UNKNOWN_TOPIC_ID.code());
             }
             if !(0..partition_count).contains(&index) {
-                return response.with_error_code(ResponseError::UnknownTopicOrPartition.code());
+                return response.with_error_code(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code());
             }
             // Kafka counts UTF-16 code units.
             if metadata.encode_utf16().count() > context.settings().offset_metadata_size_max {
-                return response.with_error_code(ResponseError::OffsetMetadataTooLarge.code());
+                return response.with_error_code(KafkaErrorCode::OFFSET_METADATA_TOO_LARGE.code());
             }
             let added = self
                 .offsets
                 .growth(transaction, &topic.name, index, metadata);
             if added > 0 && !context.shared.has_room(context.now, *growth + added) {
-                return response.with_error_code(ResponseError::InvalidCommitOffsetSize.code());
+                return response.with_error_code(KafkaErrorCode::INVALID_COMMIT_OFFSET_SIZE.code());
             }
             *growth += added;
             let committed = Committed {
@@ -132,7 +130,7 @@ impl Group {
         request: &OffsetDeleteRequest,
     ) -> Result<OffsetDeleteResponse, Failure> {
         if !self.membership.is_empty() && !self.membership.has_consumers() {
-            return Err(ResponseError::NonEmptyGroup.into());
+            return Err(KafkaErrorCode::NON_EMPTY_GROUP.into());
         }
         let subscribed = self.membership.subscribed_topics();
         let topics = request.topics.iter().map(|topic| {
@@ -144,10 +142,12 @@ impl Group {
                 let index = partition.partition_index;
                 let response = OffsetDeleteResponsePartition::default().with_partition_index(index);
                 if !(0..partition_count).contains(&index) {
-                    return response.with_error_code(ResponseError::UnknownTopicOrPartition.code());
+                    return response
+                        .with_error_code(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code());
                 }
                 if is_subscribed {
-                    return response.with_error_code(ResponseError::GroupSubscribedToTopic.code());
+                    return response
+                        .with_error_code(KafkaErrorCode::GROUP_SUBSCRIBED_TO_TOPIC.code());
                 }
                 self.offsets.delete(context, &topic.name, index);
                 response
@@ -169,7 +169,7 @@ pub(super) fn fetch(
     let result = |topic: &str, index, committed: Option<&Committed>| match require_stable
         && offsets.pending.contains(topic, index)
     {
-        true => fetched(index, None).with_error_code(ResponseError::UnstableOffsetCommit.code()),
+        true => fetched(index, None).with_error_code(KafkaErrorCode::UNSTABLE_OFFSET_COMMIT.code()),
         false => fetched(index, committed),
     };
     let Some(topics) = request.topics else {

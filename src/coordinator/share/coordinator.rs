@@ -4,10 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError::{
-    FencedLeaderEpoch, FencedStateEpoch, InvalidRequest, MessageTooLarge, PolicyViolation,
-};
-
 use super::record::{self, Snapshot};
 use super::request::{
     SharePartitionKey, ShareStateCall, ShareStateRequest, ShareStateResponse, StateOutcome,
@@ -19,7 +15,7 @@ use crate::coordinator::machine::{Failure, Now, Output, Record, StateMachine, To
 use crate::coordinator::memory::MemoryShare;
 use crate::coordinator::wire::{STRING_SIZE_MAX, own};
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::types::{LeaderEpoch, Monotonic, Offset};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, Offset};
 
 /// The state batches of one share partition.
 pub(super) const BATCHES_MAX: usize = 20_000;
@@ -103,18 +99,18 @@ pub(crate) struct ShareCoordinator {
 
 fn uninitialized(operation: &str) -> Failure {
     let message = format!("{operation} operation on uninitialized share partition not allowed.");
-    Failure::new(InvalidRequest, message)
+    Failure::new(KafkaErrorCode::INVALID_REQUEST, message)
 }
 
 fn fenced_leader() -> Failure {
     let message = "The leader epoch in the request is older than the epoch on the broker.";
-    Failure::new(FencedLeaderEpoch, message)
+    Failure::new(KafkaErrorCode::FENCED_LEADER_EPOCH, message)
 }
 
 fn fenced_state() -> Failure {
     let message = "The share coordinator rejected the request because the share-group state epoch \
                    did not match.";
-    Failure::new(FencedStateEpoch, message)
+    Failure::new(KafkaErrorCode::FENCED_STATE_EPOCH, message)
 }
 
 impl ShareCoordinator {
@@ -146,7 +142,7 @@ impl ShareCoordinator {
         let ShareStateRequest { key, call } = request;
         if key.partition.partition < 0 {
             let message = "The partition id cannot be a negative number.";
-            return Err(Failure::new(InvalidRequest, message));
+            return Err(Failure::new(KafkaErrorCode::INVALID_REQUEST, message));
         }
         let is_known = self.image.partition(key.partition).is_some();
         match call {
@@ -189,13 +185,16 @@ impl ShareCoordinator {
             return Ok(());
         }
         if key.group_id.len() > STRING_SIZE_MAX {
-            return Err(Failure::new(InvalidRequest, "The group ID is too long."));
+            return Err(Failure::new(
+                KafkaErrorCode::INVALID_REQUEST,
+                "The group ID is too long.",
+            ));
         }
         if before.is_none() && !self.memory.has_room(ENTRY_SIZE + key.group_id.len()) {
             let message = "The share partitions of the coordinator's broker have reached \
                            share.coordinator.memory.bytes; delete unused share groups or raise \
                            the limit.";
-            return Err(Failure::new(PolicyViolation, message));
+            return Err(Failure::new(KafkaErrorCode::POLICY_VIOLATION, message));
         }
         let snapshot = Snapshot {
             snapshot_epoch: before.map_or(0, |it| it.current.snapshot_epoch.wrapping_add(1)),
@@ -263,14 +262,14 @@ impl ShareCoordinator {
         }
         if !changes.batches.iter().all(StateBatch::is_valid) {
             let message = "A state batch has a negative offset, or ends before it begins.";
-            return Err(Failure::new(InvalidRequest, message));
+            return Err(Failure::new(KafkaErrorCode::INVALID_REQUEST, message));
         }
         let start_offset = state.start_offset.max(changes.start_offset);
         let changed = merge(&[], &changes.batches, start_offset);
         let batches = merge(&state.batches, &changed, start_offset);
         if batches.len() > BATCHES_MAX.max(state.batches.len()) {
             let message = format!("A share partition stores at most {BATCHES_MAX} state batches.");
-            return Err(Failure::new(MessageTooLarge, message));
+            return Err(Failure::new(KafkaErrorCode::MESSAGE_TOO_LARGE, message));
         }
         state.leader_epoch = state.leader_epoch.max(changes.leader_epoch);
         (state.start_offset, state.batches) = (start_offset, batches);

@@ -1,6 +1,5 @@
 //! Converts between the share coordinator's calls and the five share-state APIs, in both roles.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 
 use super::request::{ShareStateCall, StateOutcome};
@@ -9,7 +8,7 @@ use crate::coordinator::machine::Failure;
 use crate::protocol::latest::{self, write_share_group_state_request};
 use crate::protocol::messages::{self, read_share_group_state_response};
 use crate::protocol::{StrBytes, from_uuid, to_uuid};
-use crate::types::{PartitionIndex, TopicId};
+use crate::types::{KafkaErrorCode, PartitionIndex, TopicId};
 
 /// The topics and partitions of a message, in its order.
 pub(crate) type ByTopic<T> = Vec<(TopicId, Vec<(PartitionIndex, T)>)>;
@@ -90,7 +89,7 @@ macro_rules! state_api {
                     .into_iter()
                     .flat_map(|topic| topic.partitions);
                 let outcomes = results.map(|result| {
-                    if let Some(error) = ResponseError::try_from_code(result.error_code) {
+                    if let Some(error) = KafkaErrorCode::error_of(result.error_code) {
                         let message = result.error_message.map(|text| text.to_string());
                         return Err(Failure { error, message });
                     }

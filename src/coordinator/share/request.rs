@@ -2,13 +2,11 @@
 
 use std::fmt;
 
-use kafka_protocol::ResponseError;
-
 use super::state::ShareState;
 use crate::coordinator::machine::Failure;
 use crate::coordinator::wire::own;
 use crate::protocol::StrBytes;
-use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
 /// Identifies a share partition. It displays as Kafka's coordinator key, `group:topicId:partition`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -79,7 +77,7 @@ pub(crate) enum ShareStateResponse {
 /// Returns UNKNOWN_TOPIC_OR_PARTITION with Kafka's message.
 pub(crate) fn unknown_partition() -> Failure {
     Failure::new(
-        ResponseError::UnknownTopicOrPartition,
+        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         "This server does not host this topic-partition.",
     )
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
-use kafka_protocol::ResponseError::{self, *};
 
 use super::coordinator::BATCHES_MAX;
 use super::record::{self, Change, Snapshot};
@@ -17,7 +16,7 @@ use crate::coordinator::machine::{Loader, Now, Output, Record, StateMachine, Sto
 use crate::metadata::{
     MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
-use crate::types::{DirectoryId, Monotonic, Offset, TopicId, TopicIdPartition};
+use crate::types::{DirectoryId, KafkaErrorCode, Monotonic, Offset, TopicId, TopicIdPartition};
 
 const T: TopicId = TopicId([1; 16]);
 
@@ -174,7 +173,7 @@ impl Harness {
         &mut self,
         key: SharePartitionKey,
         call: ShareStateCall,
-    ) -> Result<ShareState, ResponseError> {
+    ) -> Result<ShareState, KafkaErrorCode> {
         let mut output = Output::default();
         self.coordinator
             .handle(self.now, 0, ShareStateRequest { key, call }, &mut output);
@@ -190,7 +189,7 @@ impl Harness {
         }
     }
 
-    fn call(&mut self, call: ShareStateCall) -> Result<ShareState, ResponseError> {
+    fn call(&mut self, call: ShareStateCall) -> Result<ShareState, KafkaErrorCode> {
         self.ask(key(0), call)
     }
 }
@@ -316,25 +315,49 @@ fn merging_gives_each_record_its_latest_state_in_any_order() {
 #[test]
 fn epochs_fence_earlier_leaders_and_states_also_after_a_load() {
     let mut it = Harness::new(&[]);
-    assert_eq!(it.call(ShareStateCall::Read(0)), Err(InvalidRequest));
-    assert_eq!(it.call(write((1, 0), 0, &[])), Err(InvalidRequest));
+    assert_eq!(
+        it.call(ShareStateCall::Read(0)),
+        Err(KafkaErrorCode::INVALID_REQUEST)
+    );
+    assert_eq!(
+        it.call(write((1, 0), 0, &[])),
+        Err(KafkaErrorCode::INVALID_REQUEST)
+    );
     assert_eq!(
         it.call(ShareStateCall::Summarize),
         Ok(state((0, 0), -1, &[]))
     );
     assert_eq!(
         it.ask(key(4), initialize(1, 0)),
-        Err(UnknownTopicOrPartition)
+        Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     );
-    assert_eq!(it.ask(key(-1), initialize(1, 0)), Err(InvalidRequest));
+    assert_eq!(
+        it.ask(key(-1), initialize(1, 0)),
+        Err(KafkaErrorCode::INVALID_REQUEST)
+    );
     it.call(initialize(2, -1)).unwrap();
     assert_eq!(it.call(ShareStateCall::Read(5)), Ok(state((2, 5), -1, &[])));
     for _ in 0..2 {
-        assert_eq!(it.call(ShareStateCall::Read(4)), Err(FencedLeaderEpoch));
-        assert_eq!(it.call(write((2, 4), 9, &[])), Err(FencedLeaderEpoch));
-        assert_eq!(it.call(write((1, 5), 9, &[])), Err(FencedStateEpoch));
-        assert_eq!(it.call(write((3, 5), 9, &[])), Err(FencedStateEpoch));
-        assert_eq!(it.call(initialize(1, 9)), Err(FencedStateEpoch));
+        assert_eq!(
+            it.call(ShareStateCall::Read(4)),
+            Err(KafkaErrorCode::FENCED_LEADER_EPOCH)
+        );
+        assert_eq!(
+            it.call(write((2, 4), 9, &[])),
+            Err(KafkaErrorCode::FENCED_LEADER_EPOCH)
+        );
+        assert_eq!(
+            it.call(write((1, 5), 9, &[])),
+            Err(KafkaErrorCode::FENCED_STATE_EPOCH)
+        );
+        assert_eq!(
+            it.call(write((3, 5), 9, &[])),
+            Err(KafkaErrorCode::FENCED_STATE_EPOCH)
+        );
+        assert_eq!(
+            it.call(initialize(1, 9)),
+            Err(KafkaErrorCode::FENCED_STATE_EPOCH)
+        );
         it.restart();
     }
     it.call(write((-1, -1), 9, &[batch(9, 9, 0, 1)])).unwrap();
@@ -343,7 +366,10 @@ fn epochs_fence_earlier_leaders_and_states_also_after_a_load() {
         Ok(summary((2, 5), 9, 0))
     );
     it.call(initialize(3, 1)).unwrap();
-    assert_eq!(it.call(write((2, 5), 10, &[])), Err(FencedStateEpoch));
+    assert_eq!(
+        it.call(write((2, 5), 10, &[])),
+        Err(KafkaErrorCode::FENCED_STATE_EPOCH)
+    );
     assert_eq!(it.call(ShareStateCall::Read(5)), Ok(state((3, 5), 1, &[])));
 }
 
@@ -373,19 +399,25 @@ fn batches_and_memory_are_limited() {
         batch(-1, 1, 0, 1),
         batch(0, i64::MAX, 0, 1),
     ] {
-        assert_eq!(it.call(write((1, 0), 0, &[invalid])), Err(InvalidRequest));
+        assert_eq!(
+            it.call(write((1, 0), 0, &[invalid])),
+            Err(KafkaErrorCode::INVALID_REQUEST)
+        );
     }
     let all: Vec<_> = (0..=BATCHES_MAX as i64)
         .map(|n| batch(2 * n, 2 * n, 2, 1))
         .collect();
-    assert_eq!(it.call(write((1, 0), 0, &all)), Err(MessageTooLarge));
+    assert_eq!(
+        it.call(write((1, 0), 0, &all)),
+        Err(KafkaErrorCode::MESSAGE_TOO_LARGE)
+    );
     it.call(write((1, 0), 1, &all)).unwrap();
     let named = |n: usize| SharePartitionKey {
         group_id: format!("{n:0>1000}").into(),
         ..key(0)
     };
     let rejected = (0..1000).find_map(|n| it.ask(named(n), initialize(1, 0)).err());
-    assert_eq!(rejected, Some(PolicyViolation));
+    assert_eq!(rejected, Some(KafkaErrorCode::POLICY_VIOLATION));
     it.call(write((1, 0), 100_000, &[])).unwrap();
     it.ask(named(1000), initialize(1, 0)).unwrap();
 }

@@ -4,11 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError::{
-    self, ConcurrentTransactions, CoordinatorNotAvailable, InvalidProducerIdMapping,
-    InvalidTransactionTimeout, ProducerFenced, TransactionalIdNotFound, UnknownServerError,
-};
-
 use super::record::record;
 use super::request::{
     Decision, Partitions, Producer, Summary, TransactionCall, TransactionRequest,
@@ -22,7 +17,7 @@ use crate::coordinator::wire::own;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::protocol::StrBytes;
 use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState};
-use crate::types::{Monotonic, ProducerId};
+use crate::types::{KafkaErrorCode, Monotonic, ProducerId};
 
 /// For this long after a decision, requests wait for its markers instead of being rejected.
 pub(super) const HOLD_TIME: Duration = Duration::from_secs(1);
@@ -118,8 +113,10 @@ impl TransactionCoordinator {
         }
     }
 
-    fn entry(&mut self, id: &StrBytes) -> Result<&mut Entry, ResponseError> {
-        self.entries.get_mut(id).ok_or(InvalidProducerIdMapping)
+    fn entry(&mut self, id: &StrBytes) -> Result<&mut Entry, KafkaErrorCode> {
+        self.entries
+            .get_mut(id)
+            .ok_or(KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING)
     }
 
     /// Writes the record of an ID whose state has changed.
@@ -155,14 +152,14 @@ impl TransactionCoordinator {
         }
     }
 
-    fn reserve(&mut self, now: Now, id: &str, size: usize) -> Result<(), ResponseError> {
+    fn reserve(&mut self, now: Now, id: &str, size: usize) -> Result<(), KafkaErrorCode> {
         if self.memory.has_room(size) {
             return Ok(());
         }
         let reason = "the transaction coordinators are out of memory; raise \
             transaction.coordinator.memory.bytes or lower transactional.id.expiration.ms";
         self.warn(now, id, reason);
-        Err(CoordinatorNotAvailable)
+        Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)
     }
 
     /// Returns the key under which a request waits for markers, if it should.
@@ -184,7 +181,7 @@ impl TransactionCoordinator {
         output: &mut Out,
     ) -> Result<Producer, Refusal> {
         if timeout_ms <= 0 || millis(timeout_ms.into()) > self.settings.timeout_max {
-            return Err(InvalidTransactionTimeout.into());
+            return Err(KafkaErrorCode::INVALID_TRANSACTION_TIMEOUT.into());
         }
         if let Ok(Entry { transaction, .. }) = self.entry(id) {
             transaction.init(now.wall, timeout_ms, current, spare_id)?;
@@ -203,7 +200,7 @@ impl TransactionCoordinator {
         let transaction = &self.entries[id].transaction;
         match transaction.state {
             State::Empty => Ok(transaction.producer),
-            _ => Err(ConcurrentTransactions.into()),
+            _ => Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS.into()),
         }
     }
 
@@ -214,11 +211,11 @@ impl TransactionCoordinator {
         partitions: Partitions,
         is_implicit: bool,
         output: &mut Out,
-    ) -> Result<(), ResponseError> {
+    ) -> Result<(), KafkaErrorCode> {
         let entry = self.entry(id)?;
         entry.transaction.check(producer)?;
         if producer.epoch > EPOCH_MAX {
-            return Err(ProducerFenced);
+            return Err(KafkaErrorCode::PRODUCER_FENCED);
         }
         let is_open = entry.transaction.state == State::Ongoing;
         let missing = entry.transaction.missing(partitions);
@@ -228,7 +225,7 @@ impl TransactionCoordinator {
         let size = size_of_partitions(&missing);
         if entry.size + size > TRANSACTION_SIZE_MAX {
             self.warn(now, id, "the transaction has too many partitions");
-            return Err(UnknownServerError);
+            return Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR);
         }
         self.reserve(now, id, size)?;
         let entry = self.entry(id)?;
@@ -289,7 +286,10 @@ impl TransactionCoordinator {
                 TransactionResponse::Producer(successor)
             }
             TransactionCall::Describe => {
-                let entry = self.entries.get(id).ok_or(TransactionalIdNotFound)?;
+                let entry = self
+                    .entries
+                    .get(id)
+                    .ok_or(KafkaErrorCode::TRANSACTIONAL_ID_NOT_FOUND)?;
                 TransactionResponse::Described(Box::new(describe(&entry.transaction)))
             }
             TransactionCall::List => {

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError::{self, *};
-
 use super::coordinator::HOLD_TIME;
 use super::record::{parse_value, record};
 use super::transaction::{EPOCH_MAX, State, Transaction};
@@ -14,9 +12,9 @@ use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
 use crate::coordinator::machine::{Loader, Now, Output, Record, StateMachine, StoredRecord, Token};
 use crate::protocol::StrBytes;
-use crate::types::Monotonic;
+use crate::types::{KafkaErrorCode, Monotonic};
 
-type Outcome = Result<Producer, ResponseError>;
+type Outcome = Result<Producer, KafkaErrorCode>;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -25,7 +23,7 @@ struct Harness {
     options: Vec<String>,
     id: StrBytes,
     log: Vec<Record>,
-    responses: BTreeMap<Token, Result<TransactionResponse, ResponseError>>,
+    responses: BTreeMap<Token, Result<TransactionResponse, KafkaErrorCode>>,
     decisions: Vec<Decision>,
     now: Now,
     next_number: u64,
@@ -183,7 +181,7 @@ impl Harness {
         self.take(output);
     }
 
-    fn describe(&mut self) -> Result<TransactionResponse, ResponseError> {
+    fn describe(&mut self) -> Result<TransactionResponse, KafkaErrorCode> {
         let token = self.send(TransactionCall::Describe);
         self.responses[&token].clone()
     }
@@ -225,9 +223,15 @@ fn the_next_transaction_waits_for_the_markers_but_not_for_long() {
     let producer = harness.call(end(producer, false, true)).unwrap();
     let held = harness.send(add(producer, [2]));
     harness.advance(HOLD_TIME);
-    assert_eq!(harness.outcome(held), Some(Err(ConcurrentTransactions)));
+    assert_eq!(
+        harness.outcome(held),
+        Some(Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS))
+    );
     let abort = end(producer, false, true);
-    assert_eq!(harness.call(abort), Err(ConcurrentTransactions));
+    assert_eq!(
+        harness.call(abort),
+        Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS)
+    );
 }
 
 #[test]
@@ -242,10 +246,13 @@ fn a_timeout_counts_from_the_start_across_coordinators_and_fences_the_producer()
     harness.advance(TIMEOUT / 4);
     assert!(!harness.write_markers().is_commit);
     let commit = end(producer, true, true);
-    assert_eq!(harness.call(commit), Err(InvalidProducerEpoch));
+    assert_eq!(
+        harness.call(commit),
+        Err(KafkaErrorCode::INVALID_PRODUCER_EPOCH)
+    );
     assert_eq!(
         harness.call(end(producer, true, false)),
-        Err(ProducerFenced)
+        Err(KafkaErrorCode::PRODUCER_FENCED)
     );
     assert_eq!(harness.call(init(Some(producer))), Ok(bumped(producer)));
 }
@@ -255,7 +262,10 @@ fn a_zombie_cannot_abort_its_successors_transaction() {
     let (mut harness, zombie) = Harness::at_epoch(0);
     let successor = harness.call(init(None)).unwrap();
     harness.call(add(successor, [0])).unwrap();
-    assert_eq!(harness.call(init(Some(zombie))), Err(ProducerFenced));
+    assert_eq!(
+        harness.call(init(Some(zombie))),
+        Err(KafkaErrorCode::PRODUCER_FENCED)
+    );
     assert_eq!(harness.stored().state, State::Ongoing);
 }
 
@@ -276,7 +286,10 @@ fn the_last_epoch_is_followed_by_a_new_producer_id() {
         harness.call(add(last, [0])).unwrap();
         harness.advance(TIMEOUT);
         assert_eq!(harness.write_markers().producer, bumped(last));
-        assert_eq!(harness.call(add(bumped(last), [0])), Err(ProducerFenced));
+        assert_eq!(
+            harness.call(add(bumped(last), [0])),
+            Err(KafkaErrorCode::PRODUCER_FENCED)
+        );
         let next = harness.call(recovery).unwrap();
         assert!(next.id != last.id && next.epoch == 0);
         assert_eq!(harness.call(add(next, [0])), Ok(next));
@@ -295,7 +308,8 @@ fn only_idle_ids_expire_and_their_memory_is_reused() {
         harness.id = StrBytes::from_string(format!("{number:01000}"));
         harness.call(init(None))
     };
-    let rejected = (0..1000).find(|&it| init_as(it) == Err(CoordinatorNotAvailable));
+    let rejected =
+        (0..1000).find(|&it| init_as(it) == Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE));
     assert!(rejected.is_some_and(|count| count > 500), "{rejected:?}");
     let rejected_id = std::mem::replace(&mut harness.id, "x".into());
     harness.call(add(open, 0..1000)).unwrap();
@@ -314,7 +328,10 @@ fn a_transaction_has_a_size_limit() {
     let (mut harness, producer) = Harness::at_epoch(0);
     harness.call(add(producer, 0..100_000)).unwrap();
     let more = add(producer, 100_000..130_000);
-    assert_eq!(harness.call(more), Err(UnknownServerError));
+    assert_eq!(
+        harness.call(more),
+        Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR)
+    );
     assert!(harness.call(end(producer, true, true)).is_ok());
 }
 
@@ -363,7 +380,9 @@ fn rejected_calls_change_nothing_and_a_reload_restores_the_state() {
                     producers.extend((!producers.contains(&next)).then_some(next));
                 }
                 // An Init that has aborted a transaction.
-                Err(ConcurrentTransactions) => assert_eq!(harness.decisions.len(), 1),
+                Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS) => {
+                    assert_eq!(harness.decisions.len(), 1)
+                }
                 Err(_) => assert_eq!((harness.describe(), harness.log.len()), (before, length)),
             }
             if random.u8(..8) == 0 {

@@ -1,13 +1,8 @@
 //! The state of one transactional ID, and its transitions. A transition that fails changes nothing.
 
-use kafka_protocol::ResponseError::{
-    self, ConcurrentTransactions, InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState,
-    ProducerFenced,
-};
-
 use super::request::{Partitions, Producer};
 use crate::coordinator::wire::own;
-use crate::types::{ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{KafkaErrorCode, ProducerEpoch, ProducerId, Timestamp};
 
 /// The highest epoch that a producer receives. The one above is left for its last marker.
 pub(super) const EPOCH_MAX: ProducerEpoch = ProducerEpoch::MAX - 1;
@@ -61,12 +56,12 @@ impl State {
 /// Why a transition did not happen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Refusal {
-    Error(ResponseError),
+    Error(KafkaErrorCode),
     NeedsProducerId,
 }
 
-impl From<ResponseError> for Refusal {
-    fn from(error: ResponseError) -> Refusal {
+impl From<KafkaErrorCode> for Refusal {
+    fn from(error: KafkaErrorCode) -> Refusal {
         Refusal::Error(error)
     }
 }
@@ -112,13 +107,13 @@ impl Transaction {
     }
 
     /// Checks that a request comes from the current producer, and that no end is in progress.
-    pub(super) fn check(&self, producer: Producer) -> Result<(), ResponseError> {
+    pub(super) fn check(&self, producer: Producer) -> Result<(), KafkaErrorCode> {
         if producer.id != self.producer.id {
-            Err(InvalidProducerIdMapping)
+            Err(KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING)
         } else if producer.epoch != self.producer.epoch {
-            Err(ProducerFenced)
+            Err(KafkaErrorCode::PRODUCER_FENCED)
         } else if matches!(self.state, State::Prepare { .. }) {
-            Err(ConcurrentTransactions)
+            Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS)
         } else {
             Ok(())
         }
@@ -146,10 +141,10 @@ impl Transaction {
     ) -> Result<(), Refusal> {
         let is_newest = current.is_none_or(|producer| producer == self.producer);
         if !is_newest && (current != self.previous || self.state == State::Ongoing) {
-            return Err(ProducerFenced.into());
+            return Err(KafkaErrorCode::PRODUCER_FENCED.into());
         }
         match self.state {
-            State::Prepare { .. } => return Err(ConcurrentTransactions.into()),
+            State::Prepare { .. } => return Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS.into()),
             State::Ongoing => {
                 self.fence(now);
                 return Ok(());
@@ -195,7 +190,7 @@ impl Transaction {
         if self.state == (State::Complete { is_commit }) {
             return Ok(false);
         } else if self.state != State::Ongoing {
-            return Err(InvalidTxnState.into());
+            return Err(KafkaErrorCode::INVALID_TXN_STATE.into());
         }
         self.prepare(now, is_commit, false);
         Ok(true)
@@ -211,16 +206,16 @@ impl Transaction {
     ) -> Result<bool, Refusal> {
         if self.previous == Some(producer) {
             match self.state {
-                State::Prepare { .. } => return Err(ConcurrentTransactions.into()),
+                State::Prepare { .. } => return Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS.into()),
                 State::Complete { .. } => return self.repeat_end(is_commit, spare_id),
                 State::Empty | State::Ongoing => {}
             }
         }
         self.check(producer)?;
         if producer.epoch > EPOCH_MAX {
-            return Err(ProducerFenced.into());
+            return Err(KafkaErrorCode::PRODUCER_FENCED.into());
         } else if is_commit && self.state != State::Ongoing {
-            return Err(InvalidTxnState.into());
+            return Err(KafkaErrorCode::INVALID_TXN_STATE.into());
         }
         if producer.epoch == EPOCH_MAX {
             self.next_producer_id = Some(first_epoch(spare_id)?.id);
@@ -237,8 +232,8 @@ impl Transaction {
         if self.state != (State::Complete { is_commit }) {
             // Applications recover from being fenced, but not from an invalid state (KAFKA-20785).
             return Err(match self.was_fenced {
-                true => InvalidProducerEpoch.into(),
-                false => InvalidTxnState.into(),
+                true => KafkaErrorCode::INVALID_PRODUCER_EPOCH.into(),
+                false => KafkaErrorCode::INVALID_TXN_STATE.into(),
             });
         }
         let is_exhausted = self.producer.epoch > EPOCH_MAX;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::log_state::{EpochEntry, ProducerBatch, SequenceCheck};
+use crate::log_state::{EpochEntry, ProducerBatch, SequenceVerdict};
 
 fn end_of(log: &Log) -> Offset {
     log.state().log_end_offset
@@ -127,10 +127,10 @@ fn a_producer_goes_on_where_the_cut_log_ends() {
             append_of(&reactor, &log, batch(sequence));
         }
         assert_eq!(log.truncate_to(5).await.unwrap(), 5);
-        let check = |sequence| log.state().producers.check(&batch(sequence));
-        assert!(matches!(check(4), SequenceCheck::Duplicate(_)));
-        assert_eq!(check(5), SequenceCheck::New);
-        assert!(matches!(check(8), SequenceCheck::Refused(_)));
+        let check = |sequence| log.state().producers.check_sequence(&batch(sequence));
+        assert!(matches!(check(4), SequenceVerdict::Duplicate(_)));
+        assert_eq!(check(5), SequenceVerdict::New);
+        assert!(matches!(check(8), SequenceVerdict::Refused(_)));
     });
 }
 
@@ -162,7 +162,7 @@ fn a_snapshot_that_a_crash_prevented_is_made_up_for() {
         log.raise_log_start(3).await.unwrap();
         log.drop_old_segments(Offset::MAX).await.unwrap();
         log.truncate_to(4).await.unwrap();
-        let check = log.state().producers.check(&batch(7, 0));
-        assert!(matches!(check, SequenceCheck::Duplicate(_)), "{check:?}");
+        let check = log.state().producers.check_sequence(&batch(7, 0));
+        assert!(matches!(check, SequenceVerdict::Duplicate(_)), "{check:?}");
     });
 }

@@ -3,6 +3,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
+use crate::types::KafkaErrorCode;
 
 fn batch(producer_epoch: ProducerEpoch, base_sequence: i32, count: i32) -> ProducerBatch {
     ProducerBatch {
@@ -19,7 +20,7 @@ fn seven_batches() -> ProducerState {
     let mut state = ProducerState::default();
     for index in 0..7 {
         let next = batch(3, index * 10, 10);
-        assert_eq!(state.check(&next), SequenceCheck::New);
+        assert_eq!(state.check_sequence(&next), SequenceVerdict::New);
         state.apply(&next, 100 + i64::from(index) * 10, 1000 + i64::from(index));
     }
     state
@@ -27,28 +28,35 @@ fn seven_batches() -> ProducerState {
 
 #[test]
 fn sequences_are_judged_as_kafka_judges_them() {
-    use ErrorCode::{InvalidProducerEpoch, OutOfOrderSequenceNumber};
     let state = seven_batches();
-    let refused = SequenceCheck::Refused;
+    let refused = SequenceVerdict::Refused;
     let cases = [
-        ("next in sequence", batch(3, 70, 5), SequenceCheck::New),
-        ("gap", batch(3, 71, 5), refused(OutOfOrderSequenceNumber)),
+        ("next in sequence", batch(3, 70, 5), SequenceVerdict::New),
+        (
+            "gap",
+            batch(3, 71, 5),
+            refused(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
+        ),
         (
             "older than five",
             batch(3, 10, 10),
-            refused(OutOfOrderSequenceNumber),
+            refused(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
         ),
         (
             "retry cut otherwise",
             batch(3, 60, 9),
-            refused(OutOfOrderSequenceNumber),
+            refused(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
         ),
-        ("old epoch", batch(2, 70, 1), refused(InvalidProducerEpoch)),
-        ("new epoch from 0", batch(4, 0, 1), SequenceCheck::New),
+        (
+            "old epoch",
+            batch(2, 70, 1),
+            refused(KafkaErrorCode::INVALID_PRODUCER_EPOCH),
+        ),
+        ("new epoch from 0", batch(4, 0, 1), SequenceVerdict::New),
         (
             "new epoch not from 0",
             batch(4, 70, 1),
-            refused(OutOfOrderSequenceNumber),
+            refused(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
         ),
         (
             "unknown producer with any sequence",
@@ -56,11 +64,11 @@ fn sequences_are_judged_as_kafka_judges_them() {
                 producer_id: 8,
                 ..batch(0, 55, 1)
             },
-            SequenceCheck::New,
+            SequenceVerdict::New,
         ),
     ];
     for (what, batch, expected) in cases {
-        assert_eq!(state.check(&batch), expected, "{what}");
+        assert_eq!(state.check_sequence(&batch), expected, "{what}");
     }
 }
 
@@ -68,7 +76,8 @@ fn sequences_are_judged_as_kafka_judges_them() {
 fn each_of_the_last_five_batches_is_recognised_with_its_offsets() {
     let state = seven_batches();
     for index in 2..7 {
-        let SequenceCheck::Duplicate(found) = state.check(&batch(3, index * 10, 10)) else {
+        let SequenceVerdict::Duplicate(found) = state.check_sequence(&batch(3, index * 10, 10))
+        else {
             panic!("batch {index} was not recognised");
         };
         assert_eq!(found.base_offset(), 100 + i64::from(index) * 10);
@@ -83,13 +92,16 @@ fn a_sequence_wraps_after_its_largest_value() {
     let first = batch(0, i32::MAX - 4, 5);
     state.apply(&first, 0, 0);
     assert_eq!(state.get(7).unwrap().last_sequence(), i32::MAX);
-    assert_eq!(state.check(&batch(0, 0, 3)), SequenceCheck::New);
+    assert_eq!(state.check_sequence(&batch(0, 0, 3)), SequenceVerdict::New);
 
     let across = batch(1, i32::MAX - 1, 5);
     assert_eq!(across.last_sequence(), 2);
     state.apply(&across, 5, 0);
-    assert_eq!(state.check(&batch(1, 3, 1)), SequenceCheck::New);
-    assert!(matches!(state.check(&across), SequenceCheck::Duplicate(_)));
+    assert_eq!(state.check_sequence(&batch(1, 3, 1)), SequenceVerdict::New);
+    assert!(matches!(
+        state.check_sequence(&across),
+        SequenceVerdict::Duplicate(_)
+    ));
 }
 
 #[test]
@@ -103,9 +115,9 @@ fn a_marker_ends_the_transaction_and_keeps_the_sequence_of_its_epoch() {
     assert_eq!(state.get(7).unwrap().current_txn_first_offset, Some(40));
     state.apply_marker(7, 0, 2, 3);
     assert_eq!(state.get(7).unwrap().current_txn_first_offset, None);
-    assert_eq!(state.check(&batch(0, 10, 1)), SequenceCheck::New);
+    assert_eq!(state.check_sequence(&batch(0, 10, 1)), SequenceVerdict::New);
     state.apply_marker(7, 1, 2, 3);
-    assert_eq!(state.check(&batch(1, 0, 1)), SequenceCheck::New);
+    assert_eq!(state.check_sequence(&batch(1, 0, 1)), SequenceVerdict::New);
 }
 
 #[test]
@@ -191,7 +203,7 @@ proptest! {
                 .filter(|entry| entry.producer_epoch == producer_epoch)
                 .map_or(0, |entry| next_sequence(entry.last_sequence()));
             let next = ProducerBatch { producer_id, ..batch(producer_epoch, base_sequence, count) };
-            if state.check(&next) == SequenceCheck::New {
+            if state.check_sequence(&next) == SequenceVerdict::New {
                 state.apply(&next, offset, offset);
                 offset += i64::from(count);
             }

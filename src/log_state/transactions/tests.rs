@@ -1,8 +1,8 @@
 //! The last stable offset, and its place in a checkpoint.
 
 use super::*;
-use crate::log_state::{LogState, ProducerBatch, RecoveryCheckpoint, SequenceCheck};
-use crate::types::ErrorCode;
+use crate::log_state::{LogState, ProducerBatch, RecoveryCheckpoint, SequenceVerdict};
+use crate::types::KafkaErrorCode;
 
 fn batch(producer_id: ProducerId, producer_epoch: i16, base_sequence: i32) -> ProducerBatch {
     ProducerBatch {
@@ -84,11 +84,14 @@ fn a_marker_with_a_new_epoch_resets_the_sequence() {
     let mut state = LogState::default();
     write(&mut state, 1);
     end(&mut state, 1, 1);
-    let check = |epoch, sequence| state.producers.check(&batch(1, epoch, sequence));
-    let refused = SequenceCheck::Refused;
-    assert_eq!(check(0, 1), refused(ErrorCode::InvalidProducerEpoch));
-    assert_eq!(check(1, 1), refused(ErrorCode::OutOfOrderSequenceNumber));
-    assert_eq!(check(1, 0), SequenceCheck::New);
+    let check = |epoch, sequence| state.producers.check_sequence(&batch(1, epoch, sequence));
+    let refused = SequenceVerdict::Refused;
+    assert_eq!(check(0, 1), refused(KafkaErrorCode::INVALID_PRODUCER_EPOCH));
+    assert_eq!(
+        check(1, 1),
+        refused(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
+    );
+    assert_eq!(check(1, 0), SequenceVerdict::New);
     assert_eq!(state.producers.get(1).unwrap().coordinator_epoch, 3);
 }
 

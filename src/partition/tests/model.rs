@@ -87,7 +87,7 @@ struct Model {
     high_watermark: i64,
     next_offset: i64,
     epoch: i32,
-    role: Result<(), ErrorCode>,
+    role: Result<(), KafkaErrorCode>,
     /// The last five batches of each producer, and all of them.
     recent: BTreeMap<u8, VecDeque<Appended>>,
     history: BTreeMap<u8, Vec<Appended>>,
@@ -96,7 +96,7 @@ struct Model {
     ticket: Ticket,
 }
 
-type Answers = BTreeMap<Ticket, (ErrorCode, i64)>;
+type Answers = BTreeMap<Ticket, (KafkaErrorCode, i64)>;
 
 impl Model {
     fn new() -> Model {
@@ -124,13 +124,13 @@ impl Model {
         let mut answers = Answers::new();
         for effect in effects {
             match effect {
-                Effect::Complete { ticket, outcome } => {
+                LeaderEffect::Complete { ticket, outcome } => {
                     assert!(self.answered.insert(ticket), "answered twice: {ticket}");
                     answers.insert(ticket, (outcome.error, outcome.base_offset));
                 }
-                Effect::SetTimer(at) => self.timer = Some(at),
-                Effect::HighWatermark(_) | Effect::EpochStarted { .. } => {}
-                Effect::Append { .. } => {}
+                LeaderEffect::SetTimer(at) => self.timer = Some(at),
+                LeaderEffect::HighWatermark(_) | LeaderEffect::EpochStarted { .. } => {}
+                LeaderEffect::Append { .. } => {}
             }
         }
         // What the new state of the log satisfies.
@@ -140,7 +140,7 @@ impl Model {
         };
         for (&ticket, open) in &self.open {
             if satisfied(open) {
-                expected.insert(ticket, (ErrorCode::None, open.base_offset));
+                expected.insert(ticket, (KafkaErrorCode::NONE, open.base_offset));
             }
         }
         self.open.retain(|ticket, _| !expected.contains_key(ticket));
@@ -198,7 +198,7 @@ impl Model {
         producer: u8,
         base_sequence: i32,
         record_count: i32,
-    ) -> Result<Appended, ErrorCode> {
+    ) -> Result<Appended, KafkaErrorCode> {
         self.role?;
         let appended = Appended {
             base_sequence,
@@ -215,7 +215,7 @@ impl Model {
             }
             let next = recent.back().map(|b| b.base_sequence + b.record_count);
             if next.is_some_and(|next| next != base_sequence) {
-                return Err(ErrorCode::OutOfOrderSequenceNumber);
+                return Err(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
             }
             recent.push_back(appended);
             if recent.len() > 5 {
@@ -263,8 +263,8 @@ impl Model {
                 .iter()
                 .filter(|(_, open)| open.deadline <= self.now);
             let late = late.map(|(&ticket, open)| match open.acks {
-                Acks::None => (ticket, (ErrorCode::None, open.base_offset)),
-                Acks::Leader | Acks::All => (ticket, (ErrorCode::RequestTimedOut, -1)),
+                Acks::None => (ticket, (KafkaErrorCode::NONE, open.base_offset)),
+                Acks::Leader | Acks::All => (ticket, (KafkaErrorCode::REQUEST_TIMED_OUT, -1)),
             });
             let expected = late.collect();
             self.step(Event::Timer { is_disk_hanging }, expected);
@@ -275,8 +275,8 @@ impl Model {
         );
     }
 
-    fn leave(&mut self, event: Event, error: ErrorCode) {
-        if self.role != Err(ErrorCode::KafkaStorageError) {
+    fn leave(&mut self, event: Event, error: KafkaErrorCode) {
+        if self.role != Err(KafkaErrorCode::KAFKA_STORAGE_ERROR) {
             self.role = Err(error);
         }
         let told = self.open.keys().map(|&ticket| (ticket, (error, -1)));
@@ -331,12 +331,12 @@ impl Model {
                 self.advance();
                 self.step(Event::PolicyChanged(policy(self.class)), Answers::new());
             }
-            Op::Resign => self.leave(Event::Resign, ErrorCode::NotLeaderOrFollower),
-            Op::LogFailed => self.leave(Event::LogFailed, ErrorCode::KafkaStorageError),
-            Op::LogFull => self.leave(Event::LogFull, ErrorCode::KafkaStorageError),
+            Op::Resign => self.leave(Event::Resign, KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
+            Op::LogFailed => self.leave(Event::LogFailed, KafkaErrorCode::KAFKA_STORAGE_ERROR),
+            Op::LogFull => self.leave(Event::LogFull, KafkaErrorCode::KAFKA_STORAGE_ERROR),
             Op::Lead => {
                 self.epoch += 1;
-                if self.role != Err(ErrorCode::KafkaStorageError) {
+                if self.role != Err(KafkaErrorCode::KAFKA_STORAGE_ERROR) {
                     self.role = Ok(());
                 }
                 self.advance();

@@ -41,7 +41,7 @@ impl Driven {
         driven
     }
 
-    fn assign(&mut self, leader_epoch: i32, assignment: Assignment<'_>) -> Vec<Effect> {
+    fn assign(&mut self, leader_epoch: i32, assignment: Assignment<'_>) -> Vec<LeaderEffect> {
         let (log, mut effects) = (&mut self.log, Vec::new());
         self.leader
             .assign(at(0), leader_epoch, assignment, log, &mut effects);
@@ -81,7 +81,10 @@ fn an_acknowledgement_needs_the_leaders_flush_and_every_in_sync_follower() {
     assert_eq!(driven.leader.read_bound(Isolation::LogEnd), 5);
     assert_eq!(driven.fetched(0, fetch(8, 5)), 0);
     assert_eq!(driven.fetched(0, fetch(9, 5)), 0);
-    assert_eq!(driven.completed(written(5, 5)), [(1, ErrorCode::None, 0)]);
+    assert_eq!(
+        driven.completed(written(5, 5)),
+        [(1, KafkaErrorCode::NONE, 0)]
+    );
     driven.store(5);
     assert_eq!(driven.fetched(0, fetch(8, 10)), 5);
     assert_eq!(driven.fetched(0, fetch(9, 10)), 10);
@@ -97,7 +100,7 @@ fn a_lagging_follower_counts_until_the_controller_has_removed_it() {
     assert_eq!(driven.check(31), Some(vec![7, 8]));
     assert_eq!(driven.leader.high_watermark(), 0);
     let effects = driven.assign(0, assignment(1, &[7, 8]));
-    assert_eq!(completed(&effects), [(1, ErrorCode::None, 0)]);
+    assert_eq!(completed(&effects), [(1, KafkaErrorCode::NONE, 0)]);
     assert_eq!(driven.proposed(), None);
 }
 
@@ -224,7 +227,7 @@ fn nothing_is_committed_below_the_minimum_or_while_others_can_be_elected() {
     );
     assert_eq!(driven.leader.high_watermark(), 0);
     let refused = completed(&driven.produce(batch(1), Acks::All));
-    assert_eq!(refused, [(2, ErrorCode::NotEnoughReplicas, -1)]);
+    assert_eq!(refused, [(2, KafkaErrorCode::NOT_ENOUGH_REPLICAS, -1)]);
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! Tests of the gate: the races between writes, enlistments and markers.
 
-use kafka_protocol::ResponseError::{NotCoordinator, TransactionAbortable};
-
 use super::*;
+use crate::types::KafkaErrorCode;
 
 const PRODUCER: ProducerId = 7;
 
@@ -13,7 +12,7 @@ struct Partition {
     leader_epoch: LeaderEpoch,
     /// The names of the appended writes, and `|` for each marker.
     log: String,
-    rejected: Vec<(char, ResponseError)>,
+    rejected: Vec<(char, KafkaErrorCode)>,
     /// The epoch of the enlistment in progress.
     asked: Option<ProducerEpoch>,
 }
@@ -66,7 +65,7 @@ impl Partition {
         }
     }
 
-    fn end(&mut self, marker: TransactionMarker) -> Result<(), ResponseError> {
+    fn end(&mut self, marker: TransactionMarker) -> Result<(), KafkaErrorCode> {
         if self.gate.admit_marker(&marker, self.status)? {
             self.status = TransactionStatus {
                 producer_epoch: marker.producer_epoch,
@@ -105,8 +104,8 @@ fn one_enlistment_serves_a_transaction_and_holds_up_only_its_producer() {
 #[test]
 fn a_marker_during_the_enlistment_fails_the_late_write() {
     for (marker, error) in [
-        (marker(0, false), ConcurrentTransactions),
-        (marker(1, true), InvalidProducerEpoch),
+        (marker(0, false), KafkaErrorCode::CONCURRENT_TRANSACTIONS),
+        (marker(1, true), KafkaErrorCode::INVALID_PRODUCER_EPOCH),
     ] {
         let mut it = Partition::new();
         it.write(0, 'a');
@@ -122,7 +121,7 @@ fn a_new_leader_epoch_during_the_enlistment_fails_the_write() {
     it.write(0, 'a');
     it.leader_epoch = 2;
     it.respond(Ok(()));
-    assert_eq!(it.rejected, [('a', NotLeaderOrFollower)]);
+    assert_eq!(it.rejected, [('a', KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)]);
 }
 
 #[test]
@@ -134,7 +133,10 @@ fn the_next_transaction_begins_after_the_previous_marker() {
     assert_eq!(it.log, "a|b");
     it.write(2, 'c');
     it.respond(Ok(()));
-    assert_eq!(it.rejected, [('c', ConcurrentTransactions)]);
+    assert_eq!(
+        it.rejected,
+        [('c', KafkaErrorCode::CONCURRENT_TRANSACTIONS)]
+    );
 }
 
 #[test]
@@ -150,13 +152,19 @@ fn a_duplicate_marker_does_not_end_the_next_transaction() {
 #[test]
 fn markers_are_fenced_by_both_epochs() {
     let mut it = Partition::open(1);
-    assert_eq!(it.end(marker(0, false)), Err(InvalidProducerEpoch));
+    assert_eq!(
+        it.end(marker(0, false)),
+        Err(KafkaErrorCode::INVALID_PRODUCER_EPOCH)
+    );
     it.end(marker(1, false)).unwrap();
     let zombie = TransactionMarker {
         coordinator_epoch: 2,
         ..marker(1, false)
     };
-    assert_eq!(it.end(zombie), Err(TransactionCoordinatorFenced));
+    assert_eq!(
+        it.end(zombie),
+        Err(KafkaErrorCode::TRANSACTION_COORDINATOR_FENCED)
+    );
     assert_eq!(it.log, "a|");
 }
 
@@ -167,11 +175,15 @@ fn only_a_temporary_error_is_shared_with_later_writes() {
     it.write(0, 'b');
     it.write(1, 'c');
     it.write(1, 'd');
-    it.respond(Err(NotCoordinator));
+    it.respond(Err(KafkaErrorCode::NOT_COORDINATOR));
     assert_eq!(it.asked, Some(1));
-    it.respond(Err(TransactionAbortable));
+    it.respond(Err(KafkaErrorCode::TRANSACTION_ABORTABLE));
     it.respond(Ok(()));
-    let errors = [NotCoordinator, NotCoordinator, TransactionAbortable];
+    let errors = [
+        KafkaErrorCode::NOT_COORDINATOR,
+        KafkaErrorCode::NOT_COORDINATOR,
+        KafkaErrorCode::TRANSACTION_ABORTABLE,
+    ];
     assert_eq!(it.rejected, Vec::from_iter("abc".chars().zip(errors)));
     assert_eq!(it.log, "d");
 }
@@ -180,7 +192,10 @@ fn only_a_temporary_error_is_shared_with_later_writes() {
 fn waiting_writes_are_bounded() {
     let mut it = Partition::new();
     (0..=WAITING_WRITES_MAX).for_each(|_| it.write(0, 'a'));
-    assert_eq!(it.rejected, [('a', CoordinatorLoadInProgress)]);
+    assert_eq!(
+        it.rejected,
+        [('a', KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS)]
+    );
     it.respond(Ok(()));
     assert_eq!(it.log.len(), WAITING_WRITES_MAX);
 }
@@ -198,10 +213,10 @@ fn no_order_of_events_leaves_a_transaction_hanging() {
                 0 | 1 => it.write(random.i16(0.max(epoch - 1)..=epoch), 'w'),
                 2 if response.is_none() && it.asked.is_some() => {
                     response = Some(match it.asked == Some(epoch) {
-                        false => Err(InvalidProducerEpoch),
-                        true if unsent.is_some() => Err(ConcurrentTransactions),
+                        false => Err(KafkaErrorCode::INVALID_PRODUCER_EPOCH),
+                        true if unsent.is_some() => Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS),
                         true if bumps || random.bool() => Ok(()),
-                        true => Err(TransactionAbortable),
+                        true => Err(KafkaErrorCode::TRANSACTION_ABORTABLE),
                     });
                     is_added |= response == Some(Ok(()));
                 }

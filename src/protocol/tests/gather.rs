@@ -20,7 +20,7 @@ use crate::protocol::{
     ProduceTopicParts, ProducedPartition, RequestHeader, StrBytes, describe_configs_response,
     encode_described_configs, encode_request, encode_response, to_uuid,
 };
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{KafkaErrorCode, TopicId};
 
 fn name() -> impl Strategy<Value = StrBytes> {
     prop_oneof!["[a-z.]{0,12}", "[a-z]{120,140}"].prop_map(StrBytes::from_string)
@@ -102,7 +102,7 @@ fn fetch_response() -> impl Strategy<Value = FetchResponseParts> {
         .prop_map(|((throttle_time_ms, session_id), topics, node_endpoints)| {
             FetchResponseParts {
                 throttle_time_ms,
-                error: ErrorCode::FetchSessionIdNotFound,
+                error: KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND.into(),
                 session_id,
                 topics,
                 node_endpoints,

@@ -3,14 +3,13 @@
 //!
 //! Only the old protocol uses it. It creates `__consumer_offsets` if no group has done so yet.
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::transactions::{Partitions, Producer, TransactionCall};
 use crate::metadata::GROUP_METADATA_TOPIC;
 use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 const FENCED_VERSION_MIN: i16 = 2;
 
@@ -23,20 +22,20 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-async fn add(call: &Call, request: AddOffsetsToTxnRequest) -> Result<Producer, ResponseError> {
+async fn add(call: &Call, request: AddOffsetsToTxnRequest) -> Result<Producer, KafkaErrorCode> {
     call.authorize_transaction(Operation::Write, &request.transactional_id)?;
     if !call.is_authorized(Operation::Read, Resource::Group(&request.group_id)) {
-        return Err(ResponseError::GroupAuthorizationFailed);
+        return Err(KafkaErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
     let shard = &call.node.shard;
     let exists = || shard.image().topic_by_name(GROUP_METADATA_TOPIC).is_some();
     if !exists() {
-        let created = shard.auto_create(vec![GROUP_METADATA_TOPIC.to_owned()]);
-        created.await.ok_or(ResponseError::NotCoordinator)?;
+        let created = shard.auto_create_topics(vec![GROUP_METADATA_TOPIC.to_owned()]);
+        created.await.ok_or(KafkaErrorCode::NOT_COORDINATOR)?;
     }
     let partition = shard.group_partition(&request.group_id);
     let partition = partition.filter(|_| exists());
-    let partition = partition.ok_or(ResponseError::CoordinatorNotAvailable)?;
+    let partition = partition.ok_or(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     let topic = StrBytes::from_static_str(GROUP_METADATA_TOPIC);
     let add = TransactionCall::Add {
         producer: Producer {

@@ -7,8 +7,6 @@
 //! While the markers of the previous transaction are being written, the request waits for up to
 //! 1 s. Only then does it get CONCURRENT_TRANSACTIONS, which Kafka returns at once.
 
-use kafka_protocol::ResponseError;
-
 use crate::metadata::is_internal_topic;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
@@ -18,6 +16,7 @@ use crate::protocol::messages::add_partitions_to_txn_response::{
 use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 const FENCED_VERSION_MIN: i16 = 2;
 const BROKER_VERSION_MIN: i16 = 4;
@@ -37,7 +36,7 @@ fn for_producer(call: Call, request: AddPartitionsToTxnRequest) -> ReplyFuture {
         id_denial.or_else(|| {
             let is_allowed = !is_internal_topic(topic)
                 && call.is_authorized(Operation::Write, Resource::Topic(topic));
-            (!is_allowed).then_some(ResponseError::TopicAuthorizationFailed)
+            (!is_allowed).then_some(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED)
         })
     };
     let topics = request.v3_and_below_topics;
@@ -61,7 +60,7 @@ fn for_producer(call: Call, request: AddPartitionsToTxnRequest) -> ReplyFuture {
 fn for_broker(call: Call, request: AddPartitionsToTxnRequest) -> Result<ReplyFuture, CloseReason> {
     let mut response = AddPartitionsToTxnResponse::default();
     if !call.is_authorized(Operation::ClusterAction, Resource::Cluster) {
-        let code = call.counted(ResponseError::ClusterAuthorizationFailed.code());
+        let code = call.counted(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED.code());
         return call.reply_now(&response.with_error_code(code));
     }
     let start = |transaction: AddPartitionsToTxnTransaction| {

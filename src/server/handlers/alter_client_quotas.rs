@@ -11,7 +11,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::ResponseError;
 use serde_json::{Value, json};
 
 use super::cluster_access::Rejection;
@@ -25,6 +24,7 @@ use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasRespo
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 /// Kafka's other key for users and client IDs.
 const MUTATION_RATE_KEY: &str = "controller_mutation_rate";
@@ -128,7 +128,7 @@ fn entity(parts: &Parts<'_>) -> Checked<QuotaEntity> {
             return Err(Rejection::invalid(message));
         }
         let size = name.map_or(0, str::len);
-        check_size("An entity name", size, ResponseError::InvalidRequest)?;
+        check_size("An entity name", size, KafkaErrorCode::INVALID_REQUEST)?;
         *part = EntityName::of(name);
     }
     if entity.is_address() && parts.len() > 1 {

@@ -25,10 +25,7 @@ use crate::protocol::messages::{
 };
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{ErrorCode, PartitionIndex, TopicIdPartition};
-
-/// Kafka's code, which [`ErrorCode`] lacks.
-const LOG_DIR_NOT_FOUND: i16 = 57;
+use crate::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 
 /// The position in `log.dirs` of each partition's directory; `None` if it is not listed.
 type Wanted<'a> = BTreeMap<&'a TopicName, BTreeMap<PartitionIndex, Option<usize>>>;
@@ -50,10 +47,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             for (&partition, &directory) in partitions {
                 let topic = topic.as_ref().filter(|it| it.has_partition(partition));
                 let code = match (directory, topic.map(|it| it.topic_id)) {
-                    _ if !is_authorized => ErrorCode::ClusterAuthorizationFailed.code(),
-                    (None, _) => LOG_DIR_NOT_FOUND,
-                    (Some(at), _) if is_cordoned[at] => ErrorCode::InvalidReplicaAssignment.code(),
-                    (_, None) => ErrorCode::UnknownTopicOrPartition.code(),
+                    _ if !is_authorized => KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED.code(),
+                    (None, _) => KafkaErrorCode::LOG_DIR_NOT_FOUND.code(),
+                    (Some(at), _) if is_cordoned[at] => {
+                        KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT.code()
+                    }
+                    (_, None) => KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code(),
                     (Some(directory), Some(topic_id)) => {
                         let partition = TopicIdPartition {
                             topic_id,
@@ -61,7 +60,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                         };
                         items.push((partition, directory));
                         slots.push((results.len(), result.partitions.len()));
-                        ErrorCode::None.code()
+                        KafkaErrorCode::NONE.code()
                     }
                 };
                 let entry = AlterReplicaLogDirPartitionResult::default();
@@ -76,7 +75,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         }
         for (result, directories) in results.iter().zip(wanted.values()) {
             for (entry, directory) in result.partitions.iter().zip(directories.values()) {
-                call.count_error(ErrorCode::from_code(entry.error_code));
+                call.count_error(KafkaErrorCode::from_code(entry.error_code).narrowed());
                 call.audit_change(
                     Resource::Topic(&result.topic_name),
                     entry.error_code,

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::ResponseError::CoordinatorNotAvailable;
 use serde_json::{Value, json};
 
 use super::group_access::message_of;
@@ -18,7 +17,7 @@ use crate::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOf
 use crate::protocol::{CheckedBody, to_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{TopicId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterShareGroupOffsetsRequest = call.decode(body)?;
@@ -68,7 +67,7 @@ async fn alter(
     // Clients retry only the errors of the whole request, which is safe to repeat.
     if let Some(failure) = failures
         .values()
-        .find(|it| it.error == CoordinatorNotAvailable)
+        .find(|it| it.error == KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)
     {
         return Err(failure.clone());
     }

@@ -7,9 +7,6 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use kafka_protocol::ResponseError::{
-    DuplicateResource, UnacceptableCredential, UnsupportedSaslMechanism,
-};
 use serde_json::json;
 
 use super::cluster_access::Rejection;
@@ -24,6 +21,7 @@ use crate::protocol::{CheckedBody, StrBytes};
 use crate::security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 /// The first change that a request has for a user.
 struct Change<'a> {
@@ -82,7 +80,7 @@ fn by_user(request: &AlterUserScramCredentialsRequest) -> BTreeMap<&StrBytes, Ch
 }
 
 fn unacceptable(message: &str) -> Rejection {
-    Rejection::new(UnacceptableCredential.code(), message)
+    Rejection::new(KafkaErrorCode::UNACCEPTABLE_CREDENTIAL.code(), message)
 }
 
 fn validate(user: &str, change: &Change<'_>) -> Checked<SecurityRecord> {
@@ -90,13 +88,19 @@ fn validate(user: &str, change: &Change<'_>) -> Checked<SecurityRecord> {
         return Err(unacceptable("Username must not be empty"));
     }
     let mechanism = ScramMechanism::from_code(change.mechanism).ok_or_else(|| {
-        Rejection::new(UnsupportedSaslMechanism.code(), "Unknown SCRAM mechanism")
+        Rejection::new(
+            KafkaErrorCode::UNSUPPORTED_SASL_MECHANISM.code(),
+            "Unknown SCRAM mechanism",
+        )
     })?;
     let credential = change.upsertion.map(|it| derive(mechanism, it));
     let credential = credential.transpose()?;
     if change.is_repeated {
         let message = "A user credential cannot be altered twice in the same request";
-        return Err(Rejection::new(DuplicateResource.code(), message));
+        return Err(Rejection::new(
+            KafkaErrorCode::DUPLICATE_RESOURCE.code(),
+            message,
+        ));
     }
     Ok(SecurityRecord::Credential {
         user: user.to_owned(),
@@ -106,8 +110,16 @@ fn validate(user: &str, change: &Change<'_>) -> Checked<SecurityRecord> {
 }
 
 fn derive(mechanism: ScramMechanism, given: &ScramCredentialUpsertion) -> Checked<ScramCredential> {
-    check_size("A user name", given.name.len(), UnacceptableCredential)?;
-    check_size("A salt", given.salt.len(), UnacceptableCredential)?;
+    check_size(
+        "A user name",
+        given.name.len(),
+        KafkaErrorCode::UNACCEPTABLE_CREDENTIAL,
+    )?;
+    check_size(
+        "A salt",
+        given.salt.len(),
+        KafkaErrorCode::UNACCEPTABLE_CREDENTIAL,
+    )?;
     if given.iterations < ITERATIONS_MIN {
         return Err(unacceptable("Too few iterations"));
     }

@@ -8,14 +8,13 @@
 //! From v5, a client can name the cluster and node that it expects. It gets REBOOTSTRAP_REQUIRED if
 //! the address now belongs to another one (KIP-1242).
 
-use kafka_protocol::ResponseError;
-
 use crate::metrics::Stage;
 use crate::protocol::latest::ApiVersionsRequest;
 use crate::protocol::messages::ApiVersionsResponse;
 use crate::protocol::{CheckedBody, api_versions_response_at, is_client_software_valid};
 use crate::server::controller_listener::CONTROLLER_APIS;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, ready};
+use crate::types::KafkaErrorCode;
 
 /// From this version on the client says what it is.
 const CLIENT_SOFTWARE_VERSION_MIN: i16 = 3;
@@ -42,16 +41,16 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
     Ok(ready(header.encode_response(&response)?))
 }
 
-fn check(call: &Call, request: &ApiVersionsRequest) -> Result<(), ResponseError> {
+fn check(call: &Call, request: &ApiVersionsRequest) -> Result<(), KafkaErrorCode> {
     let is_valid = call.header.api_version < CLIENT_SOFTWARE_VERSION_MIN
         || is_client_software_valid(&request.client_software_name)
             && is_client_software_valid(&request.client_software_version);
     if !is_valid || request.cluster_id.is_some() != (request.node_id != -1) {
-        return Err(ResponseError::InvalidRequest);
+        return Err(KafkaErrorCode::INVALID_REQUEST);
     }
     let this_node = (&*call.node.cluster_id, call.node.config.node_id);
     match request.cluster_id.as_deref() {
-        Some(id) if (id, request.node_id) != this_node => Err(ResponseError::RebootstrapRequired),
+        Some(id) if (id, request.node_id) != this_node => Err(KafkaErrorCode::REBOOTSTRAP_REQUIRED),
         _ => Ok(()),
     }
 }

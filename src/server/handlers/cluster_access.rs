@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::ResponseError;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -13,7 +12,7 @@ use crate::protocol::messages::TopicName;
 use crate::quorum::{QuorumReply, QuorumRequest};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
-use crate::types::{DirectoryId, ErrorCode, NodeId};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId};
 
 /// Bytes of the per-partition results of one request. Each result repeats its topic's name.
 const RESULTS_SIZE_MAX: usize = 8 << 20;
@@ -40,17 +39,17 @@ impl Rejection {
     }
 
     pub(super) fn invalid(message: impl Into<String>) -> Rejection {
-        Rejection::new(ErrorCode::InvalidRequest.code(), message)
+        Rejection::new(KafkaErrorCode::INVALID_REQUEST.code(), message)
     }
 
     pub(super) fn unexpected_reply() -> Rejection {
         let message = "The controller's reply does not match the request.";
-        Rejection::new(ErrorCode::UnknownServerError.code(), message)
+        Rejection::new(KafkaErrorCode::UNKNOWN_SERVER_ERROR.code(), message)
     }
 }
 
-impl From<ErrorCode> for Rejection {
-    fn from(error: ErrorCode) -> Rejection {
+impl From<KafkaErrorCode> for Rejection {
+    fn from(error: KafkaErrorCode) -> Rejection {
         Rejection {
             code: error.code(),
             message: None,
@@ -91,14 +90,15 @@ impl Call {
     pub(super) fn authorize_on_cluster(&self, operation: Operation) -> Result<(), Rejection> {
         match self.is_authorized(operation, Resource::Cluster) {
             true => Ok(()),
-            false => Err(ErrorCode::ClusterAuthorizationFailed.into()),
+            false => Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED.into()),
         }
     }
 
     /// Rejects a change that the previous release could not read. `what` begins a sentence.
     pub(super) fn require_finalized(&self, what: &str) -> Result<(), Rejection> {
         let checked = self.node.shard.image().check_finalized(what);
-        checked.map_err(|message| Rejection::new(ErrorCode::UnsupportedVersion.code(), message))
+        checked
+            .map_err(|message| Rejection::new(KafkaErrorCode::UNSUPPORTED_VERSION.code(), message))
     }
 
     /// Checks a request to change partitions, given each topic's name and partition count.
@@ -109,11 +109,11 @@ impl Call {
     ) -> Result<(), Rejection> {
         self.authorize_on_cluster(Operation::Alter)?;
         if timeout_ms <= 0 {
-            return Err(ErrorCode::RequestTimedOut.into());
+            return Err(KafkaErrorCode::REQUEST_TIMED_OUT.into());
         }
         let sizes = topics.map(|(name, count)| (name.len() + RESULT_SIZE) * count);
         if sizes.sum::<usize>() > RESULTS_SIZE_MAX {
-            return Err(ErrorCode::PolicyViolation.into());
+            return Err(KafkaErrorCode::POLICY_VIOLATION.into());
         }
         Ok(())
     }
@@ -146,7 +146,7 @@ impl Call {
         let own = &*self.node.cluster_id;
         if let Some(other) = cluster_id.filter(|id| *id != own) {
             let message = format!("This is cluster {own}, but the request is for \"{other}\".");
-            let error = ResponseError::InconsistentClusterId;
+            let error = KafkaErrorCode::INCONSISTENT_CLUSTER_ID;
             return Err(Rejection::new(error.code(), message));
         }
         if voter_id < 0 || directory_id.is_nil() {

@@ -1,6 +1,5 @@
 //! Authorization of configuration resources, shared by the APIs that describe and alter them.
 
-use kafka_protocol::ResponseError;
 use serde_json::{Value, json};
 
 use crate::config::{DeadLetterTopic, StoreKey};
@@ -8,6 +7,7 @@ use crate::controller::{AlterResource, ConfigChange};
 use crate::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::Call;
+use crate::types::KafkaErrorCode;
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
 pub(super) const BROKER_LOGGER: i8 = 8;
@@ -22,7 +22,7 @@ pub(super) const DELETE: i8 = 1;
 pub(super) const APPEND: i8 = 2;
 
 /// Why a configuration resource is denied: Kafka's error and its message.
-pub(super) type Denial = (ResponseError, &'static str);
+pub(super) type Denial = (KafkaErrorCode, &'static str);
 
 /// Topics and groups have their own permissions; every other type belongs to the cluster.
 pub(super) fn resource_of(resource_type: i8, name: &str) -> Resource<'_> {
@@ -51,15 +51,15 @@ pub(super) fn authorize(
     let resource = resource_of(resource_type, name);
     let (error, message) = match resource {
         Resource::Topic(_) => (
-            ResponseError::TopicAuthorizationFailed,
+            KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
             "Topic authorization failed.",
         ),
         Resource::Group(_) => (
-            ResponseError::GroupAuthorizationFailed,
+            KafkaErrorCode::GROUP_AUTHORIZATION_FAILED,
             "Group authorization failed.",
         ),
         _ => (
-            ResponseError::ClusterAuthorizationFailed,
+            KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             "Cluster authorization failed.",
         ),
     };
@@ -90,7 +90,7 @@ pub(super) fn authorize_dead_letters(call: &Call, resource: &AlterResource) -> R
     };
     if has_denial {
         let message = "Naming a dead-letter topic requires WRITE on that topic.";
-        return Err((ResponseError::TopicAuthorizationFailed, message));
+        return Err((KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED, message));
     }
     Ok(())
 }

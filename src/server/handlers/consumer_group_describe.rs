@@ -1,8 +1,6 @@
 //! ConsumerGroupDescribe (69), versions 0-1: returns the epochs, members and assignments of KIP-848
 //! groups. A group of another type gets GROUP_ID_NOT_FOUND.
 
-use kafka_protocol::ResponseError;
-
 use super::group_access::message_of;
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
@@ -13,6 +11,7 @@ use crate::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescr
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ConsumerGroupDescribeRequest = call.decode(body)?;
@@ -52,7 +51,7 @@ async fn describe(call: &Call, group_id: &StrBytes) -> Result<DescribedGroup, Fa
         let message =
             "The group has described topic(s) that the client is not authorized to describe.";
         return Err(Failure::new(
-            ResponseError::TopicAuthorizationFailed,
+            KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
             message,
         ));
     }

@@ -6,8 +6,6 @@
 //! and `\Q...\E` are not supported. A known member can rejoin with epoch 0, which Kafka 4.1 fences
 //! until its session ends.
 
-use kafka_protocol::ResponseError;
-
 use super::group_access::message_of;
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
@@ -15,6 +13,7 @@ use crate::protocol::CheckedBody;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ConsumerGroupHeartbeatRequest = call.decode(body)?;
@@ -25,7 +24,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     {
         return call.reply_now(&failed(
             &call,
-            ResponseError::TopicAuthorizationFailed.into(),
+            KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.into(),
         ));
     }
     let asked = call.ask_group(

@@ -11,7 +11,7 @@ use crate::config::{CORDONED_LOG_DIRS, VALUE_SIZE_MAX};
 use crate::controller::{AlterResource, ConfigChange};
 use crate::metadata::{ConfigResource, ConfigResourceType};
 use crate::server::dispatch::Call;
-use crate::types::{ErrorCode, NodeId};
+use crate::types::{KafkaErrorCode, NodeId};
 
 /// How long a response waits for the heartbeat that reports a change.
 const REPORT_TIME_MAX: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ impl Call {
                  specified: [{CORDONED_LOG_DIRS}]"
             )));
         };
-        let code = ErrorCode::InvalidConfig.code();
+        let code = KafkaErrorCode::INVALID_CONFIG.code();
         self.require_finalized(CORDONED_LOG_DIRS)
             .map_err(|rejection| Rejection { code, ..rejection })?;
         if node_id == self.node.config.node_id {

@@ -6,7 +6,6 @@
 //! limit on the number of ACLs gets POLICY_VIOLATION. A host with a `/` must be an address range
 //! (KIP-1276), which gets UNSUPPORTED_VERSION until an upgrade is finalized.
 
-use kafka_protocol::ResponseError;
 use serde_json::Value;
 
 use super::cluster_access::Rejection;
@@ -21,6 +20,7 @@ use crate::security::acl::{
 };
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreateAclsRequest = call.decode(body)?;
@@ -64,7 +64,7 @@ fn validate(creation: &AclCreation) -> Checked<Acl> {
         ("A host", creation.host.len()),
     ];
     for (what, size) in sizes {
-        check_size(what, size, ResponseError::InvalidRequest)?;
+        check_size(what, size, KafkaErrorCode::INVALID_REQUEST)?;
     }
     let (pattern_type, permission) = (creation.resource_pattern_type, creation.permission_type);
     let acl = Acl {

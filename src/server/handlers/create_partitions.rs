@@ -14,14 +14,14 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use crate::controller::{CreatePartitions, CreatePartitionsResult, GrownTopic};
+use crate::controller::{CreatePartitions, GrownTopic, PartitionCreation};
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreatePartitionsRequest = call.decode(body)?;
@@ -36,8 +36,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         };
         let created = match request.timeout_ms {
             _ if allowed.is_empty() => Some(Ok(Vec::new())),
-            1.. => call.node.shard.create_partitions(asked).await,
-            _ => Some(Err(ErrorCode::RequestTimedOut)),
+            1.. => call.node.shard.submit_create_partitions(asked).await,
+            _ => Some(Err(KafkaErrorCode::REQUEST_TIMED_OUT)),
         };
         let created = created.ok_or(CloseReason::Stopping)?;
         let mut results = created.unwrap_or_else(|error| failed(&allowed, error));
@@ -52,14 +52,14 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 || json!({ "partitions": counts.get(result.name.as_str()) }),
             );
         }
-        results.extend(failed(&denied, ErrorCode::TopicAuthorizationFailed));
+        results.extend(failed(&denied, KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED));
         let results = results.into_iter().map(|result| response(&call, result));
         call.finish(&CreatePartitionsResponse::default().with_results(results.collect()))
     }))
 }
 
-fn failed(topics: &[CreatePartitionsTopic], error: ErrorCode) -> Vec<CreatePartitionsResult> {
-    let results = topics.iter().map(|topic| CreatePartitionsResult {
+fn failed(topics: &[CreatePartitionsTopic], error: KafkaErrorCode) -> Vec<PartitionCreation> {
+    let results = topics.iter().map(|topic| PartitionCreation {
         name: topic.name.to_string(),
         error,
         message: None,
@@ -80,7 +80,7 @@ fn grown_topic(topic: &CreatePartitionsTopic) -> GrownTopic {
     }
 }
 
-fn response(call: &Call, result: CreatePartitionsResult) -> CreatePartitionsTopicResult {
+fn response(call: &Call, result: PartitionCreation) -> CreatePartitionsTopicResult {
     call.count_error(result.error);
     CreatePartitionsTopicResult::default()
         .with_name(TopicName(StrBytes::from_string(result.name)))

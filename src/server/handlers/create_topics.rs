@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::config_access::audited_setting;
 use crate::config::{RESTORED_FROM, TopicDescription};
-use crate::controller::{CreateTopicResult, CreateTopics, ManualAssignment, NewTopic};
+use crate::controller::{CreateTopics, ManualAssignment, NewTopic, TopicCreation};
 use crate::protocol::messages::create_topics_request::CreatableTopic;
 use crate::protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
@@ -24,7 +24,7 @@ use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, Topic
 use crate::protocol::{CheckedBody, StrBytes, to_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreateTopicsRequest = call.decode(body)?;
@@ -49,7 +49,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         };
         let created = match allowed.is_empty() {
             true => Some(Ok(Vec::new())),
-            false => call.node.shard.create_topics(asked).await,
+            false => call.node.shard.submit_create_topics(asked).await,
         };
         let created = created.ok_or(CloseReason::Stopping)?;
         let description = call.node.shard.broker_settings().describe_topics();
@@ -79,10 +79,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 fn denial(call: &Call, topic: &CreatableTopic) -> Option<CreatableTopicResult> {
     let is_restore = topic.configs.iter().any(|it| &*it.name == RESTORED_FROM);
     let (error, message) = if !call.may_create_topic(&topic.name) {
-        (ErrorCode::TopicAuthorizationFailed, "Authorization failed.")
+        (
+            KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            "Authorization failed.",
+        )
     } else if is_restore && !call.is_authorized(Operation::Alter, Resource::Cluster) {
         let message = "Restoring a topic requires ALTER on the cluster.";
-        (ErrorCode::ClusterAuthorizationFailed, message)
+        (KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED, message)
     } else {
         return None;
     };
@@ -110,8 +113,8 @@ fn audit(call: &Call, topics: &[CreatableTopic], results: &[CreatableTopicResult
 
 fn late(call: &Call, request: &CreateTopicsRequest) -> Vec<CreatableTopicResult> {
     let topics = request.topics.iter().map(|topic| {
-        call.count_error(ErrorCode::RequestTimedOut);
-        failed(&topic.name, ErrorCode::RequestTimedOut)
+        call.count_error(KafkaErrorCode::REQUEST_TIMED_OUT);
+        failed(&topic.name, KafkaErrorCode::REQUEST_TIMED_OUT)
     });
     topics.collect()
 }
@@ -137,7 +140,7 @@ fn new_topic(call: &Call, topic: &CreatableTopic) -> NewTopic {
     }
 }
 
-fn failed(name: &TopicName, error: ErrorCode) -> CreatableTopicResult {
+fn failed(name: &TopicName, error: KafkaErrorCode) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(name.clone())
         .with_error_code(error.code())
@@ -149,15 +152,15 @@ fn failed(name: &TopicName, error: ErrorCode) -> CreatableTopicResult {
 fn response(
     call: &Call,
     description: &TopicDescription,
-    result: CreateTopicResult,
+    result: TopicCreation,
 ) -> CreatableTopicResult {
     let resource = Resource::Topic(&result.name);
     if !result.error.is_error() && !call.is_permitted(Operation::DescribeConfigs, resource) {
         let name = TopicName(StrBytes::from_string(result.name));
-        return failed(&name, ErrorCode::None)
+        return failed(&name, KafkaErrorCode::NONE)
             .with_topic_id(to_uuid(result.topic_id))
             .with_error_message(None)
-            .with_topic_config_error_code(ErrorCode::TopicAuthorizationFailed.code());
+            .with_topic_config_error_code(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.code());
     }
     let configs = match result.error.is_error() {
         true => Vec::new(),

@@ -22,7 +22,7 @@ use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, Top
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::DeleteRecordsItem;
-use crate::types::{ErrorCode, Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Offset, TopicIdPartition};
 
 /// The low watermark of an answer with an error.
 const NO_LOW_WATERMARK: Offset = -1;
@@ -56,7 +56,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                     Some(error) => Err(error),
                     None => deleted.next().expect("an answer for each item"),
                 };
-                let error = result.err().unwrap_or(ErrorCode::None);
+                let error = result.err().unwrap_or(KafkaErrorCode::NONE);
                 call.count_error(error);
                 call.audit_change(
                     Resource::Topic(&name),
@@ -81,15 +81,15 @@ fn item(
     name: &str,
     partition: i32,
     before_offset: Offset,
-) -> Result<DeleteRecordsItem, ErrorCode> {
+) -> Result<DeleteRecordsItem, KafkaErrorCode> {
     if !call.is_authorized(Operation::Delete, Resource::Topic(name)) {
-        return Err(ErrorCode::TopicAuthorizationFailed);
+        return Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED);
     }
     let view = call.node.shard.topic_by_name(name);
     let view = view.filter(|view| view.has_partition(partition));
-    let view = view.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let view = view.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     if is_internal_topic(name) {
-        return Err(ErrorCode::InvalidTopicException);
+        return Err(KafkaErrorCode::INVALID_TOPIC_EXCEPTION);
     }
     Ok(DeleteRecordsItem {
         partition: TopicIdPartition {

@@ -6,13 +6,13 @@
 
 use serde_json::json;
 
-use crate::controller::{DeleteTopicResult, DeleteTopics, TopicReference};
+use crate::controller::{DeleteTopics, TopicDeletion, TopicReference};
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{KafkaErrorCode, TopicId};
 
 /// From this version on topics are named one by one, by name or id.
 const TOPIC_STATE_VERSION_MIN: i16 = 6;
@@ -36,12 +36,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         };
         let deleted = match request.timeout_ms {
             _ if topics.is_empty() => Some(Ok(Vec::new())),
-            1.. => call.node.shard.delete_topics(asked).await,
-            _ => Some(Err(ErrorCode::RequestTimedOut)),
+            1.. => call.node.shard.submit_delete_topics(asked).await,
+            _ => Some(Err(KafkaErrorCode::REQUEST_TIMED_OUT)),
         };
         let deleted = deleted.ok_or(CloseReason::Stopping)?;
         let results = deleted.unwrap_or_else(|error| {
-            let failed = topics.into_iter().map(|topic| DeleteTopicResult {
+            let failed = topics.into_iter().map(|topic| TopicDeletion {
                 name: topic.name,
                 topic_id: topic.topic_id,
                 error,
@@ -82,7 +82,7 @@ fn references(call: &Call, request: &DeleteTopicsRequest) -> Vec<TopicReference>
 
 /// Deleting needs DELETE on the cluster, or DESCRIBE and DELETE on the topic. The name behind an
 /// ID is revealed only to a client that may describe the topic.
-fn denial(call: &Call, topic: &TopicReference) -> Option<DeleteTopicResult> {
+fn denial(call: &Call, topic: &TopicReference) -> Option<TopicDeletion> {
     if call.is_permitted(Operation::Delete, Resource::Cluster) {
         return None;
     }
@@ -93,10 +93,10 @@ fn denial(call: &Call, topic: &TopicReference) -> Option<DeleteTopicResult> {
     };
     let Some(name) = topic.name.clone().or_else(by_id) else {
         // The controller may know an ID that this broker cannot authorize yet, and must not get it.
-        return (topic.topic_id != TopicId::ZERO).then(|| DeleteTopicResult {
+        return (topic.topic_id != TopicId::ZERO).then(|| TopicDeletion {
             name: None,
             topic_id: topic.topic_id,
-            error: ErrorCode::UnknownTopicId,
+            error: KafkaErrorCode::UNKNOWN_TOPIC_ID,
             message: Some("This server does not host this topic ID.".to_owned()),
         });
     };
@@ -109,10 +109,10 @@ fn denial(call: &Call, topic: &TopicReference) -> Option<DeleteTopicResult> {
     let is_unknown = || call.node.shard.topic_by_name(&name).is_none();
     let error = match (may_describe, may_delete) {
         (true, true) => return None,
-        (true, false) if is_unknown() => ErrorCode::UnknownTopicOrPartition,
-        _ => ErrorCode::TopicAuthorizationFailed,
+        (true, false) if is_unknown() => KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        _ => KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
     };
-    Some(DeleteTopicResult {
+    Some(TopicDeletion {
         name: (may_describe || topic.name.is_some()).then_some(name),
         topic_id: topic.topic_id,
         error,
@@ -120,12 +120,12 @@ fn denial(call: &Call, topic: &TopicReference) -> Option<DeleteTopicResult> {
     })
 }
 
-fn response(call: &Call, result: DeleteTopicResult) -> DeletableTopicResult {
+fn response(call: &Call, result: TopicDeletion) -> DeletableTopicResult {
     let error = match result.error {
-        ErrorCode::TopicDeletionDisabled
+        KafkaErrorCode::TOPIC_DELETION_DISABLED
             if call.header.api_version < DELETION_DISABLED_VERSION_MIN =>
         {
-            ErrorCode::InvalidRequest
+            KafkaErrorCode::INVALID_REQUEST
         }
         error => error,
     };

@@ -16,7 +16,7 @@ use crate::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuota
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
@@ -88,7 +88,7 @@ fn filter(components: &[ComponentData]) -> Checked<Filter<'_>> {
         if ![USER_ENTITY, CLIENT_ID_ENTITY, IP_ENTITY].contains(&entity_type) {
             let message = format!("Unsupported entity type {entity_type}");
             return Err(Rejection::new(
-                ErrorCode::UnsupportedVersion.code(),
+                KafkaErrorCode::UNSUPPORTED_VERSION.code(),
                 message,
             ));
         }

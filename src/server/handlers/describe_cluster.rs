@@ -15,7 +15,7 @@ use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeCluste
 use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// The request's endpoint type for brokers.
 const BROKERS: i8 = 1;
@@ -62,14 +62,14 @@ fn check(call: &Call, endpoint_type: i8) -> Result<(), Rejection> {
         (other, _) => {
             let message = format!("Unsupported endpoint type {other}");
             return Err(Rejection::new(
-                ErrorCode::UnsupportedEndpointType.code(),
+                KafkaErrorCode::UNSUPPORTED_ENDPOINT_TYPE.code(),
                 message,
             ));
         }
     };
     let error = match call.header.api_version {
-        0 => ErrorCode::InvalidRequest,
-        _ => ErrorCode::MismatchedEndpointType,
+        0 => KafkaErrorCode::INVALID_REQUEST,
+        _ => KafkaErrorCode::MISMATCHED_ENDPOINT_TYPE,
     };
     let message = format!(
         "The request was sent to an endpoint of type {own}, but we wanted an endpoint of type \

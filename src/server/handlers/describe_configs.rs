@@ -17,7 +17,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 
 use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS, NO_CLIENT_METRICS};
 use super::logger_configs;
@@ -39,6 +38,7 @@ use crate::protocol::{CheckedBody, StrBytes, encode_described_configs};
 use crate::server::answer::Answer;
 use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 /// Resources of one request, at most: a few bytes of a request become kilobytes of its answer.
 const RESOURCES_MAX: usize = 10_000;
@@ -165,10 +165,10 @@ fn bound_metrics_listener(
     Some(entry.with_read_only(true))
 }
 
-type Failure = (ResponseError, Option<String>);
+type Failure = (KafkaErrorCode, Option<String>);
 
 fn invalid(message: String) -> Failure {
-    (ResponseError::InvalidRequest, Some(message))
+    (KafkaErrorCode::INVALID_REQUEST, Some(message))
 }
 
 /// What a client wants to see of each key.
@@ -237,9 +237,9 @@ impl Describer<'_> {
 
     fn topic(&self, name: &str) -> Result<Vec<Described>, Failure> {
         validate_topic_name(name)
-            .map_err(|message| (ResponseError::InvalidTopicException, Some(message)))?;
+            .map_err(|message| (KafkaErrorCode::INVALID_TOPIC_EXCEPTION, Some(message)))?;
         if self.image.topic_by_name(name).is_none() {
-            return Err((ResponseError::UnknownTopicOrPartition, None));
+            return Err((KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None));
         }
         let overrides = self.image.config(&ConfigResource::topic(name));
         let none = Overrides::new();

@@ -2,8 +2,6 @@
 //!
 //! An unknown group or one of another type has the state `Dead`, and from v6 GROUP_ID_NOT_FOUND.
 
-use kafka_protocol::ResponseError;
-
 use super::group_access::message_of;
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
@@ -12,6 +10,7 @@ use crate::protocol::messages::describe_groups_response::DescribedGroup;
 use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 /// The first version that reports a missing group as an error (KIP-1043).
 const NOT_FOUND_VERSION_MIN: i16 = 6;
@@ -38,7 +37,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 fn failed(call: &Call, failure: Failure) -> DescribedGroup {
-    if failure.error != ResponseError::GroupIdNotFound {
+    if failure.error != KafkaErrorCode::GROUP_ID_NOT_FOUND {
         return DescribedGroup::default().with_error_code(call.code_of(&failure));
     }
     let dead = DescribedGroup::default().with_group_state("Dead".into());

@@ -24,7 +24,7 @@ use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{DescribedLogDir, LogSize, MoveProgress, RemoteLogs};
-use crate::types::{ErrorCode, TopicIdPartition};
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// A size that is not known.
 const UNKNOWN_BYTES: i64 = -1;
@@ -32,7 +32,7 @@ const UNKNOWN_BYTES: i64 = -1;
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeLogDirsRequest = call.decode(body)?;
     if !call.is_authorized(Operation::Describe, Resource::Cluster) {
-        let error = ErrorCode::ClusterAuthorizationFailed;
+        let error = KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         call.count_error(error);
         return call.reply_now(&DescribeLogDirsResponse::default().with_error_code(error.code()));
     }
@@ -51,7 +51,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             .map(|(described, futures)| {
                 let is_cordoned = settings.is_cordoned(&described.state.path);
                 let result = result(described, futures, &remote_logs).with_is_cordoned(is_cordoned);
-                call.count_error(ErrorCode::from_code(result.error_code));
+                call.count_error(KafkaErrorCode::from_code(result.error_code));
                 result
             });
         call.finish(&DescribeLogDirsResponse::default().with_results(results.collect()))
@@ -104,7 +104,7 @@ fn result(
     let result = DescribeLogDirsResult::default().with_log_dir(absolute(&state.path));
     if state.offline.is_some() {
         return result
-            .with_error_code(ErrorCode::KafkaStorageError.code())
+            .with_error_code(KafkaErrorCode::KAFKA_STORAGE_ERROR.code())
             .with_total_bytes(UNKNOWN_BYTES)
             .with_usable_bytes(UNKNOWN_BYTES);
     }

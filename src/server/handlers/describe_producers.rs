@@ -18,10 +18,10 @@ use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersRespo
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{ErrorCode, TopicIdPartition};
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// Why a partition is not described, with a sentence where the whole topic is refused.
-type Refused = (ErrorCode, Option<String>);
+type Refused = (KafkaErrorCode, Option<String>);
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeProducersRequest = call.decode(body)?;
@@ -39,13 +39,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                     Ok(_) => {
                         let message =
                             "The partition appears more than once in the request.".to_owned();
-                        Some((ErrorCode::InvalidRequest, Some(message)))
+                        Some((KafkaErrorCode::INVALID_REQUEST, Some(message)))
                     }
                     Err(refused) => Some(refused),
                 });
             }
         }
-        let described = call.node.shard.describe_producers(asked).await;
+        let described = call.node.shard.query_producers(asked).await;
         let mut described = described.ok_or(CloseReason::Stopping)?.into_iter();
         let mut refused = refused.into_iter();
         let topics = request.topics.iter().map(|topic| {
@@ -70,22 +70,22 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 
 fn find(call: &Call, topic: &TopicRequest, number: i32) -> Result<TopicIdPartition, Refused> {
     validate_topic_name(&topic.name)
-        .map_err(|message| (ErrorCode::InvalidTopicException, Some(message)))?;
+        .map_err(|message| (KafkaErrorCode::INVALID_TOPIC_EXCEPTION, Some(message)))?;
     if !call.is_authorized(Operation::Read, Resource::Topic(&topic.name)) {
         let message = Some("Topic authorization failed.".to_owned());
-        return Err((ErrorCode::TopicAuthorizationFailed, message));
+        return Err((KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED, message));
     }
     let view = call.node.shard.topic_by_name(&topic.name).ok_or_else(|| {
         let message = "This server does not host this topic-partition.";
         let message = Some(message.to_owned());
-        (ErrorCode::UnknownTopicOrPartition, message)
+        (KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message)
     })?;
     match view.has_partition(number) {
         true => Ok(TopicIdPartition {
             topic_id: view.topic_id,
             partition: number,
         }),
-        false => Err((ErrorCode::UnknownTopicOrPartition, None)),
+        false => Err((KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None)),
     }
 }
 

@@ -18,7 +18,7 @@ use crate::protocol::{CheckedBody, StrBytes};
 use crate::quorum::{self, QuorumDescription, QuorumReply, QuorumRequest};
 use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// The first version with directory IDs and the voters' addresses.
 const NODES_VERSION_MIN: i16 = 2;
@@ -34,7 +34,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let failed = |code| DescribeQuorumResponse::default().with_error_code(code);
         let response = match call.ask_quorum(asked).await? {
             Ok(QuorumReply::Described(quorum)) => described(&call, &quorum),
-            Ok(_) => failed(call.counted(ErrorCode::UnknownServerError.code())),
+            Ok(_) => failed(call.counted(KafkaErrorCode::UNKNOWN_SERVER_ERROR.code())),
             Err(rejection) => failed(rejection.code).with_error_message(rejection.message),
         };
         call.finish(&response)
@@ -55,7 +55,7 @@ fn unknown_partitions(call: &Call, request: &DescribeQuorumRequest) -> DescribeQ
             let message = "The quorum replicates only __cluster_metadata-0.";
             PartitionData::default()
                 .with_partition_index(partition.partition_index)
-                .with_error_code(call.counted(ErrorCode::UnknownTopicOrPartition.code()))
+                .with_error_code(call.counted(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION.code()))
                 .with_error_message(Some(StrBytes::from_static_str(message)))
         });
         TopicData::default()

@@ -7,11 +7,6 @@
 //! From v1, a partition has its lag (KIP-1226): the unfinished offsets below the high watermark. It
 //! is -1 if the partition's leader does not respond within 5 seconds.
 
-use kafka_protocol::ResponseError::{
-    CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupAuthorizationFailed,
-    TopicAuthorizationFailed,
-};
-
 use super::group_access::{message_of, topic_denied};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
@@ -29,7 +24,7 @@ use crate::protocol::messages::TopicName;
 use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{TopicId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 const LAG_VERSION_MIN: i16 = 1;
 
@@ -74,7 +69,7 @@ fn named_topic(call: &Call, asked: RequestTopic) -> Topic {
     }
     let mut denied = topic(asked.topic_name, TopicId::ZERO, &asked.partitions);
     for partition in &mut denied.partitions {
-        partition.error_code = call.counted(TopicAuthorizationFailed.code());
+        partition.error_code = call.counted(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.code());
         partition.error_message = message_of(topic_denied());
     }
     denied
@@ -86,7 +81,7 @@ async fn initialized_topics(call: &Call, group_id: &StrBytes) -> Result<Vec<Topi
     let asked = call.ask_coordinator(partition, group_id.clone(), GroupCall::SharePartitions);
     let initialized: Vec<(TopicId, Vec<i32>)> = asked.await?;
     if !call.has_room_for(initialized.iter().map(|(_, it)| it.len()).sum(), 0) {
-        return Err(CoordinatorLoadInProgress.into());
+        return Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into());
     }
     let topics = initialized.into_iter().filter_map(|(topic_id, indexes)| {
         let name = shard.with_topic_name(topic_id, str::to_owned)?;
@@ -103,7 +98,7 @@ async fn describe(
     asked: Option<Vec<RequestTopic>>,
 ) -> Result<Vec<Topic>, Failure> {
     if !call.is_authorized(Operation::Describe, Resource::Group(group_id)) {
-        return Err(GroupAuthorizationFailed.into());
+        return Err(KafkaErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
     let mut topics: Vec<Topic> = match asked {
         Some(asked) => asked.into_iter().map(|it| named_topic(call, it)).collect(),
@@ -143,7 +138,9 @@ async fn describe(
                 described.leader_epoch = state.leader_epoch;
                 described.lag = ends.get(&key).and_then(|&end| state.lag(end)).unwrap_or(-1);
             }
-            Err(failure) if failure.error == CoordinatorNotAvailable => return Err(failure),
+            Err(failure) if failure.error == KafkaErrorCode::COORDINATOR_NOT_AVAILABLE => {
+                return Err(failure);
+            }
             // The partition does not exist.
             Err(_) => {}
         }

@@ -25,7 +25,7 @@ use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, to_uuid};
 use crate::server::answer::Answer;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{ErrorCode, TopicId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeTopicPartitionsRequest = call.decode(body)?;
@@ -64,10 +64,10 @@ fn answer(call: &Call, request: &DescribeTopicPartitionsRequest) -> Result<Answe
 
 fn denial(call: &Call, name: &str) -> DescribeTopicPartitionsResponseTopic {
     call.report_denial(Operation::Describe, Resource::Topic(name));
-    call.count_error(ErrorCode::TopicAuthorizationFailed);
+    call.count_error(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED);
     DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(name.to_owned()))))
-        .with_error_code(ErrorCode::TopicAuthorizationFailed.code())
+        .with_error_code(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.code())
         .with_topic_authorized_operations(OPERATIONS_NOT_ASKED)
 }
 
@@ -96,11 +96,11 @@ fn refused(
     error: CursorError,
 ) -> DescribeTopicPartitionsResponse {
     tracing::debug!(%error, "rejected a DescribeTopicPartitions request");
-    call.count_error(ErrorCode::InvalidRequest);
+    call.count_error(KafkaErrorCode::INVALID_REQUEST);
     let topics = request.topics.iter().map(|topic| {
         DescribeTopicPartitionsResponseTopic::default()
             .with_name(Some(topic.name.clone()))
-            .with_error_code(ErrorCode::InvalidRequest.code())
+            .with_error_code(KafkaErrorCode::INVALID_REQUEST.code())
             .with_topic_authorized_operations(OPERATIONS_NOT_ASKED)
     });
     DescribeTopicPartitionsResponse::default().with_topics(topics.collect())
@@ -113,9 +113,9 @@ fn topic_response(
 ) -> DescribeTopicPartitionsResponseTopic {
     let name = TopicName(StrBytes::from_string(paged.name.clone()));
     let error = match (&paged.topic, validate_topic_name(&paged.name)) {
-        (Some(_), _) => ErrorCode::None,
-        (None, Ok(())) => ErrorCode::UnknownTopicOrPartition,
-        (None, Err(_)) => ErrorCode::InvalidTopicException,
+        (Some(_), _) => KafkaErrorCode::NONE,
+        (None, Ok(())) => KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        (None, Err(_)) => KafkaErrorCode::INVALID_TOPIC_EXCEPTION,
     };
     call.count_error(error);
     let topic = paged.topic.as_ref();

@@ -3,14 +3,13 @@
 //! Topics that the client may not describe are left out. A transaction that is ending lists all of
 //! its partitions; Kafka lists only those whose markers are still missing.
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::transactions::{TransactionCall, TransactionResponse};
 use crate::protocol::messages::describe_transactions_response::TransactionState;
 use crate::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeTransactionsRequest = call.decode(body)?;
@@ -26,7 +25,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-async fn describe(call: &Call, id: StrBytes) -> Result<TransactionState, ResponseError> {
+async fn describe(call: &Call, id: StrBytes) -> Result<TransactionState, KafkaErrorCode> {
     call.authorize_transaction(Operation::Describe, &id)?;
     let shard = &call.node.shard;
     let asked = shard.ask_transaction_coordinator(id, TransactionCall::Describe);

@@ -5,8 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::ResponseError;
-
 use super::cluster_access::bounded;
 use super::security_access::{Checked, text};
 use crate::metadata::SecurityState;
@@ -20,6 +18,7 @@ use crate::protocol::messages::{
 };
 use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: Request = call.decode(body)?;
@@ -62,11 +61,11 @@ fn describe_user(state: &SecurityState, user: &str, is_repeated: bool) -> UserRe
     let result = UserResult::default().with_user(text(user));
     let (error, message) = match state.credentials.get(user) {
         _ if is_repeated => (
-            ResponseError::DuplicateResource,
+            KafkaErrorCode::DUPLICATE_RESOURCE,
             "Cannot describe SCRAM credentials for the same user twice in a single request",
         ),
         None => (
-            ResponseError::ResourceNotFound,
+            KafkaErrorCode::RESOURCE_NOT_FOUND,
             "Attempt to describe a user credential that does not exist",
         ),
         Some(credentials) => {

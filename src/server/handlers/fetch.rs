@@ -50,7 +50,7 @@ use crate::protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use crate::protocol::{
-    CheckedBody, FetchResponseParts, FetchTopicParts, FetchedPartition, from_uuid,
+    CheckedBody, FetchResponseBody, FetchTopicParts, FetchedPartition, from_uuid,
 };
 use crate::purgatory::{DelayedFetch, FetchStep};
 use crate::server::answer::{Answer, WINDOW_SIZE_MAX, grant};
@@ -61,7 +61,7 @@ use crate::shard::{
     DeferredRecords, DiskPath, FetchQuery, FetchReader, FetchWait, PartitionQuery, PartitionRead,
     TopicView,
 };
-use crate::types::{ErrorCode, ShardId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
@@ -109,7 +109,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let mut request: FetchRequest = call.decode(body)?;
     Ok(Box::pin(async move {
         let version = call.header.api_version;
-        let context = match call.node.shard.begin_fetch(version, &mut request).await {
+        let context = match call
+            .node
+            .shard
+            .begin_fetch_request(version, &mut request)
+            .await
+        {
             Ok(context) => context,
             Err(error) => return session_error(&call, error, NO_SESSION),
         };
@@ -117,11 +122,15 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             let partitions = request.topics.iter().map(|topic| topic.partitions.len());
             if !call.has_room_for(partitions.sum(), size_of::<FetchPartition>()) {
                 call.node.shard.evict_fetch_session(fetch.session_id());
-                return session_error(&call, ErrorCode::FetchSessionIdNotFound, NO_SESSION);
+                return session_error(
+                    &call,
+                    KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND,
+                    NO_SESSION,
+                );
             }
         } else if !call.quota.throttle_time.is_zero() {
             // Otherwise a client could evade its pause by reconnecting.
-            return session_error(&call, ErrorCode::None, NO_SESSION);
+            return session_error(&call, KafkaErrorCode::NONE, NO_SESSION);
         }
         let reading = read_enough(&call, &request).await?;
         answer(&call, request, reading, &context)
@@ -129,7 +138,11 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 /// An answer without partitions.
-fn session_error(call: &Call, error: ErrorCode, session_id: i32) -> Result<Answer, CloseReason> {
+fn session_error(
+    call: &Call,
+    error: KafkaErrorCode,
+    session_id: i32,
+) -> Result<Answer, CloseReason> {
     call.count_error(error);
     let mut parts = response(error, session_id, Vec::new());
     parts.throttle_time_ms = throttle_time_ms(call.quota.throttle_time);
@@ -253,9 +266,10 @@ impl Reading {
                 let view = found.as_ref().map_err(|&error| error);
                 let item = view.and_then(|view| item(call, request, view, partition));
                 let error = item.as_ref().err().copied();
-                reading.is_urgent |= error == Some(ErrorCode::InvalidRequest);
+                reading.is_urgent |= error == Some(KafkaErrorCode::INVALID_REQUEST);
                 reading.is_urgent |= replicates && error.is_some();
-                let unread = PartitionRead::failed(error.unwrap_or(ErrorCode::UnknownServerError));
+                let unread =
+                    PartitionRead::failed(error.unwrap_or(KafkaErrorCode::UNKNOWN_SERVER_ERROR));
                 reading.reads.push(unread);
                 if let Ok(mut item) = item {
                     if replicates {
@@ -396,14 +410,14 @@ fn find_topic(
     topic: &FetchTopic,
     by_id: bool,
     is_follower: bool,
-) -> Result<TopicView, ErrorCode> {
+) -> Result<TopicView, KafkaErrorCode> {
     let shard = &call.node.shard;
-    let denied = Err(ErrorCode::TopicAuthorizationFailed);
+    let denied = Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED);
     if is_follower && !call.is_authorized(Operation::ClusterAction, Resource::Cluster) {
         denied
     } else if by_id {
         let view = shard.topic(from_uuid(topic.topic_id));
-        let view = view.ok_or(ErrorCode::UnknownTopicId)?;
+        let view = view.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_ID)?;
         match is_follower || call.is_authorized_on_topic_id(Operation::Read, view.topic_id) {
             true => Ok(view),
             false => denied,
@@ -413,7 +427,7 @@ fn find_topic(
     } else {
         shard
             .topic_by_name(&topic.topic)
-            .ok_or(ErrorCode::UnknownTopicOrPartition)
+            .ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 }
 
@@ -422,18 +436,18 @@ fn item(
     request: &FetchRequest,
     view: &TopicView,
     partition: &FetchPartition,
-) -> Result<PartitionQuery, ErrorCode> {
+) -> Result<PartitionQuery, KafkaErrorCode> {
     let key = TopicIdPartition {
         topic_id: view.topic_id,
         partition: partition.partition,
     };
     if !call.node.shard.has_partition(key) {
-        return Err(ErrorCode::UnknownTopicOrPartition);
+        return Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
     let is_known = matches!(request.isolation_level, READ_UNCOMMITTED | READ_COMMITTED);
     let size_max = usize::try_from(partition.partition_max_bytes);
     let (Ok(size_max), 0.., true) = (size_max, request.max_bytes, is_known) else {
-        return Err(ErrorCode::InvalidRequest);
+        return Err(KafkaErrorCode::INVALID_REQUEST);
     };
     Ok(PartitionQuery {
         partition: key,
@@ -461,7 +475,7 @@ fn answer(
             let id = shard.open_fetch_session(version, &request.topics, answers);
             (id, None)
         }
-        FetchContext::Incremental(fetch) => match fetch.finish(answers) {
+        FetchContext::Incremental(fetch) => match fetch.finish_request(answers) {
             Ok(selected) => (fetch.session_id(), Some(selected)),
             Err(error) => return session_error(call, error, fetch.session_id()),
         },
@@ -496,7 +510,7 @@ fn answer(
             });
         }
     }
-    let mut parts = response(ErrorCode::None, session_id, topics);
+    let mut parts = response(KafkaErrorCode::NONE, session_id, topics);
     name_leaders(call, &mut parts);
     let frame = parts.encode_for(&call.header)?;
     Ok(Answer::with_deferred(frame, deferred, reading.memory))
@@ -514,8 +528,12 @@ fn session_answer(read: &PartitionRead) -> PartitionAnswer {
     }
 }
 
-fn response(error: ErrorCode, session_id: i32, topics: Vec<FetchTopicParts>) -> FetchResponseParts {
-    FetchResponseParts {
+fn response(
+    error: KafkaErrorCode,
+    session_id: i32,
+    topics: Vec<FetchTopicParts>,
+) -> FetchResponseBody {
+    FetchResponseBody {
         throttle_time_ms: 0,
         error,
         session_id,
@@ -525,7 +543,7 @@ fn response(error: ErrorCode, session_id: i32, topics: Vec<FetchTopicParts>) -> 
 }
 
 /// Where to go with an error that another leader may cure.
-fn name_leaders(call: &Call, parts: &mut FetchResponseParts) {
+fn name_leaders(call: &Call, parts: &mut FetchResponseBody) {
     if call.header.api_version < CURRENT_LEADER_VERSION_MIN {
         return;
     }
@@ -534,9 +552,12 @@ fn name_leaders(call: &Call, parts: &mut FetchResponseParts) {
         let (topic_id, partitions) = (topic.topic_id, &mut topic.partitions);
         for partition in partitions {
             let data = &mut partition.data;
-            let is_moved = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch]
-                .iter()
-                .any(|error| error.code() == data.error_code);
+            let is_moved = [
+                KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
+                KafkaErrorCode::FENCED_LEADER_EPOCH,
+            ]
+            .iter()
+            .any(|error| error.code() == data.error_code);
             let key = TopicIdPartition {
                 topic_id,
                 partition: data.partition_index,
@@ -566,16 +587,18 @@ fn partition_data(
 ) -> PartitionData {
     call.count_error(read.error);
     let error = match read.error {
-        ErrorCode::KafkaStorageError if call.header.api_version < STORAGE_ERROR_VERSION_MIN => {
-            ErrorCode::NotLeaderOrFollower
+        KafkaErrorCode::KAFKA_STORAGE_ERROR
+            if call.header.api_version < STORAGE_ERROR_VERSION_MIN =>
+        {
+            KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
         }
         error => error,
     };
     // Null where nobody asked for them, and with an error of the partition itself.
     let has_aborted = match read.error {
-        ErrorCode::UnknownTopicOrPartition
-        | ErrorCode::UnknownTopicId
-        | ErrorCode::TopicAuthorizationFailed => true,
+        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        | KafkaErrorCode::UNKNOWN_TOPIC_ID
+        | KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED => true,
         _ => request.isolation_level == READ_COMMITTED && !read.ends_the_wait(),
     };
     let aborted = read.aborted.iter().map(|aborted| {

@@ -8,8 +8,6 @@
 //! partition has no leader that the client can reach. From v4, a request can carry several keys
 //! (KIP-699). The key of a share partition is `group:topicId:partition`.
 
-use kafka_protocol::ResponseError;
-
 use super::topology::{BrokerNode, NO_BROKER, Topology};
 use crate::coordinator::share::SharePartitionKey;
 use crate::metadata::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
@@ -19,7 +17,7 @@ use crate::protocol::{CheckedBody, StrBytes, coordinator_partition};
 use crate::server::answer::Answer;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::TopicIdPartition;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// The first version in which a request carries a list of keys.
 const KEY_LIST_VERSION_MIN: i16 = 4;
@@ -43,32 +41,32 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let shard = &call.node.shard;
         let topic = topic_of(key_type);
         if shard.topic_by_name(topic).is_none() && keys.iter().any(is_allowed) {
-            let created = shard.auto_create(vec![topic.to_owned()]);
+            let created = shard.auto_create_topics(vec![topic.to_owned()]);
             created.await.ok_or(CloseReason::Stopping)?;
         }
         respond(&call, key_type, keys)
     }))
 }
 
-fn authorize(call: &Call, key_type: i8, key: &str) -> Result<(), ResponseError> {
+fn authorize(call: &Call, key_type: i8, key: &str) -> Result<(), KafkaErrorCode> {
     let (resource, denied) = match key_type {
         GROUP => (
             Resource::Group(key),
-            ResponseError::GroupAuthorizationFailed,
+            KafkaErrorCode::GROUP_AUTHORIZATION_FAILED,
         ),
         TRANSACTION => (
             Resource::TransactionalId(key),
-            ResponseError::TransactionalIdAuthorizationFailed,
+            KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         ),
         SHARE if call.header.api_version >= SHARE_VERSION_MIN => {
             if !call.is_authorized(Operation::ClusterAction, Resource::Cluster) {
-                return Err(ResponseError::ClusterAuthorizationFailed);
+                return Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED);
             }
             return SharePartitionKey::parse(key)
                 .map(drop)
-                .ok_or(ResponseError::InvalidRequest);
+                .ok_or(KafkaErrorCode::INVALID_REQUEST);
         }
-        _ => return Err(ResponseError::InvalidRequest),
+        _ => return Err(KafkaErrorCode::INVALID_REQUEST),
     };
     match call.is_authorized(Operation::Describe, resource) {
         true => Ok(()),
@@ -101,13 +99,13 @@ fn locate<'a>(
     topology: &'a Topology,
     key_type: i8,
     key: &str,
-) -> Result<&'a BrokerNode, ResponseError> {
+) -> Result<&'a BrokerNode, KafkaErrorCode> {
     authorize(call, key_type, key)?;
     // A partition number has several spellings, which must not hash differently.
     let share_key = SharePartitionKey::parse(key).filter(|_| key_type == SHARE);
     let canonical = share_key.map(|it| it.to_string());
     let key = canonical.as_deref().unwrap_or(key);
-    leader(topology, topic_of(key_type), key).ok_or(ResponseError::CoordinatorNotAvailable)
+    leader(topology, topic_of(key_type), key).ok_or(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)
 }
 
 fn respond(call: &Call, key_type: i8, keys: Vec<StrBytes>) -> Result<Answer, CloseReason> {

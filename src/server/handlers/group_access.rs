@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Encodable;
 
 use crate::coordinator::Failure;
@@ -13,7 +12,7 @@ use crate::protocol::messages::TopicName;
 use crate::protocol::{Api, StrBytes, from_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::Call;
-use crate::types::{TopicId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 /// The largest part of a response that one group may take, in bytes.
 const GROUP_RESPONSE_SIZE_MAX: usize = 100 << 20;
@@ -29,7 +28,7 @@ pub(super) fn message_of(failure: Failure) -> Option<StrBytes> {
 
 pub(super) fn topic_denied() -> Failure {
     Failure::new(
-        ResponseError::TopicAuthorizationFailed,
+        KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
         "Topic authorization failed.",
     )
 }
@@ -40,12 +39,12 @@ impl Call {
         if !self.is_authorized(operation, Resource::Group(id)) {
             let message = "Group authorization failed.";
             Err(Failure::new(
-                ResponseError::GroupAuthorizationFailed,
+                KafkaErrorCode::GROUP_AUTHORIZATION_FAILED,
                 message,
             ))
         } else if id.is_empty() {
             Err(Failure::new(
-                ResponseError::InvalidGroupId,
+                KafkaErrorCode::INVALID_GROUP_ID,
                 "The group id is invalid.",
             ))
         } else {
@@ -89,9 +88,9 @@ impl Call {
                     | GroupCall::DescribeStreams
             );
         let asked = if !self.is_authorized(operation, Resource::Group(&group_id)) {
-            Err(ResponseError::GroupAuthorizationFailed)
+            Err(KafkaErrorCode::GROUP_AUTHORIZATION_FAILED)
         } else if needs_id && group_id.is_empty() {
-            Err(ResponseError::InvalidGroupId)
+            Err(KafkaErrorCode::INVALID_GROUP_ID)
         } else {
             let partition = self.node.shard.group_partition(&group_id);
             Ok(self.ask_coordinator(partition, group_id, call))
@@ -145,21 +144,18 @@ impl Call {
     pub(super) fn admit<T: Encodable>(&self, part: T) -> Result<T, Failure> {
         let size = part.compute_size(self.header.api_version).unwrap_or(0);
         if size > GROUP_RESPONSE_SIZE_MAX {
-            return Err(ResponseError::MessageTooLarge.into());
+            return Err(KafkaErrorCode::MESSAGE_TOO_LARGE.into());
         }
         // One large group must fit however small the budget is.
         match self.has_room_for(1, size.min(self.node.decoded_memory.capacity() / 2)) {
             true => Ok(part),
-            false => Err(ResponseError::CoordinatorLoadInProgress.into()),
+            false => Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into()),
         }
     }
 
     /// Counts an error code of the response, and returns it.
     pub(super) fn counted(&self, code: i16) -> i16 {
-        if code != 0 {
-            let api_key = self.header.api_key.code();
-            self.node.shard.metrics().count_error_code(api_key, code);
-        }
+        self.count_error(KafkaErrorCode::from_code(code));
         code
     }
 

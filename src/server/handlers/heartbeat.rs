@@ -2,13 +2,12 @@
 //!
 //! As in Kafka, it succeeds while the coordinator is loading.
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: HeartbeatRequest = call.decode(body)?;
@@ -16,7 +15,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let asked = call.ask_group::<()>(Operation::Read, group_id, GroupCall::Heartbeat(request));
     Ok(Box::pin(async move {
         let failure = asked.await.err();
-        let failure = failure.filter(|it| it.error != ResponseError::CoordinatorLoadInProgress);
+        let failure = failure.filter(|it| it.error != KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         let code = failure.map_or(0, |failure| call.code_of(&failure));
         call.finish(&HeartbeatResponse::default().with_error_code(code))
     }))

@@ -12,14 +12,12 @@
 //! While the controller cannot allocate IDs, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
 //! Kafka (KAFKA-14417), because many clients treat any other code as fatal.
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::transactions::{Producer, TransactionCall};
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 const FENCED_VERSION_MIN: i16 = 4;
 
@@ -43,7 +41,7 @@ async fn init(call: &Call, request: InitProducerIdRequest) -> Result<Producer, i
     authorize(call, &request).map_err(|error| error.code())?;
     let (id, epoch) = (request.producer_id.0, request.producer_epoch);
     if (id == Producer::NONE.id) != (epoch == Producer::NONE.epoch) {
-        return Err(ErrorCode::InvalidRequest.code());
+        return Err(KafkaErrorCode::INVALID_REQUEST.code());
     }
     if let Some(transactional_id) = request.transactional_id {
         let init = TransactionCall::Init {
@@ -53,17 +51,19 @@ async fn init(call: &Call, request: InitProducerIdRequest) -> Result<Producer, i
         let asked = call.ask_as_producer(transactional_id.0, init);
         return asked.await.map_err(|error| error.code());
     }
-    match call.node.shard.next_producer_id().await {
+    match call.node.shard.allocate_producer_id().await {
         Ok(id) => Ok(Producer { id, epoch: 0 }),
         Err(
-            ErrorCode::KafkaStorageError | ErrorCode::RequestTimedOut | ErrorCode::NotController,
-        ) => Err(ErrorCode::CoordinatorLoadInProgress.code()),
+            KafkaErrorCode::KAFKA_STORAGE_ERROR
+            | KafkaErrorCode::REQUEST_TIMED_OUT
+            | KafkaErrorCode::NOT_CONTROLLER,
+        ) => Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code()),
         Err(error) => Err(error.code()),
     }
 }
 
 /// An idempotent producer needs IDEMPOTENT_WRITE, or WRITE on any topic (KIP-679).
-fn authorize(call: &Call, request: &InitProducerIdRequest) -> Result<(), ResponseError> {
+fn authorize(call: &Call, request: &InitProducerIdRequest) -> Result<(), KafkaErrorCode> {
     if let Some(id) = &request.transactional_id {
         return call.authorize_transaction(Operation::Write, id);
     }
@@ -73,7 +73,7 @@ fn authorize(call: &Call, request: &InitProducerIdRequest) -> Result<(), Respons
         true => Ok(()),
         false => {
             call.report_denial(Operation::IdempotentWrite, Resource::Cluster);
-            Err(ResponseError::ClusterAuthorizationFailed)
+            Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED)
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::answer::Answer;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// From this version on there are other types than client metrics.
 const TYPES_VERSION_MIN: i16 = 1;
@@ -37,7 +37,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 
 fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<Answer, CloseReason> {
     if !call.is_authorized(Operation::DescribeConfigs, Resource::Cluster) {
-        let error = ErrorCode::ClusterAuthorizationFailed;
+        let error = KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         call.count_error(error);
         return call.finish(&ListConfigResourcesResponse::default().with_error_code(error.code()));
     }
@@ -46,7 +46,7 @@ fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<Answer, C
     }
     let asked = &request.resource_types;
     if asked.iter().any(|number| !KNOWN_TYPES.contains(number)) {
-        let error = ErrorCode::UnsupportedVersion;
+        let error = KafkaErrorCode::UNSUPPORTED_VERSION;
         call.count_error(error);
         return call.finish(&ListConfigResourcesResponse::default().with_error_code(error.code()));
     }

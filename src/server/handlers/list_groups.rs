@@ -5,8 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::messages::list_groups_response::ListedGroup;
@@ -14,6 +12,7 @@ use crate::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListGroupsRequest = call.decode(body)?;
@@ -50,7 +49,7 @@ async fn list(call: &Call, request: &ListGroupsRequest) -> Result<ListGroupsResp
     for partition in call.node.shard.group_partitions() {
         let asked = call.ask_coordinator(Some(partition), StrBytes::new(), GroupCall::List);
         let listed: Vec<ListedGroup> = match asked.await {
-            Err(failure) if failure.error == ResponseError::NotCoordinator => continue,
+            Err(failure) if failure.error == KafkaErrorCode::NOT_COORDINATOR => continue,
             listed => listed?,
         };
         let listed = listed.into_iter().filter(is_listed).collect();

@@ -35,8 +35,8 @@ use crate::protocol::latest::list_offsets_response::{
 use crate::protocol::latest::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::shard::{ListOffsetsItem, ListedOffset, OffsetQuery, TopicView};
-use crate::types::{ErrorCode, TopicIdPartition};
+use crate::shard::{ListOffsetsItem, OffsetQuery, OffsetResult, TopicView};
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// From this version on an answer has the leader epoch.
 const LEADER_EPOCH_VERSION_MIN: i16 = 4;
@@ -70,7 +70,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 let key = (topic.name.as_str(), partition.partition_index);
                 let count = counts.get_mut(&key).expect("all are counted");
                 let slot = match std::mem::take(count) {
-                    _ if !is_allowed => Slot::Refused(ErrorCode::TopicAuthorizationFailed),
+                    _ if !is_allowed => Slot::Refused(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED),
                     0 => Slot::Repeated,
                     1 => match isolation
                         .and_then(|isolation| item(&call, view.as_ref(), partition, isolation))
@@ -86,7 +86,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                         }
                         Err(error) => Slot::Refused(error),
                     },
-                    _ => Slot::Refused(ErrorCode::InvalidRequest),
+                    _ => Slot::Refused(KafkaErrorCode::INVALID_REQUEST),
                 };
                 slots.push(slot);
             }
@@ -99,7 +99,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 let offset = match slots.next().expect("a slot for each partition") {
                     Slot::Repeated => return None,
                     Slot::Asked => listed.next().expect("an offset for each item"),
-                    Slot::Refused(error) => ListedOffset::failed(error),
+                    Slot::Refused(error) => OffsetResult::failed(error),
                 };
                 Some(response(&call, partition.partition_index, offset))
             });
@@ -115,7 +115,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 enum Slot {
     /// The next of the items that were sent to the owners.
     Asked,
-    Refused(ErrorCode),
+    Refused(KafkaErrorCode),
     /// Named before, where it was answered.
     Repeated,
 }
@@ -132,12 +132,12 @@ fn counts(request: &ListOffsetsRequest) -> BTreeMap<(&str, i32), usize> {
     counts
 }
 
-fn isolation(request: &ListOffsetsRequest) -> Result<Isolation, ErrorCode> {
+fn isolation(request: &ListOffsetsRequest) -> Result<Isolation, KafkaErrorCode> {
     match (request.replica_id.0, request.isolation_level) {
         (CONSUMER_REPLICA_ID, READ_COMMITTED) => Ok(Isolation::ReadCommitted),
         (CONSUMER_REPLICA_ID, READ_UNCOMMITTED) => Ok(Isolation::ReadUncommitted),
         (_, READ_UNCOMMITTED | READ_COMMITTED) => Ok(Isolation::LogEnd),
-        _ => Err(ErrorCode::InvalidRequest),
+        _ => Err(KafkaErrorCode::INVALID_REQUEST),
     }
 }
 
@@ -146,11 +146,11 @@ fn item(
     view: Option<&TopicView>,
     partition: &ListOffsetsPartition,
     isolation: Isolation,
-) -> Result<ListOffsetsItem, ErrorCode> {
-    let spec = OffsetSpec::from_wire(partition.timestamp, call.header.api_version)?;
-    let view = view.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+) -> Result<ListOffsetsItem, KafkaErrorCode> {
+    let spec = OffsetSpec::decode(partition.timestamp, call.header.api_version)?;
+    let view = view.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     if !view.has_partition(partition.partition_index) {
-        return Err(ErrorCode::UnknownTopicOrPartition);
+        return Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
     Ok(ListOffsetsItem {
         partition: TopicIdPartition {
@@ -163,11 +163,11 @@ fn item(
     })
 }
 
-fn response(call: &Call, index: i32, mut listed: ListedOffset) -> ListOffsetsPartitionResponse {
+fn response(call: &Call, index: i32, mut listed: OffsetResult) -> ListOffsetsPartitionResponse {
     let version = call.header.api_version;
     let is_new_to_it = version < OFFSET_NOT_AVAILABLE_VERSION_MIN;
-    if listed.error == ErrorCode::OffsetNotAvailable && is_new_to_it {
-        listed.error = ErrorCode::LeaderNotAvailable;
+    if listed.error == KafkaErrorCode::OFFSET_NOT_AVAILABLE && is_new_to_it {
+        listed.error = KafkaErrorCode::LEADER_NOT_AVAILABLE;
     }
     if version < LEADER_EPOCH_VERSION_MIN {
         listed.leader_epoch = -1;

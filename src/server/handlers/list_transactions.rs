@@ -5,8 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::compile_pattern;
 use crate::coordinator::transactions::{
     STATE_NAMES, Summary, TransactionCall, TransactionResponse,
@@ -17,6 +15,7 @@ use crate::protocol::messages::{ListTransactionsRequest, ListTransactionsRespons
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListTransactionsRequest = call.decode(body)?;
@@ -31,13 +30,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 async fn list(
     call: &Call,
     request: &ListTransactionsRequest,
-) -> Result<ListTransactionsResponse, ResponseError> {
+) -> Result<ListTransactionsResponse, KafkaErrorCode> {
     let states: BTreeSet<&str> = request.state_filters.iter().map(|it| &**it).collect();
     let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|it| it.0).collect();
     let pattern = request.transactional_id_pattern.as_deref();
     let pattern = pattern.filter(|it| !it.is_empty()).map(compile_pattern);
     let pattern = pattern.transpose();
-    let pattern = pattern.map_err(|_| ResponseError::InvalidRegularExpression)?;
+    let pattern = pattern.map_err(|_| KafkaErrorCode::INVALID_REGULAR_EXPRESSION)?;
     let (now, duration_ms) = (call.node.reactor.wall_clock(), request.duration_filter);
     let is_listed = |it: &Summary| {
         let id = &it.transactional_id;
@@ -58,7 +57,7 @@ async fn list(
         let summaries = match asked.await {
             Ok(TransactionResponse::Listed(summaries)) => summaries,
             Ok(_) => panic!("the response has the type of its call"),
-            Err(ResponseError::NotCoordinator) => continue,
+            Err(KafkaErrorCode::NOT_COORDINATOR) => continue,
             Err(error) => return Err(error),
         };
         let listed = summaries.into_iter().filter(is_listed).map(to_wire);

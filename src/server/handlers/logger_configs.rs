@@ -9,7 +9,7 @@ use crate::protocol::StrBytes;
 use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::server::loggers::{LEVELS, LOGGER_NAMES, LevelChange, Loggers, ROOT_LOGGER};
-use crate::types::{ErrorCode, NodeId};
+use crate::types::{KafkaErrorCode, NodeId};
 
 /// Kafka's source of a log level.
 const DYNAMIC_BROKER_LOGGER_CONFIG: i8 = 6;
@@ -74,7 +74,8 @@ pub(super) fn alter(
 }
 
 fn level_change(operation: &ConfigOperation) -> Result<LevelChange, Rejection> {
-    let invalid_config = |message: String| Rejection::new(ErrorCode::InvalidConfig.code(), message);
+    let invalid_config =
+        |message: String| Rejection::new(KafkaErrorCode::INVALID_CONFIG.code(), message);
     let name = operation.name.as_str();
     let level = match (operation.operation, operation.value.as_deref()) {
         (DELETE, _) if name == ROOT_LOGGER => {

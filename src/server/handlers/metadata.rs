@@ -27,7 +27,7 @@ use crate::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Top
 use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{ErrorCode, TopicId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 /// From this version on clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_VERSION_MIN: i16 = 6;
@@ -69,7 +69,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         if request.include_topic_authorized_operations {
             for topic in &mut topics {
                 if let Some(name) = &topic.name
-                    && topic.error_code != ErrorCode::TopicAuthorizationFailed.code()
+                    && topic.error_code != KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.code()
                 {
                     let operations = call.authorized_operations(Resource::Topic(name));
                     topic.topic_authorized_operations = operations;
@@ -93,7 +93,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 .with_rack(broker.rack.clone())
         });
         for topic in &topics {
-            call.count_error(ErrorCode::from_code(topic.error_code));
+            call.count_error(KafkaErrorCode::from_code(topic.error_code));
         }
         let cluster_id = StrBytes::from_string(call.node.cluster_id.to_string());
         let mut response = MetadataResponse::default()
@@ -131,10 +131,10 @@ fn asked(version: i16, topics: Option<&[MetadataRequestTopic]>) -> Asked {
 
 /// Nothing but the error, for each topic.
 fn refused(call: &Call, request: &MetadataRequest) -> MetadataResponse {
-    call.count_error(ErrorCode::InvalidRequest);
+    call.count_error(KafkaErrorCode::INVALID_REQUEST);
     let topics = request.topics.iter().flatten().map(|topic| {
         MetadataResponseTopic::default()
-            .with_error_code(ErrorCode::InvalidRequest.code())
+            .with_error_code(KafkaErrorCode::INVALID_REQUEST.code())
             // Below v12 it cannot be null.
             .with_name(Some(topic.name.clone().unwrap_or_default()))
             .with_topic_id(topic.topic_id)
@@ -148,8 +148,8 @@ fn by_id(call: &Call, topology: &Topology, ids: &BTreeSet<TopicId>) -> Vec<Metad
     let image = &topology.image;
     let answers = ids.iter().map(|&topic_id| match image.topic(topic_id) {
         Some(found) if may_describe(call, &found.name) => topic_response(call, topology, found),
-        Some(_) => unknown(None, topic_id, ErrorCode::TopicAuthorizationFailed),
-        None => unknown(None, topic_id, ErrorCode::UnknownTopicId),
+        Some(_) => unknown(None, topic_id, KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        None => unknown(None, topic_id, KafkaErrorCode::UNKNOWN_TOPIC_ID),
     });
     answers.collect()
 }
@@ -159,7 +159,7 @@ fn by_id(call: &Call, topology: &Topology, ids: &BTreeSet<TopicId>) -> Vec<Metad
 struct AutoCreation {
     allowed: Vec<TopicName>,
     denied: Vec<TopicName>,
-    failed: Vec<(String, ErrorCode)>,
+    failed: Vec<(String, KafkaErrorCode)>,
 }
 
 async fn auto_create(
@@ -179,7 +179,7 @@ async fn auto_create(
         let missing = missing.filter(|name| image.topic_by_name(name).is_none());
         let missing: Vec<String> = missing.map(|name| name.to_string()).collect();
         if !missing.is_empty() {
-            let created = call.node.shard.auto_create(missing.clone()).await;
+            let created = call.node.shard.auto_create_topics(missing.clone()).await;
             failed = created.ok_or(CloseReason::Stopping)?;
             // Clients repeat a failed creation with every refresh, so only successes are audited.
             let not_created: BTreeSet<&String> = failed.iter().map(|(name, _)| name).collect();
@@ -205,31 +205,35 @@ fn by_name(call: &Call, topology: &Topology, names: AutoCreation) -> Vec<Metadat
             // The controller is unavailable, or ahead of this broker. Clients retry on this code.
             Some((
                 _,
-                ErrorCode::RequestTimedOut
-                | ErrorCode::NotController
-                | ErrorCode::TopicAlreadyExists,
-            )) => ErrorCode::LeaderNotAvailable,
+                KafkaErrorCode::REQUEST_TIMED_OUT
+                | KafkaErrorCode::NOT_CONTROLLER
+                | KafkaErrorCode::TOPIC_ALREADY_EXISTS,
+            )) => KafkaErrorCode::LEADER_NOT_AVAILABLE,
             Some((_, error)) => *error,
             None => absence(&name),
         };
         unknown(Some(name), TopicId::ZERO, error)
     });
     let denied = names.denied.into_iter().map(|name| {
-        let error = ErrorCode::TopicAuthorizationFailed;
+        let error = KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED;
         unknown(Some(name), TopicId::ZERO, error).with_is_internal(false)
     });
     answers.chain(denied).collect()
 }
 
 /// A name that no topic can have, or one that none has.
-fn absence(name: &str) -> ErrorCode {
+fn absence(name: &str) -> KafkaErrorCode {
     match validate_topic_name(name) {
-        Ok(()) => ErrorCode::UnknownTopicOrPartition,
-        Err(_) => ErrorCode::InvalidTopicException,
+        Ok(()) => KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        Err(_) => KafkaErrorCode::INVALID_TOPIC_EXCEPTION,
     }
 }
 
-fn unknown(name: Option<TopicName>, topic_id: TopicId, error: ErrorCode) -> MetadataResponseTopic {
+fn unknown(
+    name: Option<TopicName>,
+    topic_id: TopicId,
+    error: KafkaErrorCode,
+) -> MetadataResponseTopic {
     let is_internal = name.as_ref().is_some_and(|name| is_internal_topic(name));
     MetadataResponseTopic::default()
         .with_error_code(error.code())
@@ -260,14 +264,14 @@ fn partition_response(
                 response.isr_nodes.retain(is_live);
             }
             match response.replica_nodes.len() < partition.replicas.len() {
-                true => ErrorCode::ReplicaNotAvailable,
-                false => ErrorCode::None,
+                true => KafkaErrorCode::REPLICA_NOT_AVAILABLE,
+                false => KafkaErrorCode::NONE,
             }
         }
         Err(NoLeader::ListenerNotFound) if version >= LISTENER_NOT_FOUND_VERSION_MIN => {
-            ErrorCode::ListenerNotFound
+            KafkaErrorCode::LISTENER_NOT_FOUND
         }
-        Err(_) => ErrorCode::LeaderNotAvailable,
+        Err(_) => KafkaErrorCode::LEADER_NOT_AVAILABLE,
     };
     response.with_error_code(error.code())
 }

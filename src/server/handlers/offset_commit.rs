@@ -4,8 +4,6 @@
 //! The offsets of one request are stored atomically. A request of more than 8 MiB of records, and a
 //! new offset beyond `group.coordinator.memory.bytes`, get INVALID_COMMIT_OFFSET_SIZE.
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
@@ -15,6 +13,7 @@ use crate::protocol::latest::offset_commit_response::{
 use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 const TOPIC_ID_VERSION_MIN: i16 = 10;
 
@@ -61,7 +60,7 @@ pub(super) fn keep_known(
         let Some(name) = call.topic_name(topic.topic_id) else {
             rejected.push(with_error(
                 topic,
-                ResponseError::UnknownTopicId.code(),
+                KafkaErrorCode::UNKNOWN_TOPIC_ID.code(),
                 |_| true,
             ));
             return false;
@@ -69,11 +68,11 @@ pub(super) fn keep_known(
         topic.name = name;
     }
     let (error, count) = match call.is_authorized(Operation::Read, Resource::Topic(&topic.name)) {
-        false => (ResponseError::TopicAuthorizationFailed, 0),
+        false => (KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED, 0),
         true => {
             let view = call.node.shard.topic_by_name(&topic.name);
             (
-                ResponseError::UnknownTopicOrPartition,
+                KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                 view.map_or(0, |it| it.partition_count),
             )
         }

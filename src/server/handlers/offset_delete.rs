@@ -1,7 +1,6 @@
 //! OffsetDelete (47), version 0: deletes a group's offsets of topics to which no member subscribes
 //! (KIP-496).
 
-use kafka_protocol::ResponseError;
 use serde_json::{Value, json};
 
 use crate::coordinator::groups::GroupCall;
@@ -13,6 +12,7 @@ use crate::protocol::messages::offset_delete_response::{
 use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let mut request: OffsetDeleteRequest = call.decode(body)?;
@@ -63,7 +63,7 @@ fn deny(topic: OffsetDeleteRequestTopic) -> OffsetDeleteResponseTopic {
     let partitions = topic.partitions.iter().map(|partition| {
         OffsetDeleteResponsePartition::default()
             .with_partition_index(partition.partition_index)
-            .with_error_code(ResponseError::TopicAuthorizationFailed.code())
+            .with_error_code(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.code())
     });
     OffsetDeleteResponseTopic::default()
         .with_partitions(partitions.collect())

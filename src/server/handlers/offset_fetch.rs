@@ -4,8 +4,6 @@
 //! groups (KIP-709). With `require_stable` (v7), a partition for which an open transaction has
 //! written an offset gets UNSTABLE_OFFSET_COMMIT (KIP-447). From v10, topics are given by ID.
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::latest::offset_fetch_request::{
@@ -19,6 +17,7 @@ use crate::protocol::latest::{OffsetFetchRequest, OffsetFetchResponse};
 use crate::protocol::{CheckedBody, to_uuid};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 const GROUP_ERROR_VERSION_MIN: i16 = 2;
 const GROUP_LIST_VERSION_MIN: i16 = 8;
@@ -77,8 +76,8 @@ async fn fetch(
         call.counted(partition.error_code);
     }
     for (rejected, error) in [
-        (unknown, ResponseError::UnknownTopicId),
-        (denied, ResponseError::TopicAuthorizationFailed),
+        (unknown, KafkaErrorCode::UNKNOWN_TOPIC_ID),
+        (denied, KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED),
     ] {
         let rejected = rejected.into_iter();
         topics.extend(rejected.map(|topic| failed(topic, call.counted(error.code()))));

@@ -13,7 +13,7 @@ use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpoc
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{EpochEnd, EpochEndItem, TopicView};
-use crate::types::{ErrorCode, TopicIdPartition};
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// No such epoch.
 const UNDEFINED: (i32, i64) = (-1, -1);
@@ -31,13 +31,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             for partition in &topic.partitions {
                 let item = match is_allowed {
                     true => item(view.as_ref(), partition),
-                    false => Err(ErrorCode::TopicAuthorizationFailed),
+                    false => Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED),
                 };
                 slots.push(item.as_ref().err().copied());
                 items.extend(item);
             }
         }
-        let ends = call.node.shard.epoch_ends(items).await;
+        let ends = call.node.shard.query_epoch_ends(items).await;
         let mut ends = ends.ok_or(CloseReason::Stopping)?.into_iter();
         let mut slots = slots.into_iter();
         let topics = request.topics.into_iter().map(|topic| {
@@ -60,9 +60,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 fn item(
     view: Option<&TopicView>,
     asked: &OffsetForLeaderPartition,
-) -> Result<EpochEndItem, ErrorCode> {
+) -> Result<EpochEndItem, KafkaErrorCode> {
     let view = view.filter(|view| view.has_partition(asked.partition));
-    let view = view.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let view = view.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     Ok(EpochEndItem {
         partition: TopicIdPartition {
             topic_id: view.topic_id,
@@ -73,8 +73,8 @@ fn item(
     })
 }
 
-fn answer(call: &Call, partition: i32, end: Result<EpochEnd, ErrorCode>) -> EpochEndOffset {
-    let error = end.err().unwrap_or(ErrorCode::None);
+fn answer(call: &Call, partition: i32, end: Result<EpochEnd, KafkaErrorCode>) -> EpochEndOffset {
+    let error = end.err().unwrap_or(KafkaErrorCode::NONE);
     call.count_error(error);
     let (leader_epoch, end_offset) = end.ok().flatten().unwrap_or(UNDEFINED);
     EpochEndOffset::default()

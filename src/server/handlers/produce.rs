@@ -25,7 +25,6 @@
 //! NOT_ENOUGH_REPLICAS. A partition that was not added gets INVALID_TXN_STATE, or
 //! TRANSACTION_ABORTABLE in v11.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,8 +48,8 @@ use crate::server::answer::Answer;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::quotas::throttle_time_ms;
-use crate::shard::{ListOffsetsItem, ProduceItem, ProduceOutcome, TopicView, Transaction};
-use crate::types::{ErrorCode, TopicIdPartition, error_name};
+use crate::shard::{ListOffsetsItem, ProduceItem, ProduceResult, TopicView, Transaction};
+use crate::types::{KafkaErrorCode, TopicIdPartition, error_name};
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
@@ -128,9 +127,9 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
             transaction,
         )),
         Err((error, message)) => {
-            let outcome = ProduceOutcome::failed(error, Some(message.to_owned()));
+            let outcome = ProduceResult::failed(error, Some(message.to_owned()));
             let outcomes = vec![(outcome, Vec::new()); slots.len()];
-            let respond = async move { answer(&call, request, outcomes, &BTreeMap::new()) };
+            let respond = async move { answer(&call, request, outcomes) };
             Ok(Box::pin(respond))
         }
     }
@@ -158,47 +157,51 @@ fn send(
         call.clock.set(produced.clock);
         add_log_start_offsets(&call, &mut slots).await?;
         let mut sent = produced.outcomes.into_iter().enumerate();
-        let mut codes = BTreeMap::new();
-        let outcomes = slots.into_iter().enumerate().map(|(at, slot)| match slot {
+        let outcomes = slots.into_iter().map(|slot| match slot {
             Slot::Refused(refusal) => (refusal.outcome, refusal.record_errors),
             Slot::Sent => {
                 let (index, mut outcome) = sent.next().expect("an outcome for each item");
                 if let Some(&error) = produced.transaction_errors.get(&index) {
-                    codes.insert(at, report(&mut outcome, error, call.header.api_version));
+                    report(&mut outcome, error, call.header.api_version);
                 }
                 (outcome, Vec::new())
             }
         });
-        let outcomes = outcomes.collect();
-        answer(&call, request, outcomes, &codes)
+        answer(&call, request, outcomes.collect())
     })
 }
 
-fn find_topic(call: &Call, topic: &TopicProduceData, by_id: bool) -> Result<TopicView, ErrorCode> {
+fn find_topic(
+    call: &Call,
+    topic: &TopicProduceData,
+    by_id: bool,
+) -> Result<TopicView, KafkaErrorCode> {
     let shard = &call.node.shard;
     if by_id {
         let topic_id = from_uuid(topic.topic_id);
-        let view = shard.topic(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let view = shard
+            .topic(topic_id)
+            .ok_or(KafkaErrorCode::UNKNOWN_TOPIC_ID)?;
         let checked = shard.with_topic_name(view.topic_id, |name| check_writable(call, name));
-        checked.unwrap_or(Err(ErrorCode::UnknownTopicId))?;
+        checked.unwrap_or(Err(KafkaErrorCode::UNKNOWN_TOPIC_ID))?;
         Ok(view)
     } else {
         let view = shard.topic_by_name(&topic.name);
         match (check_writable(call, &topic.name), view) {
-            (Err(ErrorCode::TopicAuthorizationFailed), _) => {
-                Err(ErrorCode::TopicAuthorizationFailed)
+            (Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED), _) => {
+                Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED)
             }
-            (_, None) => Err(ErrorCode::UnknownTopicOrPartition),
+            (_, None) => Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             (checked, Some(view)) => checked.map(|()| view),
         }
     }
 }
 
-fn check_writable(call: &Call, name: &str) -> Result<(), ErrorCode> {
+fn check_writable(call: &Call, name: &str) -> Result<(), KafkaErrorCode> {
     if !call.is_authorized(Operation::Write, Resource::Topic(name)) {
-        Err(ErrorCode::TopicAuthorizationFailed)
+        Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED)
     } else if is_internal_topic(name) {
-        Err(ErrorCode::InvalidTopicException)
+        Err(KafkaErrorCode::INVALID_TOPIC_EXCEPTION)
     } else {
         Ok(())
     }
@@ -211,10 +214,12 @@ async fn check(
     acks: i16,
 ) -> Result<ProduceItem, Refusal> {
     if !(ACKS_ALL..=1).contains(&acks) {
-        return Err(Refusal::of_request(ErrorCode::InvalidRequiredAcks));
+        return Err(Refusal::of_request(KafkaErrorCode::INVALID_REQUIRED_ACKS));
     }
     if !view.has_partition(partition.index) {
-        return Err(Refusal::of_request(ErrorCode::UnknownTopicOrPartition));
+        return Err(Refusal::of_request(
+            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        ));
     }
     let records = partition.records.take().unwrap_or_default();
     let partition = TopicIdPartition {
@@ -233,16 +238,16 @@ async fn check(
 
 /// What a batch that is not stored is answered.
 struct Refusal {
-    outcome: ProduceOutcome,
+    outcome: ProduceResult,
     record_errors: Vec<BatchIndexAndErrorMessage>,
     /// The partition, where it is its leader who refuses: the answer has the log start offset.
     leader_of: Option<TopicIdPartition>,
 }
 
 impl Refusal {
-    fn of_request(error: ErrorCode) -> Refusal {
+    fn of_request(error: KafkaErrorCode) -> Refusal {
         Refusal {
-            outcome: ProduceOutcome::failed(error, None),
+            outcome: ProduceResult::failed(error, None),
             record_errors: Vec::new(),
             leader_of: None,
         }
@@ -265,7 +270,7 @@ async fn add_log_start_offsets(call: &Call, slots: &mut [Slot]) -> Result<(), Cl
         spec: OffsetSpec::Earliest,
         isolation: Isolation::LogEnd,
     });
-    let listed = call.node.shard.list_offsets(asked.collect()).await;
+    let listed = call.node.shard.look_up_offsets(asked.collect()).await;
     let listed = listed.ok_or(CloseReason::Stopping)?;
     for (outcome, listed) in outcomes.into_iter().zip(listed) {
         outcome.log_start_offset = listed.offset;
@@ -327,7 +332,7 @@ fn validate(
 /// timestamp among them makes it INVALID_TIMESTAMP.
 #[cold]
 fn refuse((error, faults): Faults) -> Refusal {
-    let is_of_time = |fault: &BatchError| fault.error_code() == ErrorCode::InvalidTimestamp;
+    let is_of_time = |fault: &BatchError| fault.kafka_code() == KafkaErrorCode::INVALID_TIMESTAMP;
     let worst = faults
         .iter()
         .find(|fault| is_of_time(fault))
@@ -340,24 +345,21 @@ fn refuse((error, faults): Faults) -> Refusal {
         Some(named)
     });
     Refusal {
-        outcome: ProduceOutcome::failed(worst.error_code(), Some(error.to_string())),
+        outcome: ProduceResult::failed(worst.kafka_code(), Some(error.to_string())),
         record_errors: record_errors.collect(),
         leader_of: None,
     }
 }
 
-/// `codes` replaces the error codes of some outcomes, by their position.
 fn answer(
     call: &Call,
     request: ProduceRequest,
-    outcomes: Vec<(ProduceOutcome, Vec<BatchIndexAndErrorMessage>)>,
-    codes: &BTreeMap<usize, i16>,
+    outcomes: Vec<(ProduceResult, Vec<BatchIndexAndErrorMessage>)>,
 ) -> Result<Answer, CloseReason> {
-    let code_of = |at: usize, error: ErrorCode| codes.get(&at).copied().unwrap_or(error.code());
     let mut first_error = None;
-    for (at, (outcome, _)) in outcomes.iter().enumerate() {
+    for (outcome, _) in &outcomes {
         if outcome.error.is_error() {
-            let code = call.counted(code_of(at, outcome.error));
+            let code = call.counted(outcome.error.code());
             first_error.get_or_insert(code);
         }
     }
@@ -369,14 +371,13 @@ fn answer(
         };
     }
     let is_misrouted =
-        |(outcome, _): &(ProduceOutcome, _)| outcome.error == ErrorCode::NotLeaderOrFollower;
+        |(outcome, _): &(ProduceResult, _)| outcome.error == KafkaErrorCode::NOT_LEADER_OR_FOLLOWER;
     let has_misrouted = outcomes.iter().any(is_misrouted);
-    let mut outcomes = outcomes.into_iter().enumerate();
+    let mut outcomes = outcomes.into_iter();
     let topics = request.topic_data.into_iter().map(|topic| {
         let partitions = topic.partition_data.iter().map(|partition| {
-            let (at, (outcome, record_errors)) = outcomes.next().expect("one for each partition");
-            let code = code_of(at, outcome.error);
-            partition_response(partition.index, outcome, record_errors).with_error_code(code)
+            let (outcome, record_errors) = outcomes.next().expect("one for each partition");
+            partition_response(partition.index, outcome, record_errors)
         });
         TopicProduceResponse::default()
             .with_partition_responses(partitions.collect())
@@ -408,7 +409,7 @@ fn name_leaders(call: &Call, response: &mut ProduceResponse) {
                 partition: partition.index,
             };
             let is_elsewhere = |(leader, _)| leader != call.node.config.node_id;
-            if partition.error_code == ErrorCode::NotLeaderOrFollower.code()
+            if partition.error_code == KafkaErrorCode::NOT_LEADER_OR_FOLLOWER.code()
                 && shard.leader_of(of).is_some_and(is_elsewhere)
                 && let Some((leader, epoch)) = hints.leader_of(call, of)
             {
@@ -430,12 +431,13 @@ fn name_leaders(call: &Call, response: &mut ProduceResponse) {
 
 fn partition_response(
     index: i32,
-    outcome: ProduceOutcome,
+    outcome: ProduceResult,
     record_errors: Vec<BatchIndexAndErrorMessage>,
 ) -> PartitionProduceResponse {
     let message = outcome.error_message.map(StrBytes::from_string);
     PartitionProduceResponse::default()
         .with_index(index)
+        .with_error_code(outcome.error.code())
         .with_base_offset(outcome.base_offset)
         .with_log_append_time_ms(outcome.log_append_time)
         .with_log_start_offset(outcome.log_start_offset)

@@ -1,13 +1,11 @@
 //! The transactional part of the Produce handler: authorization and error codes.
 
-use kafka_protocol::ResponseError::{self, *};
-
 use crate::batch::BatchHeader;
 use crate::protocol::messages::ProduceRequest;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::Call;
-use crate::shard::{ProduceItem, ProduceOutcome, Transaction};
-use crate::types::{ErrorCode, error_name};
+use crate::shard::{ProduceItem, ProduceResult, Transaction};
+use crate::types::{KafkaErrorCode, error_name};
 
 const ABORTABLE_VERSION_MIN: i16 = 11;
 const IMPLICIT_ADD_VERSION_MIN: i16 = 12;
@@ -18,7 +16,7 @@ pub(super) fn transaction_of(
     call: &Call,
     request: &ProduceRequest,
     items: &[ProduceItem],
-) -> Result<Option<Transaction>, (ErrorCode, &'static str)> {
+) -> Result<Option<Transaction>, (KafkaErrorCode, &'static str)> {
     let headers = items.iter().map(|item| item.batch.header());
     let mut producers = headers
         .filter(|header| header.is_transactional())
@@ -30,7 +28,7 @@ pub(super) fn transaction_of(
     let is_allowed = |id: &str| call.is_authorized(Operation::Write, Resource::TransactionalId(id));
     let id = request.transactional_id.as_ref();
     let id = id.filter(|id| is_allowed(id)).ok_or((
-        ErrorCode::TransactionalIdAuthorizationFailed,
+        KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         "A transactional batch requires a transactional ID that the client may write to.",
     ))?;
     let Some(first) = first else {
@@ -38,7 +36,7 @@ pub(super) fn transaction_of(
     };
     if first.0 < 0 || producers.any(|other| other != first) {
         return Err((
-            ErrorCode::InvalidProducerIdMapping,
+            KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING,
             "The transactional batches of a request must have one producer ID and epoch.",
         ));
     }
@@ -56,32 +54,37 @@ fn has_refused_transactional_batch(request: &ProduceRequest) -> bool {
     refused.any(|records| BatchHeader::parse(records).is_ok_and(|it| it.is_transactional()))
 }
 
-/// Describes why a batch was not admitted to its transaction. Returns the response's error code,
-/// which [`ErrorCode`] may lack.
+/// Sets the error code and message of a batch that was not admitted to its transaction.
 #[cold]
-pub(super) fn report(outcome: &mut ProduceOutcome, error: ResponseError, version: i16) -> i16 {
+pub(super) fn report(outcome: &mut ProduceResult, error: KafkaErrorCode, version: i16) {
     let reported = for_version(error, version);
     outcome.error_message = match reported {
-        InvalidTxnState => Some("The partition was not added to the transaction.".to_owned()),
-        NotEnoughReplicas => Some(format!(
+        KafkaErrorCode::INVALID_TXN_STATE => {
+            Some("The partition was not added to the transaction.".to_owned())
+        }
+        KafkaErrorCode::NOT_ENOUGH_REPLICAS => Some(format!(
             "The transaction's coordinator has not confirmed the partition: {}; retry.",
             error_name(error.code())
         )),
         _ => None,
     };
-    outcome.error = ErrorCode::from_code(reported.code());
-    reported.code()
+    outcome.error = reported;
 }
 
 /// Returns the error that a client of this version handles correctly.
-fn for_version(error: ResponseError, version: i16) -> ResponseError {
+fn for_version(error: KafkaErrorCode, version: i16) -> KafkaErrorCode {
     match error {
         // All clients retry NOT_ENOUGH_REPLICAS, and without refreshing their metadata.
-        NetworkException | CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator => {
-            NotEnoughReplicas
+        KafkaErrorCode::NETWORK_EXCEPTION
+        | KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+        | KafkaErrorCode::COORDINATOR_NOT_AVAILABLE
+        | KafkaErrorCode::NOT_COORDINATOR => KafkaErrorCode::NOT_ENOUGH_REPLICAS,
+        KafkaErrorCode::CONCURRENT_TRANSACTIONS if version < IMPLICIT_ADD_VERSION_MIN => {
+            KafkaErrorCode::NOT_ENOUGH_REPLICAS
         }
-        ConcurrentTransactions if version < IMPLICIT_ADD_VERSION_MIN => NotEnoughReplicas,
-        TransactionAbortable if version < ABORTABLE_VERSION_MIN => InvalidTxnState,
+        KafkaErrorCode::TRANSACTION_ABORTABLE if version < ABORTABLE_VERSION_MIN => {
+            KafkaErrorCode::INVALID_TXN_STATE
+        }
         error => error,
     }
 }
@@ -93,12 +96,36 @@ mod tests {
     #[test]
     fn old_clients_get_errors_that_they_know() {
         for (error, version, expected) in [
-            (TransactionAbortable, 10, InvalidTxnState),
-            (TransactionAbortable, 11, TransactionAbortable),
-            (ConcurrentTransactions, 11, NotEnoughReplicas),
-            (ConcurrentTransactions, 12, ConcurrentTransactions),
-            (NotCoordinator, 13, NotEnoughReplicas),
-            (InvalidProducerEpoch, 3, InvalidProducerEpoch),
+            (
+                KafkaErrorCode::TRANSACTION_ABORTABLE,
+                10,
+                KafkaErrorCode::INVALID_TXN_STATE,
+            ),
+            (
+                KafkaErrorCode::TRANSACTION_ABORTABLE,
+                11,
+                KafkaErrorCode::TRANSACTION_ABORTABLE,
+            ),
+            (
+                KafkaErrorCode::CONCURRENT_TRANSACTIONS,
+                11,
+                KafkaErrorCode::NOT_ENOUGH_REPLICAS,
+            ),
+            (
+                KafkaErrorCode::CONCURRENT_TRANSACTIONS,
+                12,
+                KafkaErrorCode::CONCURRENT_TRANSACTIONS,
+            ),
+            (
+                KafkaErrorCode::NOT_COORDINATOR,
+                13,
+                KafkaErrorCode::NOT_ENOUGH_REPLICAS,
+            ),
+            (
+                KafkaErrorCode::INVALID_PRODUCER_EPOCH,
+                3,
+                KafkaErrorCode::INVALID_PRODUCER_EPOCH,
+            ),
         ] {
             assert_eq!(for_version(error, version), expected, "{error} {version}");
         }

@@ -7,7 +7,7 @@ use crate::metrics::Stage;
 use crate::protocol::{Api, CheckedBody};
 use crate::server::answer::Answer;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed, ready};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 macro_rules! routes {
     ($($api:ident => $module:ident,)*) => {
@@ -109,10 +109,10 @@ impl Call {
     }
 
     /// An error code of the answer, if it is one: for the request, or for each of its parts.
-    pub(super) fn count_error(&self, error: ErrorCode) {
+    pub(super) fn count_error(&self, error: KafkaErrorCode) {
         if error.is_error() {
             let metrics = self.node.shard.metrics();
-            metrics.count_error(self.header.api_key.code(), error);
+            metrics.count_error_code(self.header.api_key.code(), error);
         }
     }
 

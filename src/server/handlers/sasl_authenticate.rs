@@ -7,23 +7,25 @@
 //! A failure gets SASL_AUTHENTICATION_FAILED after `connection.failed.authentication.delay.ms`, and
 //! the connection closes. On an authenticated connection the response is ILLEGAL_SASL_STATE.
 
-use kafka_protocol::ResponseError::{self, IllegalSaslState, SaslAuthenticationFailed};
-
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authentication::{delayed, step};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: SaslAuthenticateRequest = call.decode(body)?;
-    let failure = |error: ResponseError, message: String| {
+    let failure = |error: KafkaErrorCode, message: String| {
         SaslAuthenticateResponse::default()
             .with_error_code(call.counted(error.code()))
             .with_error_message(Some(StrBytes::from_string(message)))
     };
     if call.session.is_authenticated() {
         let message = "SaslAuthenticate request received after successful authentication";
-        return call.reply_now(&failure(IllegalSaslState, message.to_owned()));
+        return call.reply_now(&failure(
+            KafkaErrorCode::ILLEGAL_SASL_STATE,
+            message.to_owned(),
+        ));
     }
     match step(&call.node, &call.session, &request.auth_bytes) {
         Ok(accepted) => {
@@ -34,7 +36,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             call.reply_now(&response)
         }
         Err(message) => {
-            let answer = call.finish(&failure(SaslAuthenticationFailed, message))?;
+            let answer = call.finish(&failure(
+                KafkaErrorCode::SASL_AUTHENTICATION_FAILED,
+                message,
+            ))?;
             Ok(delayed(&call.node, &call.session, answer))
         }
     }

@@ -8,20 +8,19 @@
 //! any other authenticated connection, and on a listener without SASL, the response is
 //! ILLEGAL_SASL_STATE.
 
-use kafka_protocol::ResponseError::{IllegalSaslState, UnsupportedSaslMechanism};
-
 use crate::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authentication::{delayed, reject};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::session::Phase;
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: SaslHandshakeRequest = call.decode(body)?;
     let session = &call.session;
     let is_expected = !session.is_authenticated() || session.is_renewable();
     let Some(server) = session.security.sasl.as_ref().filter(|_| is_expected) else {
-        let error = call.counted(IllegalSaslState.code());
+        let error = call.counted(KafkaErrorCode::ILLEGAL_SASL_STATE.code());
         return call.reply_now(&SaslHandshakeResponse::default().with_error_code(error));
     };
     let enabled = server.mechanisms().into_iter();
@@ -32,13 +31,15 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let name: String = mechanism.chars().take(32).collect();
         let reason = format!("the SASL mechanism {name:?} is not enabled");
         reject(&call.node, session, None, &reason);
-        let response = response.with_error_code(call.counted(UnsupportedSaslMechanism.code()));
+        let response = response
+            .with_error_code(call.counted(KafkaErrorCode::UNSUPPORTED_SASL_MECHANISM.code()));
         return Ok(delayed(&call.node, session, call.finish(&response)?));
     };
     if session.mechanism.get_or_init(|| mechanism.to_owned()) != mechanism {
         let reason = "the client changed its SASL mechanism during re-authentication";
         reject(&call.node, session, None, reason);
-        let response = response.with_error_code(call.counted(IllegalSaslState.code()));
+        let response =
+            response.with_error_code(call.counted(KafkaErrorCode::ILLEGAL_SASL_STATE.code()));
         return Ok(delayed(&call.node, session, call.finish(&response)?));
     }
     session.exchange.replace(Some(Box::new(exchange)));

@@ -1,7 +1,6 @@
 //! What the handlers of ACLs, SCRAM credentials and client quotas share: limits, the call to the
 //! controller, and the conversion of ACL fields.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Encodable;
 use serde_json::{Value, json};
 
@@ -17,7 +16,7 @@ use crate::security::acl::{
 };
 use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// The code of ANY in each of an ACL filter's enumerations.
 pub(super) const ANY: i8 = 1;
@@ -41,7 +40,7 @@ pub(super) fn error_fields<T>(outcome: &Checked<T>) -> (i16, Option<StrBytes>) {
 }
 
 /// Rejects a name or salt that is too long to store. `what` begins a sentence.
-pub(super) fn check_size(what: &str, size: usize, error: ResponseError) -> Checked<()> {
+pub(super) fn check_size(what: &str, size: usize, error: KafkaErrorCode) -> Checked<()> {
     if size > SECURITY_NAME_SIZE_MAX {
         let message = format!("{what} must be no longer than {SECURITY_NAME_SIZE_MAX} bytes.");
         return Err(Rejection::new(error.code(), message));
@@ -99,7 +98,7 @@ impl Call {
             (None, Operation::Describe) => "No Authorizer is configured on the broker",
             (None, _) => "No Authorizer is configured.",
         };
-        let error = ResponseError::SecurityDisabled;
+        let error = KafkaErrorCode::SECURITY_DISABLED;
         Err(Rejection::new(error.code(), message))
     }
 
@@ -151,7 +150,10 @@ impl Call {
                 "Unable to perform excessively large batch operation. Send at most \
                  {SECURITY_CHANGES_MAX} changes and {SECURITY_CHANGES_SIZE_MAX} bytes at once."
             );
-            Err(Rejection::new(ErrorCode::PolicyViolation.code(), message))
+            Err(Rejection::new(
+                KafkaErrorCode::POLICY_VIOLATION.code(),
+                message,
+            ))
         } else {
             self.ask_security_controller(request(valid)).await?
         }
@@ -188,7 +190,7 @@ impl Call {
         self.admit(response).map_err(|_| {
             let message = "The broker has no memory for this response now. Retry, or narrow the \
                 request.";
-            Rejection::new(ErrorCode::RequestTimedOut.code(), message)
+            Rejection::new(KafkaErrorCode::REQUEST_TIMED_OUT.code(), message)
         })
     }
 }

@@ -1,13 +1,11 @@
 //! What the five share-state handlers have in common.
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::Failure;
 use crate::coordinator::share::{SharePartitionKey, ShareStateRequest, StateApi, StateBatch};
 use crate::protocol::CheckedBody;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::TopicIdPartition;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// Passes each partition of a request to its coordinator on this node. The response has a result
 /// for each, in the request's order. As in Kafka, it is empty if the request lacks a group ID or a
@@ -48,14 +46,14 @@ pub(super) fn serve<R: StateApi>(
                 let outcome = match asked {
                     Some(asked) => asked.await,
                     None => Err(Failure::new(
-                        ResponseError::ClusterAuthorizationFailed,
+                        KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED,
                         "Cluster authorization failed.",
                     )),
                 };
                 let outcome = outcome.and_then(|state| {
                     match call.has_room_for(1, 4 * size_of::<StateBatch>() * state.batches.len()) {
                         true => Ok(state),
-                        false => Err(ResponseError::CoordinatorLoadInProgress.into()),
+                        false => Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into()),
                     }
                 });
                 if let Err(failure) = &outcome {

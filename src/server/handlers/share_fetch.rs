@@ -25,7 +25,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_lite::future;
-use kafka_protocol::ResponseError;
 
 use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgementBatches, check_partition, leader_for};
@@ -45,7 +44,7 @@ use crate::shard::{
     AcquireTerms, AcquiredRecords, Capacity, DeferredRecords, ShareSession, ShareWait,
 };
 use crate::share_partition::SessionRequest;
-use crate::types::{Monotonic, ShardId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, ShardId, TopicIdPartition};
 
 /// Bytes of records that a response holds.
 const HELD_SIZE_MAX: usize = 4 << 20;
@@ -111,7 +110,7 @@ fn validate(request: &ShareFetchRequest) -> Result<(), Failure> {
     } else {
         return Ok(());
     };
-    Err(Failure::new(ResponseError::InvalidRequest, message))
+    Err(Failure::new(KafkaErrorCode::INVALID_REQUEST, message))
 }
 
 /// Separates a request's changes to its session from its acknowledgements.
@@ -156,7 +155,7 @@ async fn interrupted(call: &Call) {
 
 async fn fail(call: Call, failure: Failure, wait_time: Duration) -> Result<Answer, CloseReason> {
     // Consumers retry this error without a pause.
-    if failure.error == ResponseError::ShareSessionLimitReached {
+    if failure.error == KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED {
         let reactor = &call.node.reactor;
         reactor.timeout(wait_time, interrupted(&call)).await;
         call.lap(Stage::WaitRecords);

@@ -1,8 +1,6 @@
 //! ShareGroupDescribe (77), version 1: returns the epochs, members and assignments of share groups.
 //! A group of another type gets GROUP_ID_NOT_FOUND.
 
-use kafka_protocol::ResponseError;
-
 use super::group_access::message_of;
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
@@ -11,6 +9,7 @@ use crate::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeRes
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ShareGroupDescribeRequest = call.decode(body)?;
@@ -46,7 +45,7 @@ async fn describe(call: &Call, group_id: &StrBytes) -> Result<DescribedGroup, Fa
         let message =
             "The group has described topic(s) that the client is not authorized to describe.";
         return Err(Failure::new(
-            ResponseError::TopicAuthorizationFailed,
+            KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
             message,
         ));
     }

@@ -4,8 +4,6 @@
 //! A partition is assigned after its state is initialized. Until then the heartbeat interval is at
 //! most 250 ms, where Kafka keeps the group's interval. A known member can rejoin with epoch 0.
 
-use kafka_protocol::ResponseError;
-
 use super::group_access::message_of;
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
@@ -13,6 +11,7 @@ use crate::protocol::CheckedBody;
 use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ShareGroupHeartbeatRequest = call.decode(body)?;
@@ -23,7 +22,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     {
         return call.reply_now(&failed(
             &call,
-            ResponseError::TopicAuthorizationFailed.into(),
+            KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.into(),
         ));
     }
     let asked = call.ask_group(

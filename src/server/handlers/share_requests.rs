@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 
-use kafka_protocol::ResponseError;
-
 use super::topology::LeaderHints;
 use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
@@ -14,7 +12,7 @@ use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::shard::ShareSession;
 use crate::share_partition::{Acknowledgement, SessionKey, SessionRequest, parse_acknowledgements};
-use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// The length of a UUID in its longest notation.
 const MEMBER_ID_SIZE_MAX: usize = 36;
@@ -34,13 +32,13 @@ pub(super) fn begin(
     let group_id = group_id.map_or("", |id| id.0.as_str());
     let member_id = member_id.map_or("", StrBytes::as_str);
     if !call.is_authorized(Operation::Read, Resource::Group(group_id)) {
-        return Err(ResponseError::GroupAuthorizationFailed.into());
+        return Err(KafkaErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
     if group_id.is_empty() || !(1..=MEMBER_ID_SIZE_MAX).contains(&member_id.len()) {
         let message = format!(
             "The request needs a group ID, and a member ID of 1 to {MEMBER_ID_SIZE_MAX} bytes."
         );
-        return Err(Failure::new(ResponseError::InvalidRequest, message));
+        return Err(Failure::new(KafkaErrorCode::INVALID_REQUEST, message));
     }
     let key = SessionKey {
         group_id: group_id.into(),
@@ -49,7 +47,7 @@ pub(super) fn begin(
     let (shard, connection) = (&call.node.shard, &call.session.share_connection);
     let session = shard.begin_share_request(connection, key, request);
     session.map_err(|error| match error {
-        ResponseError::ShareSessionLimitReached => Failure::new(
+        KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED => Failure::new(
             error,
             "The broker has too many share sessions, or they have too many partitions. Raise \
              group.share.max.share.sessions, or use fewer consumers or partitions.",
@@ -62,11 +60,11 @@ pub(super) fn begin(
 pub(super) fn check_partition(call: &Call, partition: TopicIdPartition) -> Result<(), Failure> {
     let (shard, topic_id) = (&call.node.shard, partition.topic_id);
     let error = if shard.with_topic_name(topic_id, |_| ()).is_none() {
-        ResponseError::UnknownTopicId
+        KafkaErrorCode::UNKNOWN_TOPIC_ID
     } else if !call.is_authorized_on_topic_id(Operation::Read, topic_id) {
-        ResponseError::TopicAuthorizationFailed
+        KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED
     } else if !shard.has_partition(partition) {
-        ResponseError::UnknownTopicOrPartition
+        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
     } else {
         return Ok(());
     };
@@ -86,7 +84,7 @@ pub(super) fn acknowledge(
         let parsed = check_partition(call, partition).and_then(|()| {
             let message = "Acknowledgement batches must ascend, and have one acknowledge type \
                            or one for each offset. The types are 0 to 3, and 4 with IsRenewAck.";
-            let invalid = || Failure::new(ResponseError::InvalidRequest, message);
+            let invalid = || Failure::new(KafkaErrorCode::INVALID_REQUEST, message);
             parse_acknowledgements(&batches)
                 .filter(|all| is_renew_ack || !all.iter().any(Acknowledgement::is_renewal))
                 .ok_or_else(invalid)
@@ -118,7 +116,7 @@ pub(super) fn leader_for(
     partition: TopicIdPartition,
     error_code: i16,
 ) -> Option<(NodeId, LeaderEpoch)> {
-    let is_moved = error_code == ResponseError::NotLeaderOrFollower.code();
+    let is_moved = error_code == KafkaErrorCode::NOT_LEADER_OR_FOLLOWER.code();
     let leader = is_moved.then(|| hints.leader_of(call, partition))?;
     Some(leader.map_or((-1, -1), |(id, epoch)| (id.0, epoch)))
 }

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use super::config_access::{DELETE, SET};
 use crate::config::{Overrides, StoreKey};
 use crate::controller::{
-    AlterConfigs, AlterResource, AlterResult, ClusterReply, ClusterRequest, ConfigChange,
-    ControllerReply,
+    AlterConfigs, AlterResource, ClusterReply, ClusterRequest, ConfigAlteration, ConfigChange,
+    ControllerResponse,
 };
 use crate::io::{TlsRole, explain_tls_error};
 use crate::metadata::ConfigResourceType;
 use crate::server::dispatch::Call;
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// What a resource does to this broker's stores.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,17 +65,19 @@ impl Call {
         &self,
         request: AlterConfigs,
         change: StoreChange,
-    ) -> Option<Result<Vec<AlterResult>, ErrorCode>> {
+    ) -> Option<Result<Vec<ConfigAlteration>, KafkaErrorCode>> {
         let shard = &self.node.shard;
         if change != StoreChange::Sets || !shard.is_cluster() {
-            return shard.alter_configs(request).await;
+            return shard.submit_alter_configs(request).await;
         }
         let node_id = self.node.config.node_id;
         let request = ClusterRequest::AlterListenerStores { node_id, request };
         Some(match shard.control_cluster(request).await? {
-            Ok(ClusterReply::Base(ControllerReply::AlterConfigs(results))) => Ok(results),
-            Ok(ClusterReply::Rejected { code, .. }) => Err(ErrorCode::from_code(code)),
-            Ok(_) => Err(ErrorCode::UnknownServerError),
+            Ok(ClusterReply::Base(ControllerResponse::AlterConfigs(results))) => Ok(results),
+            Ok(ClusterReply::Rejected { code, .. }) => {
+                Err(KafkaErrorCode::from_code(code).narrowed())
+            }
+            Ok(_) => Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR),
             Err(error) => Err(error),
         })
     }

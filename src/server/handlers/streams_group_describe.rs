@@ -4,8 +4,6 @@
 //! The client must be allowed to describe every topic of the topology. A requested topology
 //! description (KIP-1331) has the status NOT_STORED, as in Kafka without a plugin.
 
-use kafka_protocol::ResponseError::TopicAuthorizationFailed;
-
 use super::group_access::message_of;
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
@@ -14,6 +12,7 @@ use crate::protocol::latest::{StreamsGroupDescribeRequest, StreamsGroupDescribeR
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 const DESCRIPTION_NOT_STORED: i8 = 1;
 
@@ -63,7 +62,10 @@ async fn describe(call: &Call, group_id: &StrBytes) -> Result<DescribedGroup, Fa
         if !names.all(|name| call.is_authorized(Operation::Describe, Resource::Topic(name))) {
             let message =
                 "The described group uses topics that the client is not authorized to describe.";
-            return Err(Failure::new(TopicAuthorizationFailed, message));
+            return Err(Failure::new(
+                KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
+                message,
+            ));
         }
     }
     call.admit(*group)

@@ -6,8 +6,6 @@
 //! afterwards. An assignment is repeated if it is not acknowledged within two heartbeat intervals.
 //! As in Kafka, a topology cannot change or subscribe by regular expression.
 
-use kafka_protocol::ResponseError::{StreamsInvalidTopology, TopicAuthorizationFailed};
-
 use super::group_access::message_of;
 use crate::config::RESTORED_FROM;
 use crate::controller::{CreateTopics, NewTopic};
@@ -19,7 +17,7 @@ use crate::protocol::latest::streams_group_heartbeat_request::{TopicInfo, Topolo
 use crate::protocol::latest::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// The partitions after which a heartbeat leaves further topics to the next one.
 const CREATED_PARTITIONS_MAX: i32 = 1000;
@@ -64,9 +62,12 @@ fn check_topics(call: &Call, topology: &Topology) -> Result<(), Failure> {
     {
         return Ok(());
     } else {
-        return Err(TopicAuthorizationFailed.into());
+        return Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
     };
-    Err(Failure::new(StreamsInvalidTopology, message))
+    Err(Failure::new(
+        KafkaErrorCode::STREAMS_INVALID_TOPOLOGY,
+        message,
+    ))
 }
 
 /// Creates no topic unless the member may create all. Failures are reported in the status.
@@ -96,7 +97,7 @@ async fn create_topics(call: &Call, heartbeat: &mut StreamsHeartbeat) -> Result<
         }
         topics.push(new_topic(call, topic));
     }
-    let created = call.node.shard.create_topics(CreateTopics {
+    let created = call.node.shard.submit_create_topics(CreateTopics {
         topics,
         validate_only: false,
     });
@@ -105,18 +106,20 @@ async fn create_topics(call: &Call, heartbeat: &mut StreamsHeartbeat) -> Result<
         .await
         .ok_or(CloseReason::Stopping)?
         .unwrap_or_else(|error| {
-            failures.push(format!("{error:?}"));
+            failures.push(error.camel_case_name().to_string());
             Vec::new()
         });
     for result in results {
         match result.error {
             // Members repeat a failed creation with every heartbeat, so only successes are audited.
-            ErrorCode::None => {
+            KafkaErrorCode::NONE => {
                 call.audit_change(Resource::Topic(&result.name), 0, || serde_json::Value::Null);
             }
-            ErrorCode::TopicAlreadyExists => {}
+            KafkaErrorCode::TOPIC_ALREADY_EXISTS => {}
             error => {
-                let reason = result.message.unwrap_or_else(|| format!("{error:?}"));
+                let reason = result
+                    .message
+                    .unwrap_or_else(|| error.camel_case_name().to_string());
                 failures.push(format!("{} ({reason})", result.name));
             }
         }

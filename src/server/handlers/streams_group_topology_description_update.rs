@@ -2,8 +2,6 @@
 //! Kafka without a topology description plugin (KIP-1331). Clients send it only when a heartbeat
 //! response asks for it, which Ringlog's never do.
 
-use kafka_protocol::ResponseError::{GroupAuthorizationFailed, UnsupportedVersion};
-
 use super::group_access::message_of;
 use crate::coordinator::Failure;
 use crate::protocol::CheckedBody;
@@ -13,14 +11,15 @@ use crate::protocol::latest::{
 };
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: Request = call.decode(body)?;
     let failure = if call.is_authorized(Operation::Read, Resource::Group(&request.group_id)) {
         let message = "The broker has no streams group topology description plugin configured.";
-        Failure::new(UnsupportedVersion, message)
+        Failure::new(KafkaErrorCode::UNSUPPORTED_VERSION, message)
     } else {
-        GroupAuthorizationFailed.into()
+        KafkaErrorCode::GROUP_AUTHORIZATION_FAILED.into()
     };
     let response = Response::default().with_error_code(call.code_of(&failure));
     call.reply_now(&response.with_error_message(message_of(failure)))

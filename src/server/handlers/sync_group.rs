@@ -1,14 +1,13 @@
 //! SyncGroup (14), versions 0-5: returns a classic member's assignment, after the leader has sent
 //! it and it is committed to `__consumer_offsets`.
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use crate::server::authorization::Operation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 /// The first version that must name the protocol (KIP-559).
 const PROTOCOL_VERSION_MIN: i16 = 5;
@@ -19,7 +18,7 @@ pub(super) fn handle(mut call: Call, body: CheckedBody) -> Result<ReplyFuture, C
     if call.header.api_version >= PROTOCOL_VERSION_MIN && !names_protocol {
         return call.reply_now(&failed(
             &call,
-            ResponseError::InconsistentGroupProtocol.into(),
+            KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL.into(),
         ));
     }
     let group_id = request.group_id.0.clone();
@@ -33,8 +32,8 @@ pub(super) fn handle(mut call: Call, body: CheckedBody) -> Result<ReplyFuture, C
 
 fn failed(call: &Call, mut failure: Failure) -> SyncGroupResponse {
     // Old clients do not expect this error here, and they retry the other.
-    if failure.error == ResponseError::CoordinatorLoadInProgress {
-        failure.error = ResponseError::RebalanceInProgress;
+    if failure.error == KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS {
+        failure.error = KafkaErrorCode::REBALANCE_IN_PROGRESS;
     }
     SyncGroupResponse::default().with_error_code(call.code_of(&failure))
 }

@@ -2,22 +2,21 @@
 
 use std::future::Future;
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::transactions::{Producer, TransactionCall, TransactionResponse};
 use crate::protocol::StrBytes;
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::Call;
+use crate::types::KafkaErrorCode;
 
 impl Call {
     pub(super) fn authorize_transaction(
         &self,
         operation: Operation,
         transactional_id: &str,
-    ) -> Result<(), ResponseError> {
+    ) -> Result<(), KafkaErrorCode> {
         match self.is_authorized(operation, Resource::TransactionalId(transactional_id)) {
             true => Ok(()),
-            false => Err(ResponseError::TransactionalIdAuthorizationFailed),
+            false => Err(KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
         }
     }
 
@@ -27,7 +26,7 @@ impl Call {
         &self,
         transactional_id: StrBytes,
         call: TransactionCall,
-    ) -> impl Future<Output = Result<Producer, ResponseError>> + use<> {
+    ) -> impl Future<Output = Result<Producer, KafkaErrorCode>> + use<> {
         let shard = &self.node.shard;
         let asked = self
             .authorize_transaction(Operation::Write, &transactional_id)
@@ -44,9 +43,9 @@ impl Call {
     /// exists from version `fenced_from`.
     pub(super) fn producer_error(&self, code: i16, fenced_from: i16) -> i16 {
         let is_unknown =
-            code == ResponseError::ProducerFenced.code() && self.header.api_version < fenced_from;
+            code == KafkaErrorCode::PRODUCER_FENCED.code() && self.header.api_version < fenced_from;
         self.counted(match is_unknown {
-            true => ResponseError::InvalidProducerEpoch.code(),
+            true => KafkaErrorCode::INVALID_PRODUCER_EPOCH.code(),
             false => code,
         })
     }

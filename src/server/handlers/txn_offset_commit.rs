@@ -8,8 +8,6 @@
 //! not current (KIP-447). The limits are those of OffsetCommit. From v6, topics are given by ID
 //! (KIP-1319).
 
-use kafka_protocol::ResponseError::{self, *};
-
 use super::offset_commit::{keep_known, merge, with_error};
 use crate::coordinator::groups::{GroupCall, GroupRequest};
 use crate::protocol::CheckedBody;
@@ -26,6 +24,7 @@ use crate::protocol::latest::{
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::Transaction;
+use crate::types::KafkaErrorCode;
 
 /// Older clients fail on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const LOADING_VERSION_MIN: i16 = 2;
@@ -49,11 +48,14 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let mut rejected = Vec::new();
     (commit.topics).retain_mut(|topic| keep_known(&call, by_id, topic, &mut rejected));
     let invalid = if commit.group_id.is_empty() {
-        Some(InvalidGroupId)
+        Some(KafkaErrorCode::INVALID_GROUP_ID)
     } else {
-        (producer.0 < 0).then_some(InvalidProducerIdMapping)
+        (producer.0 < 0).then_some(KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING)
     };
-    let mut accepted = failed(&commit, invalid.unwrap_or(UnknownServerError));
+    let mut accepted = failed(
+        &commit,
+        invalid.unwrap_or(KafkaErrorCode::UNKNOWN_SERVER_ERROR),
+    );
     if invalid.is_some() || commit.topics.is_empty() {
         return call.reply_now(&response(&call, merge(rejected, accepted)));
     }
@@ -79,29 +81,37 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-fn authorize(call: &Call, transactional_id: &str, group_id: &str) -> Result<(), ResponseError> {
+fn authorize(call: &Call, transactional_id: &str, group_id: &str) -> Result<(), KafkaErrorCode> {
     let transaction = Resource::TransactionalId(transactional_id);
     if !call.is_authorized(Operation::Write, transaction) {
-        Err(TransactionalIdAuthorizationFailed)
+        Err(KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
     } else if !call.is_authorized(Operation::Read, Resource::Group(group_id)) {
-        Err(GroupAuthorizationFailed)
+        Err(KafkaErrorCode::GROUP_AUTHORIZATION_FAILED)
     } else {
         Ok(())
     }
 }
 
 /// Returns the error that a client of this version handles correctly.
-fn for_version(error: ResponseError, version: i16) -> ResponseError {
+fn for_version(error: KafkaErrorCode, version: i16) -> KafkaErrorCode {
     match error {
         // Clients retry these without looking up the coordinator again.
-        NetworkException | CoordinatorLoadInProgress => match version < LOADING_VERSION_MIN {
-            true => CoordinatorNotAvailable,
-            false => CoordinatorLoadInProgress,
-        },
-        NotLeaderOrFollower => NotCoordinator,
-        UnknownTopicOrPartition | RequestTimedOut => CoordinatorNotAvailable,
-        TransactionAbortable if version < ABORTABLE_VERSION_MIN => InvalidTxnState,
-        StaleMemberEpoch if version < TOPIC_ID_VERSION_MIN => IllegalGeneration,
+        KafkaErrorCode::NETWORK_EXCEPTION | KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS => {
+            match version < LOADING_VERSION_MIN {
+                true => KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
+                false => KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            }
+        }
+        KafkaErrorCode::NOT_LEADER_OR_FOLLOWER => KafkaErrorCode::NOT_COORDINATOR,
+        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION | KafkaErrorCode::REQUEST_TIMED_OUT => {
+            KafkaErrorCode::COORDINATOR_NOT_AVAILABLE
+        }
+        KafkaErrorCode::TRANSACTION_ABORTABLE if version < ABORTABLE_VERSION_MIN => {
+            KafkaErrorCode::INVALID_TXN_STATE
+        }
+        KafkaErrorCode::STALE_MEMBER_EPOCH if version < TOPIC_ID_VERSION_MIN => {
+            KafkaErrorCode::ILLEGAL_GENERATION
+        }
         error => error,
     }
 }
@@ -128,7 +138,7 @@ fn plain_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
         .with_topics(topics.collect())
 }
 
-fn failed(commit: &OffsetCommitRequest, error: ResponseError) -> Vec<OffsetCommitResponseTopic> {
+fn failed(commit: &OffsetCommitRequest, error: KafkaErrorCode) -> Vec<OffsetCommitResponseTopic> {
     let topics = commit.topics.iter();
     let topics = topics.map(|topic| with_error(topic, error.code(), |_| true));
     topics.collect()

@@ -18,7 +18,7 @@ use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use crate::protocol::{CheckedBody, Feature, METADATA_LEVEL, METADATA_VERSION, StrBytes};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{ErrorCode, KafkaErrorCode};
+use crate::types::KafkaErrorCode;
 
 const UPDATE_COUNT_MAX: usize = 100;
 
@@ -95,7 +95,7 @@ async fn update(
     let request = checked.map(|()| ClusterRequest::FinalizeUpgrade { validate_only });
     Ok(match call.ask_controller(request).await? {
         // A controller returns this for a request type that it does not know.
-        Err(it) if is_forwarded && it.code == ErrorCode::InvalidRequest.code() => {
+        Err(it) if is_forwarded && it.code == KafkaErrorCode::INVALID_REQUEST.code() => {
             Err(invalid_version(OLD_CONTROLLER))
         }
         outcome => outcome.map(drop),

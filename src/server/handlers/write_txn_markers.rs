@@ -15,8 +15,6 @@
 use std::future::Future;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
 use crate::batch::TransactionMarker;
 use crate::protocol::CheckedBody;
 use crate::protocol::latest::write_txn_markers_response::{
@@ -25,7 +23,7 @@ use crate::protocol::latest::write_txn_markers_response::{
 use crate::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::TopicIdPartition;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// The request has no timeout of its own. This is Kafka's default `request.timeout.ms`.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,7 +39,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             let indexes = topic.partition_indexes.iter();
             writes.extend(indexes.map(|&index| match is_authorized {
                 true => start(&call, &topic.name, index, marker),
-                false => Err(ResponseError::ClusterAuthorizationFailed),
+                false => Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED),
             }));
         }
     }
@@ -60,13 +58,15 @@ fn start(
     topic: &str,
     partition: i32,
     marker: TransactionMarker,
-) -> Result<impl Future<Output = Result<(), ResponseError>> + use<>, ResponseError> {
+) -> Result<impl Future<Output = Result<(), KafkaErrorCode>> + use<>, KafkaErrorCode> {
     let shard = &call.node.shard;
     let view = shard.topic_by_name(topic);
     let view = view.filter(|view| view.has_partition(partition));
-    let topic_id = view.ok_or(ResponseError::UnknownTopicOrPartition)?.topic_id;
+    let topic_id = view
+        .ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?
+        .topic_id;
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
-        return Err(ResponseError::InvalidRequest);
+        return Err(KafkaErrorCode::INVALID_REQUEST);
     }
     let partition = TopicIdPartition {
         topic_id,

@@ -17,7 +17,7 @@ use crate::quorum::QuorumError;
 use crate::shard::core::Core;
 use crate::shard::metadata::controller_log::{RECORDS_SIZE_MAX, descriptor_refusal};
 use crate::shard::startup::bootstrap;
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -120,7 +120,7 @@ async fn execute(
             known_epoch,
         } if is_outdated(node, &registration, known_epoch) => {
             return respond(ClusterReply::Rejected {
-                code: ErrorCode::InvalidRequest.code(),
+                code: KafkaErrorCode::INVALID_REQUEST.code(),
                 message: "Another process has just registered with this node.id.".to_owned(),
             });
         }
@@ -190,9 +190,13 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
         .count();
     let is_for_coordinator = is_automatic && decision.records.iter().any(is_coordinator_topic);
     let reply = match descriptor_refusal(core, controller.image(), own_count, is_for_coordinator) {
-        Some(text) => ClusterReply::Base(reply.clone().refused(ErrorCode::PolicyViolation, &text)),
+        Some(text) => ClusterReply::Base(
+            reply
+                .clone()
+                .refused(KafkaErrorCode::POLICY_VIOLATION, &text),
+        ),
         None if size > RECORDS_SIZE_MAX => ClusterReply::Rejected {
-            code: ErrorCode::PolicyViolation.code(),
+            code: KafkaErrorCode::POLICY_VIOLATION.code(),
             message: "The request changes too much metadata at once.".to_owned(),
         },
         None => return decision,

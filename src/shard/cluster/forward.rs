@@ -14,7 +14,7 @@ use crate::quorum::{QuorumDescription, QuorumError, QuorumReply, QuorumRequest, 
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
 use crate::shard::metadata::controller_log::{self, Job};
-use crate::types::{ErrorCode, ShardId};
+use crate::types::{KafkaErrorCode, ShardId};
 
 /// How long a request waits for the controller, and then for this node to apply the change.
 const CONTROLLER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -63,7 +63,7 @@ impl ClusterNode {
         &self,
         core: &Core,
         request: ClusterRequest,
-    ) -> Result<ClusterReply, ErrorCode> {
+    ) -> Result<ClusterReply, KafkaErrorCode> {
         let (is_repeatable, changes_image) = match request {
             ClusterRequest::Base(ControllerRequest::AllocateProducerIds(_)) => (true, false),
             ClusterRequest::Base(ControllerRequest::AutoCreateTopics(_)) => (true, true),
@@ -92,13 +92,13 @@ impl ClusterNode {
     }
 }
 
-fn error_code(error: &QuorumError) -> ErrorCode {
+fn error_code(error: &QuorumError) -> KafkaErrorCode {
     match error {
         QuorumError::Refused(reason) => {
             tracing::warn!(reason, "the controller refused a request");
-            ErrorCode::InvalidRequest
+            KafkaErrorCode::INVALID_REQUEST
         }
-        _ => ErrorCode::RequestTimedOut,
+        _ => KafkaErrorCode::REQUEST_TIMED_OUT,
     }
 }
 
@@ -115,8 +115,10 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, job: Job) {
                 let reply = node.control(&asking, ClusterRequest::Base(request)).await;
                 Reply::Controller(reply.and_then(|reply| match reply {
                     ClusterReply::Base(reply) => Ok(reply),
-                    ClusterReply::Rejected { code, .. } => Err(ErrorCode::from_code(code)),
-                    _ => Err(ErrorCode::UnknownServerError),
+                    ClusterReply::Rejected { code, .. } => {
+                        Err(KafkaErrorCode::from_code(code).narrowed())
+                    }
+                    _ => Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR),
                 }))
             }
         };
@@ -129,7 +131,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, job: Job) {
 pub(in crate::shard) fn start_quorum(core: &Rc<Core>, to: ReplyTo, request: QuorumRequest) {
     let Some(node) = core.cluster_node() else {
         let reply = match core.is_cluster() {
-            true => Err(ErrorCode::RequestTimedOut),
+            true => Err(KafkaErrorCode::REQUEST_TIMED_OUT),
             false => Ok(of_single_node(core, &request)),
         };
         return core.answer(to, Reply::Quorum(reply));
@@ -155,7 +157,7 @@ fn of_single_node(core: &Core, request: &QuorumRequest) -> QuorumReply {
     }
     if !matches!(request, QuorumRequest::Describe) {
         return QuorumReply::Rejected {
-            code: ErrorCode::InvalidRequest.code(),
+            code: KafkaErrorCode::INVALID_REQUEST.code(),
             message: "This broker runs as a single node. To form a cluster, list all voters in \
                       controller.quorum.voters and restart it."
                 .to_owned(),
@@ -184,7 +186,7 @@ impl Core {
     pub(in crate::shard) async fn control_cluster(
         self: &Rc<Core>,
         request: ClusterRequest,
-    ) -> Option<Result<ClusterReply, ErrorCode>> {
+    ) -> Option<Result<ClusterReply, KafkaErrorCode>> {
         let job = Job::Cluster(Box::new(request));
         match self.ask(ShardId(0), Request::Controller(job)).await? {
             Reply::Cluster(reply) => Some(reply),
@@ -199,7 +201,7 @@ impl Shard {
     pub(crate) async fn control_cluster(
         &self,
         request: ClusterRequest,
-    ) -> Option<Result<ClusterReply, ErrorCode>> {
+    ) -> Option<Result<ClusterReply, KafkaErrorCode>> {
         self.core.control_cluster(request).await
     }
 
@@ -207,7 +209,7 @@ impl Shard {
     pub(crate) async fn quorum_admin(
         &self,
         request: QuorumRequest,
-    ) -> Option<Result<QuorumReply, ErrorCode>> {
+    ) -> Option<Result<QuorumReply, KafkaErrorCode>> {
         match self.core.ask(ShardId(0), Request::Quorum(request)).await? {
             Reply::Quorum(reply) => Some(reply),
             _ => None,

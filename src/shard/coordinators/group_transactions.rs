@@ -7,10 +7,6 @@ use std::future::Future;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 
-use kafka_protocol::ResponseError::{
-    self, CoordinatorLoadInProgress, NotCoordinator, NotLeaderOrFollower,
-};
-
 use super::host::{Caller, Host};
 use crate::batch::TransactionMarker;
 use crate::coordinator::Failure;
@@ -22,7 +18,7 @@ use crate::protocol::StrBytes;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
 use crate::shard::replicas::enlistment::{Transaction, TransactionalWrite};
-use crate::types::{ProducerEpoch, ProducerId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
 
 type GroupHost = Host<GroupCoordinator>;
 
@@ -39,9 +35,9 @@ impl Shard {
             self.core.ask(self.core.owner(partition), request)
         });
         async move {
-            match asked.ok_or(NotCoordinator)?.await {
+            match asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await {
                 Some(Reply::Group(outcome)) => *outcome,
-                _ => Err(NotCoordinator.into()),
+                _ => Err(KafkaErrorCode::NOT_COORDINATOR.into()),
             }
         }
     }
@@ -52,14 +48,14 @@ fn status(
     core: &Core,
     host: &GroupHost,
     producer_id: ProducerId,
-) -> Result<TransactionStatus, ResponseError> {
+) -> Result<TransactionStatus, KafkaErrorCode> {
     let unappended = match host.step(core, |runtime| runtime.unappended_status(producer_id)) {
         Some(unappended) => unappended,
-        None if host.is_unloaded() => return Err(NotCoordinator),
-        None => return Err(CoordinatorLoadInProgress),
+        None if host.is_unloaded() => return Err(KafkaErrorCode::NOT_COORDINATOR),
+        None => return Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
     };
     let appended = host.replica.transaction_status(producer_id);
-    let appended = appended.map_err(|_| NotCoordinator)?;
+    let appended = appended.map_err(|_| KafkaErrorCode::NOT_COORDINATOR)?;
     Ok(unappended.map_or(appended, |later| appended.followed_by(later)))
 }
 
@@ -70,7 +66,7 @@ fn caller(to: ReplyTo) -> Caller {
     }
 }
 
-fn fail(core: &Core, to: ReplyTo, error: ResponseError) {
+fn fail(core: &Core, to: ReplyTo, error: KafkaErrorCode) {
     core.answer(to, Reply::Group(Box::new(Err(error.into()))));
 }
 
@@ -93,7 +89,7 @@ impl TransactionalWrite for Commit {
         }
     }
 
-    fn status(&self, core: &Core) -> Result<TransactionStatus, ResponseError> {
+    fn status(&self, core: &Core) -> Result<TransactionStatus, KafkaErrorCode> {
         status(core, &self.host, self.producer().0)
     }
 
@@ -101,7 +97,7 @@ impl TransactionalWrite for Commit {
         self.host.handle(core, caller(self.to), self.request);
     }
 
-    fn reject(self: Box<Self>, core: &Core, error: ResponseError) {
+    fn reject(self: Box<Self>, core: &Core, error: KafkaErrorCode) {
         fail(core, self.to, error);
     }
 }
@@ -114,7 +110,7 @@ pub(in crate::shard) fn commit(
     (transaction, request): (Transaction, GroupRequest),
 ) {
     let Some(host) = core.groups.host(&partition) else {
-        return fail(core, to, NotCoordinator);
+        return fail(core, to, KafkaErrorCode::NOT_COORDINATOR);
     };
     let replica = Rc::clone(&host.replica);
     let commit = Commit {
@@ -137,7 +133,10 @@ pub(in crate::shard) fn end(
     let host = core.groups.host(&partition);
     let status = (host.as_ref()).and_then(|host| status(core, host, marker.producer_id).ok());
     let Some((host, status)) = host.zip(status) else {
-        return core.answer(to, Reply::Marker(Err(NotLeaderOrFollower)));
+        return core.answer(
+            to,
+            Reply::Marker(Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)),
+        );
     };
     match host.replica.admit_marker(&marker, status) {
         Ok(true) => {}

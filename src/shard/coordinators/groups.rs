@@ -6,8 +6,6 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError::NotCoordinator;
-
 use super::host::{Caller, Host};
 use super::load::{LoadOptions, load};
 use super::share_calls;
@@ -17,7 +15,7 @@ use crate::coordinator::{Failure, MemoryBudget};
 use crate::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
-use crate::types::TopicIdPartition;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 pub(in crate::shard) struct GroupCoordinators {
     hosts: RefCell<BTreeMap<TopicIdPartition, Rc<Host<GroupCoordinator>>>>,
@@ -139,7 +137,10 @@ pub(in crate::shard) fn start(
             },
             request,
         ),
-        None => core.answer(to, Reply::Group(Box::new(Err(NotCoordinator.into())))),
+        None => core.answer(
+            to,
+            Reply::Group(Box::new(Err(KafkaErrorCode::NOT_COORDINATOR.into()))),
+        ),
     }
 }
 
@@ -166,9 +167,9 @@ impl Shard {
             self.core.ask(self.core.owner(partition), request)
         });
         async move {
-            match asked.ok_or(NotCoordinator)?.await {
+            match asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await {
                 Some(Reply::Group(outcome)) => *outcome,
-                _ => Err(NotCoordinator.into()),
+                _ => Err(KafkaErrorCode::NOT_COORDINATOR.into()),
             }
         }
     }

@@ -5,17 +5,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::{Failure, Now, Runtime, StateMachine, Token};
 use crate::io::Notify;
 use crate::metadata::MetadataDelta;
-use crate::partition::ProduceOutcome;
+use crate::partition::ProduceResult;
 use crate::shard::core::{Core, ReplyTo};
 use crate::shard::message::Reply;
 use crate::shard::replicas::append::{Append, Completion, Origin};
 use crate::shard::replicas::replica::Replica;
-use crate::types::Monotonic;
+use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The pause before a batch is offered again to a disk that is full or has a backlog.
 const APPEND_RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -109,7 +107,7 @@ impl<M: StateMachine + 'static> Host<M> {
         for (_, caller) in callers.extract_if(.., |_, caller| is_rejected(caller)) {
             core.answer(
                 caller.to,
-                (self.reply)(Err(ResponseError::NotCoordinator.into())),
+                (self.reply)(Err(KafkaErrorCode::NOT_COORDINATOR.into())),
             );
         }
     }
@@ -117,10 +115,10 @@ impl<M: StateMachine + 'static> Host<M> {
     pub(in crate::shard) fn handle(&self, core: &Core, caller: Caller, request: M::Request) {
         let error = match *self.phase.borrow() {
             _ if core.redirects_clients(&self.replica.partition()) => {
-                Some(ResponseError::NotCoordinator)
+                Some(KafkaErrorCode::NOT_COORDINATOR)
             }
-            Phase::Loading => Some(ResponseError::CoordinatorLoadInProgress),
-            Phase::Unloaded => Some(ResponseError::NotCoordinator),
+            Phase::Loading => Some(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
+            Phase::Unloaded => Some(KafkaErrorCode::NOT_COORDINATOR),
             Phase::Active(_) => None,
         };
         if let Some(error) = error {
@@ -221,7 +219,7 @@ impl<M: StateMachine + 'static> Host<M> {
 }
 
 impl<M: StateMachine + 'static> Completion for Host<M> {
-    fn complete(&self, core: &Core, number: usize, outcome: ProduceOutcome) {
+    fn complete(&self, core: &Core, number: usize, outcome: ProduceResult) {
         if !outcome.error.is_error() {
             self.step(core, |runtime| runtime.batch_committed(number));
         } else if !self.is_unloaded() {

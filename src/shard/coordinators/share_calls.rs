@@ -9,10 +9,6 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError::{
-    CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator,
-};
-
 use super::host::{Host, now};
 use crate::client::{Backoff, Connection};
 use crate::coordinator::Failure;
@@ -30,7 +26,7 @@ use crate::protocol::messages::{
 };
 use crate::shard::core::Shard;
 use crate::shard::transactions::links::{LinkCall, Links};
-use crate::types::{LeaderEpoch, Monotonic, TopicIdPartition};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, TopicIdPartition};
 
 /// A call is not attempted again after this time. It covers a coordinator's failover.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
@@ -159,9 +155,9 @@ impl Shard {
         let (reactor, calls) = (&self.core.reactor, &self.core.share_states.calls);
         let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let retriable = [
-            NotCoordinator,
-            CoordinatorLoadInProgress,
-            CoordinatorNotAvailable,
+            KafkaErrorCode::NOT_COORDINATOR,
+            KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
         ];
         while !calls.is_stopped.get() && !limit.owner.as_ref().is_some_and(|it| it.is_unloaded()) {
             match self.attempt(request.clone()).await {
@@ -177,7 +173,10 @@ impl Shard {
             "The share coordinator is not available; check the leaders, replicas and disks of \
              {SHARE_GROUP_STATE_TOPIC}."
         );
-        Err(Failure::new(CoordinatorNotAvailable, message))
+        Err(Failure::new(
+            KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
+            message,
+        ))
     }
 
     async fn attempt(&self, request: ShareStateRequest) -> StateOutcome {
@@ -191,7 +190,7 @@ impl Shard {
             }
             // Boxed, because the future is large and this case is rare.
             Box::pin(self.create_state_topic()).await;
-            return Err(CoordinatorLoadInProgress.into());
+            return Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into());
         };
         match self.leader_of(partition) {
             Some((node, _)) if node == core.config.node_id => {
@@ -199,9 +198,11 @@ impl Shard {
             }
             Some((node @ 0.., _)) if core.is_cluster() => {
                 let called = core.share_states.calls.links.call(core, node, request);
-                called.await.ok_or(CoordinatorNotAvailable)?
+                called
+                    .await
+                    .ok_or(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)?
             }
-            _ => Err(CoordinatorNotAvailable.into()),
+            _ => Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE.into()),
         }
     }
 
@@ -211,7 +212,7 @@ impl Shard {
         if let Some(_turn) = calls.creation.try_acquire(1)
             && reactor.now() >= calls.next_creation.get()
         {
-            self.auto_create(vec![SHARE_GROUP_STATE_TOPIC.to_owned()])
+            self.auto_create_topics(vec![SHARE_GROUP_STATE_TOPIC.to_owned()])
                 .await;
             calls
                 .next_creation
@@ -296,7 +297,7 @@ impl LinkCall for ShareStateRequest {
         calls: Vec<Self>,
     ) -> Result<Vec<StateOutcome>, String> {
         let mut outcomes: Vec<StateOutcome> =
-            vec![Err(CoordinatorNotAvailable.into()); calls.len()];
+            vec![Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE.into()); calls.len()];
         let (mut parts, mut batch_count) = (BTreeMap::new(), 0);
         for (position, ShareStateRequest { key, call }) in calls.into_iter().enumerate() {
             let ((kind, sender), round) = (kind_of(&call), batch_count / BATCHES_PER_REQUEST_MAX);

@@ -6,8 +6,6 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError::NotCoordinator;
-
 use super::host::{Caller, Host};
 use super::load::{LoadOptions, load};
 use super::share_calls::ShareCalls;
@@ -20,7 +18,8 @@ use crate::coordinator::share::{
 use crate::metadata::{MetadataDelta, SHARE_GROUP_STATE_TOPIC};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{DeleteRecordsItem, Reply, Request};
-use crate::types::TopicIdPartition;
+use crate::shard::replicas::delete_records::DEFAULT_TIMEOUT;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 type ShareHost = Host<ShareCoordinator>;
 
@@ -117,7 +116,8 @@ async fn run(shard: Shard, host: Rc<ShareHost>) {
             partition,
             before_offset,
         };
-        let pruned = shard.delete_records(vec![item]).await.unwrap_or_default();
+        let pruning = shard.delete_records_within(vec![item], DEFAULT_TIMEOUT);
+        let pruned = pruning.await.unwrap_or_default();
         if let Some(Err(error)) = pruned.first()
             && !host.is_unloaded()
         {
@@ -137,7 +137,10 @@ pub(in crate::shard) fn start(
 ) {
     let host = core.share_states.hosts.borrow().get(&partition).cloned();
     let Some(host) = host else {
-        return core.answer(to, Reply::ShareState(Box::new(Err(NotCoordinator.into()))));
+        return core.answer(
+            to,
+            Reply::ShareState(Box::new(Err(KafkaErrorCode::NOT_COORDINATOR.into()))),
+        );
     };
     let caller = Caller {
         to,
@@ -172,8 +175,10 @@ impl Shard {
             self.core.ask(self.core.owner(partition), request)
         });
         async move {
-            let Some(Reply::ShareState(outcome)) = asked.ok_or(NotCoordinator)?.await else {
-                return Err(NotCoordinator.into());
+            let Some(Reply::ShareState(outcome)) =
+                asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await
+            else {
+                return Err(KafkaErrorCode::NOT_COORDINATOR.into());
             };
             match (*outcome)? {
                 ShareStateResponse::State(state) => Ok(state),

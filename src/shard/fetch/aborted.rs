@@ -40,7 +40,7 @@ impl AbortLookup {
             Some(Err(error)) => {
                 core.report_unreadable(&error);
                 read.leave_out();
-                read.error = error.error_code();
+                read.error = error.kafka_code();
             }
             None => {
                 read.leave_out();

@@ -4,7 +4,7 @@ use super::query::{FetchReader, PartitionQuery, PartitionRead};
 use crate::partition::{FollowerFetch, Isolation};
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::{Replica, divergence};
-use crate::types::{ErrorCode, NodeId, Offset};
+use crate::types::{KafkaErrorCode, NodeId, Offset};
 
 pub(super) struct Access {
     /// The result without records.
@@ -28,7 +28,7 @@ impl Access {
         Access::up_to(-1, bounds)
     }
 
-    fn failed(error: ErrorCode) -> Access {
+    fn failed(error: KafkaErrorCode) -> Access {
         Access::without_records(PartitionRead::failed(error))
     }
 }
@@ -45,7 +45,7 @@ pub(super) fn access(
             Some(_) => {
                 read_from_follower(replica, item, reader.isolation).unwrap_or_else(Access::failed)
             }
-            None => Access::failed(ErrorCode::NotLeaderOrFollower),
+            None => Access::failed(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
         };
     }
     if let Some(sender) = reader.replica
@@ -76,7 +76,7 @@ pub(super) fn access(
 fn tiered_bounds(replica: &Replica, item: &PartitionQuery) -> PartitionRead {
     let is_serving = replica
         .leader()
-        .check_serving(item.current_leader_epoch)
+        .check_leadership(item.current_leader_epoch)
         .is_ok();
     let mut bounds = match is_serving && replica.is_remote(item.fetch_offset) {
         true => PartitionRead {
@@ -96,17 +96,17 @@ fn read_from_follower(
     replica: &Replica,
     item: &PartitionQuery,
     isolation: Isolation,
-) -> Result<Access, ErrorCode> {
+) -> Result<Access, KafkaErrorCode> {
     let follower = replica
         .role
         .follower()
-        .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        .ok_or(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)?;
     let state = replica.log().state();
     follower.check_fetch(item.current_leader_epoch, item.fetch_offset, &state)?;
     // Only the leader can tell a consumer to move its position.
     let is_committed = item.fetch_offset <= follower.high_watermark();
     if is_committed && divergence(item, &state) != Ok(None) {
-        return Err(ErrorCode::NotLeaderOrFollower);
+        return Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
     }
     let mut bounds = replica.offsets(&state);
     drop(state);
@@ -129,10 +129,10 @@ fn replicate(
     let registered_epoch = image.broker(node_id).map_or(0, |it| it.broker_epoch);
     // A request from before the follower's restart says nothing about its log (KIP-903).
     if broker_epoch < registered_epoch || item.current_leader_epoch < 0 {
-        return Access::failed(ErrorCode::NotLeaderOrFollower);
+        return Access::failed(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
     }
     let checked = replica.fetch_bounds(item);
-    if checked.error == ErrorCode::OffsetOutOfRange {
+    if checked.error == KafkaErrorCode::OFFSET_OUT_OF_RANGE {
         // The follower needs the log start offset to begin again.
         return Access::without_records(PartitionRead {
             error: checked.error,

@@ -5,7 +5,7 @@ mod access;
 pub(super) mod partition_reads;
 pub(super) mod query;
 pub(super) mod ranges;
-mod released;
+pub(super) mod released;
 pub(super) mod sessions;
 pub(super) mod state;
 pub(super) mod wait;

@@ -28,7 +28,7 @@ use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::message::Reply;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::tiering;
-use crate::types::{ErrorCode, Monotonic, Offset, ShardId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, Offset, ShardId, TopicIdPartition};
 
 /// The state of one partition after everything that needs no waiting.
 enum Started {
@@ -42,7 +42,7 @@ enum Started {
 struct ColdFetch {
     target: Target,
     log: Log,
-    reading: Task<Result<Records, ErrorCode>>,
+    reading: Task<Result<Records, KafkaErrorCode>>,
 }
 
 enum Records {
@@ -125,7 +125,9 @@ async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> Partitio
             read
         }
         // The local start has passed the offset during the read. The next fetch finds the records.
-        Some(Err(ErrorCode::OffsetOutOfRange)) if cold.target.is_tiered => cold.target.skipped(),
+        Some(Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE)) if cold.target.is_tiered => {
+            cold.target.skipped()
+        }
         Some(Err(error)) => cold.target.failed(error),
         None => cold.target.bounds,
     }
@@ -216,7 +218,7 @@ impl<'a> Fetch<'a> {
         match log.read_taking(request, self.taken_left) {
             Ok(ReadOutcome::Batches(batches)) => self.done(target, log, Records::Batches(batches)),
             Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, request),
-            Err(error) => Started::Done(target.failed(error.error_code())),
+            Err(error) => Started::Done(target.failed(error.kafka_code())),
         }
     }
 
@@ -332,7 +334,7 @@ impl<'a> Fetch<'a> {
         log: Log,
         request: ReadRequest,
         loaded_end: Option<Offset>,
-    ) -> Task<Result<Records, ErrorCode>> {
+    ) -> Task<Result<Records, KafkaErrorCode>> {
         let (core, held_left) = (Rc::clone(self.core), Rc::clone(&self.held_left));
         let answered = self.answered.get_or_insert_default().notified();
         self.core.reactor.spawn(async move {
@@ -346,7 +348,7 @@ impl<'a> Fetch<'a> {
             };
             // After a cancellation no client sees the error.
             let turn = future::or(turn, unwanted).await;
-            let turn = turn.ok_or(ErrorCode::RequestTimedOut)?;
+            let turn = turn.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
             if let Some(end) = loaded_end
                 && let Some(records) = log.read_through_cache(&below(request, end)).await
             {
@@ -364,7 +366,7 @@ impl<'a> Fetch<'a> {
                     tracing::warn!(%partition, %error, "failed to read from the log");
                 }
                 core.report_unreadable(&error);
-                error.error_code()
+                error.kafka_code()
             })
         })
     }
@@ -399,7 +401,7 @@ impl Target {
         }
     }
 
-    fn failed(self, error: ErrorCode) -> PartitionRead {
+    fn failed(self, error: KafkaErrorCode) -> PartitionRead {
         PartitionRead {
             error,
             ..self.bounds

@@ -10,7 +10,7 @@ use crate::log::FileRecords;
 use crate::log_state::AbortedTransaction;
 use crate::partition::Isolation;
 use crate::shard::message::DivergingEpoch;
-use crate::types::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// A read of partitions that one shard owns.
 pub(crate) struct FetchQuery {
@@ -67,7 +67,7 @@ pub(crate) enum DiskPath {
 
 /// The result for one partition.
 pub(crate) struct PartitionRead {
-    pub(crate) error: ErrorCode,
+    pub(crate) error: KafkaErrorCode,
     /// -1 with most errors, as are the next two.
     pub(crate) high_watermark: Offset,
     pub(crate) last_stable_offset: Offset,
@@ -133,7 +133,7 @@ pub(crate) struct RangeChunk {
 
 impl PartitionRead {
     /// Returns a result without offsets and records.
-    pub(crate) fn failed(error: ErrorCode) -> PartitionRead {
+    pub(crate) fn failed(error: KafkaErrorCode) -> PartitionRead {
         PartitionRead {
             error,
             high_watermark: -1,

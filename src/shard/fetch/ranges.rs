@@ -19,7 +19,7 @@ use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
 use crate::shard::replicas::replica::Replica;
 use crate::shard::tiering;
-use crate::types::{ErrorCode, ShardId};
+use crate::types::{KafkaErrorCode, ShardId};
 
 /// Up to this size, bytes, what is returned is a copy: a slice keeps all that was read with it.
 pub(in crate::shard) const COPIED_SIZE_MAX: usize = 64 << 10;
@@ -31,7 +31,7 @@ impl Shard {
     pub(crate) fn query_ranges(
         &self,
         queries: Vec<RangeQuery>,
-    ) -> impl Future<Output = Option<Vec<Result<RangeChunk, ErrorCode>>>> + use<> {
+    ) -> impl Future<Output = Option<Vec<Result<RangeChunk, KafkaErrorCode>>>> + use<> {
         let count = queries.len();
         let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<RangeQuery>)> = BTreeMap::new();
         for (index, query) in queries.into_iter().enumerate() {
@@ -86,9 +86,9 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<RangeQu
 
 async fn read(
     core: Rc<Core>,
-    replica: Result<Rc<Replica>, ErrorCode>,
+    replica: Result<Rc<Replica>, KafkaErrorCode>,
     query: RangeQuery,
-) -> Result<RangeChunk, ErrorCode> {
+) -> Result<RangeChunk, KafkaErrorCode> {
     let replica = replica?;
     let log = replica.log();
     let RangeQuery { range, size_max } = query;
@@ -97,7 +97,7 @@ async fn read(
         size_max: range.skipped_size + size_max.min(range.size),
         end_bound: range.end_offset,
     };
-    let failed = |error: crate::log::LogError| error.error_code();
+    let failed = |error: crate::log::LogError| error.kafka_code();
     let changed_since = || {
         let offsets = range.offset..range.end_offset;
         let generation = range.generation;
@@ -105,7 +105,7 @@ async fn read(
     };
     if replica.is_remote(range.offset) && changed_since().is_none() {
         let batches = tiering::read(&core, &replica, request).await?;
-        let batches = batches.ok_or(ErrorCode::RequestTimedOut)?;
+        let batches = batches.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
         let batches = ReadBatches {
             size: batches.records.len(),
             pieces: vec![batches.records],
@@ -139,7 +139,7 @@ async fn read(
         Err(generation) => generation,
     };
     let earlier = log.read_as_of(generation, request).await.map_err(failed)?;
-    let (batches, _permit) = earlier.ok_or(ErrorCode::OffsetOutOfRange)?;
+    let (batches, _permit) = earlier.ok_or(KafkaErrorCode::OFFSET_OUT_OF_RANGE)?;
     taken(&core, batches.source.into(), batches, &range, size_max)
 }
 
@@ -150,11 +150,11 @@ fn taken(
     batches: ReadBatches,
     range: &DeferredRange,
     size_max: usize,
-) -> Result<RangeChunk, ErrorCode> {
+) -> Result<RangeChunk, KafkaErrorCode> {
     // Within one generation, the measured batches are either unchanged or deleted.
     let size = batches.size.saturating_sub(range.skipped_size);
     if size == 0 || size > range.size {
-        return Err(ErrorCode::OffsetOutOfRange);
+        return Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE);
     }
     let read = cut(batches, range, size_max);
     count_bytes(core, source, &read.pieces);

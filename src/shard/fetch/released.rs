@@ -3,19 +3,91 @@
 
 use std::future::Future;
 
+use bytes::Bytes;
+
 use super::query::{
     DeferredRange, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead, RangeChunk,
     RangeQuery,
 };
 use super::wait::FetchWait;
+use crate::fetch_session::FetchContext;
 use crate::partition::Isolation;
+use crate::protocol::messages::FetchRequest;
 use crate::shard::core::Shard;
 use crate::shard::message::{
-    FetchItem, FetchLimits, FetchOutcome, RangeItem, RangeRead, RecordsRange,
+    DivergingEpoch, FetchItem, FetchLimits, RangeItem, RangeRead, RecordsRange,
 };
-use crate::types::{ErrorCode, ShardId};
+use crate::types::{ErrorCode, Offset, ShardId};
+
+/// What a read of one partition gave.
+#[derive(Clone, Debug)]
+pub struct FetchOutcome {
+    pub error: ErrorCode,
+    /// -1 with an error.
+    pub high_watermark: Offset,
+    pub last_stable_offset: Offset,
+    pub log_start_offset: Offset,
+    /// Where the client's log parts from the leader's.
+    pub diverging_epoch: Option<DivergingEpoch>,
+    /// Whole batches.
+    pub records: Vec<Bytes>,
+    /// Whole batches behind `records`.
+    pub rest: Option<RecordsRange>,
+    pub is_from_disk: bool,
+    /// A limit has ended it, not the log: to wait for more would bring nothing.
+    pub is_cut_short: bool,
+}
+
+impl FetchOutcome {
+    pub fn failed(error: ErrorCode) -> FetchOutcome {
+        FetchOutcome {
+            error,
+            high_watermark: -1,
+            last_stable_offset: -1,
+            log_start_offset: -1,
+            diverging_epoch: None,
+            records: Vec::new(),
+            rest: None,
+            is_from_disk: false,
+            is_cut_short: false,
+        }
+    }
+
+    /// There is no room for the records in the answer.
+    pub fn leave_out(&mut self) {
+        if self.size_in_bytes() > 0 {
+            self.records = Vec::new();
+            self.rest = None;
+            self.is_cut_short = true;
+        }
+    }
+
+    /// Whether a waiting client must hear of it at once.
+    pub fn ends_the_wait(&self) -> bool {
+        self.error.is_error() || self.diverging_epoch.is_some()
+    }
+
+    /// Bytes of records, those that were not taken too.
+    pub fn size_in_bytes(&self) -> usize {
+        self.taken_size() + self.rest.map_or(0, |rest| rest.size)
+    }
+
+    /// Bytes of records that are held.
+    pub fn taken_size(&self) -> usize {
+        self.records.iter().map(Bytes::len).sum()
+    }
+}
 
 impl Shard {
+    /// Begins a Fetch request, and moves its session to this shard if another one has it.
+    pub async fn begin_fetch(
+        &self,
+        api_version: i16,
+        request: &mut FetchRequest,
+    ) -> Result<FetchContext, ErrorCode> {
+        Ok(self.begin_fetch_request(api_version, request).await?)
+    }
+
     /// Reads partitions that one shard owns, up to the high watermark, as `read_uncommitted` does.
     /// With `wait`, the owner sets its watches before it reads. The request is sent before this
     /// returns. The future yields one outcome per item, in order, or `None` if the broker stops.
@@ -53,7 +125,8 @@ impl Shard {
         let chunks = self.query_ranges(items.into_iter().map(range_query).collect());
         async move {
             let chunks = chunks.await?.into_iter();
-            Some(chunks.map(|chunk| chunk.map(range_read)).collect())
+            let reads = chunks.map(|chunk| chunk.map(range_read).map_err(ErrorCode::from));
+            Some(reads.collect())
         }
     }
 }
@@ -72,7 +145,7 @@ fn partition_query(item: &FetchItem) -> PartitionQuery {
 
 fn fetch_outcome(read: PartitionRead) -> FetchOutcome {
     FetchOutcome {
-        error: read.error,
+        error: read.error.into(),
         high_watermark: read.high_watermark,
         last_stable_offset: read.last_stable_offset,
         log_start_offset: read.log_start_offset,

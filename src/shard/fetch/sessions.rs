@@ -9,18 +9,18 @@ use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::FetchTopic;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 impl Shard {
-    /// Begins a Fetch request, see [`SessionCache::begin`]. A request without a session costs
-    /// nothing.
+    /// Begins a Fetch request, see [`SessionCache::begin_request`]. A request without a session
+    /// costs nothing.
     ///
-    /// [`SessionCache::begin`]: crate::fetch_session::SessionCache::begin
-    pub async fn begin_fetch(
+    /// [`SessionCache::begin_request`]: crate::fetch_session::SessionCache::begin_request
+    pub(crate) async fn begin_fetch_request(
         &self,
         api_version: i16,
         request: &mut FetchRequest,
-    ) -> Result<FetchContext, ErrorCode> {
+    ) -> Result<FetchContext, KafkaErrorCode> {
         let core = &self.core;
         let is_elsewhere = core.fetches.sessions.borrow().lacks(request);
         if is_elsewhere {
@@ -28,7 +28,7 @@ impl Shard {
         }
         let now = core.reactor.now();
         let mut sessions = core.fetches.sessions.borrow_mut();
-        sessions.begin(now, api_version, request)
+        sessions.begin_request(now, api_version, request)
     }
 
     /// Makes a session of a full request that was answered; its id, or 0.

@@ -9,10 +9,9 @@ use std::sync::Arc;
 use super::descriptors::{coordinator_partitions_left, partitions_left};
 use super::metadata_log::MetadataLog;
 use crate::controller::{
-    AlterConfigs, AlterResult, ClusterReply, ClusterRequest, Controller, ControllerReply,
-    ControllerRequest, CreatePartitions, CreatePartitionsResult, CreateTopicResult, CreateTopics,
-    DeleteTopicResult, DeleteTopics, LogsAhead, RECORDS_PER_REQUEST_MAX, SecurityRequest,
-    bootstrap_records_at,
+    AlterConfigs, ClusterReply, ClusterRequest, ConfigAlteration, Controller, ControllerRequest,
+    ControllerResponse, CreatePartitions, CreateTopics, DeleteTopics, LogsAhead, PartitionCreation,
+    RECORDS_PER_REQUEST_MAX, SecurityRequest, TopicCreation, TopicDeletion, bootstrap_records_at,
 };
 use crate::io::{Notify, OneshotReceiver};
 use crate::log::LogError;
@@ -25,7 +24,7 @@ use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::error::ShardError;
 use crate::shard::message::{Command, Reply, Request};
-use crate::types::{ErrorCode, LeaderEpoch, ShardId, TopicId};
+use crate::types::{KafkaErrorCode, LeaderEpoch, ShardId, TopicId};
 
 /// Bytes of the records of one request, hence of one batch of the metadata log: what one read of it
 /// at a start must hold. Kafka's is 8 MiB too (`MAX_BATCH_SIZE_BYTES`).
@@ -38,7 +37,7 @@ pub(in crate::shard) enum Job {
 }
 
 impl Job {
-    fn failed(&self, error: ErrorCode) -> Reply {
+    fn failed(&self, error: KafkaErrorCode) -> Reply {
         match self {
             Job::Base(_) => Reply::Controller(Err(error)),
             Job::Cluster(_) => Reply::Cluster(Err(error)),
@@ -74,8 +73,10 @@ pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: Job) {
             queue.changed.notify_all();
         }
         // As those were told who waited: clients ask again, and the broker may be back by then.
-        None if core.is_cluster() => core.answer(to, request.failed(ErrorCode::RequestTimedOut)),
-        None => core.answer(to, request.failed(ErrorCode::KafkaStorageError)),
+        None if core.is_cluster() => {
+            core.answer(to, request.failed(KafkaErrorCode::REQUEST_TIMED_OUT))
+        }
+        None => core.answer(to, request.failed(KafkaErrorCode::KAFKA_STORAGE_ERROR)),
     }
 }
 
@@ -84,12 +85,12 @@ pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: Job) {
 fn refuse_all(core: &Core) {
     let queue = core.metadata.controller.take().unwrap_or_default();
     for (to, job) in queue.waiting.take() {
-        core.answer(to, job.failed(ErrorCode::KafkaStorageError));
+        core.answer(to, job.failed(KafkaErrorCode::KAFKA_STORAGE_ERROR));
     }
 }
 
 /// What a request is answered, or why it is not served.
-type Answer = Result<ControllerReply, ErrorCode>;
+type Answer = Result<ControllerResponse, KafkaErrorCode>;
 
 /// The shards that are still making a change true; none when there was none.
 #[derive(Default)]
@@ -109,11 +110,11 @@ pub(in crate::shard) struct ControllerDriver {
     controller: Controller,
     log: MetadataLog,
     /// The result of the last attempt to create `__consumer_offsets`.
-    offsets_topic_error: ErrorCode,
+    offsets_topic_error: KafkaErrorCode,
     /// The same for `__transaction_state`.
-    transaction_topic_error: ErrorCode,
+    transaction_topic_error: KafkaErrorCode,
     /// The same for `__share_group_state`.
-    share_topic_error: ErrorCode,
+    share_topic_error: KafkaErrorCode,
 }
 
 impl ControllerDriver {
@@ -122,9 +123,9 @@ impl ControllerDriver {
             core,
             controller,
             log,
-            offsets_topic_error: ErrorCode::None,
-            transaction_topic_error: ErrorCode::None,
-            share_topic_error: ErrorCode::None,
+            offsets_topic_error: KafkaErrorCode::NONE,
+            transaction_topic_error: KafkaErrorCode::NONE,
+            share_topic_error: KafkaErrorCode::NONE,
         }
     }
 
@@ -164,7 +165,7 @@ impl ControllerDriver {
     pub(in crate::shard) async fn catch_up(&mut self, ahead: LogsAhead) -> Result<(), ShardError> {
         let request = ControllerRequest::CatchUp(ahead);
         let now = self.core.reactor.now();
-        let outcome = self.controller.handle(now, &[], request);
+        let outcome = self.controller.evaluate(now, &[], request);
         for some in outcome.records.chunks(RECORDS_PER_REQUEST_MAX) {
             let delta = self.commit(some).await?;
             self.publish(delta).await.ended().await;
@@ -183,7 +184,7 @@ impl ControllerDriver {
                 .trim_if_due(&self.controller, untrimmed_size_max)
                 .await;
             let (to, job) = queue.next().await;
-            let failed = job.failed(ErrorCode::KafkaStorageError);
+            let failed = job.failed(KafkaErrorCode::KAFKA_STORAGE_ERROR);
             match self.serve_job(job).await {
                 Ok((reply, None)) => self.core.answer(to, reply),
                 Ok((reply, Some(settling))) => {
@@ -242,7 +243,10 @@ impl ControllerDriver {
             return Ok((reply, None));
         }
         if self.raise_format_version().await.is_err() {
-            return Ok((Reply::Cluster(Err(ErrorCode::KafkaStorageError)), None));
+            return Ok((
+                Reply::Cluster(Err(KafkaErrorCode::KAFKA_STORAGE_ERROR)),
+                None,
+            ));
         }
         let delta = self.commit_any(&records).await?;
         Ok((reply, Some(self.publish(delta).await)))
@@ -283,7 +287,7 @@ impl ControllerDriver {
     /// Decides a request about the cluster. With one broker, none of them has anything to change.
     fn decide_alone(&mut self, request: ClusterRequest) -> ClusterReply {
         let rejected = ClusterReply::Rejected {
-            code: ErrorCode::InvalidRequest.code(),
+            code: KafkaErrorCode::INVALID_REQUEST.code(),
             message: "This broker runs as a single node, not in a cluster.".to_owned(),
         };
         let node_id = self.core.config.node_id;
@@ -327,21 +331,25 @@ impl ControllerDriver {
             let message = "No log directory can hold the new partitions: each is offline, is \
                            cordoned or has too little free space. Free disk space, or check the \
                            broker's log.";
-            let refused = outcome.reply.refused(ErrorCode::KafkaStorageError, message);
+            let refused = outcome
+                .reply
+                .refused(KafkaErrorCode::KAFKA_STORAGE_ERROR, message);
             return done(Ok(refused));
         }
         let image = self.controller.image();
         if let Some(message) = descriptor_refusal(&self.core, image, made, is_for_coordinator) {
-            let refused = outcome.reply.refused(ErrorCode::PolicyViolation, &message);
+            let refused = outcome
+                .reply
+                .refused(KafkaErrorCode::POLICY_VIOLATION, &message);
             return done(Ok(refused));
         }
         let size: usize = outcome.records.iter().map(|r| r.encode().len()).sum();
         if size > RECORDS_SIZE_MAX {
-            return done(Err(ErrorCode::PolicyViolation));
+            return done(Err(KafkaErrorCode::POLICY_VIOLATION));
         }
         let needs_format_2 = outcome.records.iter().any(|r| r.as_base().is_none());
         if needs_format_2 && self.raise_format_version().await.is_err() {
-            return done(Err(ErrorCode::KafkaStorageError));
+            return done(Err(KafkaErrorCode::KAFKA_STORAGE_ERROR));
         }
         let altered = match is_tried {
             true => Vec::new(),
@@ -359,7 +367,7 @@ impl ControllerDriver {
     /// Logs why a coordinator's topic was not created, once per error: clients only see
     /// COORDINATOR_NOT_AVAILABLE and retry.
     fn report_coordinator_topic(&mut self, answer: &Answer) {
-        let Ok(ControllerReply::CreateTopics(results)) = answer else {
+        let Ok(ControllerResponse::CreateTopics(results)) = answer else {
             return;
         };
         for result in results {
@@ -503,14 +511,15 @@ fn is_tried(request: &ControllerRequest) -> bool {
 
 /// What has the settings that a request wants, changed or not: an earlier one that wanted the same
 /// may still be made true, and its client have given up waiting.
-fn altered(reply: &ControllerReply) -> Vec<ConfigResource> {
-    let ControllerReply::AlterConfigs(results) = reply else {
+fn altered(reply: &ControllerResponse) -> Vec<ConfigResource> {
+    let ControllerResponse::AlterConfigs(results) = reply else {
         return Vec::new();
     };
     let altered = results.iter().filter(|result| !result.error.is_error());
     // The settings of a group take effect with the image.
     let altered = altered.filter(|result| result.resource_type != GROUP_RESOURCE_TYPE);
-    let is_topic = |result: &AlterResult| result.resource_type == ConfigResourceType::Topic as i8;
+    let is_topic =
+        |result: &ConfigAlteration| result.resource_type == ConfigResourceType::Topic as i8;
     let resources = altered.map(|result| match is_topic(result) {
         true => ConfigResource::topic(result.name.as_str()),
         false => ConfigResource::cluster(),
@@ -536,7 +545,7 @@ impl Shard {
     pub(in crate::shard) async fn control(
         &self,
         request: ControllerRequest,
-    ) -> Option<Result<ControllerReply, ErrorCode>> {
+    ) -> Option<Result<ControllerResponse, KafkaErrorCode>> {
         match self
             .core
             .ask(ShardId(0), Request::Controller(Job::Base(request)))
@@ -548,10 +557,10 @@ impl Shard {
     }
 
     /// `None` when the broker stops.
-    pub async fn create_topics(
+    pub(crate) async fn submit_create_topics(
         &self,
         request: CreateTopics,
-    ) -> Option<Result<Vec<CreateTopicResult>, ErrorCode>> {
+    ) -> Option<Result<Vec<TopicCreation>, KafkaErrorCode>> {
         Some(
             self.control(ControllerRequest::CreateTopics(request))
                 .await?
@@ -560,49 +569,52 @@ impl Shard {
     }
 
     /// `None` when the broker stops.
-    pub async fn alter_configs(
+    pub(crate) async fn submit_alter_configs(
         &self,
         request: AlterConfigs,
-    ) -> Option<Result<Vec<AlterResult>, ErrorCode>> {
+    ) -> Option<Result<Vec<ConfigAlteration>, KafkaErrorCode>> {
         let reply = self
             .control(ControllerRequest::AlterConfigs(request))
             .await?;
         Some(reply.map(|reply| match reply {
-            ControllerReply::AlterConfigs(results) => results,
+            ControllerResponse::AlterConfigs(results) => results,
             other => panic!("AlterConfigs was answered with {other:?}"),
         }))
     }
 
     /// `None` when the broker stops.
-    pub async fn delete_topics(
+    pub(crate) async fn submit_delete_topics(
         &self,
         request: DeleteTopics,
-    ) -> Option<Result<Vec<DeleteTopicResult>, ErrorCode>> {
+    ) -> Option<Result<Vec<TopicDeletion>, KafkaErrorCode>> {
         let reply = self
             .control(ControllerRequest::DeleteTopics(request))
             .await?;
         Some(reply.map(|reply| match reply {
-            ControllerReply::DeleteTopics(results) => results,
+            ControllerResponse::DeleteTopics(results) => results,
             other => panic!("DeleteTopics was answered with {other:?}"),
         }))
     }
 
     /// `None` when the broker stops.
-    pub async fn create_partitions(
+    pub(crate) async fn submit_create_partitions(
         &self,
         request: CreatePartitions,
-    ) -> Option<Result<Vec<CreatePartitionsResult>, ErrorCode>> {
+    ) -> Option<Result<Vec<PartitionCreation>, KafkaErrorCode>> {
         let request = ControllerRequest::CreatePartitions(request);
         let reply = self.control(request).await?;
         Some(reply.map(|reply| match reply {
-            ControllerReply::CreatePartitions(results) => results,
+            ControllerResponse::CreatePartitions(results) => results,
             other => panic!("CreatePartitions was answered with {other:?}"),
         }))
     }
 
     /// Creates topics that a client named; which could not be created, and why. `None` when the
     /// broker stops.
-    pub async fn auto_create(&self, names: Vec<String>) -> Option<Vec<(String, ErrorCode)>> {
+    pub(crate) async fn auto_create_topics(
+        &self,
+        names: Vec<String>,
+    ) -> Option<Vec<(String, KafkaErrorCode)>> {
         let named = names
             .iter()
             .map(|name| (name.clone(), self.new_topic_id()))
@@ -632,9 +644,9 @@ impl Shard {
     }
 }
 
-fn created(reply: ControllerReply) -> Vec<CreateTopicResult> {
+fn created(reply: ControllerResponse) -> Vec<TopicCreation> {
     match reply {
-        ControllerReply::CreateTopics(results) => results,
+        ControllerResponse::CreateTopics(results) => results,
         other => panic!("CreateTopics was answered with {other:?}"),
     }
 }

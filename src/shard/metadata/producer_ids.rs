@@ -7,10 +7,10 @@
 use std::cell::RefCell;
 use std::ops::Range;
 
-use crate::controller::{ControllerReply, ControllerRequest};
+use crate::controller::{ControllerRequest, ControllerResponse};
 use crate::io::{OneshotSender, oneshot};
 use crate::shard::core::Shard;
-use crate::types::{ErrorCode, ProducerId};
+use crate::types::{KafkaErrorCode, ProducerId};
 
 /// The ids that a shard has left, and who waits for more.
 ///
@@ -19,12 +19,12 @@ use crate::types::{ErrorCode, ProducerId};
 pub(in crate::shard) struct ProducerIds {
     left: RefCell<Range<ProducerId>>,
     /// Bounded by the requests that were admitted.
-    waiting: RefCell<Vec<OneshotSender<Result<ProducerId, ErrorCode>>>>,
+    waiting: RefCell<Vec<OneshotSender<Result<ProducerId, KafkaErrorCode>>>>,
 }
 
 impl Shard {
     /// An id that no producer has had.
-    pub async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
+    pub(crate) async fn allocate_producer_id(&self) -> Result<ProducerId, KafkaErrorCode> {
         let ids = &self.core.metadata.producer_ids;
         if let Some(id) = ids.left.borrow_mut().next() {
             return Ok(id);
@@ -35,7 +35,9 @@ impl Shard {
             let fetching = self.clone().fetch_producer_ids();
             self.core.reactor.spawn(fetching).detach();
         }
-        given.await.unwrap_or(Err(ErrorCode::KafkaStorageError))
+        given
+            .await
+            .unwrap_or(Err(KafkaErrorCode::KAFKA_STORAGE_ERROR))
     }
 
     /// Until nobody waits. Those who come meanwhile share the block, since each costs a flush, and
@@ -62,13 +64,13 @@ impl Shard {
         }
     }
 
-    async fn producer_id_block(&self) -> Result<Range<ProducerId>, ErrorCode> {
+    async fn producer_id_block(&self) -> Result<Range<ProducerId>, KafkaErrorCode> {
         let now = self.core.reactor.wall_clock();
         let request = ControllerRequest::AllocateProducerIds(now);
         let reply = self.control(request).await;
         // Not COORDINATOR_NOT_AVAILABLE: Kafka's producer would look for that of no transaction.
-        match reply.ok_or(ErrorCode::KafkaStorageError)?? {
-            ControllerReply::AllocateProducerIds(block) => {
+        match reply.ok_or(KafkaErrorCode::KAFKA_STORAGE_ERROR)?? {
+            ControllerResponse::AllocateProducerIds(block) => {
                 block.map(|block| block.first..block.first + block.count)
             }
             other => panic!("AllocateProducerIds was answered with {other:?}"),

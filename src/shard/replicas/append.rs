@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::replica::{ProduceOutcome, Replica};
+use super::replica::{ProduceResult, Replica};
 use crate::batch::ValidatedBatch;
 use crate::log::Log;
 use crate::log_state::TransactionStatus;
@@ -11,38 +11,38 @@ use crate::metrics::Counter;
 use crate::partition::Acks;
 use crate::shard::core::Core;
 use crate::shard::hanging_disk::HANGS_AFTER;
-use crate::types::{ErrorCode, Monotonic, NodeId};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId};
 
 /// Says that nothing was stored, which REQUEST_TIMED_OUT does not: after a timeout, librdkafka
 /// treats an out-of-order error for the next batch as fatal.
 const BACKLOG: Rejection = (
-    ErrorCode::NotEnoughReplicas,
+    KafkaErrorCode::NOT_ENOUGH_REPLICAS,
     "The log directory's disk has too many pending writes; retry later.",
 );
 
 const DISK_FULL: Rejection = (
-    ErrorCode::KafkaStorageError,
+    KafkaErrorCode::KAFKA_STORAGE_ERROR,
     "The log directory's disk is full. Writes resume when space is freed: delete topics or \
      records, shorten retention, or add disk space.",
 );
 
 const AFTER_REJECTED: Rejection = (
-    ErrorCode::OutOfOrderSequenceNumber,
+    KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
     "An earlier batch of this producer was rejected; send that batch again first.",
 );
 
 const UNDER_MIN_ISR: Rejection = (
-    ErrorCode::NotEnoughReplicas,
+    KafkaErrorCode::NOT_ENOUGH_REPLICAS,
     "The partition has fewer in-sync replicas than min.insync.replicas requires.",
 );
 
 const NOT_LEADER: Rejection = (
-    ErrorCode::NotLeaderOrFollower,
+    KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
     "This broker does not lead the partition.",
 );
 
 const NEW_LEADER: Rejection = (
-    ErrorCode::NotLeaderOrFollower,
+    KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
     "This broker has just become the leader and has no earlier batch of this producer; retry.",
 );
 
@@ -52,7 +52,7 @@ const NEW_LEADER: Rejection = (
 const NEW_LEADER_TIME: Duration = Duration::from_secs(5);
 
 /// A retriable error and its message.
-pub(in crate::shard) type Rejection = (ErrorCode, &'static str);
+pub(in crate::shard) type Rejection = (KafkaErrorCode, &'static str);
 
 /// Who appends a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,7 +96,7 @@ pub(in crate::shard) trait Completion {
     fn waited_for_disk(&self, _log_dir: Option<u16>) {}
 
     /// The batch appended with `slot` is acknowledged or has failed.
-    fn complete(&self, core: &Core, slot: usize, outcome: ProduceOutcome);
+    fn complete(&self, core: &Core, slot: usize, outcome: ProduceResult);
 }
 
 /// A batch to append, and who waits for it.

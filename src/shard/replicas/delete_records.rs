@@ -11,29 +11,21 @@ use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{DeleteRecordsItem, Reply, Request};
 use crate::shard::tiering;
-use crate::types::{ErrorCode, Offset};
+use crate::types::{KafkaErrorCode, Offset};
 
 /// Kafka's default `request.timeout.ms`.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(in crate::shard) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Shard {
-    /// Deletes what lies before an offset of each of these partitions: where each starts now, which
-    /// is durable, in their order. `None` when the broker stops.
-    pub fn delete_records(
-        &self,
-        items: Vec<DeleteRecordsItem>,
-    ) -> impl Future<Output = Option<Vec<Result<Offset, ErrorCode>>>> + use<> {
-        self.delete_records_within(items, DEFAULT_TIMEOUT)
-    }
-
-    /// Like [`Shard::delete_records`]. In-sync followers have `timeout` to delete the records too.
+    /// Deletes the records before an offset of each partition. Yields the durable log start offsets
+    /// in order, or `None` if the broker stops. In-sync followers have `timeout` to delete too.
     pub(crate) fn delete_records_within(
         &self,
         items: Vec<DeleteRecordsItem>,
         timeout: Duration,
-    ) -> impl Future<Output = Option<Vec<Result<Offset, ErrorCode>>>> + use<> {
+    ) -> impl Future<Output = Option<Vec<Result<Offset, KafkaErrorCode>>>> + use<> {
         self.core.ask_owners(
             items.into_iter().map(|item| (item, timeout)).collect(),
             |(item, _)| item.partition,
@@ -75,7 +67,7 @@ async fn delete(
     core: &Rc<Core>,
     item: &DeleteRecordsItem,
     timeout: Duration,
-) -> Result<Offset, ErrorCode> {
+) -> Result<Offset, KafkaErrorCode> {
     let replica = core.serving(&item.partition)?;
     let log = replica.log();
     let before = {
@@ -84,7 +76,7 @@ async fn delete(
         let is_deletable = policy.is_some_and(|policy| policy.delete);
         replica
             .leader()
-            .delete_records(item.before_offset, is_deletable)?
+            .check_delete_records(item.before_offset, is_deletable)?
     };
     if core.breaks(BrokenPromise::KeepsDeletedRecords) {
         return Ok(before);
@@ -99,7 +91,7 @@ async fn delete(
     let timeout = timeout.saturating_sub(core.reactor.now().since(began));
     log.raise_log_start(before).await.map_err(|error| {
         tracing::warn!(partition = %log.partition(), %error, "failed to delete records");
-        error.error_code()
+        error.kafka_code()
     })?;
     let start = replica.readable_start().unwrap_or(before);
     if core.is_cluster() {
@@ -114,15 +106,15 @@ async fn wait_for_followers(
     replica: &Replica,
     start: Offset,
     timeout: Duration,
-) -> Result<(), ErrorCode> {
+) -> Result<(), KafkaErrorCode> {
     let deadline = core.reactor.now() + timeout;
     loop {
-        replica.leader().check_serving(-1)?;
+        replica.leader().check_leadership(-1)?;
         if replica.leader().have_followers_deleted(start) {
             return Ok(());
         }
         if core.reactor.now() >= deadline {
-            return Err(ErrorCode::RequestTimedOut);
+            return Err(KafkaErrorCode::REQUEST_TIMED_OUT);
         }
         core.reactor.sleep(FOLLOWER_POLL_INTERVAL).await;
     }

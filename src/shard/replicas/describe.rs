@@ -10,7 +10,7 @@ use crate::protocol::RemoteLog;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::directories::LogDirState;
 use crate::shard::message::{Reply, Request};
-use crate::types::{ErrorCode, Offset, ShardId, TopicIdPartition, TopicPartition};
+use crate::types::{KafkaErrorCode, Offset, ShardId, TopicIdPartition, TopicPartition};
 
 /// A log and what it takes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,7 +35,7 @@ pub struct DescribedLogDir {
 pub(crate) type RemoteLogs = BTreeMap<TopicPartition, RemoteLog>;
 
 /// Of one partition: its producers, or why it is not served.
-pub(in crate::shard) type Producers = Result<Vec<ProducerEntry>, ErrorCode>;
+pub(in crate::shard) type Producers = Result<Vec<ProducerEntry>, KafkaErrorCode>;
 
 impl Shard {
     /// The log directories in the order of `log.dirs`, with all logs of the broker (`None`) or with
@@ -82,10 +82,10 @@ impl Shard {
     }
 
     /// The producers of each of these partitions, in their order. `None` when the broker stops.
-    pub fn describe_producers(
+    pub(crate) fn query_producers(
         &self,
         partitions: Vec<TopicIdPartition>,
-    ) -> impl Future<Output = Option<Vec<Result<Vec<ProducerEntry>, ErrorCode>>>> + use<> {
+    ) -> impl Future<Output = Option<Vec<Result<Vec<ProducerEntry>, KafkaErrorCode>>>> + use<> {
         let count = partitions.len();
         let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<TopicIdPartition>)> = BTreeMap::new();
         for (index, partition) in partitions.into_iter().enumerate() {
@@ -99,7 +99,7 @@ impl Shard {
             asked.push((indexes, self.core.ask(owner, request)));
         }
         async move {
-            let mut described = vec![Err(ErrorCode::UnknownServerError); count];
+            let mut described = vec![Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR); count];
             for (indexes, reply) in asked {
                 let Some(Reply::Producers(producers)) = reply.await else {
                     return None;

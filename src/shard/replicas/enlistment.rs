@@ -3,15 +3,13 @@
 
 use std::rc::Rc;
 
-use kafka_protocol::ResponseError;
-
 use super::replica::Replica;
 use crate::log_state::TransactionStatus;
 use crate::partition::{Admission, TransactionGate, Verdict};
 use crate::protocol::StrBytes;
 use crate::shard::core::{Core, Shard};
 use crate::shard::transactions::Enlistment;
-use crate::types::{ProducerEpoch, ProducerId};
+use crate::types::{KafkaErrorCode, ProducerEpoch, ProducerId};
 
 pub(super) type Gate = TransactionGate<Box<dyn TransactionalWrite>>;
 
@@ -30,11 +28,11 @@ pub(in crate::shard) trait TransactionalWrite {
     fn producer(&self) -> (ProducerId, ProducerEpoch);
 
     /// Returns the producer's status where this write would be appended.
-    fn status(&self, core: &Core) -> Result<TransactionStatus, ResponseError>;
+    fn status(&self, core: &Core) -> Result<TransactionStatus, KafkaErrorCode>;
 
     fn append(self: Box<Self>, core: &Core);
 
-    fn reject(self: Box<Self>, core: &Core, error: ResponseError);
+    fn reject(self: Box<Self>, core: &Core, error: KafkaErrorCode);
 }
 
 impl Core {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{EpochEndItem, Reply, Request};
-use crate::types::{ErrorCode, LeaderEpoch, Offset};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Offset};
 
 /// The largest epoch of a log that is not above the one that was asked for, and where it ended;
 /// `None` when the log knows of no such.
@@ -13,10 +13,10 @@ pub type EpochEnd = Option<(LeaderEpoch, Offset)>;
 
 impl Shard {
     /// One answer an item, in their order. `None` when the broker stops.
-    pub fn epoch_ends(
+    pub(crate) fn query_epoch_ends(
         &self,
         items: Vec<EpochEndItem>,
-    ) -> impl Future<Output = Option<Vec<Result<EpochEnd, ErrorCode>>>> + use<> {
+    ) -> impl Future<Output = Option<Vec<Result<EpochEnd, KafkaErrorCode>>>> + use<> {
         self.core.ask_owners(
             items,
             |item| item.partition,
@@ -32,7 +32,9 @@ impl Shard {
 pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<EpochEndItem>) {
     let ends = items.iter().map(|item| {
         let replica = core.serving(&item.partition)?;
-        replica.leader().check_serving(item.current_leader_epoch)?;
+        replica
+            .leader()
+            .check_leadership(item.current_leader_epoch)?;
         let (state, epoch) = (replica.log().state(), item.leader_epoch);
         let with_remote = replica.epochs_with_remote(&state, epoch);
         let epochs = with_remote.as_ref().unwrap_or(&state.epochs);

@@ -5,13 +5,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::log::{Log, TimestampOffset};
-use crate::partition::{OffsetAnswer, OffsetSpec};
+use crate::partition::{OffsetPlan, OffsetSpec};
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::shard::message::{ListOffsetsItem, ListedOffset, Reply, Request};
+use crate::shard::message::{ListOffsetsItem, OffsetResult, Reply, Request};
 use crate::shard::tiering::{self, TieredOffset};
-use crate::types::{ErrorCode, Offset, Timestamp};
+use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
 /// A lookup of one partition. The public [`OffsetSpec`] cannot gain a variant for KIP-1023.
 #[derive(Clone, Debug)]
@@ -25,10 +25,10 @@ pub(crate) struct OffsetQuery {
 
 impl Shard {
     /// One answer an item, in their order. `None` when the broker stops.
-    pub fn list_offsets(
+    pub(crate) fn look_up_offsets(
         &self,
         items: Vec<ListOffsetsItem>,
-    ) -> impl Future<Output = Option<Vec<ListedOffset>>> + use<> {
+    ) -> impl Future<Output = Option<Vec<OffsetResult>>> + use<> {
         let query = |item| OffsetQuery {
             item,
             is_pending_upload: false,
@@ -37,11 +37,11 @@ impl Shard {
         self.query_offsets(items.into_iter().map(query).collect())
     }
 
-    /// Like [`Shard::list_offsets`].
+    /// Like [`Shard::look_up_offsets`].
     pub(crate) fn query_offsets(
         &self,
         queries: Vec<OffsetQuery>,
-    ) -> impl Future<Output = Option<Vec<ListedOffset>>> + use<> {
+    ) -> impl Future<Output = Option<Vec<OffsetResult>>> + use<> {
         self.core.ask_owners(
             queries,
             |query| query.item.partition,
@@ -74,7 +74,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<OffsetQ
                 Some(task) => task.await,
                 None => list_one(&listing, query).await,
             };
-            listed.push(one.unwrap_or_else(ListedOffset::failed));
+            listed.push(one.unwrap_or_else(OffsetResult::failed));
         }
         listing.answer(to, Reply::ListOffsets(listed));
     };
@@ -93,36 +93,36 @@ impl OffsetQuery {
     }
 }
 
-async fn list_one(core: &Rc<Core>, query: &OffsetQuery) -> Result<ListedOffset, ErrorCode> {
+async fn list_one(core: &Rc<Core>, query: &OffsetQuery) -> Result<OffsetResult, KafkaErrorCode> {
     let item = &query.item;
     let replica = core.serving(&item.partition)?;
     let log = replica.log();
     let answer = {
         let leader = replica.leader();
-        leader.check_serving(item.current_leader_epoch)?;
-        leader.list_offset(item.spec, item.isolation, &log.state())?
+        leader.check_leadership(item.current_leader_epoch)?;
+        leader.plan_list_offset(item.spec, item.isolation, &log.state())?
     };
     if let Some(wanted) = query.tiered().filter(|_| replica.tier.is_enabled()) {
         return tiering::offset(core, &replica, wanted).await;
     }
     let (search, end, not_found) = match answer {
-        OffsetAnswer::Known {
+        OffsetPlan::Known {
             offset,
             leader_epoch,
         } => {
             let is_old = core.breaks_one_in(BrokenPromise::TellsOldEnds, 2);
-            return Ok(ListedOffset {
+            return Ok(OffsetResult {
                 offset: offset - i64::from(is_old && offset > 0),
                 leader_epoch,
-                ..ListedOffset::NONE
+                ..OffsetResult::NONE
             });
         }
-        OffsetAnswer::SearchTimestamp {
+        OffsetPlan::SearchTimestamp {
             timestamp,
             end,
             not_found,
         } => (Some(timestamp), end, not_found),
-        OffsetAnswer::SearchMaxTimestamp { end, not_found } => (None, end, not_found),
+        OffsetPlan::SearchMaxTimestamp { end, not_found } => (None, end, not_found),
     };
     // As in Kafka, there is no result while the record with the highest timestamp is unstable.
     let searched_end = match search {
@@ -134,14 +134,14 @@ async fn list_one(core: &Rc<Core>, query: &OffsetQuery) -> Result<ListedOffset, 
         found = tiering::search(core, &replica, search, found, query.timeout).await?;
     }
     match found.filter(|found| found.offset < end) {
-        Some(found) => Ok(ListedOffset {
+        Some(found) => Ok(OffsetResult {
             timestamp: found.timestamp,
             offset: found.offset,
             leader_epoch: found.leader_epoch,
-            ..ListedOffset::NONE
+            ..OffsetResult::NONE
         }),
         None if not_found.is_error() => Err(not_found),
-        None => Ok(ListedOffset::NONE),
+        None => Ok(OffsetResult::NONE),
     }
 }
 
@@ -153,9 +153,9 @@ async fn look_up(
     log: &Log,
     timestamp: Option<Timestamp>,
     end: Offset,
-) -> Result<Option<TimestampOffset>, ErrorCode> {
+) -> Result<Option<TimestampOffset>, KafkaErrorCode> {
     if !log.may_read_cold(HANGS_AFTER) {
-        return Err(ErrorCode::RequestTimedOut);
+        return Err(KafkaErrorCode::REQUEST_TIMED_OUT);
     }
     let searched = log.clone();
     let search = core.reactor.spawn(async move {
@@ -166,9 +166,11 @@ async fn look_up(
     });
     let search = (core.reactor.now(), search);
     let found = unless_it_hangs(&core.reactor, log, search).await;
-    found.ok_or(ErrorCode::RequestTimedOut)?.map_err(|error| {
-        tracing::warn!(partition = %log.partition(), %error, "failed to look up an offset");
-        core.report_unreadable(&error);
-        error.error_code()
-    })
+    found
+        .ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?
+        .map_err(|error| {
+            tracing::warn!(partition = %log.partition(), %error, "failed to look up an offset");
+            core.report_unreadable(&error);
+            error.kafka_code()
+        })
 }

@@ -5,17 +5,15 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError::{self, NotLeaderOrFollower, RequestTimedOut};
-
 use super::append::{Append, Completion, Origin};
-use super::replica::{ProduceOutcome, Replica};
+use super::replica::{ProduceResult, Replica};
 use crate::batch::TransactionMarker;
 use crate::log_state::TransactionStatus;
 use crate::metadata::GROUP_METADATA_TOPIC;
 use crate::shard::coordinators::group_transactions;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
-use crate::types::{ErrorCode, Monotonic, ProducerId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, ProducerId, TopicIdPartition};
 
 impl Shard {
     /// Appends a marker to a partition that this node leads, and resolves when the high watermark
@@ -26,41 +24,36 @@ impl Shard {
         partition: TopicIdPartition,
         marker: TransactionMarker,
         timeout: Duration,
-    ) -> impl Future<Output = Result<(), ResponseError>> + use<> {
+    ) -> impl Future<Output = Result<(), KafkaErrorCode>> + use<> {
         let reactor = self.core.reactor.clone();
         let deadline = reactor.now() + timeout;
         let request = Request::Marker(partition, marker, timeout);
         let asked = self.core.ask(self.core.owner(partition), request);
         async move {
             let reply = reactor.timeout(deadline.since(reactor.now()), asked).await;
-            match reply.ok_or(RequestTimedOut)? {
+            match reply.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)? {
                 Some(Reply::Marker(outcome)) => outcome,
                 Some(Reply::Group(outcome)) if outcome.is_ok() => Ok(()),
                 // Unlike the group coordinator's own errors, transaction coordinators retry this.
-                _ => Err(NotLeaderOrFollower),
+                _ => Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
             }
         }
     }
-}
-
-/// Returns the same error in the type that has all of Kafka's codes.
-pub(super) fn widen(error: ErrorCode) -> ResponseError {
-    ResponseError::try_from_code(error.code()).expect("the code is an error")
 }
 
 /// A marker that waits for the high watermark.
 struct MarkerCall(Cell<Option<ReplyTo>>);
 
 impl MarkerCall {
-    fn respond(&self, core: &Core, outcome: Result<(), ResponseError>) {
+    fn respond(&self, core: &Core, outcome: Result<(), KafkaErrorCode>) {
         let to = self.0.take().expect("a marker completes once");
         core.answer(to, Reply::Marker(outcome));
     }
 }
 
 impl Completion for MarkerCall {
-    fn complete(&self, core: &Core, _slot: usize, outcome: ProduceOutcome) {
-        let error = ResponseError::try_from_code(outcome.error.code());
+    fn complete(&self, core: &Core, _slot: usize, outcome: ProduceResult) {
+        let error = KafkaErrorCode::error_of(outcome.error.code());
         self.respond(core, error.map_or(Ok(()), Err));
     }
 }
@@ -75,7 +68,7 @@ pub(in crate::shard) fn start(
 ) {
     let replica = match core.serving(&partition) {
         Ok(replica) => replica,
-        Err(error) => return core.answer(to, Reply::Marker(Err(widen(error)))),
+        Err(error) => return core.answer(to, Reply::Marker(Err(error))),
     };
     if &*replica.log().partition().topic == GROUP_METADATA_TOPIC {
         return group_transactions::end(core, to, partition, marker);
@@ -94,7 +87,7 @@ fn append(
     marker: TransactionMarker,
     deadline: Monotonic,
     call: &Rc<MarkerCall>,
-) -> Result<bool, ResponseError> {
+) -> Result<bool, KafkaErrorCode> {
     let status = replica.transaction_status(marker.producer_id)?;
     if !replica.admit_marker(&marker, status)? {
         return Ok(false);
@@ -106,7 +99,7 @@ fn append(
         slot: 0,
     };
     let appended = core.append(replica, append);
-    appended.map(|()| true).map_err(|(error, _)| widen(error))
+    appended.map(|()| true).map_err(|(error, _)| error)
 }
 
 impl Replica {
@@ -114,10 +107,10 @@ impl Replica {
     pub(in crate::shard) fn transaction_status(
         &self,
         producer_id: ProducerId,
-    ) -> Result<TransactionStatus, ResponseError> {
-        self.leader().check_serving(-1).map_err(widen)?;
+    ) -> Result<TransactionStatus, KafkaErrorCode> {
+        self.leader().check_leadership(-1)?;
         if self.log().is_closed() {
-            return Err(NotLeaderOrFollower);
+            return Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let producers = &self.log().state().producers;
         Ok(TransactionStatus::of(producers, producer_id))
@@ -128,7 +121,7 @@ impl Replica {
         &self,
         marker: &TransactionMarker,
         status: TransactionStatus,
-    ) -> Result<bool, ResponseError> {
+    ) -> Result<bool, KafkaErrorCode> {
         let mut gate = self.transaction_gate.borrow_mut();
         gate.admit_marker(marker, status)
     }

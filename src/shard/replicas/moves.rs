@@ -12,7 +12,7 @@ use crate::io::{Notify, Semaphore};
 use crate::log::{FutureLog, Log, LogDirectory};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
-use crate::types::{DirectoryId, ErrorCode, TopicIdPartition};
+use crate::types::{DirectoryId, KafkaErrorCode, TopicIdPartition};
 
 /// Moves of one shard that copy at the same time. The others wait with an empty copy.
 const COPYING_COUNT_MAX: usize = 4;
@@ -72,7 +72,7 @@ impl Shard {
     pub(crate) fn alter_replica_log_dirs(
         &self,
         items: Vec<MoveRequest>,
-    ) -> impl Future<Output = Option<Vec<ErrorCode>>> + use<> {
+    ) -> impl Future<Output = Option<Vec<KafkaErrorCode>>> + use<> {
         self.core.ask_owners(
             items,
             |item| item.0,
@@ -103,7 +103,9 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<MoveReque
         let own = Rc::clone(core);
         core.reactor.spawn(async move {
             let altered = own.reactor.timeout(REQUEST_WAIT_MAX, alter(&own, item));
-            altered.await.unwrap_or(Err(ErrorCode::RequestTimedOut))
+            altered
+                .await
+                .unwrap_or(Err(KafkaErrorCode::REQUEST_TIMED_OUT))
         })
     };
     let altering: Vec<_> = items.into_iter().map(spawn).collect();
@@ -111,18 +113,18 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<MoveReque
     let finish = async move {
         let mut results = Vec::with_capacity(altering.len());
         for altered in altering {
-            results.push(altered.await.err().unwrap_or(ErrorCode::None));
+            results.push(altered.await.err().unwrap_or(KafkaErrorCode::NONE));
         }
         answering.answer(to, Reply::ReplicasMoving(results));
     };
     core.reactor.spawn(finish).detach();
 }
 
-async fn alter(core: &Rc<Core>, (partition, index): MoveRequest) -> Result<(), ErrorCode> {
+async fn alter(core: &Rc<Core>, (partition, index): MoveRequest) -> Result<(), KafkaErrorCode> {
     let path = core.config.log_dirs.get(index);
     let mut online = core.online_directories().into_iter();
     let found = online.find(|(_, it)| path.is_some_and(|path| it.path() == path));
-    let (target_id, target) = found.ok_or(ErrorCode::KafkaStorageError)?;
+    let (target_id, target) = found.ok_or(KafkaErrorCode::KAFKA_STORAGE_ERROR)?;
     let moves = &core.replicas.moves;
     let started = loop {
         let running = moves.running.borrow().get(&partition).cloned();
@@ -138,14 +140,14 @@ async fn alter(core: &Rc<Core>, (partition, index): MoveRequest) -> Result<(), E
         }
         let replica = core.serving(&partition).map_err(|error| match error {
             // Kafka's reassignment tool repeats the request until the replica has been created.
-            ErrorCode::NotLeaderOrFollower => ErrorCode::ReplicaNotAvailable,
+            KafkaErrorCode::NOT_LEADER_OR_FOLLOWER => KafkaErrorCode::REPLICA_NOT_AVAILABLE,
             error => error,
         })?;
         if replica.log().directory() == target.path() {
             return Ok(());
         }
         if replica.log().has_failed() {
-            return Err(ErrorCode::KafkaStorageError);
+            return Err(KafkaErrorCode::KAFKA_STORAGE_ERROR);
         }
         let started = Rc::new(Move {
             partition,
@@ -168,7 +170,7 @@ async fn alter(core: &Rc<Core>, (partition, index): MoveRequest) -> Result<(), E
         .await;
     match has_copy(&started) {
         true => Ok(()),
-        false => Err(ErrorCode::KafkaStorageError),
+        false => Err(KafkaErrorCode::KAFKA_STORAGE_ERROR),
     }
 }
 

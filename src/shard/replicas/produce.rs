@@ -7,18 +7,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
 use super::append::{Append, Completion, Origin};
 use super::enlistment::Transaction;
-use super::replica::{ProduceOutcome, Replica};
+use super::replica::{ProduceResult, Replica};
 use super::transactional_batch::TransactionalBatch;
 use crate::log::COPIED_BODY_SIZE_MAX;
 use crate::metrics::{Distribution, ExtraStage, Stage, StageClock};
 use crate::partition::{Acks, Event};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{ProduceItem, Reply, Request};
-use crate::types::{ErrorCode, NodeId, ShardId};
+use crate::types::{KafkaErrorCode, NodeId, ShardId};
 
 /// How late the timeout of a produce request may be answered.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,10 +31,10 @@ const SLICES_OF_REQUEST_MAX: usize = 16;
 /// The result of appending several batches.
 pub(crate) struct Produced {
     /// One for each batch, in order.
-    pub(crate) outcomes: Vec<ProduceOutcome>,
-    /// Why batches were not admitted to their transactions, by index. [`ErrorCode`] lacks some of
-    /// these errors, and their code depends on the request's version.
-    pub(crate) transaction_errors: BTreeMap<usize, ResponseError>,
+    pub(crate) outcomes: Vec<ProduceResult>,
+    /// Why batches were not admitted to their transactions, by index. The code in the response
+    /// depends on the request's version.
+    pub(crate) transaction_errors: BTreeMap<usize, KafkaErrorCode>,
     pub(crate) clock: StageClock,
 }
 
@@ -52,8 +50,8 @@ pub(super) struct ProduceCall {
     is_replicating: Cell<bool>,
     follower: Cell<Option<NodeId>>,
     log_dir: Cell<Option<u16>>,
-    outcomes: RefCell<Vec<Option<ProduceOutcome>>>,
-    transaction_errors: RefCell<BTreeMap<usize, ResponseError>>,
+    outcomes: RefCell<Vec<Option<ProduceResult>>>,
+    transaction_errors: RefCell<BTreeMap<usize, KafkaErrorCode>>,
     clock: Cell<StageClock>,
 }
 
@@ -81,15 +79,15 @@ impl ProduceCall {
             self.complete(
                 core,
                 slot,
-                ProduceOutcome::failed(error, Some(message.into())),
+                ProduceResult::failed(error, Some(message.into())),
             );
         }
     }
 
     /// Completes a batch that was not admitted to its transaction.
-    pub(super) fn reject(&self, core: &Core, slot: usize, error: ResponseError) {
+    pub(super) fn reject(&self, core: &Core, slot: usize, error: KafkaErrorCode) {
         self.transaction_errors.borrow_mut().insert(slot, error);
-        let outcome = ProduceOutcome::failed(ErrorCode::from_code(error.code()), None);
+        let outcome = ProduceResult::failed(error, None);
         self.complete(core, slot, outcome);
     }
 
@@ -134,7 +132,7 @@ impl Completion for ProduceCall {
         self.log_dir.set(log_dir);
     }
 
-    fn complete(&self, core: &Core, slot: usize, outcome: ProduceOutcome) {
+    fn complete(&self, core: &Core, slot: usize, outcome: ProduceResult) {
         let before = self.outcomes.borrow_mut()[slot].replace(outcome);
         assert!(before.is_none(), "a partition is answered once");
         self.unanswered.set(self.unanswered.get() - 1);
@@ -170,22 +168,9 @@ impl Completion for ProduceCall {
 }
 
 impl Shard {
-    /// Appends batches to many partitions, wherever they are. They are on their way, in order, when
-    /// this returns; the future gives one outcome an item, in their order. `None` when the broker
-    /// stops. The batches are slices of a request of `request_size` bytes. A transactional batch
-    /// fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, because it has no transactional ID here.
-    pub fn produce(
-        &self,
-        (items, request_size): (Vec<ProduceItem>, usize),
-        acks: i16,
-        timeout: Duration,
-        clock: StageClock,
-    ) -> impl Future<Output = Option<(Vec<ProduceOutcome>, StageClock)>> + use<> {
-        let produced = self.produce_in(None, (items, request_size), acks, timeout, clock);
-        async move { produced.await.map(|it| (it.outcomes, it.clock)) }
-    }
-
-    /// As [`Shard::produce`], with the transaction of the transactional batches.
+    /// Appends batches, which are slices of a request of `request_size` bytes. They are sent to
+    /// their owners, in order, before this returns. Yields `None` if the broker stops. Without a
+    /// transaction, a transactional batch fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED.
     pub(crate) fn produce_in(
         &self,
         transaction: Option<Transaction>,
@@ -227,7 +212,7 @@ impl Shard {
             asked.push((indexes, self.core.ask(owner, request)));
         }
         async move {
-            let mut outcomes: Vec<Option<ProduceOutcome>> = vec![None; count];
+            let mut outcomes: Vec<Option<ProduceResult>> = vec![None; count];
             let (mut last, mut transaction_errors) = (clock, BTreeMap::new());
             for (indexes, reply) in asked {
                 let Some(Reply::Produce(produced)) = reply.await else {
@@ -276,7 +261,7 @@ pub(in crate::shard) fn start(
     clock: StageClock,
 ) {
     assert!(!items.is_empty(), "an owner is asked only for what it owns");
-    let waits_for_followers = core.is_cluster() && Acks::from_wire(acks) == Ok(Acks::All);
+    let waits_for_followers = core.is_cluster() && Acks::decode(acks) == Ok(Acks::All);
     let call = Rc::new(ProduceCall::new(
         to,
         items.len(),
@@ -286,10 +271,10 @@ pub(in crate::shard) fn start(
     call.lap(core, Stage::Enqueue);
     let deadline = core.reactor.recent() + timeout.max(OWN_DISK_TIME_MIN);
     for (slot, item) in items.into_iter().enumerate() {
-        let (replica, acks) = match (core.serving(&item.partition), Acks::from_wire(acks)) {
+        let (replica, acks) = match (core.serving(&item.partition), Acks::decode(acks)) {
             (Ok(replica), Ok(acks)) => (replica, acks),
             (Err(error), Ok(_)) | (_, Err(error)) => {
-                call.complete(core, slot, ProduceOutcome::failed(error, None));
+                call.complete(core, slot, ProduceResult::failed(error, None));
                 continue;
             }
         };
@@ -313,7 +298,7 @@ pub(in crate::shard) fn start(
             call.reject(
                 core,
                 slot,
-                ResponseError::TransactionalIdAuthorizationFailed,
+                KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
             );
         }
     }

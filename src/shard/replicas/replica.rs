@@ -17,7 +17,7 @@ use crate::log_state::{LogState, ProducerBatch};
 use crate::metadata::PartitionImage;
 use crate::metrics::{Counter, TrafficCounter};
 use crate::partition::{
-    Acks, BatchSummary, Effect, Event, Isolation, Leader, LeaderPolicy, Progress, Ticket,
+    Acks, BatchSummary, Event, Isolation, Leader, LeaderEffect, LeaderPolicy, Progress, Ticket,
 };
 use crate::shard::broken_promise;
 use crate::shard::core::Core;
@@ -25,9 +25,9 @@ use crate::shard::hanging_disk::HANGS_AFTER;
 use crate::shard::message::DivergingEpoch;
 use crate::shard::tiering::Tier;
 use crate::shard::{PartitionQuery, PartitionRead};
-use crate::types::{ErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
 
-pub use crate::partition::ProduceOutcome;
+pub(crate) use crate::partition::ProduceResult;
 
 /// A completion, and the slot of its batch.
 type Waiter = (Rc<dyn Completion>, usize);
@@ -262,7 +262,7 @@ impl Replica {
     pub(super) fn with_leader(
         &self,
         core: &Core,
-        call: impl FnOnce(&mut Leader, Monotonic, &mut LogState, &mut Vec<Effect>),
+        call: impl FnOnce(&mut Leader, Monotonic, &mut LogState, &mut Vec<LeaderEffect>),
     ) {
         let (now, mut effects) = (core.reactor.recent(), core.replicas.effects.take());
         call(
@@ -285,7 +285,7 @@ impl Replica {
             let now = core.reactor.recent();
             self.leader
                 .borrow_mut()
-                .step(now, event, &mut state, &mut effects);
+                .handle(now, event, &mut state, &mut effects);
         }
         if batch.is_some() && is_duplicate(&effects) {
             core.metrics.increment(Counter::DuplicateBatches);
@@ -308,11 +308,16 @@ impl Replica {
         }
     }
 
-    fn carry_out(&self, core: &Core, effect: Effect, batch: Option<(Ticket, &ValidatedBatch)>) {
+    fn carry_out(
+        &self,
+        core: &Core,
+        effect: LeaderEffect,
+        batch: Option<(Ticket, &ValidatedBatch)>,
+    ) {
         match effect {
             // The log writes the checkpoint of its epochs by itself.
-            Effect::EpochStarted { .. } => {}
-            Effect::Append {
+            LeaderEffect::EpochStarted { .. } => {}
+            LeaderEffect::Append {
                 ticket,
                 base_offset,
                 last_offset,
@@ -337,7 +342,7 @@ impl Replica {
                 self.log
                     .append(BatchToAppend::of(batch, base_offset, leader_epoch));
             }
-            Effect::Complete {
+            LeaderEffect::Complete {
                 ticket,
                 mut outcome,
             } => {
@@ -349,7 +354,7 @@ impl Replica {
                 }
                 let waiting = self.waiting.borrow_mut().remove(&ticket);
                 let (call, slot) = waiting.expect("each ticket is answered once");
-                if outcome.error == ErrorCode::RequestTimedOut {
+                if outcome.error == KafkaErrorCode::REQUEST_TIMED_OUT {
                     core.metrics.increment(Counter::ProducesExpired);
                 }
                 if call.waits_for_followers() {
@@ -359,8 +364,8 @@ impl Replica {
                 }
                 call.complete(core, slot, outcome);
             }
-            Effect::HighWatermark(offset) => self.high_watermark_moved(core, offset),
-            Effect::SetTimer(at) => {
+            LeaderEffect::HighWatermark(offset) => self.high_watermark_moved(core, offset),
+            LeaderEffect::SetTimer(at) => {
                 self.timer.set(Some(at));
                 core.replicas.timer_set(at);
             }
@@ -368,7 +373,7 @@ impl Replica {
     }
 
     /// Returns the follower that a completing batch waited for longest.
-    fn awaited_follower(&self, outcome: &ProduceOutcome) -> Option<NodeId> {
+    fn awaited_follower(&self, outcome: &ProduceResult) -> Option<NodeId> {
         self.fetching_follower.get().or_else(|| {
             let leader = self.leader();
             let followers = leader.followers().iter();
@@ -405,7 +410,7 @@ impl Replica {
             high_watermark,
             last_stable_offset: state.last_stable_offset(high_watermark),
             log_start_offset: state.log_start_offset,
-            ..PartitionRead::failed(ErrorCode::None)
+            ..PartitionRead::failed(KafkaErrorCode::NONE)
         }
     }
 
@@ -417,7 +422,7 @@ impl Replica {
     pub(in crate::shard) fn fetch_bounds(&self, item: &PartitionQuery) -> PartitionRead {
         let leader = self.leader.borrow();
         let state = self.log.state();
-        if let Err(error) = leader.check_serving(item.current_leader_epoch) {
+        if let Err(error) = leader.check_leadership(item.current_leader_epoch) {
             return PartitionRead::failed(error);
         }
         let bounds = self.offsets(&state);
@@ -431,7 +436,7 @@ impl Replica {
                 ..bounds
             };
         }
-        let checked = leader.check_fetch(item.fetch_offset, Isolation::ReadUncommitted, &state);
+        let checked = leader.fetch_bound(item.fetch_offset, Isolation::ReadUncommitted, &state);
         match checked {
             Ok(_) => bounds,
             // Kafka leaves the offsets out of an error's answer.
@@ -458,26 +463,26 @@ impl Replica {
 pub(in crate::shard) fn divergence(
     item: &PartitionQuery,
     state: &LogState,
-) -> Result<Option<DivergingEpoch>, ErrorCode> {
+) -> Result<Option<DivergingEpoch>, KafkaErrorCode> {
     if item.last_fetched_epoch < 0 {
         return Ok(None);
     }
     let end = state
         .epochs
         .end_offset_for(item.last_fetched_epoch, state.log_end_offset);
-    let (epoch, end_offset) = end.ok_or(ErrorCode::OffsetOutOfRange)?;
+    let (epoch, end_offset) = end.ok_or(KafkaErrorCode::OFFSET_OUT_OF_RANGE)?;
     if item.fetch_offset < state.log_start_offset {
-        return Err(ErrorCode::OffsetOutOfRange);
+        return Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE);
     }
     let diverges = epoch < item.last_fetched_epoch || end_offset < item.fetch_offset;
     Ok(diverges.then_some(DivergingEpoch { epoch, end_offset }))
 }
 
 /// Whether a step that was given a batch has taken it without appending it.
-fn is_duplicate(effects: &[Effect]) -> bool {
+fn is_duplicate(effects: &[LeaderEffect]) -> bool {
     !effects.iter().any(|effect| match effect {
-        Effect::Append { .. } => true,
-        Effect::Complete { outcome, .. } => outcome.error.is_error(),
+        LeaderEffect::Append { .. } => true,
+        LeaderEffect::Complete { outcome, .. } => outcome.error.is_error(),
         _ => false,
     })
 }

@@ -9,9 +9,9 @@ use super::moves::Moves;
 use super::replica::Replica;
 use crate::io::Notify;
 use crate::metrics::{Baseline, Traffic};
-use crate::partition::Effect;
+use crate::partition::LeaderEffect;
 use crate::shard::core::{Core, Shard};
-use crate::types::{ErrorCode, Monotonic, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
 
 /// The offline partitions of all shards, because any shard responds to Metadata requests.
 pub(in crate::shard) type OfflinePartitions = Arc<RwLock<BTreeSet<TopicIdPartition>>>;
@@ -27,7 +27,7 @@ pub(in crate::shard) struct Replicas {
     pub(super) progress: Notify,
     pub(super) moves: Moves,
     /// Empty between steps, which reuse its memory.
-    pub(super) effects: Cell<Vec<Effect>>,
+    pub(super) effects: Cell<Vec<LeaderEffect>>,
     next_ticket: Cell<u64>,
     /// No open partition has a timer before this.
     earliest_timer: Cell<Option<Monotonic>>,
@@ -137,9 +137,9 @@ impl Core {
     pub(in crate::shard) fn serving(
         &self,
         partition: &TopicIdPartition,
-    ) -> Result<Rc<Replica>, ErrorCode> {
+    ) -> Result<Rc<Replica>, KafkaErrorCode> {
         if self.redirects_clients(partition) {
-            return Err(ErrorCode::NotLeaderOrFollower);
+            return Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         self.serving_followers(partition)
     }
@@ -148,15 +148,15 @@ impl Core {
     pub(in crate::shard) fn serving_followers(
         &self,
         partition: &TopicIdPartition,
-    ) -> Result<Rc<Replica>, ErrorCode> {
+    ) -> Result<Rc<Replica>, KafkaErrorCode> {
         self.replica(partition).ok_or_else(|| {
             if self.replicas.offline.borrow().contains(partition) {
-                ErrorCode::KafkaStorageError
+                KafkaErrorCode::KAFKA_STORAGE_ERROR
             } else if self.image().partition(*partition).is_some() {
-                ErrorCode::NotLeaderOrFollower
+                KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
             } else {
                 // It was deleted after the request had found it.
-                ErrorCode::UnknownTopicOrPartition
+                KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             }
         })
     }

@@ -3,15 +3,13 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
-
 use super::append::{Append, Origin};
 use super::enlistment::{Transaction, TransactionalWrite};
 use super::produce::{OWN_DISK_TIME_MIN, ProduceCall};
-use super::replica::{ProduceOutcome, Replica};
+use super::replica::{ProduceResult, Replica};
 use crate::log_state::TransactionStatus;
 use crate::shard::core::Core;
-use crate::types::{ErrorCode, ProducerEpoch, ProducerId};
+use crate::types::{KafkaErrorCode, ProducerEpoch, ProducerId};
 
 pub(super) struct TransactionalBatch {
     pub(super) transaction: Arc<Transaction>,
@@ -41,16 +39,16 @@ impl TransactionalWrite for TransactionalBatch {
         (header.producer_id, header.producer_epoch)
     }
 
-    fn status(&self, _core: &Core) -> Result<TransactionStatus, ResponseError> {
+    fn status(&self, _core: &Core) -> Result<TransactionStatus, KafkaErrorCode> {
         self.replica.transaction_status(self.producer().0)
     }
 
     fn append(mut self: Box<Self>, core: &Core) {
         if self.skips_first_batch() {
             let message = "The first batch of a transaction must have sequence number 0.".into();
-            let outcome = ProduceOutcome {
+            let outcome = ProduceResult {
                 log_start_offset: self.replica.readable_start().unwrap_or(-1),
-                ..ProduceOutcome::failed(ErrorCode::OutOfOrderSequenceNumber, Some(message))
+                ..ProduceResult::failed(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, Some(message))
             };
             let completion = &self.append.completion;
             return completion.complete(core, self.append.slot, outcome);
@@ -62,7 +60,7 @@ impl TransactionalWrite for TransactionalBatch {
         self.call.append(core, &self.replica, self.append);
     }
 
-    fn reject(self: Box<Self>, core: &Core, error: ResponseError) {
+    fn reject(self: Box<Self>, core: &Core, error: KafkaErrorCode) {
         let (replica, producer) = (&self.replica, self.append.batch.producer());
         // Remembers the batch, so that its successors cannot be appended before it.
         replica

@@ -21,7 +21,7 @@ use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::{Api, from_uuid};
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
-use crate::types::{ErrorCode, Monotonic, NodeId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, TopicIdPartition};
 
 /// The first version of Fetch with the follower's broker epoch, and the last that followers use.
 const FETCH_VERSION_MIN: i16 = 15;
@@ -205,8 +205,8 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
     };
     let response = response.map_err(|error| error.to_string())?;
     fetcher.heard_at.set(core.reactor.now());
-    match ErrorCode::from_code(response.error_code) {
-        ErrorCode::None => link.session.responded(response.session_id),
+    match KafkaErrorCode::from_code(response.error_code).narrowed() {
+        KafkaErrorCode::NONE => link.session.responded(response.session_id),
         error => return Err(error.to_string()),
     }
     let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);

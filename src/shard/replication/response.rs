@@ -15,7 +15,7 @@ use crate::protocol::messages::fetch_response::PartitionData;
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::tiering;
-use crate::types::{ErrorCode, Offset};
+use crate::types::{KafkaErrorCode, Offset};
 
 /// One partition of a response, and what was asked for.
 pub(super) struct Fetched {
@@ -64,9 +64,9 @@ async fn change_log(
     data: PartitionData,
 ) -> Result<(), String> {
     let replica = &followed.replica;
-    match ErrorCode::from_code(data.error_code) {
-        ErrorCode::None => {}
-        ErrorCode::OffsetOutOfRange => {
+    match KafkaErrorCode::from_code(data.error_code).narrowed() {
+        KafkaErrorCode::NONE => {}
+        KafkaErrorCode::OFFSET_OUT_OF_RANGE => {
             return Box::pin(out_of_range(
                 core,
                 followed,

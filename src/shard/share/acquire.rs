@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::message::{AcquireQuery, Acquired, AcquiredRecords, Capacity};
 use super::read::{Batch, Found, View, has_bytes};
-use super::registry::{self, Hosted, HostedState, Waiter, Watcher, failure_of, limits_of};
+use super::registry::{self, Hosted, HostedState, Waiter, Watcher, limits_of};
 use crate::coordinator::Failure;
 use crate::shard::core::Core;
 use crate::shard::fetch::partition_reads::count_bytes;
@@ -134,7 +134,7 @@ impl<'a> Scan<'a> {
             return Err(failure.clone());
         }
         if let Some(error) = state.reader.error.take() {
-            return Err(failure_of(error));
+            return Err(Failure::from(error));
         }
         let view = View {
             log: self.replica.log(),
@@ -162,7 +162,7 @@ impl<'a> Scan<'a> {
                     state.reader.load(self.core, hosted, view, wanted.start);
                     self.is_loading = true;
                 }
-                Err(error) => result = Err(failure_of(error.error_code())),
+                Err(error) => result = Err(Failure::from(error.kafka_code())),
             }
             break;
         }

@@ -219,7 +219,7 @@ async fn find_or_create(shard: &Shard, name: &str) -> Result<TopicView, String> 
             topics: vec![topic],
             validate_only: false,
         };
-        let reason = match shard.create_topics(request).await.ok_or(STOPPING)? {
+        let reason = match shard.submit_create_topics(request).await.ok_or(STOPPING)? {
             Ok(mut results) => results.pop().and_then(|it| it.message),
             Err(error) => Some(error.to_string()),
         };
@@ -281,8 +281,8 @@ async fn produce(shard: &Shard, call: ProduceCall, batch: ValidatedBatch) -> Res
         Some((node, _)) if node == core.config.node_id => {
             let items = (vec![ProduceItem { partition, batch }], call.records.len());
             let clock = StageClock::start(PRODUCE_KEY, core.reactor.now());
-            let produced = shard.produce(items, ACKS_ALL, WRITE_TIMEOUT, clock);
-            let (outcomes, _) = produced.await.ok_or(STOPPING)?;
+            let produced = shard.produce_in(None, items, ACKS_ALL, WRITE_TIMEOUT, clock);
+            let outcomes = produced.await.ok_or(STOPPING)?.outcomes;
             Ok(outcomes[0].error.code())
         }
         Some((node @ 0.., _)) if core.is_cluster() => {

@@ -52,7 +52,10 @@ impl Shard {
             spec: OffsetSpec::Latest,
             isolation: Isolation::ReadUncommitted,
         });
-        let listed = self.list_offsets(items.collect()).await.unwrap_or_default();
+        let listed = self
+            .look_up_offsets(items.collect())
+            .await
+            .unwrap_or_default();
         let offsets = listed.iter().map(|it| it.offset);
         let mut ends: BTreeMap<_, _> = local.into_iter().zip(offsets).collect();
         for (key, called) in remote {

@@ -7,11 +7,9 @@ use std::cell::{Cell, RefCell};
 use std::mem::take;
 use std::rc::Rc;
 
-use kafka_protocol::ResponseError;
-
 use super::dead_letters;
 use super::message::{AcknowledgeItem, ShareReply};
-use super::registry::{self, Hosted, HostedState, failure_of, limits_of};
+use super::registry::{self, Hosted, HostedState, limits_of};
 use crate::config::ShareOffsetReset;
 use crate::coordinator::Failure;
 use crate::coordinator::share::{ShareState, StateBatch};
@@ -22,7 +20,7 @@ use crate::shard::message::{ListOffsetsItem, Reply};
 use crate::share_partition::{
     Acknowledgement, Limits, RecordState, SharePartition, StoredRange, StoredState,
 };
-use crate::types::{Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Offset, TopicIdPartition};
 
 /// The acknowledgements of one request for the partitions of this shard.
 struct AcknowledgeCall {
@@ -85,7 +83,7 @@ pub(super) fn acknowledge(core: &Rc<Core>, to: ReplyTo, items: &[AcknowledgeItem
 
 fn apply(core: &Rc<Core>, item: &AcknowledgeItem) -> Result<Rc<Hosted>, Failure> {
     let (replica, hosted) = registry::find(core, &item.group_id, item.partition)?;
-    let hosted = hosted.ok_or(ResponseError::UnknownTopicOrPartition)?;
+    let hosted = hosted.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     let settings = core.share_group_settings(&item.group_id);
     if !settings.allows_renewal
         && item
@@ -94,12 +92,12 @@ fn apply(core: &Rc<Core>, item: &AcknowledgeItem) -> Result<Rc<Hosted>, Failure>
             .any(Acknowledgement::is_renewal)
     {
         let message = "Renewing acquisition locks is not enabled for the group.";
-        return Err(Failure::new(ResponseError::InvalidRecordState, message));
+        return Err(Failure::new(KafkaErrorCode::INVALID_RECORD_STATE, message));
     }
     let renewed_until = core.reactor.now() + settings.record_lock_duration;
     let applied = hosted.with(|state| {
         let machine = state.machine.as_mut();
-        let machine = machine.ok_or(ResponseError::InvalidRecordState)?;
+        let machine = machine.ok_or(KafkaErrorCode::INVALID_RECORD_STATE)?;
         machine.advance_to(replica.known_start());
         machine.limits = limits_of(settings);
         machine.acknowledge(item.holder, &item.acknowledgements, renewed_until)
@@ -199,7 +197,7 @@ async fn read(shard: &Shard, hosted: &Hosted) {
         Ok((stored, is_new)) => {
             let limits = limits_of(core.share_group_settings(&hosted.key.group_id));
             let lost = hosted.with(|state| install(state, limits, &stored, is_new));
-            let result = Err(ResponseError::NotLeaderOrFollower.into());
+            let result = Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER.into());
             confirm_all(core, lost, &result);
             hosted.wake_each(core, |waiter| waiter.awaits_load);
             hosted.wake_next(core);
@@ -300,11 +298,11 @@ async fn list_offset(shard: &Shard, hosted: &Hosted, spec: OffsetSpec) -> Result
         spec,
         isolation: Isolation::ReadUncommitted,
     };
-    let listed = shard.list_offsets(vec![item]).await;
+    let listed = shard.look_up_offsets(vec![item]).await;
     let listed = listed.and_then(|mut all| all.pop());
-    let listed = listed.ok_or(ResponseError::NotLeaderOrFollower)?;
+    let listed = listed.ok_or(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)?;
     match listed.error.is_error() {
-        true => Err(failure_of(listed.error)),
+        true => Err(Failure::from(listed.error)),
         false => Ok(listed.offset),
     }
 }
@@ -312,25 +310,25 @@ async fn list_offset(shard: &Shard, hosted: &Hosted, spec: OffsetSpec) -> Result
 fn is_transient(failure: &Failure) -> bool {
     matches!(
         failure.error,
-        ResponseError::CoordinatorNotAvailable
-            | ResponseError::CoordinatorLoadInProgress
-            | ResponseError::NotCoordinator
-            | ResponseError::OffsetNotAvailable
-            | ResponseError::RequestTimedOut
+        KafkaErrorCode::COORDINATOR_NOT_AVAILABLE
+            | KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+            | KafkaErrorCode::NOT_COORDINATOR
+            | KafkaErrorCode::OFFSET_NOT_AVAILABLE
+            | KafkaErrorCode::REQUEST_TIMED_OUT
     )
 }
 
 /// Maps a failure to the codes that share consumers expect. They treat others as fatal.
 fn for_client(failure: Failure) -> Failure {
     let error = match failure.error {
-        _ if is_transient(&failure) => ResponseError::CoordinatorNotAvailable,
-        ResponseError::FencedLeaderEpoch
-        | ResponseError::FencedStateEpoch
-        | ResponseError::UnknownLeaderEpoch => ResponseError::NotLeaderOrFollower,
-        error @ (ResponseError::NotLeaderOrFollower
-        | ResponseError::UnknownTopicOrPartition
-        | ResponseError::KafkaStorageError) => error,
-        _ => ResponseError::UnknownServerError,
+        _ if is_transient(&failure) => KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
+        KafkaErrorCode::FENCED_LEADER_EPOCH
+        | KafkaErrorCode::FENCED_STATE_EPOCH
+        | KafkaErrorCode::UNKNOWN_LEADER_EPOCH => KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
+        error @ (KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
+        | KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        | KafkaErrorCode::KAFKA_STORAGE_ERROR) => error,
+        _ => KafkaErrorCode::UNKNOWN_SERVER_ERROR,
     };
     Failure { error, ..failure }
 }

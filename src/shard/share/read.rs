@@ -19,7 +19,7 @@ use crate::shard::fetch::partition_reads::{Source, read_in_turn};
 use crate::shard::fetch::ranges::copied;
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::tiering;
-use crate::types::{ErrorCode, Monotonic, Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 
 /// Bytes of all read-ahead buffers of a shard. Further share partitions wait for their turn.
 pub(super) const READ_AHEAD_MEMORY_SIZE: usize = 32 << 20;
@@ -73,7 +73,7 @@ pub(super) struct Reader {
     ahead: Option<ReadAhead>,
     pub(super) is_loading: bool,
     /// Why the latest load failed. The next fetch takes it.
-    pub(super) error: Option<ErrorCode>,
+    pub(super) error: Option<KafkaErrorCode>,
 }
 
 impl Found {
@@ -307,7 +307,7 @@ pub(super) async fn read(
     log: &Log,
     request: ReadRequest,
     is_read_committed: bool,
-) -> Result<Option<Found>, ErrorCode> {
+) -> Result<Option<Found>, KafkaErrorCode> {
     if let Some(replica) = (core.replica(&partition)).filter(|it| it.is_remote(request.offset)) {
         let batches = tiering::read(core, &replica, request).await?;
         return Ok(batches.map(|batches| {
@@ -326,7 +326,7 @@ pub(super) async fn read(
         None | Some(Err(LogError::OffsetOutOfRange { .. })) => Ok(None),
         Some(read) => read.map_err(|error| {
             core.report_unreadable(&error);
-            error.error_code()
+            error.kafka_code()
         }),
     }
 }

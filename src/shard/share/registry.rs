@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
 use super::dead_letters::{self, DeadLetters, WriterState};
 use super::end_offsets::EndOffsetCall;
 use super::message::ShareNotice;
@@ -25,7 +23,7 @@ use crate::shard::message::Message;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::transactions::links::Links;
 use crate::share_partition::{Holder, Limits, SessionEnd, SharePartition};
-use crate::types::{ErrorCode, LeaderEpoch, Monotonic, ShardId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, ShardId, TopicIdPartition};
 
 /// The most share partitions on one shard. Idle ones are unloaded to stay below it.
 const SHARE_PARTITIONS_MAX: usize = 10_000;
@@ -276,21 +274,16 @@ pub(super) fn limits_of(settings: ShareGroupSettings) -> Limits {
     }
 }
 
-pub(super) fn failure_of(error: ErrorCode) -> Failure {
-    let error = ResponseError::try_from_code(error.code());
-    error.unwrap_or(ResponseError::UnknownServerError).into()
-}
-
 /// Returns a partition that this broker leads, and its leader epoch.
 pub(super) fn lead(
     core: &Core,
     partition: TopicIdPartition,
-) -> Result<(Rc<Replica>, LeaderEpoch), ErrorCode> {
+) -> Result<(Rc<Replica>, LeaderEpoch), KafkaErrorCode> {
     let replica = core.serving(&partition)?;
     if !replica.is_leader() {
-        return Err(ErrorCode::NotLeaderOrFollower);
+        return Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
     }
-    replica.leader().check_serving(-1)?;
+    replica.leader().check_leadership(-1)?;
     let leader_epoch = replica.leader().leader_epoch();
     Ok((replica, leader_epoch))
 }
@@ -302,7 +295,7 @@ pub(super) fn find(
     group_id: &str,
     partition: TopicIdPartition,
 ) -> Result<(Rc<Replica>, Option<Rc<Hosted>>), Failure> {
-    let led = lead(core, partition).map_err(failure_of);
+    let led = lead(core, partition).map_err(Failure::from);
     let mut hosted = core.shares.get(group_id, partition);
     let leader_epoch = led.as_ref().ok().map(|(_, epoch)| *epoch);
     let outdated = hosted.take_if(|it| Some(it.leader_epoch) != leader_epoch);
@@ -336,7 +329,7 @@ pub(super) fn load(
                 "The shard has reached its limit of {SHARE_PARTITIONS_MAX} active share \
                  partitions. Use fewer share groups or partitions, or add brokers."
             );
-            return Err(Failure::new(ResponseError::UnknownServerError, message));
+            return Err(Failure::new(KafkaErrorCode::UNKNOWN_SERVER_ERROR, message));
         };
         unload(core, &oldest);
     }
@@ -386,7 +379,7 @@ fn unload(core: &Core, hosted: &Hosted) {
     let mut counts = shares.unloaded_counts.get();
     counts += machine.map(|it| it.counts).unwrap_or_default();
     shares.unloaded_counts.set(counts);
-    let result = Err(ResponseError::NotLeaderOrFollower.into());
+    let result = Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER.into());
     persist::confirm_all(core, confirmations, &result);
     hosted.wake_each(core, |_| true);
 }

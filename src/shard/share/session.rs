@@ -6,8 +6,6 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kafka_protocol::ResponseError;
-
 use super::message::{
     self, AcknowledgeItem, AcquireQuery, AcquireTerms, Acquired, ShareNotice, ShareReply,
     ShareRequest,
@@ -19,7 +17,7 @@ use crate::shard::message::{Message, Reply, Request};
 use crate::share_partition::{
     Acknowledgement, Holder, SessionEnd, SessionIds, SessionKey, SessionRequest, ShareSessions,
 };
-use crate::types::{ShardId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
 
 /// The sessions of all shards. A member that reconnects may arrive on any shard, and must replace
 /// its earlier session there.
@@ -77,7 +75,7 @@ impl Shard {
         connection: &ShareConnection,
         key: SessionKey,
         request: &SessionRequest,
-    ) -> Result<ShareSession, ResponseError> {
+    ) -> Result<ShareSession, KafkaErrorCode> {
         let core = &self.core;
         let (ids, added) = {
             let mut sessions = core.shares.sessions.lock();

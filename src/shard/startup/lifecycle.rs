@@ -10,7 +10,9 @@ use super::bootstrap;
 use super::identity::KnownTopics;
 use super::journals;
 use super::prepare::{self, Prepared};
-use crate::controller::{Controller, ControllerReply, ControllerRequest, RECORDS_PER_REQUEST_MAX};
+use crate::controller::{
+    Controller, ControllerRequest, ControllerResponse, RECORDS_PER_REQUEST_MAX,
+};
 use crate::io::{StopSignal, oneshot};
 use crate::metadata::{Endpoint, MetadataImage, RegisterBroker};
 use crate::metrics::Snapshot;
@@ -370,8 +372,8 @@ async fn register(
         rack: None,
     });
     let now = core.reactor.now();
-    let outcome = driver.controller().handle(now, &[], request);
-    if outcome.reply != ControllerReply::RegisterBroker(Ok(())) {
+    let outcome = driver.controller().evaluate(now, &[], request);
+    if outcome.reply != ControllerResponse::RegisterBroker(Ok(())) {
         return Err(ShardError::Metadata(
             "the controller rejected the broker's registration".to_owned(),
         ));
@@ -405,7 +407,7 @@ async fn place(
     for some in moved.chunks(RECORDS_PER_REQUEST_MAX) {
         let request = ControllerRequest::AssignDirectories(some.to_vec());
         let now = core.reactor.now();
-        let outcome = driver.controller().handle(now, &[], request);
+        let outcome = driver.controller().evaluate(now, &[], request);
         driver.commit(&outcome.records).await?;
         tracing::info!(
             partitions = some.len(),

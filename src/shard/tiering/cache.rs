@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crate::io::{Notify, Permit, Semaphore};
 use crate::log_state::AbortedTransaction;
 use crate::remote::{SegmentId, SegmentIndex};
-use crate::types::{ErrorCode, Monotonic, Offset};
+use crate::types::{KafkaErrorCode, Monotonic, Offset};
 
 /// Indexes get one part in this many of the memory.
 const INDEX_SHARE: usize = 8;
@@ -50,7 +50,7 @@ pub(super) enum Content {
     Loading,
     Ready(Rc<Downloaded>),
     /// Without an error for the client, the read just returns no records.
-    Failed(Option<ErrorCode>),
+    Failed(Option<KafkaErrorCode>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,7 +14,7 @@ use crate::io::store::{Lane, StoreErrorKind};
 use crate::log_state::AbortedTransaction;
 use crate::metrics::ExtraCounter;
 use crate::remote::{Chunk, INDEX_SIZE_MAX, RemoteError, RemoteSegment, SegmentIndex};
-use crate::types::{ErrorCode, Offset};
+use crate::types::{KafkaErrorCode, Offset};
 
 /// Consecutive chunks of one object.
 pub(super) struct Extent {
@@ -145,7 +145,7 @@ impl Leadership {
         &self,
         segment: &RemoteSegment,
         error: RemoteError,
-    ) -> Option<ErrorCode> {
+    ) -> Option<KafkaErrorCode> {
         let is_listed = || (self.session.manifest()).is_some_and(|it| it.contains(segment.id));
         // Retention may have deleted the object, here or on a later leader.
         let is_stale = match self.session.claim() {
@@ -159,17 +159,17 @@ impl Leadership {
         let core = &self.core;
         let (code, counter) = match error.kind() {
             Some(StoreErrorKind::NotFound | StoreErrorKind::Corrupt) if !is_stale => (
-                Some(ErrorCode::CorruptMessage),
+                Some(KafkaErrorCode::CORRUPT_MESSAGE),
                 ExtraCounter::RemoteCorruptions,
             ),
             Some(StoreErrorKind::Unavailable) => (None, ExtraCounter::RemoteErrors),
             _ => (
-                Some(ErrorCode::KafkaStorageError),
+                Some(KafkaErrorCode::KAFKA_STORAGE_ERROR),
                 ExtraCounter::RemoteErrors,
             ),
         };
         core.metrics.add_extra(counter, 1);
-        let is_damaged = code == Some(ErrorCode::CorruptMessage);
+        let is_damaged = code == Some(KafkaErrorCode::CORRUPT_MESSAGE);
         let activity = if is_damaged {
             Activity::Corruption
         } else {

@@ -17,9 +17,9 @@ use crate::batch::{
 use crate::log::{TimestampOffset, first_of_batch, latest_of_batch};
 use crate::remote::{Manifest, RemoteError, RemoteSegment, SegmentIndex};
 use crate::shard::core::Core;
-use crate::shard::message::ListedOffset;
+use crate::shard::message::OffsetResult;
 use crate::shard::replicas::replica::Replica;
-use crate::types::{ErrorCode, Offset, Timestamp};
+use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
 /// Lookups wait for the manifest only this early in a session, because later responses on their
 /// connections wait too.
@@ -48,7 +48,7 @@ pub(in crate::shard) async fn offset(
     core: &Rc<Core>,
     replica: &Rc<Replica>,
     wanted: TieredOffset,
-) -> Result<ListedOffset, ErrorCode> {
+) -> Result<OffsetResult, KafkaErrorCode> {
     let manifest = match wanted {
         TieredOffset::Earliest if replica.local_start() == 0 => Arc::default(),
         _ => opened(core, replica).await?.1,
@@ -57,7 +57,7 @@ pub(in crate::shard) async fn offset(
     let start = manifest.readable_start(state.log_start_offset);
     let tiered_end = manifest.segments().last().map(|it| it.end_offset);
     let offset = match (wanted, tiered_end) {
-        (TieredOffset::LatestTiered, None) => return Ok(ListedOffset::NONE),
+        (TieredOffset::LatestTiered, None) => return Ok(OffsetResult::NONE),
         (TieredOffset::LatestTiered, Some(end)) => end - 1,
         (TieredOffset::EarliestPendingUpload, Some(end)) => end.max(state.log_start_offset),
         _ => start,
@@ -67,10 +67,10 @@ pub(in crate::shard) async fn offset(
     } else {
         &state.epochs
     };
-    Ok(ListedOffset {
+    Ok(OffsetResult {
         offset,
         leader_epoch: epochs.epoch_for_offset(offset).unwrap_or(NO_LEADER_EPOCH),
-        ..ListedOffset::NONE
+        ..OffsetResult::NONE
     })
 }
 
@@ -83,7 +83,7 @@ pub(in crate::shard) async fn search(
     timestamp: Option<Timestamp>,
     known: Option<TimestampOffset>,
     timeout: Option<Duration>,
-) -> Result<Option<TimestampOffset>, ErrorCode> {
+) -> Result<Option<TimestampOffset>, KafkaErrorCode> {
     if replica.local_start() == 0 {
         return Ok(known);
     }
@@ -104,8 +104,8 @@ pub(in crate::shard) async fn search(
 async fn opened(
     core: &Rc<Core>,
     replica: &Rc<Replica>,
-) -> Result<(Leadership, Arc<Manifest>), ErrorCode> {
-    let leadership = Leadership::of(core, replica).ok_or(ErrorCode::OffsetNotAvailable)?;
+) -> Result<(Leadership, Arc<Manifest>), KafkaErrorCode> {
+    let leadership = Leadership::of(core, replica).ok_or(KafkaErrorCode::OFFSET_NOT_AVAILABLE)?;
     let session = Rc::clone(&leadership.session);
     let read = async {
         while session.manifest().is_none() && !session.is_failing() {
@@ -114,7 +114,9 @@ async fn opened(
     };
     let left = MANIFEST_WAIT_MAX.saturating_sub(core.reactor.now().since(session.began_at));
     let _ = leadership.within(left, read).await;
-    let manifest = session.manifest().ok_or(ErrorCode::OffsetNotAvailable)?;
+    let manifest = session
+        .manifest()
+        .ok_or(KafkaErrorCode::OFFSET_NOT_AVAILABLE)?;
     Ok((leadership, manifest))
 }
 
@@ -124,8 +126,8 @@ pub(in crate::shard) async fn delete_records(
     replica: &Rc<Replica>,
     offset: Offset,
     timeout: Duration,
-) -> Result<(), ErrorCode> {
-    let leadership = Leadership::of(core, replica).ok_or(ErrorCode::KafkaStorageError)?;
+) -> Result<(), KafkaErrorCode> {
+    let leadership = Leadership::of(core, replica).ok_or(KafkaErrorCode::KAFKA_STORAGE_ERROR)?;
     let session = &leadership.session;
     let raise = async {
         while session.claim().is_none() {
@@ -146,13 +148,15 @@ pub(in crate::shard) async fn delete_records(
     };
     match leadership.within(timeout, raise).await? {
         // A replica that no longer leads must not move its local start.
-        Ok(()) => (leadership.policy().map(drop)).map_err(|_| ErrorCode::NotLeaderOrFollower),
+        Ok(()) => {
+            (leadership.policy().map(drop)).map_err(|_| KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)
+        }
         Err(Failure::Remote(RemoteError::Store(error))) => {
             tracing::warn!(partition = %replica.log().partition(), %error,
                 "failed to delete records");
-            Err(ErrorCode::RequestTimedOut)
+            Err(KafkaErrorCode::REQUEST_TIMED_OUT)
         }
-        Err(_) => Err(ErrorCode::NotLeaderOrFollower),
+        Err(_) => Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
     }
 }
 
@@ -162,15 +166,15 @@ impl Leadership {
         &self,
         timeout: Duration,
         work: impl Future<Output = T>,
-    ) -> Result<T, ErrorCode> {
+    ) -> Result<T, KafkaErrorCode> {
         let (reactor, began) = (&self.core.reactor, self.core.reactor.now());
         let ended = async {
             loop {
                 let left = timeout.saturating_sub(reactor.now().since(began));
                 if self.policy().is_err() || self.core.tiering.is_draining.get() {
-                    return Err(ErrorCode::NotLeaderOrFollower);
+                    return Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
                 } else if left.is_zero() {
-                    return Err(ErrorCode::RequestTimedOut);
+                    return Err(KafkaErrorCode::REQUEST_TIMED_OUT);
                 }
                 reactor.sleep(left.min(POLL_INTERVAL)).await;
             }
@@ -204,7 +208,11 @@ impl Search {
             && rank.is_some_and(|rank| best.is_none_or(|best| rank < best))
     }
 
-    async fn run(&mut self, leadership: &Leadership, manifest: &Manifest) -> Result<(), ErrorCode> {
+    async fn run(
+        &mut self,
+        leadership: &Leadership,
+        manifest: &Manifest,
+    ) -> Result<(), KafkaErrorCode> {
         let mut searched = None;
         loop {
             let rank = |it: &RemoteSegment| self.rank(it.max_timestamp, it.id.base_offset);
@@ -218,7 +226,7 @@ impl Search {
             searched = rank(segment);
             if let Err(error) = self.run_in(leadership, segment).await {
                 let error = leadership.read_failed(segment, error).await;
-                return Err(error.unwrap_or(ErrorCode::RequestTimedOut));
+                return Err(error.unwrap_or(KafkaErrorCode::REQUEST_TIMED_OUT));
             }
         }
     }

@@ -15,7 +15,7 @@ use crate::log_state::AbortedTransaction;
 use crate::remote::{Manifest, RemoteSegment, SegmentIndex};
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
-use crate::types::{ErrorCode, Offset};
+use crate::types::{KafkaErrorCode, Offset};
 
 /// Blocks that are downloaded ahead of a sequential reader, at most.
 const AHEAD_COUNT_MAX: usize = 4;
@@ -41,12 +41,12 @@ pub(in crate::shard) fn try_read(
     core: &Rc<Core>,
     replica: &Rc<Replica>,
     request: ReadRequest,
-) -> Result<Option<RemoteBatches>, ErrorCode> {
+) -> Result<Option<RemoteBatches>, KafkaErrorCode> {
     let Some(leadership) = Leadership::of(core, replica) else {
         return Err(if replica.is_leader() {
-            ErrorCode::KafkaStorageError
+            KafkaErrorCode::KAFKA_STORAGE_ERROR
         } else {
-            ErrorCode::NotLeaderOrFollower
+            KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
         });
     };
     match leadership.session.manifest() {
@@ -61,7 +61,7 @@ pub(in crate::shard) async fn read(
     core: &Rc<Core>,
     replica: &Rc<Replica>,
     request: ReadRequest,
-) -> Result<Option<RemoteBatches>, ErrorCode> {
+) -> Result<Option<RemoteBatches>, KafkaErrorCode> {
     let deadline = core.reactor.now() + READ_TIME_MAX;
     while replica.is_remote(request.offset) && core.reactor.now() < deadline {
         let changed = core.tiering.cache.changed.notified();
@@ -79,7 +79,7 @@ impl Leadership {
         &self,
         manifest: &Manifest,
         request: ReadRequest,
-    ) -> Result<Option<RemoteBatches>, ErrorCode> {
+    ) -> Result<Option<RemoteBatches>, KafkaErrorCode> {
         let Some(segment) = manifest.segment_of(request.offset) else {
             return Ok(Some(self.skip_gap(manifest, request.offset)));
         };

@@ -92,7 +92,7 @@ impl Leadership {
         let (store, policy) = (core.tiering.store.clone()?, replica.tier.policy()?);
         let session = replica.session();
         let is_new = session.is_none();
-        if is_new && (!replica.is_leader() || replica.leader().check_serving(-1).is_err()) {
+        if is_new && (!replica.is_leader() || replica.leader().check_leadership(-1).is_err()) {
             replica.tier.session.take();
             return None;
         }

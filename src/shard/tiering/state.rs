@@ -246,7 +246,7 @@ impl Replica {
     pub(super) fn session(&self) -> Option<Rc<Session>> {
         let session = self.tier.session.borrow();
         let is_current = |it: &&Rc<Session>| {
-            self.is_leader() && self.leader().check_serving(it.leader_epoch).is_ok()
+            self.is_leader() && self.leader().check_leadership(it.leader_epoch).is_ok()
         };
         session.as_ref().filter(is_current).cloned()
     }

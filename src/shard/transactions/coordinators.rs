@@ -7,8 +7,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError::{self, CoordinatorLoadInProgress, NotCoordinator};
-
 use super::enlist::PendingEnlistments;
 use super::links::Links;
 use super::markers;
@@ -26,7 +24,7 @@ use crate::shard::coordinators::host::{Caller, Host};
 use crate::shard::coordinators::load::{LoadOptions, load};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{Reply, Request};
-use crate::types::TopicIdPartition;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// How long a response waits for its records to be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -105,7 +103,7 @@ pub(in crate::shard) fn start(
 ) {
     let host = core.transactions.hosts.borrow().get(&partition).cloned();
     let Some(host) = host else {
-        let outcome = Err(NotCoordinator.into());
+        let outcome = Err(KafkaErrorCode::NOT_COORDINATOR.into());
         return core.answer(to, Reply::Transaction(Box::new(outcome)));
     };
     let caller = Caller {
@@ -115,7 +113,7 @@ pub(in crate::shard) fn start(
     host.handle(core, caller, request);
 }
 
-type Outcome = Result<TransactionResponse, ResponseError>;
+type Outcome = Result<TransactionResponse, KafkaErrorCode>;
 
 impl Shard {
     /// Sends a call to the coordinator of a transactional ID, which must be on this node. It is on
@@ -126,11 +124,11 @@ impl Shard {
         call: TransactionCall,
     ) -> impl Future<Output = Outcome> + use<> {
         let asked = match transactional_id.is_empty() {
-            true => Err(ResponseError::InvalidRequest),
+            true => Err(KafkaErrorCode::INVALID_REQUEST),
             false => self
                 .partition_of_key(TRANSACTION_STATE_TOPIC, &transactional_id)
                 .map(|partition| self.ask_transaction_partition(partition, transactional_id, call))
-                .ok_or(NotCoordinator),
+                .ok_or(KafkaErrorCode::NOT_COORDINATOR),
         };
         async move { asked?.await }
     }
@@ -151,9 +149,10 @@ impl Shard {
         async move {
             match asked.await? {
                 TransactionResponse::NeedsProducerId(mut request) => {
-                    let id = shard.next_producer_id().await;
+                    let id = shard.allocate_producer_id().await;
                     // The only error that every client retries (KAFKA-14417).
-                    request.spare_producer_id = Some(id.map_err(|_| CoordinatorLoadInProgress)?);
+                    request.spare_producer_id =
+                        Some(id.map_err(|_| KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?);
                     send(&shard.core, partition, request).await
                 }
                 response => Ok(response),
@@ -172,7 +171,7 @@ fn send(
     async move {
         match asked.await {
             Some(Reply::Transaction(outcome)) => outcome.map_err(|failure| failure.error),
-            _ => Err(NotCoordinator),
+            _ => Err(KafkaErrorCode::NOT_COORDINATOR),
         }
     }
 }

@@ -5,10 +5,6 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError::{
-    self, CoordinatorNotAvailable, NetworkException, OperationNotAttempted, UnknownTopicOrPartition,
-};
-
 use super::links::PeerCall;
 use crate::coordinator::transactions::{
     Partitions, Producer, TransactionCall, TransactionResponse,
@@ -24,7 +20,7 @@ use crate::protocol::messages::add_partitions_to_txn_response::{
 };
 use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use crate::shard::core::Shard;
-use crate::types::{PartitionIndex, ProducerEpoch, ProducerId};
+use crate::types::{KafkaErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 
 /// How long a partition waits for the coordinator.
 const ENLIST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,7 +40,7 @@ pub(crate) struct Enlistment {
 /// The transactional ID, the producer and `verify_only`.
 type Key = (StrBytes, Producer, bool);
 
-type Waiters = BTreeMap<StrBytes, Vec<(PartitionIndex, OneshotSender<Option<ResponseError>>)>>;
+type Waiters = BTreeMap<StrBytes, Vec<(PartitionIndex, OneshotSender<Option<KafkaErrorCode>>)>>;
 
 /// The enlistments of this turn of the shard. Those of one transaction share a call, because each
 /// call makes the coordinator write all of the transaction's partitions.
@@ -74,25 +70,28 @@ impl Shard {
     pub(crate) fn enlist(
         &self,
         enlistment: Enlistment,
-    ) -> impl Future<Output = Result<(), ResponseError>> + use<> {
+    ) -> impl Future<Output = Result<(), KafkaErrorCode>> + use<> {
         let shard = self.clone();
         async move {
             let (sender, outcome) = oneshot();
             shard.queue_enlistment(enlistment, sender);
             let outcome = shard.core.reactor.timeout(ENLIST_TIMEOUT, outcome).await;
-            match outcome.flatten().ok_or(NetworkException)? {
+            match outcome.flatten().ok_or(KafkaErrorCode::NETWORK_EXCEPTION)? {
                 None => Ok(()),
-                Some(ResponseError::ProducerFenced) => Err(ResponseError::InvalidProducerEpoch),
-                // The coordinator's metadata is behind this node's.
-                Some(UnknownTopicOrPartition | OperationNotAttempted) => {
-                    Err(CoordinatorNotAvailable)
+                Some(KafkaErrorCode::PRODUCER_FENCED) => {
+                    Err(KafkaErrorCode::INVALID_PRODUCER_EPOCH)
                 }
+                // The coordinator's metadata is behind this node's.
+                Some(
+                    KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                    | KafkaErrorCode::OPERATION_NOT_ATTEMPTED,
+                ) => Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE),
                 Some(error) => Err(error),
             }
         }
     }
 
-    fn queue_enlistment(&self, it: Enlistment, sender: OneshotSender<Option<ResponseError>>) {
+    fn queue_enlistment(&self, it: Enlistment, sender: OneshotSender<Option<KafkaErrorCode>>) {
         let producer = Producer {
             id: it.producer_id,
             epoch: it.producer_epoch,
@@ -134,11 +133,13 @@ impl Shard {
                 let called = state.to_coordinators.call(&self.core, node, call);
                 called.await.unwrap_or_default()
             }
-            _ => results(&call.topics, |_, _| Some(CoordinatorNotAvailable)),
+            _ => results(&call.topics, |_, _| {
+                Some(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)
+            }),
         };
         let results = results.into_iter().flat_map(|it| it.results_by_partition);
         for ((_, waiter), result) in waiters.into_values().flatten().zip(results) {
-            waiter.send(ResponseError::try_from_code(result.partition_error_code));
+            waiter.send(KafkaErrorCode::error_of(result.partition_error_code));
         }
     }
 
@@ -149,7 +150,7 @@ impl Shard {
         &self,
         call: AddPartitionsToTxnTransaction,
         is_from_broker: bool,
-        denial: &dyn Fn(&str) -> Option<ResponseError>,
+        denial: &dyn Fn(&str) -> Option<KafkaErrorCode>,
     ) -> impl Future<Output = Results> + use<> {
         // Every shard has applied this image. So if the coordinator's own image lacks one of these
         // topics when it writes markers, the topic has been deleted.
@@ -157,7 +158,7 @@ impl Shard {
         let fault = |name: &StrBytes, index: i32| {
             let topic = image.topic_by_name(name);
             let exists = topic.is_some_and(|it| it.partitions.get(index as usize).is_some());
-            denial(name).or((!exists).then_some(UnknownTopicOrPartition))
+            denial(name).or((!exists).then_some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
         };
         let (mut partitions, mut is_valid) = (Partitions::new(), true);
         for AddPartitionsToTxnTopic {
@@ -189,7 +190,7 @@ impl Shard {
         let asked = match is_valid {
             true => Ok(self.ask_transaction_coordinator(call.transactional_id.0, question)),
             false => Err(results(&call.topics, |name, index| {
-                fault(name, index).or(Some(OperationNotAttempted))
+                fault(name, index).or(Some(KafkaErrorCode::OPERATION_NOT_ATTEMPTED))
             })),
         };
         let topics = call.topics;
@@ -204,12 +205,12 @@ impl Shard {
 
 fn results_of(
     topics: &[AddPartitionsToTxnTopic],
-    outcome: Result<TransactionResponse, ResponseError>,
+    outcome: Result<TransactionResponse, KafkaErrorCode>,
 ) -> Results {
     results(topics, |name, index| match &outcome {
         Ok(TransactionResponse::Missing(missing)) => {
             let is_missing = missing.get(name).is_some_and(|it| it.contains(&index));
-            is_missing.then_some(ResponseError::TransactionAbortable)
+            is_missing.then_some(KafkaErrorCode::TRANSACTION_ABORTABLE)
         }
         Ok(_) => None,
         Err(error) => Some(*error),
@@ -218,7 +219,7 @@ fn results_of(
 
 fn results(
     topics: &[AddPartitionsToTxnTopic],
-    error: impl Fn(&StrBytes, PartitionIndex) -> Option<ResponseError>,
+    error: impl Fn(&StrBytes, PartitionIndex) -> Option<KafkaErrorCode>,
 ) -> Results {
     let of_topic = |topic: &AddPartitionsToTxnTopic| {
         let partitions = topic.partitions.iter().map(|&index| {

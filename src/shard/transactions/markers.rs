@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
 use super::coordinators::TransactionHost;
 use super::links::PeerCall;
 use crate::batch::TransactionMarker;
@@ -22,7 +20,7 @@ use crate::protocol::latest::write_txn_markers_response::WritableTxnMarkerResult
 use crate::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use crate::shard::coordinators::host::now;
 use crate::shard::core::Shard;
-use crate::types::{NodeId, PartitionIndex, TopicIdPartition};
+use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(2);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -85,6 +83,7 @@ async fn finish(shard: Shard, host: Rc<TransactionHost>, decision: Decision) {
         if backoff.attempts() == LOGGED_ATTEMPT
             && let Some((topic, partition, error)) = &attempt.failure
         {
+            let error = error.camel_case_name();
             tracing::warn!(transactional_id = ?&**id, topic = &**topic, partition, %error,
                 "cannot write a transaction's marker; retrying");
         }
@@ -96,7 +95,7 @@ struct Attempt<'a> {
     transactional_id: &'a str,
     /// The partitions that still need the marker.
     left: Partitions,
-    failure: Option<(StrBytes, PartitionIndex, ResponseError)>,
+    failure: Option<(StrBytes, PartitionIndex, KafkaErrorCode)>,
 }
 
 impl Attempt<'_> {
@@ -121,7 +120,7 @@ impl Attempt<'_> {
                     local.push((name.clone(), index, written));
                     continue;
                 }
-                self.failure = Some((name.clone(), index, ResponseError::LeaderNotAvailable));
+                self.failure = Some((name.clone(), index, KafkaErrorCode::LEADER_NOT_AVAILABLE));
                 if leader >= 0 && core.is_cluster() {
                     let topics = remote.entry(leader).or_default();
                     topics.entry(name.clone()).or_default().insert(index);
@@ -139,18 +138,18 @@ impl Attempt<'_> {
         for outcome in remote {
             for topic in outcome.await.unwrap_or_default().topics {
                 for partition in topic.partitions {
-                    let error = ResponseError::try_from_code(partition.error_code);
+                    let error = KafkaErrorCode::error_of(partition.error_code);
                     self.record(&topic.name, partition.partition_index, error);
                 }
             }
         }
     }
 
-    fn record(&mut self, topic: &StrBytes, partition: i32, error: Option<ResponseError>) {
+    fn record(&mut self, topic: &StrBytes, partition: i32, error: Option<KafkaErrorCode>) {
         match error {
             None => {}
             // No retry can succeed, and the transactional ID must not stay blocked.
-            Some(ResponseError::InvalidProducerEpoch) => {
+            Some(KafkaErrorCode::INVALID_PRODUCER_EPOCH) => {
                 tracing::warn!(transactional_id = ?self.transactional_id, topic = &**topic,
                     partition, "skipped a marker: the partition has a later epoch of its producer");
             }

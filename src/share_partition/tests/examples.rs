@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use kafka_protocol::ResponseError;
-
 use crate::share_partition::sessions::PARTITIONS_PER_SESSION_MAX;
 use crate::share_partition::{
     Acquisition, Limits, Lock, SessionKey, SessionRequest, SharePartition, ShareSessions,
     StoredState, parse_acknowledgements,
 };
-use crate::types::{Monotonic, Offset, TopicId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicId, TopicIdPartition};
 
 /// Returns a share partition in which holder 1 has acquired `batches`, and the acquired ranges.
 fn holding(batches: &[(Offset, Offset)], batch_size: i64) -> (SharePartition, Vec<Range<Offset>>) {
@@ -65,7 +63,7 @@ fn batches_that_share_an_offset_are_rejected() {
     let (mut partition, _) = holding(&[(0, 10)], 10);
     let twice = parse_acknowledgements(&[(0, 4, vec![1]), (4, 9, vec![2])]).unwrap();
     let result = partition.acknowledge(1, &twice, Monotonic::MAX);
-    assert_eq!(result, Err(ResponseError::InvalidRecordState));
+    assert_eq!(result, Err(KafkaErrorCode::INVALID_RECORD_STATE));
     assert!(!partition.needs_write());
 }
 
@@ -128,7 +126,7 @@ fn a_replaced_session_keeps_its_holder_and_outlives_the_old_connection() {
 fn a_request_that_exceeds_a_limit_changes_nothing() {
     let (mut sessions, a) = (ShareSessions::new(1), key("a"));
     let (ids, _) = sessions.begin_request(&a, 100, &fetch(0, 0..2)).unwrap();
-    let limit = Err(ResponseError::ShareSessionLimitReached);
+    let limit = Err(KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED);
     let too_many = 0..PARTITIONS_PER_SESSION_MAX as i32 + 1;
     let other = sessions.begin_request(&key("b"), 100, &fetch(0, 0..1));
     assert_eq!(other, limit);

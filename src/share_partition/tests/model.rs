@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use fastrand::Rng;
-use kafka_protocol::ResponseError;
 
 use crate::metrics::ShareCounts;
 use crate::share_partition::state::WINDOW_FACTOR;
@@ -14,7 +13,7 @@ use crate::share_partition::{
     Acquisition, Holder, Limits, Lock, RecordState, SessionEnd, SharePartition, StoredRange,
     StoredState, parse_acknowledgements,
 };
-use crate::types::{Monotonic, Offset};
+use crate::types::{KafkaErrorCode, Monotonic, Offset};
 
 const LIMITS: Limits = Limits {
     delivery_count_max: 4,
@@ -281,8 +280,8 @@ impl World {
         if !relevant.all(|it| self.is_held(it, holder)) {
             let is_after_end = offsets.end > self.end && self.start < self.end;
             let error = result.expect_err("a record is not held");
-            let is_malformed = is_after_end && error == ResponseError::InvalidRequest;
-            assert!(is_malformed || error == ResponseError::InvalidRecordState);
+            let is_malformed = is_after_end && error == KafkaErrorCode::INVALID_REQUEST;
+            assert!(is_malformed || error == KafkaErrorCode::INVALID_RECORD_STATE);
             return;
         }
         assert_eq!(result, Ok(()));

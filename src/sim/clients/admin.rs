@@ -8,7 +8,7 @@ use crate::client::{Admin, ClientError, OffsetSpec};
 use crate::sim::checker::{Invariant, NameState, Seen, TopicListing};
 use crate::sim::scenario::TopicPlan;
 use crate::sim::tally::State;
-use crate::types::{ErrorCode, TopicId};
+use crate::types::{KafkaErrorCode, TopicId};
 
 /// Longest pause between two calls, ms.
 const PAUSE_MS_MAX: u64 = 25;
@@ -152,10 +152,10 @@ impl Administrator {
             let result = called.and_then(|mut results| results.remove(0).result);
             let name = &plan.name;
             self.cast.note(|| format!("creates {name}: {result:?}"));
-            let code = result.as_ref().err().and_then(ClientError::code);
+            let code = result.as_ref().err().and_then(ClientError::broker_code);
             match result {
                 Ok(topic_id) => self.acknowledged(plan, topic_id),
-                Err(_) if code == Some(ErrorCode::TopicAlreadyExists) => {
+                Err(_) if code == Some(KafkaErrorCode::TOPIC_ALREADY_EXISTS) => {
                     if !is_unknown {
                         let name = &plan.name;
                         ledger.violated(
@@ -199,9 +199,9 @@ impl Administrator {
         while !self.has_stopped() {
             let called = self.admin.delete_topics(&[name]).await;
             let result = called.and_then(|mut results| results.remove(0).result);
-            let code = result.as_ref().err().and_then(ClientError::code);
+            let code = result.as_ref().err().and_then(ClientError::broker_code);
             self.cast.note(|| format!("deletes {name}: {result:?}"));
-            let is_gone = code == Some(ErrorCode::UnknownTopicOrPartition);
+            let is_gone = code == Some(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
             if is_gone && !is_unknown {
                 return ledger.violated(
                     Invariant::Topics

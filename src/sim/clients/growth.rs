@@ -4,7 +4,7 @@ use super::cast::Cast;
 use crate::client::{Admin, ClientError};
 use crate::sim::checker::Invariant;
 use crate::sim::tally::State;
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// Partitions of a topic, at most: a world stays small.
 pub(super) const PARTITION_COUNT_MAX: usize = 6;
@@ -25,14 +25,14 @@ pub(super) async fn grow(cast: &Cast, admin: &Admin, name: &str) {
     let called = admin.create_partitions(&[(name, count)], false).await;
     let result = called.and_then(|mut results| results.remove(0).result);
     cast.note(|| format!("grows {name} to {count} partitions: {result:?}"));
-    let code = result.as_ref().err().and_then(ClientError::code);
+    let code = result.as_ref().err().and_then(ClientError::broker_code);
     let mut topics = ledger.topics.borrow_mut();
     match result {
         Ok(_) => {
             topics.has_partitions(state.topic_id, wanted);
             ledger.reached(State::PartitionsAdded);
         }
-        Err(_) if code == Some(ErrorCode::InvalidPartitions) => {
+        Err(_) if code == Some(KafkaErrorCode::INVALID_PARTITIONS) => {
             if !topics.may_have_grown(name, wanted) {
                 ledger.violated(Invariant::Topics.broken(format!(
                     "{name} has {count} partitions, but no client added them"

@@ -15,7 +15,7 @@ use crate::protocol::to_uuid;
 use crate::sim::checker::{Guarantee, Invariant, Lifecycle, Record, Seen, Survives, Violation};
 use crate::sim::tally::State;
 use crate::sim::wire::{Lost, Wire};
-use crate::types::{ErrorCode, Offset, PartitionIndex, ProducerId, Timestamp, TopicId};
+use crate::types::{KafkaErrorCode, Offset, PartitionIndex, ProducerId, Timestamp, TopicId};
 
 /// Batches that a broker remembers of a producer, and requests in flight at most.
 const BATCHES_REMEMBERED: usize = 5;
@@ -291,7 +291,7 @@ impl Lane {
                 );
                 return None;
             };
-            let code = ErrorCode::from_code(part.error_code);
+            let code = KafkaErrorCode::from_code(part.error_code).narrowed();
             if was_gone && !code.is_error() {
                 let id = target.topic_id;
                 let ledger = &self.cast.ledger;
@@ -328,7 +328,7 @@ impl Lane {
         &self,
         target: &mut Target,
         index: usize,
-        (code, base_offset): (ErrorCode, Offset),
+        (code, base_offset): (KafkaErrorCode, Offset),
         has_failed: bool,
     ) -> Answer {
         let ledger = &self.cast.ledger;
@@ -337,37 +337,39 @@ impl Lane {
         self.cast
             .note(|| format!("{records:?} at {partition}: {code}, offset {base_offset}"));
         match code {
-            ErrorCode::None => {
+            KafkaErrorCode::NONE => {
                 self.acknowledged(target, index, base_offset);
                 Answer::Settled
             }
             // It may be offline for ever.
-            ErrorCode::KafkaStorageError if self.is_damaged(target) => Answer::Left,
-            ErrorCode::KafkaStorageError
-            | ErrorCode::NotLeaderOrFollower
-            | ErrorCode::LeaderNotAvailable
-            | ErrorCode::NotEnoughReplicas
-            | ErrorCode::RequestTimedOut => Answer::Failed,
-            ErrorCode::OutOfOrderSequenceNumber if has_failed => Answer::Failed,
-            ErrorCode::OutOfOrderSequenceNumber if self.may_have_lost(target) => {
+            KafkaErrorCode::KAFKA_STORAGE_ERROR if self.is_damaged(target) => Answer::Left,
+            KafkaErrorCode::KAFKA_STORAGE_ERROR
+            | KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
+            | KafkaErrorCode::LEADER_NOT_AVAILABLE
+            | KafkaErrorCode::NOT_ENOUGH_REPLICAS
+            | KafkaErrorCode::REQUEST_TIMED_OUT => Answer::Failed,
+            KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if has_failed => Answer::Failed,
+            KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if self.may_have_lost(target) => {
                 ledger.reached(State::SequenceLost);
                 Answer::Left
             }
             // A setting had refused it, the answer did not come, and those behind it were taken: a
             // broker takes any sequence as the first of a producer, as Kafka does.
-            ErrorCode::OutOfOrderSequenceNumber
+            KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
                 if ledger.may_refuse.get() && index == 0 && target.is_unheard() =>
             {
                 ledger.reached(State::RefusedBySettings);
                 Answer::Left
             }
             // What waits while the topic is deleted is told as by Kafka: by the name's code.
-            ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition
+            KafkaErrorCode::UNKNOWN_TOPIC_ID | KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
                 if !self.is_alive(target.topic_id) =>
             {
                 Answer::Left
             }
-            ErrorCode::MessageTooLarge | ErrorCode::InvalidTimestamp if ledger.may_refuse.get() => {
+            KafkaErrorCode::MESSAGE_TOO_LARGE | KafkaErrorCode::INVALID_TIMESTAMP
+                if ledger.may_refuse.get() =>
+            {
                 ledger.reached(State::RefusedBySettings);
                 Answer::Left
             }
@@ -487,7 +489,7 @@ impl Lane {
             .iter()
             .flat_map(|topic| &topic.partitions);
         let fetched: Vec<_> = parts.map(|part| part.error_code).collect();
-        let refused = vec![ErrorCode::UnknownTopicId.code()];
+        let refused = vec![KafkaErrorCode::UNKNOWN_TOPIC_ID.code()];
         if produced != refused || fetched != refused {
             ledger.violated(Invariant::DeletedIds.broken(format!(
                 "deleted topic {topic_id} returned {produced:?} for Produce and {fetched:?} for \

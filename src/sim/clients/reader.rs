@@ -9,7 +9,7 @@ use crate::client::{Client, ClientError, FetchOptions, Fetcher, OffsetReset, Sta
 use crate::sim::checker::{Invariant, KnownBounds, NameState, Survives};
 use crate::sim::tally::State;
 use crate::sim::tiering::Store;
-use crate::types::{ErrorCode, PartitionIndex, TopicId};
+use crate::types::{KafkaErrorCode, PartitionIndex, TopicId};
 
 /// Longest pause before another assignment, ms.
 const PAUSE_MS_MAX: u64 = 10;
@@ -139,7 +139,7 @@ impl<'a> Round<'a> {
         let ledger = &self.cast.ledger;
         let may_be = match error {
             // What is not power-safe may have been lost while the position was behind it.
-            ClientError::Broker { code, .. } if *code == ErrorCode::OffsetOutOfRange => {
+            _ if error.broker_code() == Some(KafkaErrorCode::OFFSET_OUT_OF_RANGE) => {
                 // Nor is there what was deleted.
                 let topics = ledger.topics.borrow();
                 let has_cut = ledger.power_cut_count.get() > 0;
@@ -153,7 +153,7 @@ impl<'a> Round<'a> {
                 })
             }
             ClientError::Corrupt { .. } => return ledger.got_damage(error),
-            ClientError::Broker { code, .. } if *code == ErrorCode::CorruptMessage => {
+            _ if error.broker_code() == Some(KafkaErrorCode::CORRUPT_MESSAGE) => {
                 let topic_ids = self.states.values().map(|state| state.topic_id);
                 ledger.may_be_damaged(topic_ids)
                     || ledger.is_disk_suspect.get()

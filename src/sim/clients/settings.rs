@@ -9,7 +9,7 @@ use crate::sim::ledger::Ledger;
 use crate::sim::scenario::{RETENTION_BYTES_MIN, RETENTION_MS_MIN};
 use crate::sim::tally::State;
 use crate::sim::tiering::TieringEvent;
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 const CODECS: [&str; 6] = ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
 const TIMESTAMP_TYPES: [&str; 2] = ["CreateTime", "LogAppendTime"];
@@ -185,8 +185,8 @@ async fn alter(
     let edits = [(key.to_owned(), edit.clone())];
     let altered = admin.alter_configs(target, &edits, false).await;
     cast.note(|| format!("sets {key} of {target} to {edit:?}: {altered:?}"));
-    let code = altered.as_ref().err().and_then(ClientError::code);
-    if code == Some(ErrorCode::InvalidConfig) {
+    let code = altered.as_ref().err().and_then(ClientError::broker_code);
+    if code == Some(KafkaErrorCode::INVALID_CONFIG) {
         let text = format!("cannot apply {edit:?} to {key} of {target}: {altered:?}");
         ledger.violated(Invariant::NotRefused.broken(text));
     }

@@ -13,7 +13,7 @@ use crate::client::{
 use crate::sim::checker::Invariant;
 use crate::sim::clients::Cast;
 use crate::sim::tally::State;
-use crate::types::{ErrorCode, Offset};
+use crate::types::{KafkaErrorCode, Offset};
 
 /// Only keys from the second half get tombstones, so the first half must always have a value.
 const KEY_COUNT: u64 = 24;
@@ -102,7 +102,7 @@ async fn create_topic(cast: &Cast, client: &Client) -> bool {
     while !cast.is_over() {
         let called = admin.create_topics(&topics, false).await;
         match called.and_then(|mut results| results.remove(0).result) {
-            Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {}
+            Err(error) if error.broker_code() != Some(KafkaErrorCode::TOPIC_ALREADY_EXISTS) => {}
             _ => return true,
         }
         cast.pause(PAUSE_MS_MAX).await;
@@ -232,5 +232,6 @@ impl Workload {
 }
 
 fn is_corrupt(error: &ClientError) -> bool {
-    matches!(error, ClientError::Corrupt { .. }) || error.code() == Some(ErrorCode::CorruptMessage)
+    matches!(error, ClientError::Corrupt { .. })
+        || error.broker_code() == Some(KafkaErrorCode::CORRUPT_MESSAGE)
 }

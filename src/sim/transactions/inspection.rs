@@ -14,7 +14,7 @@ use crate::metadata::GROUP_METADATA_TOPIC;
 use crate::protocol::messages::{DescribeTransactionsRequest, TransactionalId};
 use crate::sim::Invariant;
 use crate::sim::wire::text;
-use crate::types::Offset;
+use crate::types::{KafkaErrorCode, Offset};
 
 /// Much longer than any transaction's timeout, and shorter than the drivers' own limits.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(40);
@@ -88,7 +88,7 @@ async fn describe(link: &mut Link, id: usize) -> Option<String> {
     let node = link.route(target).await?;
     let mut response = link.call(node, 0, &request).await?;
     let state = response.transaction_states.pop()?;
-    if state.error_code == kafka_protocol::ResponseError::TransactionalIdNotFound.code()
+    if state.error_code == KafkaErrorCode::TRANSACTIONAL_ID_NOT_FOUND.code()
         && !link.world.history.borrow().is_initialized(id)
     {
         return Some("Empty".to_owned());

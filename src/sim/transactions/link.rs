@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 
 use super::plan::{SHARE_GROUP, group_id, transactional_id};
@@ -14,7 +13,7 @@ use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use crate::sim::Invariant;
 use crate::sim::wire::{Connections, text, topic_name};
-use crate::types::NodeId;
+use crate::types::{KafkaErrorCode, NodeId};
 
 /// The timeout in requests. It is shorter than the wait for their responses.
 pub(super) const TIMEOUT_MS: i32 = 1_000;
@@ -127,17 +126,23 @@ impl Link {
         &mut self,
         target: Target,
         code: i16,
-        expected: &[ResponseError],
-    ) -> Result<(), ResponseError> {
-        let Some(error) = ResponseError::try_from_code(code) else {
+        expected: &[KafkaErrorCode],
+    ) -> Result<(), KafkaErrorCode> {
+        let Some(error) = KafkaErrorCode::error_of(code) else {
             return Ok(());
         };
         let api = std::any::type_name::<R>().rsplit(':').next().unwrap_or("");
-        self.log(format_args!("{api} to {target:?} failed with {error:?}"));
-        if error.is_retriable() {
+        self.log(format_args!(
+            "{api} to {target:?} failed with {}",
+            error.camel_case_name()
+        ));
+        if error.is_retriable() && error != KafkaErrorCode::CONCURRENT_TRANSACTIONS {
             self.routes.remove(&target);
         } else if !expected.contains(&error) {
-            let text = format!("a valid {api} to {target:?} failed with {error:?}");
+            let text = format!(
+                "a valid {api} to {target:?} failed with {}",
+                error.camel_case_name()
+            );
             self.world.fail(Invariant::NotRefused.broken(text));
         }
         Err(error)

@@ -244,9 +244,9 @@ impl Producer {
         });
         world.observe(|history| match result {
             Ok(_) if is_commit => history.committed(number, || "EndTxn succeeded".to_owned()),
-            Err(Failure::Rejected(error)) => {
-                history.aborted(number, || format!("EndTxn failed with {error:?}"))
-            }
+            Err(Failure::Rejected(error)) => history.aborted(number, || {
+                format!("EndTxn failed with {}", error.camel_case_name())
+            }),
             _ => Ok(()),
         });
         let Ok((_, (producer_id, epoch))) = result else {
@@ -290,7 +290,10 @@ impl Producer {
                     && is_alone
                     && (session.is_v2 || !session.has_stray_request)
                 {
-                    let text = format!("a repeated EndTxn of {identity:?} failed with {error:?}");
+                    let text = format!(
+                        "a repeated EndTxn of {identity:?} failed with {}",
+                        error.camel_case_name()
+                    );
                     world.fail(Invariant::NotRefused.broken(text));
                 }
             }

@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use kafka_protocol::ResponseError;
-
 use super::event::Event;
 use super::history::{OffsetKey, RecordId};
 use super::link::{Link, Target};
@@ -22,7 +20,7 @@ use crate::protocol::messages::{
 use crate::sim::Invariant;
 use crate::sim::tiering::TieringEvent;
 use crate::sim::wire::{text, topic_name};
-use crate::types::{NodeId, Offset};
+use crate::types::{KafkaErrorCode, NodeId, Offset};
 
 const READ_COMMITTED: i8 = 1;
 
@@ -125,7 +123,7 @@ pub(super) async fn read(
         .with_topics(vec![topic]);
     let response = link.call(node, world.pick(&[11, 12]), &request).await?;
     let data = response.responses.first()?.partitions.first()?;
-    if data.error_code == ResponseError::OffsetOutOfRange.code() {
+    if data.error_code == KafkaErrorCode::OFFSET_OUT_OF_RANGE.code() {
         let start = list_offset(link, partition, Bound::LogStart).await?;
         if start > position {
             world.count(Event::LogStartAdvanced);
@@ -224,7 +222,7 @@ pub(super) async fn fetch_offset(link: &mut Link, key: OffsetKey, is_stable: boo
     let response = link.call(node, 7, &request).await?;
     (link.result::<OffsetFetchRequest>(target, response.error_code, &[])).ok()?;
     let result = &response.topics[0].partitions[0];
-    if result.error_code == ResponseError::UnstableOffsetCommit.code() {
+    if result.error_code == KafkaErrorCode::UNSTABLE_OFFSET_COMMIT.code() {
         world.count(Event::UnstableOffset);
         return None;
     }

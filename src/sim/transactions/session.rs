@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 
 use super::event::Event;
@@ -24,27 +23,37 @@ use crate::protocol::messages::{
 };
 use crate::sim::Invariant;
 use crate::sim::wire::{text, topic_name};
-use crate::types::{NodeId, Offset};
+use crate::types::{KafkaErrorCode, NodeId, Offset};
 
 const KEY_COUNT: u64 = 12;
 
 /// Errors that a timeout, a rival or a deposed coordinator can cause at any time.
-const EXPECTED: [ResponseError; 7] = [
-    ResponseError::ConcurrentTransactions,
-    ResponseError::ProducerFenced,
-    ResponseError::InvalidProducerEpoch,
-    ResponseError::InvalidTxnState,
-    ResponseError::TransactionAbortable,
-    ResponseError::InvalidProducerIdMapping,
-    ResponseError::OutOfOrderSequenceNumber,
+const EXPECTED: [KafkaErrorCode; 7] = [
+    KafkaErrorCode::CONCURRENT_TRANSACTIONS,
+    KafkaErrorCode::PRODUCER_FENCED,
+    KafkaErrorCode::INVALID_PRODUCER_EPOCH,
+    KafkaErrorCode::INVALID_TXN_STATE,
+    KafkaErrorCode::TRANSACTION_ABORTABLE,
+    KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING,
+    KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
 ];
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Failure {
     /// The first attempt was rejected, so the request had no effect.
-    Rejected(ResponseError),
-    RejectedOnRetry(ResponseError),
+    Rejected(KafkaErrorCode),
+    RejectedOnRetry(KafkaErrorCode),
     GaveUp,
+}
+
+impl std::fmt::Debug for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Failure::Rejected(it) => write!(f, "Rejected({})", it.camel_case_name()),
+            Failure::RejectedOnRetry(it) => write!(f, "RejectedOnRetry({})", it.camel_case_name()),
+            Failure::GaveUp => f.write_str("GaveUp"),
+        }
+    }
 }
 
 pub(super) struct Batch {
@@ -182,13 +191,15 @@ impl Session {
 
     /// Checks an error code. `None` stands for a missing response.
     fn judge<R: Request>(&mut self, target: Target, code: Option<i16>) -> Result<(), Failure> {
-        use ResponseError::{ConcurrentTransactions, NetworkException, RequestTimedOut};
-        let code = code.unwrap_or(NetworkException.code());
+        let code = code.unwrap_or(KafkaErrorCode::NETWORK_EXCEPTION.code());
         self.link
             .result::<R>(target, code, &EXPECTED)
             .map_err(|error| {
-                self.has_stray_request |= matches!(error, NetworkException | RequestTimedOut);
-                match error.is_retriable() || error == ConcurrentTransactions {
+                self.has_stray_request |= matches!(
+                    error,
+                    KafkaErrorCode::NETWORK_EXCEPTION | KafkaErrorCode::REQUEST_TIMED_OUT
+                );
+                match error.is_retriable() {
                     true => Failure::GaveUp,
                     false => Failure::Rejected(error),
                 }
@@ -236,7 +247,8 @@ impl Session {
                 && let Some(response) = link.call(node, version, &request).await
             {
                 let result = link.result::<R>(target, code_of(&response), &EXPECTED);
-                link.log(format_args!("late request to {target:?}: {result:?}"));
+                let named = result.map_err(KafkaErrorCode::camel_case_name);
+                link.log(format_args!("late request to {target:?}: {named:?}"));
                 link.world.count(match result {
                     Ok(()) => Event::LateAccepted,
                     Err(_) => Event::LateRejected,
@@ -360,7 +372,7 @@ impl Session {
     /// other leader must accept the first unacknowledged batch's sequence number.
     fn check_rejection(&self, partition: Partition, failure: Failure) {
         let (world, identity) = (&self.link.world, self.identity);
-        if failure == Failure::Rejected(ResponseError::OutOfOrderSequenceNumber)
+        if failure == Failure::Rejected(KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
             && self.known.contains(&partition)
             && world.policy(partition) == Policy::Keep
             && !world.may_lose(partition)

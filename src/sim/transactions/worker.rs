@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -26,7 +25,7 @@ use super::world::Partition;
 use crate::batch::{BatchIter, CrcCheck, RecordIter};
 use crate::sim::tiering::TieringEvent;
 use crate::sim::wire::{text, topic_name};
-use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// The fetches of one attempt to drain the queue.
@@ -41,9 +40,9 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 
 /// The errors of an acknowledgement after the lock has expired or the leader has changed.
-const NOT_HELD: [ResponseError; 2] = [
-    ResponseError::InvalidRecordState,
-    ResponseError::InvalidRequest,
+const NOT_HELD: [KafkaErrorCode; 2] = [
+    KafkaErrorCode::INVALID_RECORD_STATE,
+    KafkaErrorCode::INVALID_REQUEST,
 ];
 
 /// Acknowledge types by partition and offset.
@@ -210,9 +209,9 @@ impl Worker {
         let node = self.link.route(target).await?;
         let response = self.link.call(node, 1, &request).await?;
         let expired = [
-            ResponseError::UnknownMemberId,
-            ResponseError::FencedMemberEpoch,
-            ResponseError::GroupIdNotFound,
+            KafkaErrorCode::UNKNOWN_MEMBER_ID,
+            KafkaErrorCode::FENCED_MEMBER_EPOCH,
+            KafkaErrorCode::GROUP_ID_NOT_FOUND,
         ];
         let code = response.error_code;
         (self
@@ -415,12 +414,12 @@ impl Worker {
         &mut self,
         partition: Partition,
         code: i16,
-        expected: &[ResponseError],
+        expected: &[KafkaErrorCode],
     ) -> bool {
         let mut expected = expected.to_vec();
         // A share partition whose state is lost cannot be fetched.
         if self.link.world.may_lose_deliveries(partition) {
-            expected.push(ResponseError::UnknownServerError);
+            expected.push(KafkaErrorCode::UNKNOWN_SERVER_ERROR);
         }
         let target = Target::Leader(partition);
         self.link.result::<R>(target, code, &expected).is_ok()

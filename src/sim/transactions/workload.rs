@@ -2,8 +2,6 @@
 
 use std::rc::Rc;
 
-use kafka_protocol::ResponseError;
-
 use super::link::{Link, TIMEOUT_MS};
 use super::plan::{ID_COUNT, Topic};
 use super::world::World;
@@ -12,6 +10,7 @@ use crate::io::Reactor;
 use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use crate::sim::wire::{text, topic_name};
+use crate::types::KafkaErrorCode;
 
 const READER_COUNT: usize = 2;
 const WORKER_COUNT: usize = 3;
@@ -58,7 +57,7 @@ async fn create_topic(mut link: Link, topic: &Topic) {
             .with_topics(vec![creatable.clone()])
             .with_timeout_ms(TIMEOUT_MS);
         if let Some(response) = link.call(link.any_broker(), 7, &request).await
-            && [0, ResponseError::TopicAlreadyExists.code()]
+            && [0, KafkaErrorCode::TOPIC_ALREADY_EXISTS.code()]
                 .contains(&response.topics[0].error_code)
         {
             return;

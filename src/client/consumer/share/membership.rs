@@ -8,7 +8,7 @@ use futures_lite::future::or;
 
 use super::state::Shared;
 use crate::client::admin::topic_name;
-use crate::client::consumer::ConsumerError;
+use crate::client::consumer::error::{AttemptError, ConsumerError};
 use crate::client::consumer::topics::INTERVAL_MIN;
 use crate::client::coordinator::Coordinator;
 use crate::protocol::from_uuid;
@@ -61,7 +61,7 @@ async fn send_heartbeats(shared: &Shared, coordinator: &Coordinator) {
             epoch = JOIN_EPOCH;
             assign(shared, BTreeSet::new());
         } else if !error.is_retriable() {
-            shared.report(error);
+            shared.report(error.into());
             // The next attempt follows the poll that returns the error.
             while shared.error.borrow().is_some() {
                 shared.membership_changed.notified().await;
@@ -77,7 +77,7 @@ async fn send(
     shared: &Shared,
     coordinator: &Coordinator,
     epoch: i32,
-) -> Result<ShareGroupHeartbeatResponse, ConsumerError> {
+) -> Result<ShareGroupHeartbeatResponse, AttemptError> {
     let build = |_: i16| {
         let topics: Vec<_> = shared
             .topics

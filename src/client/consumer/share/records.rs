@@ -9,7 +9,7 @@ use super::acknowledgements::{AcknowledgeType, GAP, Run};
 use super::session::Session;
 use crate::batch::{CrcCheck, Decompressor};
 use crate::client::consumer::record::{ConsumerRecord, Cursor};
-use crate::client::error::ClientError;
+use crate::client::error::CallError;
 use crate::client::fetcher::FetchedPartition;
 use crate::protocol::latest::share_fetch_response::PartitionData;
 use crate::types::{Offset, TopicIdPartition, TopicPartition};
@@ -61,7 +61,7 @@ pub(super) fn extract(
     crc_check: CrcCheck,
     decompressor: &mut Decompressor,
     records: &mut Vec<ShareRecord>,
-) -> Result<(), ClientError> {
+) -> Result<(), CallError> {
     let bytes = data.records.unwrap_or_default();
     let size = bytes.len();
     let (fetched, mut error) = FetchedPartition::from_batches(&source.partition, bytes, crc_check);
@@ -82,7 +82,7 @@ pub(super) fn extract(
                 Ok(Some(record)) => record,
                 Ok(None) => break,
                 Err(fault) => {
-                    error = Some(ClientError::Corrupt {
+                    error = Some(CallError::Corrupt {
                         subject: format!("{} at offset {next}", source.partition).into(),
                         reason: fault.to_string().into(),
                     });

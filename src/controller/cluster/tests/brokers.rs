@@ -1,9 +1,6 @@
 //! Registration, sessions, fencing and controlled shutdown.
 
 use super::*;
-use crate::controller::cluster::request::{
-    BROKER_ID_NOT_REGISTERED, DUPLICATE_BROKER_REGISTRATION, STALE_BROKER_EPOCH,
-};
 
 #[test]
 fn a_broker_is_unfenced_after_it_has_applied_its_registration() {
@@ -32,9 +29,15 @@ fn heartbeats_of_other_registrations_are_rejected() {
     });
     assert!(cluster.image().is_active(1));
     let stale = cluster.send(ClusterRequest::Heartbeat(old));
-    assert_eq!(rejection_code(stale), STALE_BROKER_EPOCH);
+    assert_eq!(
+        rejection_code(stale),
+        KafkaErrorCode::STALE_BROKER_EPOCH.code()
+    );
     let unknown = cluster.send(ClusterRequest::Heartbeat(cluster.heartbeat(2)));
-    assert_eq!(rejection_code(unknown), BROKER_ID_NOT_REGISTERED);
+    assert_eq!(
+        rejection_code(unknown),
+        KafkaErrorCode::BROKER_ID_NOT_REGISTERED.code()
+    );
 }
 
 #[test]
@@ -45,7 +48,10 @@ fn a_duplicate_node_id_is_rejected_while_the_first_broker_lives() {
     other_port.broker.endpoints[0].port += 1;
     for registration in [&other_disk, &other_port] {
         let reply = cluster.send(ClusterRequest::Register(registration.clone()));
-        assert_eq!(rejection_code(reply), DUPLICATE_BROKER_REGISTRATION);
+        assert_eq!(
+            rejection_code(reply),
+            KafkaErrorCode::DUPLICATE_BROKER_REGISTRATION.code()
+        );
     }
     cluster.run(10, &[]);
     cluster.start(other_disk);
@@ -64,7 +70,10 @@ fn invalid_registrations_are_rejected() {
         let mut registration = cluster.registration(1);
         edit(&mut registration);
         let reply = cluster.send(ClusterRequest::Register(registration));
-        assert_eq!(rejection_code(reply), ErrorCode::InvalidRequest.code());
+        assert_eq!(
+            rejection_code(reply),
+            KafkaErrorCode::INVALID_REQUEST.code()
+        );
     }
     assert_eq!(cluster.image().brokers().count(), 0);
 }
@@ -208,7 +217,7 @@ fn an_unregistered_broker_is_no_candidate_unless_it_has_the_only_copy() {
     assert_eq!(cluster.show(of), "leader 2 isr [2]");
     assert_eq!(
         rejection_code(cluster.send(request(1))),
-        BROKER_ID_NOT_REGISTERED
+        KafkaErrorCode::BROKER_ID_NOT_REGISTERED.code()
     );
     cluster.send(request(2));
     assert_eq!(cluster.show(of), "leader -1 isr [] last [2]");

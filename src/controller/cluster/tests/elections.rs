@@ -72,7 +72,7 @@ fn a_lower_min_isr_clears_the_elr() {
         cluster.set_isr(of, &[1]);
         assert_eq!(cluster.show(of), "leader 1 isr [1] elr [2, 3]");
         let error = cluster.configure(resource, "min.insync.replicas", "1");
-        assert_eq!(error, ErrorCode::None);
+        assert_eq!(error, KafkaErrorCode::NONE);
         assert_eq!(cluster.show(of), "leader 1 isr [1]");
     }
     let (mut cluster, of) = replicated();
@@ -233,7 +233,10 @@ fn an_election_request_with_an_oversized_response_is_rejected() {
         is_unclean: false,
         partitions: Some(vec![("t".repeat(30_000), vec![0; 1000])]),
     });
-    assert_eq!(rejection_code(reply), ErrorCode::PolicyViolation.code());
+    assert_eq!(
+        rejection_code(reply),
+        KafkaErrorCode::POLICY_VIOLATION.code()
+    );
 }
 
 #[test]

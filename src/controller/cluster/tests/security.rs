@@ -2,8 +2,6 @@ use super::*;
 use crate::security::acl::{Acl, AclFilter, AclOperation, PatternType, Permission, ResourceType};
 use crate::security::scram::{ScramCredential, ScramMechanism};
 
-const POLICY_VIOLATION: i16 = 44;
-
 fn acl(name: &str) -> SecurityRecord {
     SecurityRecord::AddAcl(Acl {
         resource_type: ResourceType::Topic,
@@ -98,7 +96,11 @@ fn a_full_table_accepts_only_its_existing_entries() {
         let mut cluster = Cluster::of(0);
         cluster.fill(limit - 1, record);
         let codes = cluster.change_security(["last", "over", "0"].map(record));
-        assert_eq!(codes, [0, POLICY_VIOLATION, 0], "{limit}");
+        assert_eq!(
+            codes,
+            [0, KafkaErrorCode::POLICY_VIOLATION.code(), 0],
+            "{limit}"
+        );
     }
 }
 
@@ -114,14 +116,14 @@ fn a_filter_beyond_the_budget_deletes_nothing() {
         AclFilter::default(),
         named,
     ]));
-    assert_eq!(codes, [POLICY_VIOLATION, 0]);
+    assert_eq!(codes, [KafkaErrorCode::POLICY_VIOLATION.code(), 0]);
     assert_eq!(cluster.image().acls().count(), SECURITY_CHANGES_MAX);
     let scan = AclFilter {
         permission: Some(Permission::Deny),
         ..AclFilter::default()
     };
     let codes = cluster.secure(SecurityRequest::DeleteAcls(vec![scan; 201]));
-    assert_eq!(codes[199..], [0, POLICY_VIOLATION]);
+    assert_eq!(codes[199..], [0, KafkaErrorCode::POLICY_VIOLATION.code()]);
     let codes = cluster.secure(SecurityRequest::DeleteAcls(vec![AclFilter::default()]));
     assert_eq!((codes, cluster.image().acls().count()), (vec![0], 0));
 }

@@ -164,7 +164,7 @@ fn the_formats_between_nodes_are_stable() {
         expected
     );
     assert!(serde_json::from_str::<ClusterRequest>(&text.replace("AA", "A")).is_err());
-    let reply = ControllerReply::AllocateProducerIds(Err(ErrorCode::NotController));
+    let reply = ControllerResponse::AllocateProducerIds(Err(KafkaErrorCode::NOT_CONTROLLER));
     let text = serde_json::to_string(&reply).unwrap();
     assert_eq!(text, r#"{"AllocateProducerIds":{"Err":41}}"#);
 }

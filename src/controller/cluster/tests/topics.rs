@@ -95,7 +95,7 @@ fn fenced_brokers_come_last_and_stopping_brokers_get_nothing() {
             broker_ids: vec![1, 2],
         });
     });
-    assert_eq!(result.error, ErrorCode::InvalidReplicaAssignment);
+    assert_eq!(result.error, KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT);
     let of = cluster.partition_on(&[1, 3]);
     assert_eq!(cluster.show(of), "leader 3 isr [3]");
     cluster.run(10, &[]);
@@ -158,7 +158,7 @@ fn only_the_default_factor_of_the_offsets_topic_is_capped() {
         let mut cluster = Cluster::with(brokers, settings);
         let topics = vec![(GROUP_METADATA_TOPIC.to_owned(), TopicId([7; 16]))];
         let request = ClusterRequest::Base(ControllerRequest::AutoCreateTopics(topics));
-        let ClusterReply::Base(ControllerReply::CreateTopics(results)) = cluster.send(request)
+        let ClusterReply::Base(ControllerResponse::CreateTopics(results)) = cluster.send(request)
         else {
             panic!("not a CreateTopics response");
         };
@@ -176,7 +176,7 @@ fn the_transaction_state_topic_fits_the_brokers_but_keeps_its_min_isr() {
         let name = crate::metadata::TRANSACTION_STATE_TOPIC.to_owned();
         let request = ControllerRequest::AutoCreateTopics(vec![(name, TopicId([7; 16]))]);
         let reply = cluster.send(ClusterRequest::Base(request));
-        let ClusterReply::Base(ControllerReply::CreateTopics(results)) = reply else {
+        let ClusterReply::Base(ControllerResponse::CreateTopics(results)) = reply else {
             panic!("not a CreateTopics response");
         };
         assert_eq!(results[0].partition_count, 50);
@@ -189,11 +189,14 @@ fn the_transaction_state_topic_fits_the_brokers_but_keeps_its_min_isr() {
 fn any_registered_broker_can_be_configured() {
     let mut cluster = Cluster::of(3);
     let key = "leader.replication.throttled.rate";
-    assert_eq!(cluster.configure((4, "3"), key, "100"), ErrorCode::None);
+    assert_eq!(
+        cluster.configure((4, "3"), key, "100"),
+        KafkaErrorCode::NONE
+    );
     assert_eq!(cluster.image().broker_configs(3).1[key], "100");
     assert_eq!(
         cluster.configure((4, "9"), key, "100"),
-        ErrorCode::InvalidRequest
+        KafkaErrorCode::INVALID_REQUEST
     );
 }
 
@@ -214,6 +217,9 @@ fn requests_that_would_not_replay_are_rejected() {
         ControllerRequest::CatchUp(LogsAhead::default()),
     ] {
         let reply = cluster.send(ClusterRequest::Base(request));
-        assert_eq!(rejection_code(reply), ErrorCode::InvalidRequest.code());
+        assert_eq!(
+            rejection_code(reply),
+            KafkaErrorCode::INVALID_REQUEST.code()
+        );
     }
 }

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::ResponseError;
-
 use super::member::ClassicMember;
 use crate::coordinator::groups::context::Context;
 use crate::coordinator::groups::limits::STRING_SIZE;
@@ -11,7 +9,7 @@ use crate::coordinator::groups::records::{self, Subject};
 use crate::protocol::StrBytes;
 use crate::protocol::consumer_protocol::Subscription;
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
-use crate::types::{Monotonic, Timestamp};
+use crate::types::{KafkaErrorCode, Monotonic, Timestamp};
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(in crate::coordinator::groups) enum State {
@@ -100,7 +98,7 @@ impl ClassicGroup {
         &mut self,
         context: &mut Context<'_>,
         id: &StrBytes,
-        error: ResponseError,
+        error: KafkaErrorCode,
     ) -> Option<ClassicMember> {
         let mut member = self.members.remove(id)?;
         context.is_resized = true;
@@ -124,14 +122,14 @@ impl ClassicGroup {
         &mut self,
         id: &StrBytes,
         instance_id: Option<&StrBytes>,
-    ) -> Result<&mut ClassicMember, ResponseError> {
+    ) -> Result<&mut ClassicMember, KafkaErrorCode> {
         match instance_id.map(|instance_id| self.static_members.get(instance_id)) {
-            Some(None) => Err(ResponseError::UnknownMemberId),
-            Some(Some(current)) if current != id => Err(ResponseError::FencedInstanceId),
+            Some(None) => Err(KafkaErrorCode::UNKNOWN_MEMBER_ID),
+            Some(Some(current)) if current != id => Err(KafkaErrorCode::FENCED_INSTANCE_ID),
             _ => self
                 .members
                 .get_mut(id)
-                .ok_or(ResponseError::UnknownMemberId),
+                .ok_or(KafkaErrorCode::UNKNOWN_MEMBER_ID),
         }
     }
 

@@ -1,7 +1,5 @@
 //! JoinGroup for a classic group.
 
-use kafka_protocol::ResponseError;
-
 use super::group::{ClassicGroup, State};
 use super::member::ClassicMember;
 use crate::config::GroupSettings;
@@ -12,6 +10,7 @@ use crate::coordinator::machine::{Failure, Token};
 use crate::protocol::StrBytes;
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use crate::types::KafkaErrorCode;
 
 /// From this version, a static leader that rejoins is told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_VERSION_MIN: i16 = 9;
@@ -24,11 +23,11 @@ pub(in crate::coordinator::groups) fn validate_join(
         .classic_session_timeouts_ms
         .contains(&request.session_timeout_ms)
     {
-        return Err(ResponseError::InvalidSessionTimeout.into());
+        return Err(KafkaErrorCode::INVALID_SESSION_TIMEOUT.into());
     }
     match request.protocols.len() <= PROTOCOLS_MAX {
         true => Ok(()),
-        false => Err(ResponseError::InvalidRequest.into()),
+        false => Err(KafkaErrorCode::INVALID_REQUEST.into()),
     }
 }
 
@@ -41,7 +40,7 @@ pub(in crate::coordinator::groups) fn member_id_required(
 ) -> Option<JoinGroupResponse> {
     (client.api_version >= 4 && request.group_instance_id.is_none()).then(|| {
         JoinGroupResponse::default()
-            .with_error_code(ResponseError::MemberIdRequired.code())
+            .with_error_code(KafkaErrorCode::MEMBER_ID_REQUIRED.code())
             .with_member_id(member_id.clone())
     })
 }
@@ -64,7 +63,7 @@ impl ClassicGroup {
         };
         self.check_capacity(context, known_id.as_ref())?;
         if !self.supports(request) {
-            return Err(ResponseError::InconsistentGroupProtocol.into());
+            return Err(KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL.into());
         }
         let mut joining = ClassicMember::new(client, request);
         joining.join = Some(token);
@@ -110,10 +109,10 @@ impl ClassicGroup {
         }
         if let Some(id) = id {
             self.pending.remove(id);
-            self.remove(context, id, ResponseError::GroupMaxSizeReached);
+            self.remove(context, id, KafkaErrorCode::GROUP_MAX_SIZE_REACHED);
             self.complete_join_if_ready(context);
         }
-        Err(ResponseError::GroupMaxSizeReached.into())
+        Err(KafkaErrorCode::GROUP_MAX_SIZE_REACHED.into())
     }
 
     fn supports(&self, request: &JoinGroupRequest) -> bool {
@@ -168,8 +167,8 @@ impl ClassicGroup {
         }
         joining.instance_id = member.instance_id.clone();
         context.reserve(member.size(), joining.size())?;
-        context.fail(member.join, ResponseError::RebalanceInProgress);
-        context.fail(member.sync, ResponseError::RebalanceInProgress);
+        context.fail(member.join, KafkaErrorCode::REBALANCE_IN_PROGRESS);
+        context.fail(member.sync, KafkaErrorCode::REBALANCE_IN_PROGRESS);
         joining.assignment = std::mem::take(&mut member.assignment);
         joining.session_deadline = context.deadline(joining.session_timeout_ms);
         *member = joining;
@@ -190,7 +189,7 @@ impl ClassicGroup {
         let id = context.classic_member_id(joining.instance_id.as_deref().unwrap_or_default());
         let leader = self.leader.clone();
         let was_leader = self.is_leader(old_id);
-        let old = self.remove(context, old_id, ResponseError::FencedInstanceId);
+        let old = self.remove(context, old_id, KafkaErrorCode::FENCED_INSTANCE_ID);
         joining.assignment = old.expect("a static member is a member").assignment;
         joining.session_deadline = context.deadline(joining.session_timeout_ms);
         if was_leader {

@@ -1,7 +1,6 @@
 //! The two phases of a classic rebalance.
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError::{self, RebalanceInProgress, UnknownMemberId};
 
 use super::group::{ClassicGroup, InitialDelay, State};
 use super::member::ClassicMember;
@@ -9,6 +8,7 @@ use crate::coordinator::groups::context::Context;
 use crate::coordinator::machine::{Failure, Token};
 use crate::protocol::StrBytes;
 use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
+use crate::types::KafkaErrorCode;
 
 impl ClassicGroup {
     /// Starts a rebalance, or completes the current one if it waits for no more members.
@@ -17,7 +17,7 @@ impl ClassicGroup {
             for member in self.members.values_mut() {
                 member.must_sync = false;
                 if member.sync.is_some() {
-                    context.fail(member.sync.take(), RebalanceInProgress);
+                    context.fail(member.sync.take(), KafkaErrorCode::REBALANCE_IN_PROGRESS);
                     member.session_deadline = context.deadline(member.session_timeout_ms);
                 }
             }
@@ -82,7 +82,7 @@ impl ClassicGroup {
         for id in &late {
             let group = context.group_id;
             tracing::info!(?group, member = ?id, "removed a group member that timed out");
-            self.remove(context, id, UnknownMemberId);
+            self.remove(context, id, KafkaErrorCode::UNKNOWN_MEMBER_ID);
         }
         !late.is_empty()
     }
@@ -139,7 +139,7 @@ impl ClassicGroup {
         let id = &request.member_id;
         self.member(id, request.group_instance_id.as_ref())?;
         if request.generation_id != self.generation {
-            return Err(ResponseError::IllegalGeneration.into());
+            return Err(KafkaErrorCode::ILLEGAL_GENERATION.into());
         }
         if request
             .protocol_type
@@ -147,17 +147,20 @@ impl ClassicGroup {
             .is_some_and(|it| *it != self.protocol_type)
             || (request.protocol_name.is_some() && request.protocol_name != self.protocol)
         {
-            return Err(ResponseError::InconsistentGroupProtocol.into());
+            return Err(KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL.into());
         }
         if self.state == State::PreparingRebalance {
-            return Err(RebalanceInProgress.into());
+            return Err(KafkaErrorCode::REBALANCE_IN_PROGRESS.into());
         }
         if self.state == State::CompletingRebalance && self.is_leader(id) {
             self.assign(context, request)?;
         }
         let member = self.member(id, None)?;
         member.must_sync = false;
-        context.fail(member.sync.replace(token), RebalanceInProgress);
+        context.fail(
+            member.sync.replace(token),
+            KafkaErrorCode::REBALANCE_IN_PROGRESS,
+        );
         if self.state == State::Stable {
             self.respond_to_syncs(context);
         }

@@ -1,21 +1,17 @@
 //! The sessions of classic members: heartbeats, commits, leaving and timeouts.
 
-use kafka_protocol::ResponseError::{
-    self, IllegalGeneration, RebalanceInProgress, UnknownMemberId,
-};
-
 use super::group::{ClassicGroup, State};
 use crate::coordinator::groups::context::Context;
 use crate::protocol::latest::OffsetCommitRequest;
 use crate::protocol::messages::leave_group_request::MemberIdentity;
 use crate::protocol::messages::leave_group_response::MemberResponse;
 use crate::protocol::messages::{HeartbeatRequest, LeaveGroupRequest, LeaveGroupResponse};
-use crate::types::Monotonic;
+use crate::types::{KafkaErrorCode, Monotonic};
 
 /// Builds the response from the outcome of each member.
 pub(in crate::coordinator::groups) fn leave_response(
     request: &LeaveGroupRequest,
-    mut leave: impl FnMut(&MemberIdentity) -> Result<(), ResponseError>,
+    mut leave: impl FnMut(&MemberIdentity) -> Result<(), KafkaErrorCode>,
 ) -> LeaveGroupResponse {
     let members = request.members.iter().map(|member| {
         MemberResponse::default()
@@ -31,15 +27,15 @@ impl ClassicGroup {
         &mut self,
         context: &mut Context<'_>,
         request: &HeartbeatRequest,
-    ) -> Result<(), ResponseError> {
+    ) -> Result<(), KafkaErrorCode> {
         let generation = self.generation;
         let member = self.member(&request.member_id, request.group_instance_id.as_ref())?;
         if request.generation_id != generation {
-            return Err(IllegalGeneration);
+            return Err(KafkaErrorCode::ILLEGAL_GENERATION);
         }
         member.session_deadline = context.deadline(member.session_timeout_ms);
         match self.state {
-            State::PreparingRebalance => Err(RebalanceInProgress),
+            State::PreparingRebalance => Err(KafkaErrorCode::REBALANCE_IN_PROGRESS),
             _ => Ok(()),
         }
     }
@@ -49,14 +45,14 @@ impl ClassicGroup {
         &mut self,
         context: &mut Context<'_>,
         request: &OffsetCommitRequest,
-    ) -> Result<(), ResponseError> {
+    ) -> Result<(), KafkaErrorCode> {
         let (generation, state) = (self.generation, self.state);
         let member = self.member(&request.member_id, request.group_instance_id.as_ref())?;
         if request.generation_id_or_member_epoch != generation {
-            return Err(IllegalGeneration);
+            return Err(KafkaErrorCode::ILLEGAL_GENERATION);
         }
         if state == State::CompletingRebalance {
-            return Err(RebalanceInProgress);
+            return Err(KafkaErrorCode::REBALANCE_IN_PROGRESS);
         }
         member.session_deadline = context.deadline(member.session_timeout_ms);
         Ok(())
@@ -66,7 +62,7 @@ impl ClassicGroup {
     pub(in crate::coordinator::groups) fn generation_of(
         &mut self,
         request: &OffsetCommitRequest,
-    ) -> Result<i32, ResponseError> {
+    ) -> Result<i32, KafkaErrorCode> {
         self.member(&request.member_id, request.group_instance_id.as_ref())?;
         Ok(self.generation)
     }
@@ -90,17 +86,17 @@ impl ClassicGroup {
         &mut self,
         context: &mut Context<'_>,
         leaving: &MemberIdentity,
-    ) -> Result<(), ResponseError> {
+    ) -> Result<(), KafkaErrorCode> {
         let instance_id = leaving.group_instance_id.as_ref();
         let id = match leaving.member_id.is_empty() {
             true => instance_id.and_then(|id| self.static_members.get(id)),
             false => Some(&leaving.member_id),
         };
-        let id = id.cloned().ok_or(UnknownMemberId)?;
+        let id = id.cloned().ok_or(KafkaErrorCode::UNKNOWN_MEMBER_ID)?;
         context.is_resized = true;
         if self.pending.remove(&id).is_none() {
             self.member(&id, instance_id)?;
-            self.remove(context, &id, UnknownMemberId);
+            self.remove(context, &id, KafkaErrorCode::UNKNOWN_MEMBER_ID);
         }
         Ok(())
     }

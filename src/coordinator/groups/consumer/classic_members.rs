@@ -4,7 +4,6 @@
 //! REBALANCE_IN_PROGRESS makes one rejoin, and its JoinGroup request reports what it still owns.
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError::{self, InconsistentGroupProtocol, RebalanceInProgress};
 
 use super::group::ConsumerGroup;
 use super::member::{ClassicMetadata, ConsumerMember, MemberMetadata, MemberState};
@@ -20,6 +19,7 @@ use crate::protocol::messages::leave_group_request::MemberIdentity;
 use crate::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
+use crate::types::KafkaErrorCode;
 
 impl ClassicMetadata {
     /// Encodes an assignment in the version of the member's subscription.
@@ -67,7 +67,7 @@ impl ConsumerGroup {
         request: &JoinGroupRequest,
     ) -> Result<JoinGroupResponse, Failure> {
         let first = request.protocols.first().filter(|_| self.supports(request));
-        let first = first.ok_or(InconsistentGroupProtocol)?;
+        let first = first.ok_or(KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL)?;
         let instance_id = request.group_instance_id.as_ref();
         let mut id = own(&request.member_id);
         if id.is_empty() {
@@ -79,7 +79,7 @@ impl ConsumerGroup {
             self.member(&id, instance_id)?;
         }
         let subscription = Subscription::decode(&first.metadata);
-        let subscription = subscription.map_err(|_| InconsistentGroupProtocol)?;
+        let subscription = subscription.map_err(|_| KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL)?;
         let before_id = self.predecessor(&id, instance_id, true)?;
         let before = before_id.as_ref().map(|id| &self.members[id].metadata);
         let metadata = MemberMetadata {
@@ -135,10 +135,10 @@ impl ConsumerGroup {
             .metadata
             .classic
             .as_ref()
-            .ok_or(ResponseError::UnknownMemberId)?;
+            .ok_or(KafkaErrorCode::UNKNOWN_MEMBER_ID)?;
         match generation == member.current.epoch {
             true => Ok((member, classic)),
-            false => Err(ResponseError::IllegalGeneration.into()),
+            false => Err(KafkaErrorCode::ILLEGAL_GENERATION.into()),
         }
     }
 
@@ -149,7 +149,7 @@ impl ConsumerGroup {
         member
             .rebalance_deadline
             .get_or_insert_with(|| context.deadline(timeout_ms));
-        RebalanceInProgress.into()
+        KafkaErrorCode::REBALANCE_IN_PROGRESS.into()
     }
 
     pub(in crate::coordinator::groups) fn classic_sync(
@@ -169,7 +169,7 @@ impl ConsumerGroup {
                 .as_ref()
                 .is_some_and(|name| Some(name) != protocol)
         {
-            return Err(InconsistentGroupProtocol.into());
+            return Err(KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL.into());
         }
         let current = &member.current;
         if self.target_epoch > current.epoch && current.state != MemberState::Revoking {
@@ -214,7 +214,7 @@ impl ConsumerGroup {
     pub(in crate::coordinator::groups) fn leaving_member(
         &self,
         leaving: &MemberIdentity,
-    ) -> Result<StrBytes, ResponseError> {
+    ) -> Result<StrBytes, KafkaErrorCode> {
         let instance_id = leaving.group_instance_id.as_ref();
         let by_instance = instance_id.and_then(|id| self.static_members.get(id));
         let id = by_instance

@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
-
 use super::member::{ConsumerMember, Current, MemberMetadata, MemberState};
 use super::partitions::Partition;
 use crate::coordinator::groups::context::Context;
@@ -13,7 +11,7 @@ use crate::coordinator::groups::records::{Subject, consumer as record};
 use crate::coordinator::groups::request::Subscriber;
 use crate::coordinator::machine::Failure;
 use crate::protocol::StrBytes;
-use crate::types::Monotonic;
+use crate::types::{KafkaErrorCode, Monotonic};
 
 #[derive(Default, Debug)]
 pub(in crate::coordinator::groups) struct ConsumerGroup {
@@ -38,7 +36,7 @@ pub(in crate::coordinator::groups) struct ConsumerGroup {
 
 pub(in crate::coordinator::groups) fn not_a_consumer_group(context: &Context<'_>) -> Failure {
     let message = format!("Group {} is not a consumer group.", context.group_id);
-    Failure::new(ResponseError::GroupIdNotFound, message)
+    Failure::new(KafkaErrorCode::GROUP_ID_NOT_FOUND, message)
 }
 
 impl ConsumerGroup {
@@ -135,7 +133,7 @@ impl ConsumerGroup {
         id: &StrBytes,
         instance_id: Option<&StrBytes>,
     ) -> Result<&ConsumerMember, Failure> {
-        let unknown = |message| Failure::new(ResponseError::UnknownMemberId, message);
+        let unknown = |message| Failure::new(KafkaErrorCode::UNKNOWN_MEMBER_ID, message);
         if let Some(instance_id) = instance_id {
             let current = self.static_members.get(instance_id);
             let current =
@@ -145,7 +143,7 @@ impl ConsumerGroup {
                     "Static member {id} with instance id {instance_id} was fenced by member \
                      {current}."
                 );
-                return Err(Failure::new(ResponseError::FencedInstanceId, message));
+                return Err(Failure::new(KafkaErrorCode::FENCED_INSTANCE_ID, message));
             }
         }
         let member = self.members.get(id);

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
-
 use super::group::ConsumerGroup;
 use super::member::{Current, LEAVE_EPOCH, MemberMetadata, STATIC_LEAVE_EPOCH};
 use super::partitions::Partitions;
@@ -20,6 +18,7 @@ use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest as Request, ConsumerGroupHeartbeatResponse as Response,
 };
 use crate::protocol::{StrBytes, from_uuid, to_uuid};
+use crate::types::KafkaErrorCode;
 
 /// Checks what does not depend on the group, with Kafka's messages.
 pub(in crate::coordinator::groups) fn validate_heartbeat(
@@ -67,7 +66,7 @@ pub(in crate::coordinator::groups) fn validate_heartbeat(
         (epoch < STATIC_LEAVE_EPOCH, "MemberEpoch is invalid."),
     ];
     if let Some((_, message)) = rules.into_iter().find(|(is_broken, _)| *is_broken) {
-        return Err(Failure::new(ResponseError::InvalidRequest, message));
+        return Err(Failure::new(KafkaErrorCode::INVALID_REQUEST, message));
     }
     check_names(settings, request)
 }
@@ -80,7 +79,7 @@ fn check_names(settings: &GroupSettings, request: &Request) -> Result<(), Failur
         let supported = supported().collect::<Vec<_>>().join(", ");
         let message =
             format!("ServerAssignor {name} is not supported. Supported assignors: {supported}.");
-        return Err(Failure::new(ResponseError::UnsupportedAssignor, message));
+        return Err(Failure::new(KafkaErrorCode::UNSUPPORTED_ASSIGNOR, message));
     }
     if let Some(regex) = request
         .subscribed_topic_regex
@@ -91,7 +90,7 @@ fn check_names(settings: &GroupSettings, request: &Request) -> Result<(), Failur
         let message =
             format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {error}.");
         return Err(Failure::new(
-            ResponseError::InvalidRegularExpression,
+            KafkaErrorCode::INVALID_REGULAR_EXPRESSION,
             message,
         ));
     }
@@ -148,7 +147,7 @@ fn check_epoch(current: &Current, epoch: i32, owned: Option<&Partitions>) -> Res
          the group coordinator ({}). The member must abandon all its partitions and rejoin.",
         current.epoch
     );
-    Err(Failure::new(ResponseError::FencedMemberEpoch, message))
+    Err(Failure::new(KafkaErrorCode::FENCED_MEMBER_EPOCH, message))
 }
 
 impl ConsumerGroup {
@@ -232,7 +231,7 @@ impl ConsumerGroup {
         if let Some(member) = self.members.get(id) {
             if instance_id.is_some() && member.metadata.instance_id.as_ref() != instance_id {
                 let message = format!("Member {id} has joined with a different instance id.");
-                return Err(Failure::new(ResponseError::FencedInstanceId, message));
+                return Err(Failure::new(KafkaErrorCode::FENCED_INSTANCE_ID, message));
             }
             return Ok(Some(id.clone()));
         }
@@ -249,7 +248,10 @@ impl ConsumerGroup {
             "Static member {id} with instance id {instance_id} cannot join the group because the \
              instance id is owned by {old_id} member."
         );
-        Err(Failure::new(ResponseError::UnreleasedInstanceId, message))
+        Err(Failure::new(
+            KafkaErrorCode::UNRELEASED_INSTANCE_ID,
+            message,
+        ))
     }
 
     /// Stores a member's metadata within the limits, and brings the target assignment up to date.
@@ -265,7 +267,10 @@ impl ConsumerGroup {
             let message = format!(
                 "The consumer group has reached its maximum capacity of {size_max} members."
             );
-            return Err(Failure::new(ResponseError::GroupMaxSizeReached, message));
+            return Err(Failure::new(
+                KafkaErrorCode::GROUP_MAX_SIZE_REACHED,
+                message,
+            ));
         }
         let before = before_id.map(|id| id.len() + self.members[id].metadata.size());
         context.reserve(before.unwrap_or(0), id.len() + metadata.size())?;
@@ -318,7 +323,7 @@ impl ConsumerGroup {
         request: &OffsetCommitRequest,
     ) -> Result<(), Failure> {
         if !self.member(&request.member_id, None)?.is_classic() && client.api_version < 9 {
-            return Err(ResponseError::UnsupportedVersion.into());
+            return Err(KafkaErrorCode::UNSUPPORTED_VERSION.into());
         }
         self.check_commit_epoch(context, request)
     }
@@ -361,8 +366,8 @@ impl ConsumerGroup {
         let member = self.member(id, None)?;
         match (epoch == member.current.epoch, member.is_classic()) {
             (true, _) => Ok(()),
-            (false, true) => Err(ResponseError::IllegalGeneration.into()),
-            (false, false) => Err(ResponseError::StaleMemberEpoch.into()),
+            (false, true) => Err(KafkaErrorCode::ILLEGAL_GENERATION.into()),
+            (false, false) => Err(KafkaErrorCode::STALE_MEMBER_EPOCH.into()),
         }
     }
 }

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kafka_protocol::ResponseError::{GroupIdNotFound, InconsistentGroupProtocol, UnknownMemberId};
-
 use super::assignor;
 use super::tasks::{Task, Topics};
 use crate::coordinator::groups::consumer::{Partitions, not_a_consumer_group};
@@ -19,7 +17,7 @@ use crate::protocol::messages::share_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
 use crate::protocol::{StrBytes, to_uuid};
-use crate::types::Monotonic;
+use crate::types::{KafkaErrorCode, Monotonic};
 
 /// What a member has told the coordinator.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -75,7 +73,7 @@ pub(in crate::coordinator::groups) struct ShareGroup {
 
 pub(in crate::coordinator::groups) fn not_a_share_group(context: &Context<'_>) -> Failure {
     let message = format!("Group {} is not a share group.", context.group_id);
-    Failure::new(GroupIdNotFound, message)
+    Failure::new(KafkaErrorCode::GROUP_ID_NOT_FOUND, message)
 }
 
 impl ShareGroup {
@@ -117,13 +115,13 @@ impl ShareGroup {
             GroupCall::FetchOffsets(request, _) => {
                 offset_requests::fetch(&Offsets::default(), request, false).into()
             }
-            GroupCall::Join(_) => return Err(InconsistentGroupProtocol.into()),
+            GroupCall::Join(_) => return Err(KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL.into()),
             GroupCall::Sync(_) | GroupCall::Heartbeat(_) | GroupCall::Leave(_) => {
-                return Err(UnknownMemberId.into());
+                return Err(KafkaErrorCode::UNKNOWN_MEMBER_ID.into());
             }
             GroupCall::DescribeClassic => {
                 let message = format!("Group {} is not a classic group.", context.group_id);
-                return Err(Failure::new(GroupIdNotFound, message));
+                return Err(Failure::new(KafkaErrorCode::GROUP_ID_NOT_FOUND, message));
             }
             _ => return Err(not_a_consumer_group(context)),
         };

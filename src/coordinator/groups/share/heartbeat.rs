@@ -1,10 +1,5 @@
 //! ShareGroupHeartbeat.
 
-use kafka_protocol::ResponseError::{
-    CoordinatorLoadInProgress, FencedMemberEpoch, GroupMaxSizeReached, InvalidRequest,
-    UnknownMemberId,
-};
-
 use super::group::{Assigned, ShareGroup, ShareMember, Subscription};
 use crate::coordinator::groups::consumer::Partitions;
 use crate::coordinator::groups::context::{Context, own};
@@ -16,6 +11,7 @@ use crate::protocol::messages::{
     ShareGroupHeartbeatRequest as Request, ShareGroupHeartbeatResponse as Response,
 };
 use crate::protocol::{StrBytes, to_uuid};
+use crate::types::KafkaErrorCode;
 
 const LEAVE_EPOCH: i32 = -1;
 
@@ -46,7 +42,7 @@ pub(in crate::coordinator::groups) fn validate_heartbeat(request: &Request) -> R
         ),
     ];
     match rules.into_iter().find(|(is_broken, _)| *is_broken) {
-        Some((_, message)) => Err(Failure::new(InvalidRequest, message)),
+        Some((_, message)) => Err(Failure::new(KafkaErrorCode::INVALID_REQUEST, message)),
         None => Ok(()),
     }
 }
@@ -72,7 +68,7 @@ fn check_epoch(assigned: &Assigned, epoch: i32) -> Result<(), Failure> {
          group coordinator ({known}){detail}. The member must abandon all its partitions and \
          rejoin."
     );
-    Err(Failure::new(FencedMemberEpoch, message))
+    Err(Failure::new(KafkaErrorCode::FENCED_MEMBER_EPOCH, message))
 }
 
 /// Applies the fields that a request carries. It omits those that have not changed.
@@ -113,7 +109,10 @@ impl ShareGroup {
         match epoch {
             0 if self.is_administered() => {
                 let message = "The share group's offsets are being changed or deleted; retry.";
-                return Err(Failure::new(CoordinatorLoadInProgress, message));
+                return Err(Failure::new(
+                    KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+                    message,
+                ));
             }
             0 => {}
             LEAVE_EPOCH => {
@@ -156,7 +155,7 @@ impl ShareGroup {
     fn member(&self, context: &Context<'_>, id: &StrBytes) -> Result<&ShareMember, Failure> {
         self.members.get(id).ok_or_else(|| {
             let message = format!("Member {id} is not a member of group {}.", context.group_id);
-            Failure::new(UnknownMemberId, message)
+            Failure::new(KafkaErrorCode::UNKNOWN_MEMBER_ID, message)
         })
     }
 
@@ -173,7 +172,10 @@ impl ShareGroup {
         if before.is_none() && self.members.len() >= size_max {
             let message =
                 format!("The share group has reached its maximum capacity of {size_max} members.");
-            return Err(Failure::new(GroupMaxSizeReached, message));
+            return Err(Failure::new(
+                KafkaErrorCode::GROUP_MAX_SIZE_REACHED,
+                message,
+            ));
         }
         let after = updated(before.cloned().unwrap_or_default(), client, request);
         if before == Some(&after) {

@@ -3,10 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError::{
-    CoordinatorLoadInProgress, FencedStateEpoch, NonEmptyGroup, UnknownTopicOrPartition,
-};
-
 use super::group::ShareGroup;
 use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::limits::{PARTITION_SIZE, SHARE_TOPIC_SIZE, WAITING_REQUESTS_MAX};
@@ -15,7 +11,7 @@ use crate::coordinator::groups::request::{Client, GroupCall, GroupRequest};
 use crate::coordinator::machine::{Failure, Token};
 use crate::coordinator::share::{ShareStateCall, unknown_partition};
 use crate::protocol::StrBytes;
-use crate::types::{Offset, PartitionIndex, TopicId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 /// The pause before failed background work is repeated.
 const RETRY_INTERVAL_MS: i32 = 2000;
@@ -174,7 +170,7 @@ impl ShareGroup {
     fn retry_later(&mut self, context: &mut Context<'_>, failure: &Failure) {
         if !std::mem::replace(&mut self.is_failing, true) {
             let (group, reason) = (context.group_id, failure.message.as_deref());
-            tracing::warn!(?group, error = %failure.error, reason,
+            tracing::warn!(?group, error = %failure.error.camel_case_name(), reason,
                 "cannot initialize or delete the state of share partitions; retrying");
         }
         if self.retry_at.is_none() {
@@ -251,12 +247,18 @@ impl ShareGroup {
         call: GroupCall,
     ) -> Result<(), Failure> {
         if !self.members.is_empty() {
-            return Err(Failure::new(NonEmptyGroup, "The group is not empty."));
+            return Err(Failure::new(
+                KafkaErrorCode::NON_EMPTY_GROUP,
+                "The group is not empty.",
+            ));
         }
         if self.task.is_some() {
             if self.waiting.len() >= WAITING_REQUESTS_MAX {
                 let message = "Too many requests wait to change the share group; retry.";
-                return Err(Failure::new(CoordinatorLoadInProgress, message));
+                return Err(Failure::new(
+                    KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+                    message,
+                ));
             }
             let (group_id, client) = (own(context.group_id), client.clone());
             self.waiting.push_back((
@@ -275,7 +277,7 @@ impl ShareGroup {
                 let (known, unknown): (Vec<_>, Vec<_>) =
                     ids.into_iter().partition(|id| self.topics.contains_key(id));
                 let message = "There is no offset information to delete.";
-                let failure = Failure::new(UnknownTopicOrPartition, message);
+                let failure = Failure::new(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message);
                 let failures = unknown
                     .into_iter()
                     .map(|id| (partition(id, 0), failure.clone()));
@@ -298,7 +300,10 @@ impl ShareGroup {
         let is_deleting = |id| self.topics.get(&id).is_some_and(|topic| topic.is_deleting);
         if offsets.keys().any(|it| is_deleting(it.topic_id)) {
             let message = "The share group's offsets of a topic are still being deleted; retry.";
-            return Err(Failure::new(CoordinatorLoadInProgress, message));
+            return Err(Failure::new(
+                KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+                message,
+            ));
         }
         let unknown = offsets.extract_if(.., |it, _| context.shared.image.partition(*it).is_none());
         let failures = unknown.map(|(it, _)| (it, unknown_partition())).collect();
@@ -340,9 +345,9 @@ impl ShareGroup {
         let is_background = matches!(task.owner, Owner::Background);
         failures.retain(|it, failure| match failure.error {
             // The state exists, with a later epoch. Consumers can continue from it.
-            FencedStateEpoch => !is_background,
+            KafkaErrorCode::FENCED_STATE_EPOCH => !is_background,
             // A share coordinator has no state of a topic that it does not know.
-            UnknownTopicOrPartition => !task.deleted.contains(&it.topic_id),
+            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION => !task.deleted.contains(&it.topic_id),
             _ => true,
         });
         let mut has_changed = false;

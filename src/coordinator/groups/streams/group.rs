@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::ResponseError::{FencedInstanceId, GroupIdNotFound, UnknownMemberId};
-
 use super::layout::Layout;
 use super::member::{Current, MemberState, StreamsMember};
 use super::topology;
@@ -13,7 +11,7 @@ use crate::coordinator::groups::records::{Subject, streams as record};
 use crate::coordinator::machine::Failure;
 use crate::protocol::StrBytes;
 use crate::protocol::latest::streams_group_heartbeat_request::Topology;
-use crate::types::Monotonic;
+use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The group epoch and the target epoch before the first member joins.
 pub(super) const INITIAL_EPOCH: i32 = 1;
@@ -54,7 +52,7 @@ pub(in crate::coordinator::groups) struct StreamsGroup {
 
 pub(in crate::coordinator::groups) fn not_a_streams_group(context: &Context<'_>) -> Failure {
     Failure::new(
-        GroupIdNotFound,
+        KafkaErrorCode::GROUP_ID_NOT_FOUND,
         format!("Group {} is not a streams group.", context.group_id),
     )
 }
@@ -140,14 +138,14 @@ impl StreamsGroup {
         id: &StrBytes,
         instance_id: Option<&StrBytes>,
     ) -> Result<&StreamsMember, Failure> {
-        let unknown = |message: String| Failure::new(UnknownMemberId, message);
+        let unknown = |message: String| Failure::new(KafkaErrorCode::UNKNOWN_MEMBER_ID, message);
         match instance_id.map(|it| (it, self.static_members.get(it))) {
             Some((instance, None)) => Err(unknown(format!("Instance id {instance} is unknown."))),
             Some((instance, Some(owner))) if owner != id => {
                 let message = format!(
                     "Static member {id} with instance id {instance} was fenced by member {owner}."
                 );
-                Err(Failure::new(FencedInstanceId, message))
+                Err(Failure::new(KafkaErrorCode::FENCED_INSTANCE_ID, message))
             }
             _ => self.members.get(id).ok_or_else(|| {
                 unknown(format!("Member {id} is not a member of group {group_id}."))

@@ -1,9 +1,5 @@
 //! StreamsGroupHeartbeat. A request passes every check before it changes the group.
 
-use kafka_protocol::ResponseError::{
-    FencedInstanceId, FencedMemberEpoch, GroupMaxSizeReached, InvalidRequest, UnreleasedInstanceId,
-};
-
 use super::group::{StreamsGroup, not_a_streams_group, settings};
 use super::member::{
     Current, MemberMetadata, Role, STATIC_LEAVE_EPOCH, StreamsMember, TaskOffsets, Tasks,
@@ -19,6 +15,7 @@ use crate::coordinator::machine::Failure;
 use crate::protocol::StrBytes;
 use crate::protocol::latest::StreamsGroupHeartbeatRequest as Request;
 use crate::protocol::latest::streams_group_heartbeat_request::TaskOffset;
+use crate::types::KafkaErrorCode;
 
 /// A heartbeat that has passed its checks.
 struct Update {
@@ -127,7 +124,7 @@ fn task_offsets(reported: &[TaskOffset]) -> Result<TaskOffsets, Failure> {
                 "Task offsets contain a duplicate entry for subtopology {id} and partition \
                  {partition}."
             );
-            return Err(Failure::new(InvalidRequest, message));
+            return Err(Failure::new(KafkaErrorCode::INVALID_REQUEST, message));
         }
     }
     Ok(offsets)
@@ -154,7 +151,7 @@ fn check_epoch(current: &Current, epoch: i32, owned: Option<&Tasks>) -> Result<(
          the group coordinator ({}). The member must abandon all its partitions and rejoin.",
         current.epoch
     );
-    Err(Failure::new(FencedMemberEpoch, message))
+    Err(Failure::new(KafkaErrorCode::FENCED_MEMBER_EPOCH, message))
 }
 
 impl StreamsGroup {
@@ -177,7 +174,7 @@ impl StreamsGroup {
             && record::copy_topology(topology) != self.topology
         {
             return Err(Failure::new(
-                InvalidRequest,
+                KafkaErrorCode::INVALID_REQUEST,
                 "Topology updates are not supported yet.",
             ));
         }
@@ -226,7 +223,7 @@ impl StreamsGroup {
         if let Some(member) = self.members.get(id) {
             if instance_id.is_some() && member.metadata.instance_id.as_ref() != instance_id {
                 let message = format!("Member {id} has joined with a different instance id.");
-                return Err(Failure::new(FencedInstanceId, message));
+                return Err(Failure::new(KafkaErrorCode::FENCED_INSTANCE_ID, message));
             }
             return Ok(Some(id.clone()));
         }
@@ -240,13 +237,19 @@ impl StreamsGroup {
                     "Static member {id} with instance id {instance_id} cannot join the group \
                      because the instance id is owned by {owner} member."
                 );
-                Err(Failure::new(UnreleasedInstanceId, message))
+                Err(Failure::new(
+                    KafkaErrorCode::UNRELEASED_INSTANCE_ID,
+                    message,
+                ))
             }
             None if self.members.len() >= size_max => {
                 let message = format!(
                     "The streams group has reached its maximum capacity of {size_max} members."
                 );
-                Err(Failure::new(GroupMaxSizeReached, message))
+                Err(Failure::new(
+                    KafkaErrorCode::GROUP_MAX_SIZE_REACHED,
+                    message,
+                ))
             }
             None => Ok(None),
         }
@@ -267,7 +270,7 @@ impl StreamsGroup {
                 ),
                 None => format!("Subtopology {id} does not exist in the topology."),
             };
-            return Err(Failure::new(InvalidRequest, message));
+            return Err(Failure::new(KafkaErrorCode::INVALID_REQUEST, message));
         }
         Ok(())
     }

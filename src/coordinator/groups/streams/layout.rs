@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::ResponseError::StreamsInvalidTopology;
-
 use super::response::StatusCode;
 use super::topology::{inputs, internal_topics};
 use crate::coordinator::groups::limits::INPUT_PARTITIONS_MAX;
@@ -13,6 +11,7 @@ use crate::protocol::StrBytes;
 use crate::protocol::latest::streams_group_heartbeat_request::{
     CopartitionGroup, Subtopology, Topology,
 };
+use crate::types::KafkaErrorCode;
 
 /// The topics that a status names before it only counts them.
 const NAMED_TOPICS_MAX: usize = 3;
@@ -219,5 +218,8 @@ fn repartition_counts(image: &MetadataImage, all: &[&Subtopology]) -> Result<Cou
     };
     let message =
         format!("Failed to compute number of partitions for all repartition topics{reason}");
-    Err(Failure::new(StreamsInvalidTopology, message))
+    Err(Failure::new(
+        KafkaErrorCode::STREAMS_INVALID_TOPOLOGY,
+        message,
+    ))
 }

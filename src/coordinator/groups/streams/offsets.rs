@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::ResponseError::{self, StaleMemberEpoch, UnknownMemberId};
-
 use super::group::StreamsGroup;
 use super::topology::inputs;
 use crate::protocol::latest::OffsetCommitRequest;
 use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
+use crate::types::KafkaErrorCode;
 
 impl StreamsGroup {
     /// Accepts an older epoch for tasks that the member has had since then. A commit that races
@@ -15,11 +14,11 @@ impl StreamsGroup {
     pub(in crate::coordinator::groups) fn check_commit(
         &self,
         request: &OffsetCommitRequest,
-    ) -> Result<(), ResponseError> {
+    ) -> Result<(), KafkaErrorCode> {
         let current = &self
             .members
             .get(&request.member_id)
-            .ok_or(UnknownMemberId)?
+            .ok_or(KafkaErrorCode::UNKNOWN_MEMBER_ID)?
             .current;
         let epoch = request.generation_id_or_member_epoch;
         if epoch == current.epoch {
@@ -38,13 +37,13 @@ impl StreamsGroup {
         });
         (epoch < current.epoch && has_all_tasks)
             .then_some(())
-            .ok_or(StaleMemberEpoch)
+            .ok_or(KafkaErrorCode::STALE_MEMBER_EPOCH)
     }
 
     pub(in crate::coordinator::groups) fn check_fetch(
         &self,
         request: &OffsetFetchRequestGroup,
-    ) -> Result<(), ResponseError> {
+    ) -> Result<(), KafkaErrorCode> {
         if request.member_id.is_none() && request.member_epoch < 0 {
             return Ok(());
         }
@@ -52,7 +51,13 @@ impl StreamsGroup {
             .member_id
             .as_ref()
             .and_then(|id| self.members.get(id));
-        let is_current = member.ok_or(UnknownMemberId)?.current.epoch == request.member_epoch;
-        is_current.then_some(()).ok_or(StaleMemberEpoch)
+        let is_current = member
+            .ok_or(KafkaErrorCode::UNKNOWN_MEMBER_ID)?
+            .current
+            .epoch
+            == request.member_epoch;
+        is_current
+            .then_some(())
+            .ok_or(KafkaErrorCode::STALE_MEMBER_EPOCH)
     }
 }

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError::{InvalidRequest, StreamsInvalidTopology, UnsupportedVersion};
-
 use super::member::STATIC_LEAVE_EPOCH;
 use super::topology;
 use crate::coordinator::groups::limits::{
@@ -14,16 +12,18 @@ use crate::metadata::MetadataImage;
 use crate::protocol::StrBytes;
 use crate::protocol::latest::StreamsGroupHeartbeatRequest as Request;
 use crate::protocol::latest::streams_group_heartbeat_request::{Subtopology, Topology};
+use crate::types::KafkaErrorCode;
 
 pub(in crate::coordinator::groups) fn validate_heartbeat(
     image: &MetadataImage,
     request: &Request,
 ) -> Result<(), Failure> {
     let finalized = image.check_finalized("A streams group");
-    finalized.map_err(|message| Failure::new(UnsupportedVersion, message))?;
-    check_fields(request).map_err(|message| Failure::new(InvalidRequest, message))?;
+    finalized.map_err(|message| Failure::new(KafkaErrorCode::UNSUPPORTED_VERSION, message))?;
+    check_fields(request)
+        .map_err(|message| Failure::new(KafkaErrorCode::INVALID_REQUEST, message))?;
     let checked = request.topology.as_ref().map_or(Ok(()), check_topology);
-    checked.map_err(|message| Failure::new(StreamsInvalidTopology, message))
+    checked.map_err(|message| Failure::new(KafkaErrorCode::STREAMS_INVALID_TOPOLOGY, message))
 }
 
 fn reject_if(is_broken: bool, message: &str) -> Result<(), String> {

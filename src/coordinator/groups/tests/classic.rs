@@ -1,23 +1,28 @@
 //! Classic groups: rebalances, timeouts, static members and limits.
 
-use kafka_protocol::ResponseError::*;
-
 use super::harness::*;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::messages::{JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse};
+use crate::types::KafkaErrorCode;
 
 #[test]
 fn a_second_member_causes_a_rebalance_that_survives_a_restart() {
     let mut it = Harness::new(&[]);
     let a = it.stable_classic();
     let (b, b_join) = it.start_join();
-    assert_eq!(it.heartbeat(&a, 1), Err(RebalanceInProgress));
+    assert_eq!(
+        it.heartbeat(&a, 1),
+        Err(KafkaErrorCode::REBALANCE_IN_PROGRESS)
+    );
     assert_eq!(it.commit(commit(&a, 1, "t", 5)), Ok(()));
     let a_join = it.send(GroupCall::Join(join(&a, &[])));
     let (leader, follower) = (it.joined(a_join), it.joined(b_join));
     assert_eq!((leader.generation_id, &leader.leader), (2, &a));
     assert_eq!((leader.members.len(), follower.members.len()), (2, 0));
-    assert_eq!(it.commit(commit(&a, 2, "t", 6)), Err(RebalanceInProgress));
+    assert_eq!(
+        it.commit(commit(&a, 2, "t", 6)),
+        Err(KafkaErrorCode::REBALANCE_IN_PROGRESS)
+    );
     let b_sync = it.send(sync(&b, 2, &[]));
     assert!(it.response::<SyncGroupResponse>(b_sync).is_none());
     it.call::<SyncGroupResponse>(sync(&a, 2, &[(&a, &[0, 1]), (&b, &[2, 3])]))
@@ -26,8 +31,14 @@ fn a_second_member_causes_a_rebalance_that_survives_a_restart() {
     assert_eq!(assigned(&synced.assignment), [2, 3]);
     it.restart();
     assert_eq!(it.heartbeat(&b, 2), Ok(()));
-    assert_eq!(it.commit(commit(&a, 1, "t", 7)), Err(IllegalGeneration));
-    assert_eq!(it.commit(commit("", -1, "t", 7)), Err(UnknownMemberId));
+    assert_eq!(
+        it.commit(commit(&a, 1, "t", 7)),
+        Err(KafkaErrorCode::ILLEGAL_GENERATION)
+    );
+    assert_eq!(
+        it.commit(commit("", -1, "t", 7)),
+        Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
+    );
     assert_eq!(it.offset("t"), Some(5));
 }
 
@@ -53,7 +64,7 @@ fn a_session_ends_one_timeout_after_the_last_heartbeat() {
     assert_eq!(it.state(), "classic Stable");
     it.pass(1);
     assert_eq!(it.state(), "classic Empty");
-    assert_eq!(it.heartbeat(&a, 1), Err(UnknownMemberId));
+    assert_eq!(it.heartbeat(&a, 1), Err(KafkaErrorCode::UNKNOWN_MEMBER_ID));
 }
 
 #[test]
@@ -62,7 +73,10 @@ fn members_that_only_send_heartbeats_do_not_block_a_rebalance() {
     let a = it.stable_classic();
     let (b, token) = it.start_join();
     for _ in 0..6 {
-        assert_eq!(it.heartbeat(&a, 1), Err(RebalanceInProgress));
+        assert_eq!(
+            it.heartbeat(&a, 1),
+            Err(KafkaErrorCode::REBALANCE_IN_PROGRESS)
+        );
         it.pass(REBALANCE_MS / 6);
     }
     assert_eq!(it.joined(token).leader, b);
@@ -91,7 +105,7 @@ fn a_restarted_static_member_keeps_its_assignment_and_fences_the_old_one() {
     assert_eq!(assigned(&synced.assignment), [0, 1]);
     assert_eq!(
         it.call::<JoinGroupResponse>(joining(&old)),
-        Err(FencedInstanceId)
+        Err(KafkaErrorCode::FENCED_INSTANCE_ID)
     );
     it.api_version = 5;
     let older: JoinGroupResponse = it.call(joining("")).unwrap();
@@ -109,19 +123,19 @@ fn invalid_joins_are_rejected_and_change_nothing() {
     for (request, error) in [
         (
             join("", &[]).with_session_timeout_ms(1),
-            InvalidSessionTimeout,
+            KafkaErrorCode::INVALID_SESSION_TIMEOUT,
         ),
         (
             join("", &[]).with_protocols(Vec::new()),
-            InconsistentGroupProtocol,
+            KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL,
         ),
         (
             join("", &[]).with_protocol_type(text("connect")),
-            InconsistentGroupProtocol,
+            KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL,
         ),
-        (join("stranger", &[]), UnknownMemberId),
-        (many, InvalidRequest),
-        (large, GroupMaxSizeReached),
+        (join("stranger", &[]), KafkaErrorCode::UNKNOWN_MEMBER_ID),
+        (many, KafkaErrorCode::INVALID_REQUEST),
+        (large, KafkaErrorCode::GROUP_MAX_SIZE_REACHED),
     ] {
         assert_eq!(
             it.call::<JoinGroupResponse>(GroupCall::Join(request)),
@@ -134,7 +148,7 @@ fn invalid_joins_are_rejected_and_change_nothing() {
     let third = GroupCall::Join(join("", &[]));
     assert_eq!(
         it.call::<JoinGroupResponse>(third),
-        Err(GroupMaxSizeReached)
+        Err(KafkaErrorCode::GROUP_MAX_SIZE_REACHED)
     );
 }
 
@@ -145,7 +159,10 @@ fn memory_is_bounded_and_returned() {
     let before = it.coordinator.memory_size();
     let mut asking =
         (0..20_000).map(|_| it.call::<JoinGroupResponse>(GroupCall::Join(join("", &[]))));
-    assert_eq!(asking.find_map(Result::err), Some(GroupMaxSizeReached));
+    assert_eq!(
+        asking.find_map(Result::err),
+        Some(KafkaErrorCode::GROUP_MAX_SIZE_REACHED)
+    );
     assert!(it.coordinator.memory_size() <= 1 << 20);
     for _ in 0..2 {
         assert_eq!(it.heartbeat(&a, 1), Ok(()));
@@ -156,7 +173,10 @@ fn memory_is_bounded_and_returned() {
         before,
         "unused member IDs expire"
     );
-    assert_eq!(it.call::<()>(GroupCall::Delete), Err(NonEmptyGroup));
+    assert_eq!(
+        it.call::<()>(GroupCall::Delete),
+        Err(KafkaErrorCode::NON_EMPTY_GROUP)
+    );
     it.call::<LeaveGroupResponse>(leave(&a)).unwrap();
     assert_eq!(it.call(GroupCall::Delete), Ok(()));
     assert_eq!(it.coordinator.memory_size(), 0);

@@ -1,11 +1,9 @@
 //! KIP-848 groups, and migration between the protocols.
 
-use kafka_protocol::ResponseError::*;
-
 use super::harness::*;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
-use crate::types::TopicId;
+use crate::types::{KafkaErrorCode, TopicId};
 
 const ALL: [i32; 4] = [0, 1, 2, 3];
 const SESSION_MS: i32 = 45_000;
@@ -36,9 +34,18 @@ fn partitions_move_only_after_they_are_revoked() {
         Ok((3, None)),
         "a lost response"
     );
-    assert_eq!(it.beat(beat("a", 2, &ALL)), Err(FencedMemberEpoch));
-    assert_eq!(it.beat(beat("a", 4, &kept)), Err(FencedMemberEpoch));
-    assert_eq!(it.commit(commit("a", 1, "t", 1)), Err(StaleMemberEpoch));
+    assert_eq!(
+        it.beat(beat("a", 2, &ALL)),
+        Err(KafkaErrorCode::FENCED_MEMBER_EPOCH)
+    );
+    assert_eq!(
+        it.beat(beat("a", 4, &kept)),
+        Err(KafkaErrorCode::FENCED_MEMBER_EPOCH)
+    );
+    assert_eq!(
+        it.commit(commit("a", 1, "t", 1)),
+        Err(KafkaErrorCode::STALE_MEMBER_EPOCH)
+    );
     assert_eq!(it.commit(commit("a", 3, "t", 1)), Ok(()));
     assert_eq!(
         it.beat(beat("a", 0, &[])),
@@ -58,13 +65,22 @@ fn an_earlier_epoch_commits_only_partitions_held_since_then() {
     };
     assert_eq!(it.beat(beat("a", 2, &kept)), Ok((3, None)));
     assert_eq!(it.commit(of(2, kept[0])), Ok(()));
-    assert_eq!(it.commit(of(2, moved)), Err(StaleMemberEpoch));
+    assert_eq!(
+        it.commit(of(2, moved)),
+        Err(KafkaErrorCode::STALE_MEMBER_EPOCH)
+    );
     it.beat(beat("b", -1, &[])).unwrap();
     assert_eq!(it.beat(beat("a", 3, &kept)), Ok((4, Some(ALL.to_vec()))));
     assert_eq!(it.commit(of(2, kept[0])), Ok(()));
-    assert_eq!(it.commit(of(3, moved)), Err(StaleMemberEpoch));
+    assert_eq!(
+        it.commit(of(3, moved)),
+        Err(KafkaErrorCode::STALE_MEMBER_EPOCH)
+    );
     it.restart();
-    assert_eq!(it.commit(of(3, moved)), Err(StaleMemberEpoch));
+    assert_eq!(
+        it.commit(of(3, moved)),
+        Err(KafkaErrorCode::STALE_MEMBER_EPOCH)
+    );
     assert_eq!(it.commit(of(4, moved)), Ok(()));
 }
 
@@ -74,7 +90,10 @@ fn a_member_that_does_not_revoke_is_removed() {
     it.pass(REBALANCE_MS - 1);
     assert_eq!(it.beat(beat("a", 2, &ALL)), Ok((2, Some(kept))));
     it.pass(1);
-    assert_eq!(it.beat(beat("a", 2, &ALL)), Err(UnknownMemberId));
+    assert_eq!(
+        it.beat(beat("a", 2, &ALL)),
+        Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
+    );
     assert_eq!(it.beat(beat("b", 3, &[])), Ok((4, Some(ALL.to_vec()))));
     it.pass(SESSION_MS);
     assert_eq!(it.state(), "consumer Empty");
@@ -97,11 +116,17 @@ fn a_static_member_returns_without_a_rebalance() {
     let mut it = Harness::new(&[]);
     let of_i = |id, epoch| beat(id, epoch, &[]).with_instance_id(Some(text("i")));
     it.beat(of_i("a", 0)).unwrap();
-    assert_eq!(it.beat(of_i("b", 0)), Err(UnreleasedInstanceId));
+    assert_eq!(
+        it.beat(of_i("b", 0)),
+        Err(KafkaErrorCode::UNRELEASED_INSTANCE_ID)
+    );
     assert_eq!(it.beat(of_i("a", -2)), Ok((-2, None)));
     it.restart();
     assert_eq!(it.beat(of_i("b", 0)), Ok((2, Some(ALL.to_vec()))));
-    assert_eq!(it.beat(of_i("a", 2)), Err(FencedInstanceId));
+    assert_eq!(
+        it.beat(of_i("a", 2)),
+        Err(KafkaErrorCode::FENCED_INSTANCE_ID)
+    );
 }
 
 #[test]
@@ -123,7 +148,10 @@ fn a_regex_matches_whole_names_and_follows_the_topics() {
         request.with_subscribed_topic_regex(Some(text(regex)))
     };
     for invalid in ["(", "a)|(b", "(a{1000}){1000}"] {
-        assert_eq!(it.beat(with(invalid)), Err(InvalidRegularExpression));
+        assert_eq!(
+            it.beat(with(invalid)),
+            Err(KafkaErrorCode::INVALID_REGULAR_EXPRESSION)
+        );
     }
     assert_eq!(it.beat(with("ba|x")), Ok((2, Some(vec![]))));
     it.create_topic("bad", TopicId([2; 16]), 3);
@@ -140,7 +168,10 @@ fn a_group_migrates_in_both_directions() {
     let old = it.stable_classic();
     assert_eq!(it.beat(beat("new", 0, &[])), Ok((2, Some(vec![]))));
     it.restart();
-    assert_eq!(it.heartbeat(&old, 1), Err(RebalanceInProgress));
+    assert_eq!(
+        it.heartbeat(&old, 1),
+        Err(KafkaErrorCode::REBALANCE_IN_PROGRESS)
+    );
     assert_eq!(it.commit(commit(&old, 1, "t", 9)), Ok(()));
     let joined: JoinGroupResponse = it.call(GroupCall::Join(join(&old, &[]))).unwrap();
     assert_eq!((joined.generation_id, &*joined.leader), (2, ""));
@@ -182,9 +213,15 @@ fn an_upgrade_does_not_hand_out_partitions_that_a_cooperative_member_is_revoking
 fn the_policy_and_the_size_limit_reject_members() {
     let mut it = Harness::new(&["group.consumer.migration.policy=disabled"]);
     it.stable_classic();
-    assert_eq!(it.beat(beat("new", 0, &[])), Err(GroupIdNotFound));
+    assert_eq!(
+        it.beat(beat("new", 0, &[])),
+        Err(KafkaErrorCode::GROUP_ID_NOT_FOUND)
+    );
     let mut it = Harness::new(&["group.consumer.max.size=1"]);
     it.stable_classic();
-    assert_eq!(it.beat(beat("new", 0, &[])), Err(GroupMaxSizeReached));
+    assert_eq!(
+        it.beat(beat("new", 0, &[])),
+        Err(KafkaErrorCode::GROUP_MAX_SIZE_REACHED)
+    );
     assert!(it.state().starts_with("classic"));
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 
 use crate::config::{BrokerConfig, GroupSettings};
 use crate::coordinator::groups::group::Group;
@@ -30,7 +29,7 @@ use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use crate::protocol::messages::*;
 use crate::protocol::{StrBytes, to_uuid};
-use crate::types::{DirectoryId, Monotonic, TopicId};
+use crate::types::{DirectoryId, KafkaErrorCode, Monotonic, TopicId};
 
 pub(super) const SESSION_MS: i32 = 10_000;
 pub(super) const REBALANCE_MS: i32 = 30_000;
@@ -38,7 +37,7 @@ pub(super) const REBALANCE_MS: i32 = 30_000;
 /// The ID of topic `t`, which has four partitions.
 pub(super) const T: TopicId = TopicId([1; 16]);
 
-pub(super) type Outcome<T> = Result<T, ResponseError>;
+pub(super) type Outcome<T> = Result<T, KafkaErrorCode>;
 
 pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
@@ -268,7 +267,7 @@ impl Harness {
     /// Gets a member ID, and sends the JoinGroup request with it.
     pub(super) fn start_join(&mut self) -> (StrBytes, Token) {
         let first: JoinGroupResponse = self.call(GroupCall::Join(join("", &[]))).unwrap();
-        assert_eq!(first.error_code, ResponseError::MemberIdRequired.code());
+        assert_eq!(first.error_code, KafkaErrorCode::MEMBER_ID_REQUIRED.code());
         let token = self.send(GroupCall::Join(join(&first.member_id, &[])));
         (first.member_id, token)
     }
@@ -308,8 +307,7 @@ impl Harness {
 
     pub(super) fn commit(&mut self, request: OffsetCommitRequest) -> Outcome<()> {
         let response: OffsetCommitResponse = self.call(GroupCall::CommitOffsets(request))?;
-        ResponseError::try_from_code(response.topics[0].partitions[0].error_code)
-            .map_or(Ok(()), Err)
+        KafkaErrorCode::error_of(response.topics[0].partitions[0].error_code).map_or(Ok(()), Err)
     }
 
     pub(super) fn offset(&self, topic: &str) -> Option<i64> {

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError::*;
-
 use super::harness::*;
 use crate::coordinator::machine::{Loader, Output, StoredRecord};
 use crate::protocol::messages::LeaveGroupResponse;
-use crate::types::TopicId;
+use crate::types::{KafkaErrorCode, TopicId};
 
 const RETENTION: [&str; 2] = [
     "offsets.retention.minutes=1",
@@ -57,7 +55,10 @@ fn offsets_go_with_their_topic_even_if_the_tombstones_are_lost() {
     let before_deletion = it.log.len();
     it.delete_topic(T);
     assert_eq!(it.offset("t"), None);
-    assert_eq!(it.heartbeat("stranger", 1), Err(UnknownMemberId));
+    assert_eq!(
+        it.heartbeat("stranger", 1),
+        Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
+    );
     assert_eq!(
         it.state(),
         "classic Empty",
@@ -81,10 +82,10 @@ fn at_the_memory_limit_existing_offsets_still_advance() {
     };
     assert_eq!(
         it.commit(with_metadata(0, 4097)),
-        Err(OffsetMetadataTooLarge)
+        Err(KafkaErrorCode::OFFSET_METADATA_TOO_LARGE)
     );
     let rejected = (0..300).find_map(|partition| it.commit(with_metadata(partition, 4096)).err());
-    assert_eq!(rejected, Some(InvalidCommitOffsetSize));
+    assert_eq!(rejected, Some(KafkaErrorCode::INVALID_COMMIT_OFFSET_SIZE));
     assert!(it.coordinator.memory_size() <= 1 << 20);
     assert_eq!(it.commit(with_metadata(0, 4096)), Ok(()));
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use kafka_protocol::ResponseError::{self, *};
 
 use super::harness::*;
 use crate::coordinator::groups::group::Membership;
@@ -13,7 +12,7 @@ use crate::coordinator::share::ShareStateCall;
 use crate::protocol::messages::{
     GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicName,
 };
-use crate::types::{TopicId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 const U: TopicId = TopicId([2; 16]);
 
@@ -61,7 +60,7 @@ fn for_all(call: &ShareStateCall) -> Vec<(i32, ShareStateCall)> {
     (0..4).map(|partition| (partition, call.clone())).collect()
 }
 
-fn failing(partition: i32, error: ResponseError) -> ShareFailures {
+fn failing(partition: i32, error: KafkaErrorCode) -> ShareFailures {
     [(of_t(partition), error.into())].into()
 }
 
@@ -92,12 +91,12 @@ fn partitions_are_assigned_after_their_state_is_initialized() {
         for_all(&initialize(2, -1)),
         "the next leader repeats the task"
     );
-    it.finish_task(failing(2, CoordinatorNotAvailable));
+    it.finish_task(failing(2, KafkaErrorCode::COORDINATOR_NOT_AVAILABLE));
     assert_eq!(share(&mut it, "a", 2), Ok((3, Some(vec![0, 1, 3]))));
     assert_eq!((calls(&it), interval(&mut it, 3)), (vec![], 5000));
     it.pass(2100);
     assert_eq!(calls(&it), [(2, initialize(3, -1))]);
-    it.finish_task(failing(2, FencedStateEpoch));
+    it.finish_task(failing(2, KafkaErrorCode::FENCED_STATE_EPOCH));
     assert_eq!(share(&mut it, "a", 3), Ok((4, Some(vec![0, 1, 2, 3]))));
     assert_eq!(share(&mut it, "a", 4), Ok((4, None)));
     assert_eq!(it.state(), "share Stable");
@@ -114,11 +113,23 @@ fn members_share_partitions_and_are_fenced_by_epoch_and_timeout() {
         Ok((5, Some(vec![0, 1]))),
         "the response was lost"
     );
-    assert_eq!(share(&mut it, "a", 3), Err(FencedMemberEpoch));
-    assert_eq!(share(&mut it, "a", 6), Err(FencedMemberEpoch));
+    assert_eq!(
+        share(&mut it, "a", 3),
+        Err(KafkaErrorCode::FENCED_MEMBER_EPOCH)
+    );
+    assert_eq!(
+        share(&mut it, "a", 6),
+        Err(KafkaErrorCode::FENCED_MEMBER_EPOCH)
+    );
     assert_eq!(share(&mut it, "a", 0), Ok((5, Some(vec![0, 1]))));
-    assert_eq!(share(&mut it, "x", 5), Err(UnknownMemberId));
-    assert_eq!(share(&mut it, "x", -1), Err(UnknownMemberId));
+    assert_eq!(
+        share(&mut it, "x", 5),
+        Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
+    );
+    assert_eq!(
+        share(&mut it, "x", -1),
+        Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
+    );
     for id in ["c", "d", "e", "f", "g", "h"] {
         share(&mut it, id, 0).unwrap();
     }
@@ -144,11 +155,14 @@ fn invalid_heartbeats_and_full_groups_are_rejected() {
     let names: Vec<_> = (0..20_000).map(|n| n.to_string()).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     for (call, error) in [
-        (heartbeat(" ", 0, &["t"]), InvalidRequest),
-        (heartbeat("a", 0, &[]), InvalidRequest),
-        (heartbeat("a", -2, &[]), InvalidRequest),
-        (heartbeat("a", 1, &[]), GroupIdNotFound),
-        (heartbeat("a", 0, &names), GroupMaxSizeReached),
+        (heartbeat(" ", 0, &["t"]), KafkaErrorCode::INVALID_REQUEST),
+        (heartbeat("a", 0, &[]), KafkaErrorCode::INVALID_REQUEST),
+        (heartbeat("a", -2, &[]), KafkaErrorCode::INVALID_REQUEST),
+        (heartbeat("a", 1, &[]), KafkaErrorCode::GROUP_ID_NOT_FOUND),
+        (
+            heartbeat("a", 0, &names),
+            KafkaErrorCode::GROUP_MAX_SIZE_REACHED,
+        ),
     ] {
         assert_eq!(
             it.call::<ShareGroupHeartbeatResponse>(call).err(),
@@ -157,7 +171,10 @@ fn invalid_heartbeats_and_full_groups_are_rejected() {
     }
     assert_eq!((it.state(), it.log.len()), ("absent".to_owned(), 0));
     share(&mut it, "a", 0).unwrap();
-    assert_eq!(share(&mut it, "b", 0), Err(GroupMaxSizeReached));
+    assert_eq!(
+        share(&mut it, "b", 0),
+        Err(KafkaErrorCode::GROUP_MAX_SIZE_REACHED)
+    );
     share(&mut it, "a", 0).unwrap();
 }
 
@@ -165,28 +182,40 @@ fn invalid_heartbeats_and_full_groups_are_rejected() {
 fn a_group_id_belongs_to_one_type() {
     let mut it = used_group();
     for (call, error) in [
-        (GroupCall::Join(join("", &[])), InconsistentGroupProtocol),
-        (sync("a", 1, &[]), UnknownMemberId),
-        (leave("a"), UnknownMemberId),
+        (
+            GroupCall::Join(join("", &[])),
+            KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL,
+        ),
+        (sync("a", 1, &[]), KafkaErrorCode::UNKNOWN_MEMBER_ID),
+        (leave("a"), KafkaErrorCode::UNKNOWN_MEMBER_ID),
         (
             GroupCall::ConsumerHeartbeat(beat("a", 0, &[])),
-            GroupIdNotFound,
+            KafkaErrorCode::GROUP_ID_NOT_FOUND,
         ),
         (
             GroupCall::CommitOffsets(commit("", -1, "t", 1)),
-            GroupIdNotFound,
+            KafkaErrorCode::GROUP_ID_NOT_FOUND,
         ),
-        (GroupCall::DescribeClassic, GroupIdNotFound),
-        (GroupCall::DescribeConsumer, GroupIdNotFound),
+        (
+            GroupCall::DescribeClassic,
+            KafkaErrorCode::GROUP_ID_NOT_FOUND,
+        ),
+        (
+            GroupCall::DescribeConsumer,
+            KafkaErrorCode::GROUP_ID_NOT_FOUND,
+        ),
     ] {
         assert_eq!(it.call::<()>(call), Err(error));
     }
     let mut it = Harness::new(&[]);
     it.commit(commit("", -1, "t", 1)).unwrap();
-    assert_eq!(share(&mut it, "a", 0), Err(GroupIdNotFound));
+    assert_eq!(
+        share(&mut it, "a", 0),
+        Err(KafkaErrorCode::GROUP_ID_NOT_FOUND)
+    );
     assert_eq!(
         it.call::<()>(GroupCall::DescribeShare),
-        Err(GroupIdNotFound)
+        Err(KafkaErrorCode::GROUP_ID_NOT_FOUND)
     );
 }
 
@@ -196,22 +225,25 @@ fn offsets_are_altered_in_an_empty_group_with_a_new_epoch() {
     let alter = || GroupCall::AlterShareOffsets([(of_t(1), 7), (of_t(9), 7)].into());
     let (first, second) = (it.send(alter()), it.send(alter()));
     assert_eq!(calls(&it), [(1, initialize(4, 7))]);
-    assert_eq!(share(&mut it, "a", 0), Err(CoordinatorLoadInProgress));
+    assert_eq!(
+        share(&mut it, "a", 0),
+        Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+    );
     assert!(it.responses.is_empty());
     it.finish_task(ShareFailures::new());
     let failures: ShareFailures = it.response(first).unwrap().unwrap();
     assert!(failures.keys().eq(&[of_t(9)]));
     assert_eq!(calls(&it), [(1, initialize(5, 7))]);
-    it.finish_task(failing(1, FencedStateEpoch));
+    it.finish_task(failing(1, KafkaErrorCode::FENCED_STATE_EPOCH));
     let failures: ShareFailures = it.response(second).unwrap().unwrap();
-    assert_eq!(failures[&of_t(1)].error, FencedStateEpoch);
+    assert_eq!(failures[&of_t(1)].error, KafkaErrorCode::FENCED_STATE_EPOCH);
     share(&mut it, "a", 0).unwrap();
     for call in [
         alter(),
         GroupCall::DeleteShareOffsets([T].into()),
         GroupCall::Delete,
     ] {
-        assert_eq!(it.call::<()>(call), Err(NonEmptyGroup));
+        assert_eq!(it.call::<()>(call), Err(KafkaErrorCode::NON_EMPTY_GROUP));
     }
 }
 
@@ -231,10 +263,13 @@ fn a_deletion_that_fails_is_finished_before_the_topic_is_used_again() {
     let mut it = used_group();
     let token = it.send(GroupCall::DeleteShareOffsets([T, U].into()));
     assert_eq!(calls(&it), for_all(&ShareStateCall::Delete));
-    it.finish_task(failing(3, CoordinatorNotAvailable));
+    it.finish_task(failing(3, KafkaErrorCode::COORDINATOR_NOT_AVAILABLE));
     let failures: ShareFailures = it.response(token).unwrap().unwrap();
     let errors = failures.values().map(|it| it.error);
-    assert!(errors.eq([CoordinatorNotAvailable, UnknownTopicOrPartition]));
+    assert!(errors.eq([
+        KafkaErrorCode::COORDINATOR_NOT_AVAILABLE,
+        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+    ]));
     assert_eq!(share(&mut it, "a", 0), Ok((4, Some(vec![]))));
     it.restart();
     assert_eq!(calls(&it), for_all(&ShareStateCall::Delete));
@@ -247,14 +282,20 @@ fn a_deletion_that_fails_is_finished_before_the_topic_is_used_again() {
 fn a_group_is_deleted_after_its_state() {
     let mut it = used_group();
     let token = it.send(GroupCall::Delete);
-    it.finish_task(failing(0, CoordinatorNotAvailable));
-    assert_eq!(it.response::<()>(token), Some(Err(CoordinatorNotAvailable)));
+    it.finish_task(failing(0, KafkaErrorCode::COORDINATOR_NOT_AVAILABLE));
+    assert_eq!(
+        it.response::<()>(token),
+        Some(Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE))
+    );
     assert_eq!(it.state(), "share Empty");
     let (first, second) = (it.send(GroupCall::Delete), it.send(GroupCall::Delete));
     assert_eq!(calls(&it), for_all(&ShareStateCall::Delete));
-    it.finish_task(failing(0, UnknownTopicOrPartition));
+    it.finish_task(failing(0, KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
     assert_eq!(it.response::<()>(first), Some(Ok(())));
-    assert_eq!(it.response::<()>(second), Some(Err(GroupIdNotFound)));
+    assert_eq!(
+        it.response::<()>(second),
+        Some(Err(KafkaErrorCode::GROUP_ID_NOT_FOUND))
+    );
     assert_eq!(it.coordinator.memory_size(), 0);
     it.restart();
     assert_eq!(it.state(), "absent");
@@ -305,7 +346,7 @@ fn run_task(
     for (partition, call) in &task.calls {
         let has_failed = fails();
         if has_failed {
-            failures.insert(*partition, CoordinatorNotAvailable.into());
+            failures.insert(*partition, KafkaErrorCode::COORDINATOR_NOT_AVAILABLE.into());
         }
         if has_failed && fails() {
             continue;

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
-use kafka_protocol::ResponseError::*;
 
 use super::harness::*;
 use crate::coordinator::groups::group::Membership;
@@ -20,7 +19,7 @@ use crate::protocol::latest::{
     StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response,
 };
 use crate::protocol::messages::{GroupId, TopicName};
-use crate::types::TopicId;
+use crate::types::{KafkaErrorCode, TopicId};
 
 fn harness(options: &[&str]) -> Harness {
     let prompt = [
@@ -100,7 +99,9 @@ impl Thread {
                     self.standby = standby.into_iter().flat_map(|it| it.partitions).collect();
                 }
             }
-            Err(FencedMemberEpoch | UnknownMemberId) => *self = Thread::new(self.id),
+            Err(KafkaErrorCode::FENCED_MEMBER_EPOCH | KafkaErrorCode::UNKNOWN_MEMBER_ID) => {
+                *self = Thread::new(self.id)
+            }
             Err(error) => panic!("{error:?}"),
         }
     }
@@ -248,13 +249,13 @@ fn a_member_that_does_not_revoke_is_removed_and_an_unused_group_expires() {
     it.pass(REBALANCE_MS);
     assert_eq!(
         it.commit(commit("a", a.epoch, "t", 6)),
-        Err(UnknownMemberId)
+        Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
     );
     b.beat(it);
     assert_eq!(b.active, [0, 1, 2, 3]);
     assert_eq!(
         it.commit(commit("b", b.epoch - 1, "t", 6)),
-        Err(StaleMemberEpoch)
+        Err(KafkaErrorCode::STALE_MEMBER_EPOCH)
     );
     it.pass(600_000);
     it.restart();
@@ -273,14 +274,17 @@ fn a_rejected_join_writes_nothing() {
     for change in changes {
         let mut request = Thread::new("a").request();
         change(&mut request.topology.as_mut().unwrap().subtopologies);
-        assert_eq!(send(it, request), Err(StreamsInvalidTopology));
+        assert_eq!(
+            send(it, request),
+            Err(KafkaErrorCode::STREAMS_INVALID_TOPOLOGY)
+        );
     }
     assert!(it.log.is_empty() && it.group().is_none());
     Thread::new("a").beat(it);
     it.log.clear();
     assert_eq!(
         send(it, Thread::new("b").request()),
-        Err(GroupMaxSizeReached)
+        Err(KafkaErrorCode::GROUP_MAX_SIZE_REACHED)
     );
     assert!(it.log.is_empty());
 }
@@ -310,7 +314,7 @@ fn no_group_is_created_before_the_upgrade_is_finalized() {
     })]);
     assert_eq!(
         send(it, Thread::new("a").request()),
-        Err(UnsupportedVersion)
+        Err(KafkaErrorCode::UNSUPPORTED_VERSION)
     );
     assert!(it.log.is_empty());
 }
@@ -371,6 +375,9 @@ fn kafkas_records_load_and_are_written_back_unchanged() {
     ];
     assert_eq!(it.log, written);
     assert_eq!(it.state(), "streams Reconciling");
-    assert_eq!(it.commit(commit("a", 2, "t", 1)), Err(StaleMemberEpoch));
+    assert_eq!(
+        it.commit(commit("a", 2, "t", 1)),
+        Err(KafkaErrorCode::STALE_MEMBER_EPOCH)
+    );
     assert_eq!(it.commit(commit("a", 3, "t", 1)), Ok(()));
 }

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError::{self, *};
-
 use super::harness::*;
 use crate::batch::TransactionMarker;
 use crate::coordinator::groups::GroupCall;
@@ -13,14 +11,14 @@ use crate::protocol::latest::offset_fetch_request::{
 };
 use crate::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
 use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
-use crate::types::{ProducerId, TopicId};
+use crate::types::{KafkaErrorCode, ProducerId, TopicId};
 
 impl Harness {
     fn commit_in(&mut self, producer_id: ProducerId, request: OffsetCommitRequest) -> Outcome<()> {
         let call = GroupCall::CommitInTransaction((producer_id, 0), request);
         let response: OffsetCommitResponse = self.call(call)?;
         let code = response.topics[0].partitions[0].error_code;
-        ResponseError::try_from_code(code).map_or(Ok(()), Err)
+        KafkaErrorCode::error_of(code).map_or(Ok(()), Err)
     }
 
     fn end(&mut self, producer_id: ProducerId, is_commit: bool) {
@@ -42,7 +40,7 @@ impl Harness {
         let topics: Vec<OffsetFetchResponseTopics> =
             self.call(GroupCall::FetchOffsets(request, require_stable))?;
         let partition = &topics[0].partitions[0];
-        let error = ResponseError::try_from_code(partition.error_code);
+        let error = KafkaErrorCode::error_of(partition.error_code);
         error.map_or(Ok(partition.committed_offset), Err)
     }
 }
@@ -60,7 +58,7 @@ fn a_pending_offset_becomes_visible_only_at_its_commit_marker() {
         it.commit_in(7, of_t(2)).unwrap();
         it.end(8, true);
         assert_eq!(it.fetch(false), Ok(1));
-        assert_eq!(it.fetch(true), Err(UnstableOffsetCommit));
+        assert_eq!(it.fetch(true), Err(KafkaErrorCode::UNSTABLE_OFFSET_COMMIT));
         assert!(it.coordinator.memory_size() > size);
         it.end(7, is_commit);
         assert_eq!(it.fetch(true), Ok(expected));
@@ -72,17 +70,29 @@ fn a_pending_offset_becomes_visible_only_at_its_commit_marker() {
 fn classic_members_are_fenced_by_their_generation() {
     let mut it = Harness::new(&[]);
     let by = |id: &str, generation| commit(id, generation, "t", 1);
-    for (version, error) in [(5, IllegalGeneration), (6, GroupIdNotFound)] {
+    for (version, error) in [
+        (5, KafkaErrorCode::ILLEGAL_GENERATION),
+        (6, KafkaErrorCode::GROUP_ID_NOT_FOUND),
+    ] {
         it.api_version = version;
         assert_eq!(it.commit_in(7, by("a", 1)), Err(error));
     }
     assert_eq!(it.state(), "absent");
     let (id, token) = it.start_join();
     it.joined(token);
-    assert_eq!(it.commit_in(7, by(&id, 0)), Err(IllegalGeneration));
-    assert_eq!(it.commit_in(7, by("a", 1)), Err(UnknownMemberId));
+    assert_eq!(
+        it.commit_in(7, by(&id, 0)),
+        Err(KafkaErrorCode::ILLEGAL_GENERATION)
+    );
+    assert_eq!(
+        it.commit_in(7, by("a", 1)),
+        Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
+    );
     assert_eq!(it.fetch(true), Ok(-1));
-    assert_eq!(it.commit(by(&id, 1)), Err(RebalanceInProgress));
+    assert_eq!(
+        it.commit(by(&id, 1)),
+        Err(KafkaErrorCode::REBALANCE_IN_PROGRESS)
+    );
     assert_eq!(it.commit_in(7, by(&id, 1)), Ok(()));
     assert_eq!(it.commit_in(7, by("", -1)), Ok(()));
 }
@@ -93,8 +103,14 @@ fn consumer_members_are_fenced_by_their_epoch() {
     let (epoch, _) = it.beat(beat("a", 0, &[])).unwrap();
     it.api_version = 3;
     let by = |id: &str, epoch| commit(id, epoch, "t", 1);
-    assert_eq!(it.commit_in(7, by("a", epoch + 1)), Err(StaleMemberEpoch));
-    assert_eq!(it.commit_in(7, by("b", epoch)), Err(UnknownMemberId));
+    assert_eq!(
+        it.commit_in(7, by("a", epoch + 1)),
+        Err(KafkaErrorCode::STALE_MEMBER_EPOCH)
+    );
+    assert_eq!(
+        it.commit_in(7, by("b", epoch)),
+        Err(KafkaErrorCode::UNKNOWN_MEMBER_ID)
+    );
     assert_eq!(it.commit_in(7, by("a", epoch)), Ok(()));
     assert_eq!(it.commit_in(7, by("", -1)), Ok(()));
 }
@@ -131,7 +147,7 @@ fn at_the_memory_limit_one_transaction_can_advance_an_existing_offset() {
     it.commit(of_t(1)).unwrap();
     let rejected = (0..10_000).find_map(|id| Some((id, it.commit_in(id, of_t(2)).err()?)));
     let (count, error) = rejected.unwrap();
-    assert_eq!(error, InvalidCommitOffsetSize);
+    assert_eq!(error, KafkaErrorCode::INVALID_COMMIT_OFFSET_SIZE);
     assert!(it.coordinator.memory_size() < (1 << 20) + 1024);
     (0..count).for_each(|id| it.end(id, false));
     it.create_topic("wide", TopicId([2; 16]), 10_000);
@@ -142,7 +158,10 @@ fn at_the_memory_limit_one_transaction_can_advance_an_existing_offset() {
     });
     assert!(is_full);
     assert_eq!(it.commit_in(7, of_t(3)), Ok(()));
-    assert_eq!(it.commit_in(8, of_t(4)), Err(InvalidCommitOffsetSize));
+    assert_eq!(
+        it.commit_in(8, of_t(4)),
+        Err(KafkaErrorCode::INVALID_COMMIT_OFFSET_SIZE)
+    );
 }
 
 /// An entry of the log: a record's index with its transaction, or a marker.

@@ -1,7 +1,7 @@
 //! A follower's log: replicated appends, with the gaps that a compacted leader has.
 
 use super::fixture::*;
-use crate::log_state::{EpochEntry, SequenceCheck};
+use crate::log_state::{EpochEntry, SequenceVerdict};
 
 /// Returns a batch with `count` records at `offset`, as a leader stores it.
 pub(super) fn placed(offset: Offset, epoch: LeaderEpoch, count: u32) -> Vec<u8> {
@@ -247,8 +247,8 @@ fn a_truncation_restores_the_index_and_the_last_five_batches_of_each_producer() 
                 last_offset_delta: 0,
                 is_transactional: false,
             };
-            let check = log.state().producers.check(&retry);
-            assert!(matches!(check, SequenceCheck::Duplicate(it) if it.last_offset == 1));
+            let check = log.state().producers.check_sequence(&retry);
+            assert!(matches!(check, SequenceVerdict::Duplicate(it) if it.last_offset == 1));
         });
     }
 }

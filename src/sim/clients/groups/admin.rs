@@ -1,7 +1,5 @@
 //! The group administrator: configures `__consumer_offsets`, and resets and deletes offsets.
 
-use kafka_protocol::ResponseError;
-
 use super::link::{Link, topic_name};
 use super::offsets::{self, Commit, all_keys, by_topic};
 use super::roster::Roster;
@@ -13,7 +11,7 @@ use crate::protocol::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
 use crate::sim::checker::{Fate, Invariant, OffsetKey};
 use crate::sim::group_plan::OFFSETS_TOPIC;
 use crate::sim::tally::State;
-use crate::types::ErrorCode;
+use crate::types::KafkaErrorCode;
 
 /// The usual pause between two operations, in milliseconds.
 const PAUSE_MS: u64 = 120;
@@ -35,7 +33,9 @@ pub(super) async fn configure(mut link: Link) {
     loop {
         link.find_coordinator().await;
         let altered = admin.alter_configs(&target, &edits, false).await;
-        if altered.as_ref().err().and_then(ClientError::code) == Some(ErrorCode::InvalidConfig) {
+        if altered.as_ref().err().and_then(ClientError::broker_code)
+            == Some(KafkaErrorCode::INVALID_CONFIG)
+        {
             let text = format!("cannot configure {OFFSETS_TOPIC}: {altered:?}");
             return link.violated(Invariant::NotRefused, text);
         }
@@ -81,13 +81,13 @@ pub(super) async fn run(link: &mut Link, roster: &Roster) {
 
 /// Interprets the error code of a deletion, or its absence if there was no response.
 fn fate_of(code: Option<i16>) -> Fate {
-    match code.map(ResponseError::try_from_code) {
+    match code.map(KafkaErrorCode::error_of) {
         Some(None) => Fate::Acknowledged,
         Some(Some(
-            ResponseError::NonEmptyGroup
-            | ResponseError::GroupIdNotFound
-            | ResponseError::GroupSubscribedToTopic
-            | ResponseError::UnknownTopicOrPartition,
+            KafkaErrorCode::NON_EMPTY_GROUP
+            | KafkaErrorCode::GROUP_ID_NOT_FOUND
+            | KafkaErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
+            | KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         )) => Fate::Rejected,
         _ => Fate::Unknown,
     }
@@ -95,7 +95,7 @@ fn fate_of(code: Option<i16>) -> Fate {
 
 /// Handles an error code that is neither success nor a rejection.
 async fn handle_failure(link: &mut Link, api: &str, code: Option<i16>) {
-    if let Some(error) = code.and_then(ResponseError::try_from_code)
+    if let Some(error) = code.and_then(KafkaErrorCode::error_of)
         && fate_of(code) == Fate::Unknown
     {
         link.failed(api, error).await;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 
 use super::leader::{self, COOPERATIVE, RANGE, ROUND_ROBIN};
 use super::link::text;
@@ -18,7 +17,7 @@ use crate::protocol::messages::{
 use crate::sim::checker::{Invariant, OffsetKey, Window};
 use crate::sim::group_plan::{Protocols, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
 use crate::sim::tally::State;
-use crate::types::{Monotonic, TopicId};
+use crate::types::{KafkaErrorCode, Monotonic, TopicId};
 
 /// The subscribed topics with their IDs and partition counts.
 type Metadata = Vec<(String, Option<(TopicId, i32)>)>;
@@ -99,14 +98,14 @@ impl Classic<'_> {
         let Some((response, window)) = self.member.call(self.version(3, 4), &request).await else {
             return;
         };
-        match ResponseError::try_from_code(response.error_code) {
+        match KafkaErrorCode::error_of(response.error_code) {
             // As in Kafka, a coordinator that is loading accepts every classic heartbeat.
             None if loaded_in != self.member.link.cast.ledger.life.get() => {}
             None => {
                 self.accepted_at = sent_at;
                 self.member.accepted(window);
             }
-            Some(ResponseError::RebalanceInProgress) => {
+            Some(KafkaErrorCode::REBALANCE_IN_PROGRESS) => {
                 self.member.accepted(window);
                 self.must_join = true;
                 if self.member.misbehaves(2) {
@@ -121,11 +120,11 @@ impl Classic<'_> {
         };
     }
 
-    async fn failed(&mut self, api: &str, error: ResponseError) {
+    async fn failed(&mut self, api: &str, error: KafkaErrorCode) {
         match error {
-            ResponseError::RebalanceInProgress => self.member.link.back_off().await,
-            ResponseError::IllegalGeneration => self.member.lose_partitions(),
-            ResponseError::UnknownMemberId | ResponseError::FencedInstanceId => {
+            KafkaErrorCode::REBALANCE_IN_PROGRESS => self.member.link.back_off().await,
+            KafkaErrorCode::ILLEGAL_GENERATION => self.member.lose_partitions(),
+            KafkaErrorCode::UNKNOWN_MEMBER_ID | KafkaErrorCode::FENCED_INSTANCE_ID => {
                 self.member.fenced(error).await;
                 self.member.forget_membership();
             }
@@ -242,8 +241,8 @@ impl Classic<'_> {
             .with_protocol_type(text(PROTOCOL_TYPE))
             .with_protocols(protocols.collect());
         let (response, _) = self.member.call(version, &request).await?;
-        match ResponseError::try_from_code(response.error_code) {
-            None | Some(ResponseError::MemberIdRequired) => {
+        match KafkaErrorCode::error_of(response.error_code) {
+            None | Some(KafkaErrorCode::MEMBER_ID_REQUIRED) => {
                 self.member.membership.member_id = response.member_id.to_string();
             }
             Some(error) => self.failed("JoinGroup", error).await,
@@ -267,7 +266,7 @@ impl Classic<'_> {
         }
         let may_migrate = link.plan().protocols == Protocols::Mixed;
         let (response, window) = self.member.call(version, &request).await?;
-        match ResponseError::try_from_code(response.error_code) {
+        match KafkaErrorCode::error_of(response.error_code) {
             None if response.assignment.is_empty() => return Some((Assignment::default(), window)),
             None => {
                 let decoded = Assignment::decode(&response.assignment);
@@ -275,7 +274,7 @@ impl Classic<'_> {
                 return Some((self.member.link.check(decoded)?, window));
             }
             // A migration since JoinGroup may have selected another assignor.
-            Some(ResponseError::InconsistentGroupProtocol) if may_migrate => {}
+            Some(KafkaErrorCode::INCONSISTENT_GROUP_PROTOCOL) if may_migrate => {}
             Some(error) => self.failed("SyncGroup", error).await,
         }
         None
@@ -301,7 +300,7 @@ impl Classic<'_> {
         };
         let of_members = response.members.iter().map(|member| member.error_code);
         let mut codes = [response.error_code].into_iter().chain(of_members);
-        match codes.find_map(ResponseError::try_from_code) {
+        match codes.find_map(KafkaErrorCode::error_of) {
             None => self.member.left(Fence::UntilRestart).await,
             Some(error) => self.failed("LeaveGroup", error).await,
         }

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::ResponseError;
-
 use super::link::{text, topic_name};
 use super::member::{Fence, Member, Partition, Topic};
 use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -12,7 +10,7 @@ use crate::protocol::{from_uuid, to_uuid};
 use crate::sim::checker::Window;
 use crate::sim::group_plan::{HEARTBEAT_INTERVAL_MS, REBALANCE_TIMEOUT_MS};
 use crate::sim::tally::State;
-use crate::types::TopicId;
+use crate::types::{KafkaErrorCode, TopicId};
 
 const LEAVE_EPOCH: i32 = -1;
 const STATIC_LEAVE_EPOCH: i32 = -2;
@@ -135,12 +133,14 @@ impl Consumer<'_> {
         let Some((response, window)) = self.member.call(self.version, &request).await else {
             return;
         };
-        match ResponseError::try_from_code(response.error_code) {
+        match KafkaErrorCode::error_of(response.error_code) {
             None => {
                 self.reported = Some(current);
                 self.adopt(response, is_new, window);
             }
-            Some(ResponseError::UnreleasedInstanceId) if is_joining && self.member.is_static() => {
+            Some(KafkaErrorCode::UNRELEASED_INSTANCE_ID)
+                if is_joining && self.member.is_static() =>
+            {
                 self.member.link.sleep_about(HEARTBEAT_INTERVAL_MS).await;
             }
             Some(error) if is_fencing(error) && !is_joining => {
@@ -207,7 +207,7 @@ impl Consumer<'_> {
         let Some((response, _)) = self.member.call(self.version, &request).await else {
             return;
         };
-        match ResponseError::try_from_code(response.error_code) {
+        match KafkaErrorCode::error_of(response.error_code) {
             None => self.member.left(Fence::Durable).await,
             Some(error) if is_fencing(error) => self.member.fenced(error).await,
             Some(error) => {
@@ -220,12 +220,12 @@ impl Consumer<'_> {
     }
 }
 
-fn is_fencing(error: ResponseError) -> bool {
+fn is_fencing(error: KafkaErrorCode) -> bool {
     matches!(
         error,
-        ResponseError::UnknownMemberId
-            | ResponseError::FencedMemberEpoch
-            | ResponseError::FencedInstanceId
-            | ResponseError::GroupIdNotFound
+        KafkaErrorCode::UNKNOWN_MEMBER_ID
+            | KafkaErrorCode::FENCED_MEMBER_EPOCH
+            | KafkaErrorCode::FENCED_INSTANCE_ID
+            | KafkaErrorCode::GROUP_ID_NOT_FOUND
     )
 }

@@ -3,7 +3,6 @@
 use std::cell::RefMut;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 
 use crate::protocol::StrBytes;
@@ -13,7 +12,7 @@ use crate::sim::clients::cast::Cast;
 use crate::sim::group_plan::GroupPlan;
 use crate::sim::tally::State;
 use crate::sim::wire::{ANSWER_TIME_MAX, Wire};
-use crate::types::TopicId;
+use crate::types::{KafkaErrorCode, TopicId};
 
 /// The shortest pause before a retry, in milliseconds.
 const BACKOFF_MS: u64 = 10;
@@ -173,14 +172,17 @@ impl Link {
     }
 
     /// Backs off after an error that any group request may return. Any other error is a violation.
-    pub(super) async fn failed(&mut self, api: &str, error: ResponseError) {
+    pub(super) async fn failed(&mut self, api: &str, error: KafkaErrorCode) {
         match error {
-            ResponseError::CoordinatorLoadInProgress => self.reached(State::CoordinatorLoading),
-            ResponseError::RequestTimedOut => {}
-            ResponseError::NotCoordinator | ResponseError::CoordinatorNotAvailable => {
+            KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS => self.reached(State::CoordinatorLoading),
+            KafkaErrorCode::REQUEST_TIMED_OUT => {}
+            KafkaErrorCode::NOT_COORDINATOR | KafkaErrorCode::COORDINATOR_NOT_AVAILABLE => {
                 self.find_coordinator().await;
             }
-            _ => self.violated(Invariant::NotRefused, format!("{api} returned {error:?}")),
+            _ => self.violated(
+                Invariant::NotRefused,
+                format!("{api} returned {}", error.camel_case_name()),
+            ),
         }
         self.back_off().await;
     }

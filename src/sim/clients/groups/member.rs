@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 
 use super::link::Link;
@@ -12,7 +11,7 @@ use super::roster::Roster;
 use crate::sim::checker::{Fate, Lease, Membership, OffsetKey, Window, check_fenced_commit};
 use crate::sim::group_plan::{HEARTBEAT_INTERVAL_MS, LASTING_TOPIC, Protocols, SESSION_TIMEOUT_MS};
 use crate::sim::tally::State;
-use crate::types::{PartitionIndex, TopicId};
+use crate::types::{KafkaErrorCode, PartitionIndex, TopicId};
 
 /// A topic as an assignment identifies it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -306,14 +305,14 @@ impl Member {
     }
 
     /// Handles a response which says that the coordinator no longer accepts this member.
-    pub(super) async fn fenced(&mut self, error: ResponseError) {
+    pub(super) async fn fenced(&mut self, error: KafkaErrorCode) {
         if self.membership.epoch > 0 {
             self.link.reached(State::MemberFenced);
         }
         self.lose_partitions();
         let fenced = self.membership.clone();
         let fence = match error {
-            ResponseError::FencedMemberEpoch => Fence::UnlessOwner,
+            KafkaErrorCode::FENCED_MEMBER_EPOCH => Fence::UnlessOwner,
             _ => Fence::UntilRestart,
         };
         self.commit_as_fenced(&fenced, fence).await;

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::ResponseError;
-
 use super::link::{Link, text, topic_name};
 use crate::protocol::StrBytes;
 use crate::protocol::messages::offset_commit_request::{
@@ -16,7 +14,7 @@ use crate::protocol::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetF
 use crate::sim::checker::{Fate, Invariant, Membership, OffsetKey, Tick, TopicIds, Window};
 use crate::sim::clients::growth::PARTITION_COUNT_MAX;
 use crate::sim::tally::State;
-use crate::types::Offset;
+use crate::types::{KafkaErrorCode, Offset};
 
 /// Lists every partition that a group may commit to.
 pub(super) fn all_keys(link: &Link) -> Vec<OffsetKey> {
@@ -105,7 +103,7 @@ pub(super) async fn commit(link: &mut Link, commit: Commit<'_>) -> (Fate, Window
         if response.is_some() && code.is_none() {
             link.violated(Invariant::Answers, format!("OffsetCommit omitted {key:?}"));
         }
-        let fate = match code.map(ResponseError::try_from_code) {
+        let fate = match code.map(KafkaErrorCode::error_of) {
             None => Fate::Unknown,
             Some(None) => Fate::Acknowledged,
             Some(Some(error)) if is_rejection(error) => Fate::Rejected,
@@ -133,16 +131,16 @@ pub(super) async fn commit(link: &mut Link, commit: Commit<'_>) -> (Fate, Window
     (overall, window)
 }
 
-fn is_rejection(error: ResponseError) -> bool {
+fn is_rejection(error: KafkaErrorCode) -> bool {
     matches!(
         error,
-        ResponseError::UnknownMemberId
-            | ResponseError::IllegalGeneration
-            | ResponseError::StaleMemberEpoch
-            | ResponseError::FencedInstanceId
-            | ResponseError::RebalanceInProgress
-            | ResponseError::GroupIdNotFound
-            | ResponseError::UnknownTopicOrPartition
+        KafkaErrorCode::UNKNOWN_MEMBER_ID
+            | KafkaErrorCode::ILLEGAL_GENERATION
+            | KafkaErrorCode::STALE_MEMBER_EPOCH
+            | KafkaErrorCode::FENCED_INSTANCE_ID
+            | KafkaErrorCode::REBALANCE_IN_PROGRESS
+            | KafkaErrorCode::GROUP_ID_NOT_FOUND
+            | KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
     )
 }
 
@@ -160,7 +158,7 @@ pub(super) async fn fetch(link: &mut Link, member: Option<&Membership>) -> bool 
     let window = link.window(sent);
     let mut fetched = match fetched_offsets(response) {
         Ok(fetched) => fetched,
-        Err(ResponseError::UnknownMemberId | ResponseError::StaleMemberEpoch)
+        Err(KafkaErrorCode::UNKNOWN_MEMBER_ID | KafkaErrorCode::STALE_MEMBER_EPOCH)
             if member.is_some() =>
         {
             return false;
@@ -230,8 +228,8 @@ fn fetch_request(
 type Fetched = BTreeMap<OffsetKey, (Offset, Option<StrBytes>)>;
 
 /// Returns the offsets and metadata in a response of any version, or its first error.
-fn fetched_offsets(response: OffsetFetchResponse) -> Result<Fetched, ResponseError> {
-    let check = |code| ResponseError::try_from_code(code).map_or(Ok(()), Err);
+fn fetched_offsets(response: OffsetFetchResponse) -> Result<Fetched, KafkaErrorCode> {
+    let check = |code| KafkaErrorCode::error_of(code).map_or(Ok(()), Err);
     let mut fetched = Fetched::new();
     check(response.error_code)?;
     for topic in response.topics {

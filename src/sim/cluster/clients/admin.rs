@@ -1,7 +1,5 @@
 //! The administrator: topics, reassignments, elections and DeleteRecords.
 
-use kafka_protocol::ResponseError;
-
 use super::link::{Link, TIMEOUT_MS, text, topic_name};
 use crate::metadata::CLUSTER_METADATA_TOPIC;
 use crate::protocol::messages::alter_partition_reassignments_request::{
@@ -21,7 +19,7 @@ use crate::protocol::messages::{
 use crate::protocol::to_uuid;
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Cleanup, TopicPlan};
-use crate::types::{DirectoryId, NodeId, Offset, PartitionIndex};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Offset, PartitionIndex};
 
 /// Runs random operations until the fault phase ends, and then completes a cluster's growth.
 pub(super) async fn run(mut link: Link) {
@@ -66,8 +64,8 @@ pub(super) async fn create_topic(link: &mut Link, topic: &TopicPlan) {
             .with_timeout_ms(TIMEOUT_MS);
         if let Some(response) = link.call_any(7, request).await {
             let code = response.topics[0].error_code;
-            let exists = ResponseError::TopicAlreadyExists;
-            let expected = [exists, ResponseError::InvalidReplicationFactor];
+            let exists = KafkaErrorCode::TOPIC_ALREADY_EXISTS;
+            let expected = [exists, KafkaErrorCode::INVALID_REPLICATION_FACTOR];
             if link.succeeded("CreateTopics", code, &expected) || code == exists.code() {
                 return link.shared.count(Event::TopicCreated);
             }
@@ -92,7 +90,7 @@ async fn recreate_topic(link: &mut Link, topic: &TopicPlan) -> Option<()> {
         if let Some(response) = link.call_any(6, request.clone()).await {
             let code = response.responses[0].error_code;
             // A broker that lags may not know the topic yet.
-            let is_gone = code == ResponseError::UnknownTopicId.code()
+            let is_gone = code == KafkaErrorCode::UNKNOWN_TOPIC_ID.code()
                 && link.shared.metadata().is_removed(topic_id);
             if link.succeeded("DeleteTopics", code, &[]) || is_gone {
                 break;
@@ -122,7 +120,11 @@ async fn delete_records(link: &mut Link, topic: &TopicPlan) -> Option<()> {
         .with_timeout_ms(TIMEOUT_MS);
     let response = link.call(route.leader, 2, request).await?;
     let code = response.topics[0].partitions[0].error_code;
-    if link.succeeded("DeleteRecords", code, &[ResponseError::OffsetOutOfRange]) {
+    if link.succeeded(
+        "DeleteRecords",
+        code,
+        &[KafkaErrorCode::OFFSET_OUT_OF_RANGE],
+    ) {
         link.shared.count(Event::RecordsDeleted);
         let mut records = link.shared.records.borrow_mut();
         let records = records.entry(route.partition).or_default();
@@ -187,9 +189,9 @@ pub(in crate::sim::cluster) async fn reassign(
         code => code,
     };
     let expected = [
-        ResponseError::NoReassignmentInProgress,
+        KafkaErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
         // A broker has not registered yet, or a cancellation would need an unclean election.
-        ResponseError::InvalidReplicaAssignment,
+        KafkaErrorCode::INVALID_REPLICA_ASSIGNMENT,
     ];
     link.succeeded("AlterPartitionReassignments", code, &expected)
         .then_some(())

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use kafka_protocol::ResponseError;
-
 use super::link::{Link, Route, topic_name};
 use super::record;
 use crate::batch::{BatchIter, BatchView, CrcCheck, RecordIter, ScanEnd};
@@ -18,7 +16,7 @@ use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Cleanup, TopicPlan};
 use crate::sim::cluster::shared::Shared;
 use crate::sim::tiering::TieringEvent;
-use crate::types::{NodeId, Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, NodeId, Offset, TopicIdPartition};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -218,7 +216,7 @@ async fn read(
         return None;
     }
     let data = response.responses.first()?.partitions.first()?;
-    if data.error_code == ResponseError::OffsetOutOfRange.code() {
+    if data.error_code == KafkaErrorCode::OFFSET_OUT_OF_RANGE.code() {
         let start = match topic.cleanup {
             Cleanup::DeleteTopic => 0,
             _ => list_offset(link, topic, route, EARLIEST).await?,
@@ -228,7 +226,7 @@ async fn read(
         }
         return Some(start);
     }
-    if data.error_code == ResponseError::CorruptMessage.code() && node == route.leader {
+    if data.error_code == KafkaErrorCode::CORRUPT_MESSAGE.code() && node == route.leader {
         check_corruption(&link.shared, route, position);
     }
     if !link.succeeded("Fetch", data.error_code, &[]) {

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
 
 use crate::io::Reactor;
@@ -13,7 +12,7 @@ use crate::protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use crate::sim::cluster::shared::Shared;
 use crate::sim::wire::Connections;
 pub(super) use crate::sim::wire::{text, topic_name};
-use crate::types::{LeaderEpoch, NodeId, PartitionIndex, TopicIdPartition};
+use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicIdPartition};
 
 /// The timeout in requests. It is shorter than the wait for their responses.
 pub(super) const TIMEOUT_MS: i32 = 1_000;
@@ -105,13 +104,17 @@ impl Link {
     }
 
     /// Returns whether `code` is success. An error must be retriable or one of `expected`.
-    pub(super) fn succeeded(&self, api: &str, code: i16, expected: &[ResponseError]) -> bool {
-        let Some(error) = ResponseError::try_from_code(code) else {
+    pub(super) fn succeeded(&self, api: &str, code: i16, expected: &[KafkaErrorCode]) -> bool {
+        let Some(error) = KafkaErrorCode::error_of(code) else {
             return true;
         };
-        tracing::trace!("{api} failed with {error:?}");
-        if !error.is_retriable() && !expected.contains(&error) {
-            let text = format!("a valid {api} request failed with {error:?}");
+        tracing::trace!("{api} failed with {}", error.camel_case_name());
+        let is_transient = error.is_retriable() && error != KafkaErrorCode::CONCURRENT_TRANSACTIONS;
+        if !is_transient && !expected.contains(&error) {
+            let text = format!(
+                "a valid {api} request failed with {}",
+                error.camel_case_name()
+            );
             self.shared.fail(text);
         }
         false

@@ -6,10 +6,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError::{
-    self, FencedMemberEpoch, GroupIdNotFound, IllegalGeneration, MemberIdRequired,
-    RebalanceInProgress, StaleMemberEpoch, UnknownMemberId,
-};
 
 use super::link::{Link, TIMEOUT_MS, text, topic_name};
 use crate::metadata::GROUP_METADATA_TOPIC;
@@ -28,7 +24,7 @@ use crate::sim::checker::{Lease, Tick, Window};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{GROUP_SESSION_MS, GroupProtocol};
 use crate::sim::cluster::shared::Activity;
-use crate::types::{NodeId, PartitionIndex, TopicId};
+use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicId};
 
 const GROUP: &str = "members";
 
@@ -102,13 +98,21 @@ impl Member {
 
     /// Returns whether a request succeeded, or `None` if the coordinator must be found again.
     fn outcome(&mut self, api: &str, code: i16) -> Option<bool> {
-        match ResponseError::try_from_code(code) {
-            Some(UnknownMemberId | FencedMemberEpoch | GroupIdNotFound) => self.restart(),
-            Some(RebalanceInProgress | IllegalGeneration | MemberIdRequired) => {
+        match KafkaErrorCode::error_of(code) {
+            Some(
+                KafkaErrorCode::UNKNOWN_MEMBER_ID
+                | KafkaErrorCode::FENCED_MEMBER_EPOCH
+                | KafkaErrorCode::GROUP_ID_NOT_FOUND,
+            ) => self.restart(),
+            Some(
+                KafkaErrorCode::REBALANCE_IN_PROGRESS
+                | KafkaErrorCode::ILLEGAL_GENERATION
+                | KafkaErrorCode::MEMBER_ID_REQUIRED,
+            ) => {
                 self.epoch = 0;
                 self.owned.clear();
             }
-            Some(StaleMemberEpoch) => {}
+            Some(KafkaErrorCode::STALE_MEMBER_EPOCH) => {}
             _ => return self.link.succeeded(api, code, &[]).then_some(true),
         }
         Some(false)
@@ -136,7 +140,7 @@ impl Member {
                 JoinGroupRequestProtocol::default().with_name(text("any")),
             ]);
         let joined = self.link.call(node, 5, request).await?;
-        if joined.error_code == MemberIdRequired.code() {
+        if joined.error_code == KafkaErrorCode::MEMBER_ID_REQUIRED.code() {
             self.id = joined.member_id;
         }
         if !self.outcome("JoinGroup", joined.error_code)? {

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 
 use super::consumer::check_log_start;
 use super::link::{Link, Route, TIMEOUT_MS};
@@ -15,7 +14,7 @@ use crate::protocol::to_uuid;
 use crate::sim::cluster::checker::{RecordId, SentRecord};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Cleanup, TopicPlan};
-use crate::types::{NodeId, Offset, PartitionIndex, TopicIdPartition};
+use crate::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, TopicIdPartition};
 
 /// The first version that names topics by ID.
 const VERSION: i16 = 13;
@@ -142,7 +141,7 @@ impl Session {
             let requests: Vec<_> = self.pending.iter().map(|it| it.request(of, -1)).collect();
             for response in link.call_all(self.route.leader, VERSION, &requests).await {
                 let (code, offset) = result_of(&response);
-                let is_out_of_order = code == ResponseError::OutOfOrderSequenceNumber.code();
+                let is_out_of_order = code == KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER.code();
                 if is_out_of_order && link.shared.may_lose(of) {
                     return false;
                 }

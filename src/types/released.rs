@@ -1,5 +1,7 @@
 //! The error codes of the first release. [`KafkaErrorCode`] has all of Kafka's.
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
 use super::{KafkaErrorCode, error_name};
 
 /// A subset of Kafka's error codes. It cannot gain variants; [`KafkaErrorCode`] is complete.
@@ -105,6 +107,38 @@ impl std::fmt::Display for ErrorCode {
     }
 }
 
+impl From<ErrorCode> for KafkaErrorCode {
+    fn from(code: ErrorCode) -> KafkaErrorCode {
+        KafkaErrorCode::from_code(code.code())
+    }
+}
+
+impl From<KafkaErrorCode> for ErrorCode {
+    /// Converts a code without a variant to [`ErrorCode::UnknownServerError`].
+    fn from(code: KafkaErrorCode) -> ErrorCode {
+        ErrorCode::from_code(code.code())
+    }
+}
+
+impl KafkaErrorCode {
+    /// Returns UNKNOWN_SERVER_ERROR for a code that [`ErrorCode`] lacks, and otherwise this code.
+    pub(crate) fn narrowed(self) -> KafkaErrorCode {
+        ErrorCode::from(self).into()
+    }
+}
+
+impl Serialize for ErrorCode {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_i16(self.code())
+    }
+}
+
+impl<'de> Deserialize<'de> for ErrorCode {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ErrorCode, D::Error> {
+        i16::deserialize(deserializer).map(ErrorCode::from_code)
+    }
+}
+
 const ALL: &[ErrorCode] = {
     use ErrorCode::*;
     &[
@@ -172,17 +206,42 @@ const ALL: &[ErrorCode] = {
 
 #[cfg(test)]
 mod tests {
+    use kafka_protocol::ResponseError;
+
     use super::*;
+
+    #[test]
+    fn the_table_has_no_gaps_and_agrees_with_the_protocol_crate() {
+        for number in (-1..=136).filter(|number| *number != 0) {
+            let code = KafkaErrorCode::from_code(number);
+            assert!(code.name().is_some(), "{code}");
+            match ResponseError::try_from_code(number).unwrap() {
+                ResponseError::Unknown(_) => assert!(number > 133, "{code}"),
+                known => {
+                    assert_eq!(code.camel_case_name().to_string(), format!("{known:?}"));
+                    // The crate has this one as final, but Kafka 4.4 retries it.
+                    let is_newer = code == KafkaErrorCode::CONCURRENT_TRANSACTIONS;
+                    assert_eq!(code.is_retriable(), known.is_retriable() || is_newer);
+                }
+            }
+        }
+    }
 
     #[test]
     fn every_listed_code_survives_the_wire() {
         for &error in ALL {
             assert_eq!(ErrorCode::from_code(error.code()), error);
-            let variant = format!("{error:?}").to_uppercase();
-            assert_eq!(error.name().replace('_', ""), variant);
+            let variant = format!("{error:?}");
+            assert_eq!(
+                KafkaErrorCode::from(error).camel_case_name().to_string(),
+                variant
+            );
+            assert_eq!(error.name().replace('_', ""), variant.to_uppercase());
         }
         assert_eq!(error_name(25), "UNKNOWN_MEMBER_ID");
         assert_eq!(ErrorCode::from_code(9999), ErrorCode::UnknownServerError);
+        let unknown = KafkaErrorCode::from_code(9999);
+        assert_eq!(ErrorCode::from(unknown), ErrorCode::UnknownServerError);
     }
 
     #[test]

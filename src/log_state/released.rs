@@ -1,0 +1,28 @@
+//! Released items that mention [`ErrorCode`]. Each adapts a successor that uses `KafkaErrorCode`.
+
+use super::producer_entry::BatchMetadata;
+use super::producer_state::{ProducerBatch, ProducerState, SequenceVerdict};
+use crate::types::ErrorCode;
+
+/// What [`ProducerState::check`] says of a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SequenceCheck {
+    /// Next in its producer's sequence: append it.
+    New,
+    /// A retry of a batch that is in the log: answer with that one's offsets.
+    Duplicate(BatchMetadata),
+    /// Refuse it: [`ErrorCode::InvalidProducerEpoch`] or [`ErrorCode::OutOfOrderSequenceNumber`].
+    Refused(ErrorCode),
+}
+
+impl ProducerState {
+    /// Returns whether a client's batch comes next, is a retry, or must be rejected. An unknown
+    /// producer may start with any sequence.
+    pub fn check(&self, batch: &ProducerBatch) -> SequenceCheck {
+        match self.check_sequence(batch) {
+            SequenceVerdict::New => SequenceCheck::New,
+            SequenceVerdict::Duplicate(batch) => SequenceCheck::Duplicate(batch),
+            SequenceVerdict::Refused(error) => SequenceCheck::Refused(error.into()),
+        }
+    }
+}
