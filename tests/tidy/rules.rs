@@ -16,6 +16,13 @@ const MOD_RS_WITH_CODE: &[&str] = &[
     "src/server/handlers/mod.rs",
 ];
 
+/// Types that only adapters may import, as (module, name, successor).
+const REPLACED_TYPES: &[(&str, &str, &str)] = &[
+    ("types", "ErrorCode", "KafkaErrorCode"),
+    ("kafka_protocol", "ResponseError", "KafkaErrorCode"),
+    ("kafka_protocol", "ParseResponseErrorCode", "KafkaErrorCode"),
+];
+
 pub(super) fn check(source: &Source) -> Vec<Finding> {
     let mut findings = Vec::new();
     sizes(source, &mut findings);
@@ -26,6 +33,7 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
         mod_rs(source, &mut findings);
         fence(source, &mut findings);
     }
+    replaced_types(source, &mut findings);
     reactor_name(source, &mut findings);
     sides(source, &mut findings);
     findings
@@ -41,6 +49,21 @@ fn report(source: &Source, line: usize, text: String, findings: &mut Vec<Finding
         line,
         text,
     });
+}
+
+/// Integration tests are exempt, because they also stand for programs that use the released API.
+fn replaced_types(source: &Source, findings: &mut Vec<Finding>) {
+    if !source.path.split('/').any(|part| part == "src") || source.path.ends_with("/released.rs") {
+        return;
+    }
+    for path in source.paths() {
+        for (module, name, successor) in REPLACED_TYPES {
+            if path.segments.contains(module) && path.segments.contains(name) {
+                let text = format!("`{name}` belongs in a released.rs; use `{successor}`");
+                report(source, source.line(path.position), text, findings);
+            }
+        }
+    }
 }
 
 fn sizes(source: &Source, findings: &mut Vec<Finding>) {

@@ -282,3 +282,21 @@ fn literals_and_comments_are_blanked() {
     let left: Vec<&str> = source.code.split_whitespace().collect();
     assert_eq!(left, ["a", "d", "&'f", "b", "l", "n", "r#o"]);
 }
+
+#[test]
+fn only_adapters_use_the_replaced_error_codes() {
+    for line in [
+        "use crate::types::{ErrorCode, Offset};",
+        "use kafka_protocol::ResponseError::*;",
+        "use kafka_protocol::error::ResponseError as Code;",
+        "fn f(code: ringlog::types::ErrorCode) {}",
+    ] {
+        let text = format!("//! x\n{line}\n");
+        for path in ["src/log/a.rs", "src/log/tests.rs", "monitor/src/a.rs"] {
+            red(path, &text, 2, "use `KafkaErrorCode`");
+        }
+        green("src/log/released.rs", &text);
+        green("tests/it/a.rs", &text);
+    }
+    green("monitor/src/a.rs", "use rusqlite::ErrorCode;\n");
+}
