@@ -1,5 +1,14 @@
 //! What the threads of a load share with the main thread, which watches them.
 
+pub(crate) mod backlog;
+pub(crate) mod client_threads;
+pub(crate) mod clients;
+pub(crate) mod end_to_end;
+pub(crate) mod interrupt;
+pub(crate) mod producer;
+pub(crate) mod sizing;
+pub(crate) mod transactions;
+
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -8,12 +17,12 @@ use std::time::{Duration, Instant, SystemTime};
 use ringlog::io::Reactor;
 use ringlog::types::Monotonic;
 
-use crate::backlog::Backlog;
-use crate::host::{CpuMeter, CpuTimes, StealClock, thread_name};
-use crate::interrupt::Interrupt;
-use crate::profiler::Profiler;
-use crate::progress::LoadBar;
-use crate::timeline::{Sampler, TimelinePoint};
+use crate::load::backlog::Backlog;
+use crate::load::interrupt::Interrupt;
+use crate::measurement::host::{CpuMeter, CpuTimes, StealClock, thread_name};
+use crate::measurement::profiler::Profiler;
+use crate::measurement::timeline::{Sampler, TimelinePoint};
+use crate::output::progress::LoadBar;
 
 /// How often the main thread looks: bounds what is lost of the CPU time of threads that end.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);

@@ -1,33 +1,16 @@
 //! `bench`: loads a broker, ours in this process or any Kafka over TCP, and reports what it does
 //! beside what the bare machine does in the same run.
 //!
-//! | file | what is in it |
+//! | Module | Contents |
 //! |---|---|
-//! | `options`, `quantity`, `input_file` | the command line, its numbers and the files it names |
-//! | `workload` | OpenMessaging Benchmark workload files |
-//! | `machine`, `sizing` | the cores, and the load that is derived from them |
-//! | `produce`, `producer`, `load` | writing: the run, one producer, what they share |
-//! | `client_threads`, `agents` | the clients of a load on this machine, and on several |
-//! | `end_to_end`, `backlog` | the consumers of `e2e`, and their pause |
-//! | `sweep` | the search for the highest rate under a latency bound |
-//! | `transactions` | the commits of a transactional producer |
-//! | `consume`, `checker`, `payload` | reading back, and checking every record |
-//! | `payload_pool` | values from a file, or of a chosen compressibility |
-//! | `group_consume`, `queue_consume` | reading in a consumer group, and in a share group |
-//! | `fetch_paths` | which paths of the embedded broker served a read |
-//! | `latency` | one record at a time |
-//! | `groups` | offset commits, group memory, offset loading, compaction |
-//! | `compare` | the same workloads on several brokers |
-//! | `target`, `workspace`, `clients` | the broker, its directory, the client threads |
-//! | `local_cluster` | the broker processes of `--brokers` |
-//! | `appends`, `raw`, `disk_baselines` | the disk limit; other disk and network baselines |
-//! | `host`, `disk_bytes`, `timeline` | CPU times, bytes written to the disk, rates over time |
-//! | `latency_log`, `latencies` | histograms; their curves and the HdrHistogram log |
-//! | `stages`, `profiler`, `explanation` | the broker's time, and what it says about p99.9 |
-//! | `report`, `html` | the reports as text, JSON and HTML; the blocks of a page |
-//! | `bottleneck`, `tuning` | the side that limits a run; the findings of `tune check` |
-//! | `baseline` | the comparison with saved runs |
-//! | `outputs`, `output_file`, `console` | where the reports go |
+//! | `options` | The command line, its numbers, and the workload files that it names |
+//! | `commands` | The subcommands, each from its arguments to its report |
+//! | `environment` | The brokers, directory and cores of a run |
+//! | `load`, `agents` | The producers and consumers on this machine, and on several |
+//! | `records` | The contents of records, and their verification |
+//! | `limits` | What the disk and the network achieve without a broker |
+//! | `measurement` | Rates, latencies and resource use, and what explains them |
+//! | `output` | Reports as text, JSON and HTML, and their comparison with saved runs |
 
 #![allow(
     clippy::disallowed_methods,
@@ -35,63 +18,22 @@
 )]
 
 mod agents;
-mod appends;
-mod backlog;
-mod baseline;
-mod bottleneck;
-mod checker;
-mod client_threads;
-mod clients;
-mod compare;
-mod console;
-mod consume;
-mod disk_baselines;
-mod disk_bytes;
-mod end_to_end;
-mod explanation;
-mod fetch_paths;
-mod group_consume;
-mod groups;
-mod host;
-mod html;
-mod input_file;
-mod interrupt;
-mod latencies;
-mod latency;
-mod latency_log;
+mod commands;
+mod environment;
+mod limits;
 mod load;
-mod local_cluster;
-mod machine;
+mod measurement;
 mod options;
-mod output_file;
-mod outputs;
-mod payload;
-mod payload_pool;
-mod produce;
-mod producer;
-mod profiler;
-mod progress;
-mod quantity;
-mod queue_consume;
-mod raw;
-mod report;
-mod sizing;
-mod stages;
-mod sweep;
-mod target;
-mod timeline;
-mod transactions;
-mod tuning;
-mod workload;
-mod workspace;
+mod output;
+mod records;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use ringlog::cli::{LocalCluster, escape_control, parse_arguments};
 
-use baseline::Regression;
 use options::{Cli, Command};
+use output::baseline::Regression;
 
 /// The allocator of the `ringlog` program, so that the embedded broker behaves like it.
 #[global_allocator]
@@ -112,21 +54,21 @@ fn main() -> ExitCode {
         .log_internal_errors(false)
         .init();
     let outcome = match parse_arguments::<Cli>().command {
-        Command::Produce(args) => produce::run(&args.run, args.verify.into()),
-        Command::E2e(args) => produce::run_end_to_end(*args),
-        Command::Sweep(args) => sweep::run(&args),
-        Command::Consume(args) => consume::run(&args),
-        Command::Latency(args) => latency::run(&args),
-        Command::Compare(args) => compare::run(&args),
-        Command::Client(args) => compare::run_client(&args),
-        Command::Groups(args) => groups::run(&args),
+        Command::Produce(args) => commands::produce::run(&args.run, args.verify.into()),
+        Command::E2e(args) => commands::produce::run_end_to_end(*args),
+        Command::Sweep(args) => commands::sweep::run(&args),
+        Command::Consume(args) => commands::consume::run(&args),
+        Command::Latency(args) => commands::latency::run(&args),
+        Command::Compare(args) => commands::compare::run(&args),
+        Command::Client(args) => commands::compare::run_client(&args),
+        Command::Groups(args) => commands::groups::run(&args),
         Command::Agent(args) => agents::run(&args),
         Command::Man(args) => args.write_pages(<Cli as clap::CommandFactory>::command()),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            console::note(escape_control(&format!("bench: {error:#}")));
+            output::console::note(escape_control(&format!("bench: {error:#}")));
             if error.is::<Regression>() {
                 return ExitCode::from(Regression::EXIT_STATUS);
             }

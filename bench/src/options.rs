@@ -1,5 +1,9 @@
 //! The command line.
 
+pub(crate) mod input_file;
+pub(crate) mod quantity;
+pub(crate) mod workload;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,16 +15,15 @@ use ringlog::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_secon
 use ringlog::client::ClientProperties;
 
 use crate::agents::{AgentArgs, DriverArgs};
-use crate::backlog::Backlog;
-use crate::baseline::BaselineArgs;
-use crate::disk_bytes::DiskArgs;
-use crate::groups::GroupsArgs;
-use crate::payload::PAYLOAD_SIZE_MIN;
-use crate::payload_pool::PayloadArgs;
-use crate::quantity;
-use crate::sweep::SweepArgs;
-use crate::transactions::TransactionSize;
-use crate::workload::WorkloadFile;
+use crate::commands::groups::GroupsArgs;
+use crate::commands::sweep::SweepArgs;
+use crate::load::backlog::Backlog;
+use crate::load::transactions::TransactionSize;
+use crate::measurement::disk_bytes::DiskArgs;
+use crate::options::workload::WorkloadFile;
+use crate::output::baseline::BaselineArgs;
+use crate::records::payload::PAYLOAD_SIZE_MIN;
+use crate::records::payload_pool::PayloadArgs;
 
 /// Benchmark an embedded Ringlog broker or any Kafka cluster, and compare the result with the
 /// limits of this machine
@@ -48,9 +51,9 @@ pub(crate) enum Command {
     /// Measure the group coordinator and the log cleaner of an external broker
     Groups(GroupsArgs),
     /// Run the same workloads on several brokers in alternation, and report their ratios
-    Compare(Box<crate::compare::CompareArgs>),
+    Compare(Box<crate::commands::compare::CompareArgs>),
     /// Produce to an external broker with Kafka's Java client or librdkafka, and report as JSON
-    Client(Box<crate::compare::ClientArgs>),
+    Client(Box<crate::commands::compare::ClientArgs>),
     /// Generate load for a `produce`, `e2e` or `sweep` that names this machine in --agents
     Agent(AgentArgs),
     /// Write the man pages to a directory
@@ -568,7 +571,7 @@ mod tests {
         let Command::Produce(args) = headline.command else {
             panic!("produce");
         };
-        let options = crate::producer::options(&args.run.properties().unwrap()).unwrap();
+        let options = crate::load::producer::options(&args.run.properties().unwrap()).unwrap();
         assert!(options.is_idempotent && options.acks == ringlog::client::Acks::All);
         for good in [
             "bench produce --acks -1 --class p --verify --json",

@@ -7,29 +7,29 @@ use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
 
-use super::acl::{self, AclArgs};
 use super::cluster::{self, ClusterArgs};
 use super::completions::{self, CompletionsArgs};
 use super::config::{self, ConfigCommand};
 use super::consume::{self, ConsumeArgs};
-use super::escapes::escape_control;
 use super::format::{self, FormatArgs};
 use super::group::{self, GroupArgs};
 use super::log::{self, LogArgs};
-use super::log_output::LogOutput;
 use super::man::ManArgs;
 use super::monitor::{self, MonitorArgs};
 use super::produce::{self, ProduceArgs};
 use super::profile::{self, ProfileArgs};
-use super::quota::{self, QuotaArgs};
-use super::signals::Stopped;
+use super::security::acl::{self, AclArgs};
+use super::security::quota::{self, QuotaArgs};
+use super::security::user::{self, UserArgs};
 use super::sim::{self, SimArgs};
 use super::start::{self, ConfigArgs};
+use super::terminal::escapes::escape_control;
+use super::terminal::log_output::LogOutput;
+use super::terminal::signals::Stopped;
 use super::top::{self, TopArgs};
 use super::topic::{self, TopicArgs};
 use super::transaction::{self, TransactionArgs};
 use super::tune::{self, TuneArgs};
-use super::user::{self, UserArgs};
 
 #[derive(Parser)]
 #[command(name = "ringlog", version, about = "A Kafka-compatible event log")]

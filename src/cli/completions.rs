@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{Args, Command, ValueEnum};
 use clap_complete::{Shell, generate};
 
-use super::output::Output;
+use super::terminal::output::Output;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct CompletionsArgs {

@@ -6,11 +6,11 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::client_properties::WithProperties;
-use super::output::Output;
-use super::session::{self, ServerArgs, Session};
+use super::client::properties::WithProperties;
+use super::client::session::{self, ServerArgs, Session};
+use super::terminal::output::Output;
 use super::time_options::setting_value;
-use super::topic_suggestion::with_suggestion;
+use super::topic::suggestion::with_suggestion;
 use crate::client::{Admin, AnyTarget, ClientRole, ConfigEdit, ConfigEntry, ConfigTarget};
 use crate::config::ConfigSource;
 

@@ -3,6 +3,7 @@
 mod group;
 mod output;
 mod queue;
+mod record_format;
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -16,13 +17,13 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures_lite::future::or;
 
-use super::client_properties::{PropertyArgs, PropertyOption};
-use super::escapes::{escape_control, unescape};
-use super::output::Output;
-use super::record_format::RecordFormat;
-use super::session::{self, ServerArgs, Session};
+use self::record_format::RecordFormat;
+use super::client::properties::{PropertyArgs, PropertyOption};
+use super::client::session::{self, ServerArgs, Session};
+use super::terminal::escapes::{escape_control, unescape};
+use super::terminal::output::Output;
 use super::time_options::PointInTime;
-use super::topic_suggestion::with_suggestion;
+use super::topic::suggestion::with_suggestion;
 use crate::batch::Decompressor;
 use crate::client::{
     Admin, ClientError, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher,

@@ -12,9 +12,9 @@ use clap::Args;
 
 pub(super) use self::features::{FeatureLevel, level_name};
 use self::scram::ScramArgument;
-use super::escapes::escape_control;
-use super::output::Output;
 use super::start::ConfigArgs;
+use super::terminal::escapes::escape_control;
+use super::terminal::output::Output;
 use crate::config::{BrokerConfig, InitialVoters};
 use crate::io::{self, ReactorOptions};
 use crate::log_state::FirstQuorum;

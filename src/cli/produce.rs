@@ -11,12 +11,12 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, ValueEnum};
 use futures_lite::future::{or, pending};
 
-use super::client_properties::{PropertyArgs, PropertyOption};
-use super::escapes::unescape;
-use super::session::{self, ServerArgs, Session};
-use super::signals::SECOND_SIGNAL_AFTER;
+use super::client::properties::{PropertyArgs, PropertyOption};
+use super::client::session::{self, ServerArgs, Session};
+use super::terminal::escapes::unescape;
+use super::terminal::signals::SECOND_SIGNAL_AFTER;
 use super::time_options::parse_milliseconds;
-use super::topic_suggestion::with_suggestion;
+use super::topic::suggestion::with_suggestion;
 use crate::batch::Header;
 use crate::client::TransactionErrorKind::OutcomeUnknown;
 use crate::client::{

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 
 use self::shrink::{Attempt, shrink};
-use super::output::Output;
+use super::terminal::output::Output;
 use crate::sim::{
     Fault, Outcome, SeedOptions, Tally, faults_of, is_tiered_seed, run_seed, run_transaction_seed,
 };

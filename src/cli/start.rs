@@ -1,5 +1,8 @@
 //! `ringlog start`: the broker.
 
+mod directories;
+pub(super) mod security;
+
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,9 +12,8 @@ use clap::Args;
 use nix::libc::c_int;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
-use super::signals::FirstSignal;
+use super::terminal::signals::FirstSignal;
 use super::time_options::convert_durations;
-use super::{start_directories, start_security};
 use crate::config::{BrokerConfig, Inputs, decode_properties};
 use crate::io::StopSignal;
 use crate::security::machine;
@@ -101,8 +103,8 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 /// Runs the broker until SIGTERM, SIGINT or SIGHUP, or until it fails.
 pub(super) fn run(args: &ConfigArgs) -> Result<()> {
     let config = args.load()?;
-    start_directories::check_persistent(&config)?;
-    start_directories::log_upgrade_notices(&config);
+    directories::check_persistent(&config)?;
+    directories::log_upgrade_notices(&config);
     let stop = StopSignal::new();
     FirstSignal::register(&stop_signals(), &stop, FAREWELL)?;
     // Else a limit on the size of files ends the process; so the write fails, as on a full disk.
@@ -177,7 +179,7 @@ fn banner(info: &BrokerInfo, memory: crate::config::MemoryBudget, config: &Broke
     lines.push(format!("  {memory}"));
     lines.push(format!("  {}", config.io_budgets()));
     lines.extend(disk.iter().map(|line| format!("  {line}")));
-    let security = start_security::describe(config, listeners);
+    let security = security::describe(config, listeners);
     lines.extend(security.iter().map(|line| format!("  {line}")));
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "{}", lines.join("\n")).and_then(|()| out.flush());

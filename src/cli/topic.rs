@@ -1,24 +1,32 @@
 //! `ringlog topic`: create, list, describe, alter, add partitions, delete, delete records,
 //! describe producers, restore.
 
+mod delete_records;
+mod describe_producers;
+mod display;
+mod offsets;
+mod restore;
+pub(super) mod sizes;
+pub(super) mod suggestion;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 
-use super::client_properties::WithProperties;
+use self::delete_records::DeleteRecordsArgs;
+use self::describe_producers::DescribeProducersArgs;
+use self::display::Details;
+use self::offsets::Offsets;
+use self::restore::RestoreArgs;
+use self::sizes::Sizes;
+use self::suggestion::with_suggestion;
+use super::client::properties::WithProperties;
+use super::client::session::{self, ServerArgs, Session};
 use super::config::EditArgs;
-use super::delete_records::{self, DeleteRecordsArgs};
-use super::describe_producers::{self, DescribeProducersArgs};
-use super::output::Output;
-use super::session::{self, ServerArgs, Session};
+use super::terminal::output::Output;
 use super::time_options::setting_value;
-use super::topic_offsets::{self, Offsets};
-use super::topic_restore::{self, RestoreArgs};
-use super::topic_sizes::Sizes;
-use super::topic_suggestion::with_suggestion;
-use super::topic_text::{self, Details};
 use crate::client::{
     Admin, AnyTarget, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult,
 };
@@ -163,7 +171,7 @@ pub(super) fn run(args: &TopicArgs) -> Result<()> {
     let properties = args.server.load(&args.action.properties, &[])?;
     let action = args.action.action.clone();
     if let Action::Restore(args) = &action {
-        return topic_restore::run(args, &properties);
+        return restore::run(args, &properties);
     }
     session::run(&properties, ClientRole::Admin, move |session| {
         let action = action.clone();
@@ -181,11 +189,11 @@ async fn act(session: &Session, action: &Action) -> Result<()> {
     match action {
         Action::Create(args) => create(&admin, args).await?,
         Action::List { table: true, .. } => {
-            topic_text::list_table(&mut out, &admin.describe_topics(None).await?)?;
+            display::list_table(&mut out, &admin.describe_topics(None).await?)?;
         }
         Action::List { json, .. } => {
             for topic in admin.describe_topics(None).await? {
-                topic_text::list_line(&mut out, &topic, *json)?;
+                display::list_line(&mut out, &topic, *json)?;
             }
         }
         Action::Describe(args) => describe(&admin, args, &mut out).await?,
@@ -257,17 +265,17 @@ async fn describe(admin: &Admin, args: &DescribeArgs, out: &mut Output) -> Resul
         };
         if args.offsets || args.table {
             let is_tiered = sizes.as_ref().is_some_and(|it| it.is_tiered(&topic.name))
-                || topic_offsets::is_tiered(admin, topic).await?;
+                || offsets::is_tiered(admin, topic).await?;
             details.offsets = Some(Offsets::list(admin, topic, is_tiered).await?);
         }
         if args.table {
-            rows.extend(topic_text::partition_rows(topic, &details));
+            rows.extend(display::partition_rows(topic, &details));
         } else {
-            topic_text::describe(out, topic, &details, args.json)?;
+            display::describe(out, topic, &details, args.json)?;
         }
     }
     if !rows.is_empty() {
-        topic_text::partition_table(out, rows)?;
+        display::partition_table(out, rows)?;
     }
     out.flush()?;
     match described.iter().find(|topic| topic.error.is_error()) {

@@ -1,20 +1,33 @@
 //! What the broker reads, typed and checked as a whole.
 
+pub(super) mod cordon;
+pub(super) mod dynamic;
+pub(super) mod fetch_path;
+pub(super) mod ineffective;
+mod io_budgets;
+pub(super) mod listener;
+pub(super) mod memory;
+mod profiling;
+pub(super) mod shard_cpus;
+pub(super) mod together;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::types::NodeId;
 
+use self::cordon::CORDONED_LOG_DIRS;
+use self::listener::{HostPort, Listener};
 use super::cluster::ClusterConfig;
-use super::cordon::{self, CORDONED_LOG_DIRS};
+use super::cluster::host_share::HostShare;
+use super::coordinators::assignors;
 use super::error::ConfigErrors;
-use super::host_share::HostShare;
-use super::inputs::Inputs;
-use super::listener::{self, HostPort, Listener};
+use super::released::TopicConfig;
 use super::settings::{Settings, Source};
-use super::topic_config::TopicConfig;
-use super::{ScramUser, assignors, cluster_check, loader, security_check, tiering, together};
+use super::sources::inputs::Inputs;
+use super::sources::loader;
+use super::{ScramUser, cluster, security, tiering};
 
 /// `metrics.listener`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -122,9 +135,9 @@ impl BrokerConfig {
         settings.shard_cpus()?;
         let node_id = int(&settings, "node.id");
         let cluster = ClusterConfig::read(&settings, node_id);
-        cluster_check::check_on_load(&mut settings, node_id, &cluster)?;
+        cluster::check::check_on_load(&mut settings, node_id, &cluster)?;
         let (listeners, advertised_listeners) = client_listeners(&settings, &cluster)?;
-        security_check::check_on_load(&mut settings)?;
+        security::check::check_on_load(&mut settings)?;
         Ok(BrokerConfig {
             node_id,
             cluster_id: settings.text_if_set("cluster.id").map(str::to_owned),

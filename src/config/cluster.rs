@@ -2,12 +2,17 @@
 //!
 //! Reading never fails: entries that cannot be parsed are skipped. `cluster_check` reports them.
 
+pub(super) mod check;
+pub(super) mod host_share;
+pub(super) mod initial_voters;
+pub(super) mod replication;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::listener::{self, Listener};
-use super::security_check::INTER_BROKER_PROTOCOL;
+use super::broker::listener::{self, Listener};
+use super::security::check::INTER_BROKER_PROTOCOL;
 use super::settings::Settings;
 use super::{BrokerConfig, table};
 use crate::types::NodeId;

@@ -11,14 +11,15 @@
 
 use std::collections::BTreeMap;
 
-use super::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
+use super::broker::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
+use super::broker::ineffective;
 use super::key::{Key, Kind, Scope, Synonym};
-use super::listener_stores::{STORE_KEYS, StoreKey};
+use super::security::listener_stores::{STORE_KEYS, StoreKey};
 use super::settings::{Setting, Settings, Source, default_of};
+use super::table;
 use super::tiering::RESTORED_FROM;
 use super::topic::TopicSettings;
 use super::value::Value;
-use super::{ineffective, table};
 
 /// Where a value came from; the numbers are those of Kafka's `DescribeConfigsResponse`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::ineffective;
+use super::broker::ineffective;
 use super::kafka_names::{self, Rest};
 use super::key::{Key, Scope, Support, Valid};
 use super::table::{self, Theme};

@@ -1,7 +1,7 @@
 //! Kafka's broker keys that are not in the table, including those that Kafka has removed, grouped
 //! by the reason why they have no effect in Ringlog.
 
-use super::per_listener;
+use super::security::per_listener;
 
 /// What happens with a key of Kafka's that is not in the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,7 +5,8 @@
 //! - [`kafka_names`]: Kafka's other broker keys, with the reason why each has no effect.
 //! - [`decode_properties`] and [`properties`]: the encoding and syntax of `server.properties`.
 //! - [`jaas`] and [`regex`]: the Java syntaxes that values use.
-//! - [`images`]: the settings that the scripts of Kafka's container images derive.
+//! - [`sources`]: files, variables and providers, and what Kafka's container images derive.
+//! - [`broker`], [`cluster`], [`coordinators`], [`security`] and [`topic`]: typed settings by area.
 //! - [`tiering`]: the object store, and the rules for tiered topics.
 //! - [`Settings`]: the file, the environment and the `-o` overrides, validated against the table.
 //! - [`BrokerConfig`] and `TopicSettings`: the typed values that the rest of the broker reads.
@@ -26,96 +27,69 @@
 //! - A topic's overrides are stored as text in the metadata, so [`TopicConfig::resolve`] can be
 //!   called again when the broker's defaults change.
 
-mod assignors;
 mod broker;
 pub(crate) mod client_names;
 mod cluster;
-mod cluster_check;
-mod compaction;
-mod cordon;
+mod coordinators;
 mod describe;
 mod document;
-mod dynamic;
-mod encoding;
-mod environment;
 mod error;
-mod fetch_path;
-pub(crate) mod group_overrides;
-mod groups;
-mod host_share;
-mod images;
-mod ineffective;
-mod initial_voters;
-mod inputs;
-mod io_budgets;
 pub(crate) mod jaas;
 pub mod kafka_names;
 mod key;
-mod listener;
-mod listener_stores;
-mod loader;
-mod logins;
-mod memory;
-mod per_listener;
 pub(crate) mod previous_release;
-mod profiling;
 pub mod properties;
-pub(crate) mod providers;
 pub(crate) mod regex;
-mod replication;
+mod released;
 mod security;
-mod security_check;
 mod settings;
-mod shard_cpus;
-mod share;
-mod streams;
+mod sources;
 pub mod table;
 #[cfg(test)]
 mod tests;
 mod tiering;
-mod together;
 mod topic;
-mod topic_config;
-mod transactions;
-mod unknown;
 mod value;
-mod zookeeper;
 
+pub(crate) use broker::cordon::CORDONED_LOG_DIRS;
+pub(crate) use broker::dynamic::alterable_broker_key;
+pub use broker::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
+pub use broker::fetch_path::FetchPath;
+pub use broker::listener::{HostPort, Listener};
+pub use broker::memory::MemoryBudget;
+pub(crate) use broker::shard_cpus::ShardCpus;
 pub use broker::{BrokerConfig, MetricsListener};
 pub(crate) use cluster::ClusterConfig;
 #[cfg(test)]
 pub(crate) use cluster::QuorumVoter;
-pub(crate) use compaction::{CleanerConfig, CompactionConfig};
-pub(crate) use cordon::CORDONED_LOG_DIRS;
+pub(crate) use cluster::initial_voters::{InitialVoter, InitialVoters, VOTER_COUNT_MAX};
+pub(crate) use cluster::replication::{ReplicationRates, Throttled, allows_unclean_election};
+pub(crate) use coordinators::group_overrides;
+pub(crate) use coordinators::groups::{GroupSettings, ServerAssignor};
+pub(crate) use coordinators::share::{
+    DeadLetterTopic, ShareGroupSettings, ShareOffsetReset, ShareSettings,
+};
+pub(crate) use coordinators::streams::{STREAMS_ASSIGNOR, StreamsSettings};
+pub(crate) use coordinators::transactions::TransactionSettings;
 pub use describe::{ConfigSource, Described, DescribedSynonym, TopicDescription};
 pub use document::document;
-pub(crate) use dynamic::alterable_broker_key;
-pub use dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
-pub(crate) use encoding::as_java_reads;
-pub use encoding::decode_properties;
 pub use error::{ConfigError, ConfigErrors, InvalidBrokerConfig, InvalidTopicConfig, Place};
-pub use fetch_path::FetchPath;
-pub(crate) use groups::{GroupSettings, ServerAssignor};
-pub(crate) use images::ScramUser;
-pub(crate) use initial_voters::{InitialVoter, InitialVoters, VOTER_COUNT_MAX};
-pub(crate) use inputs::{Host, Inputs, Variables};
 pub use key::{Key, Kind, Scope, Support, Synonym, Valid};
-pub use listener::{HostPort, Listener};
-pub(crate) use listener_stores::StoreKey;
-pub use memory::MemoryBudget;
-pub(crate) use replication::{ReplicationRates, Throttled, allows_unclean_election};
+pub use released::TopicConfig;
+pub(crate) use security::listener_stores::StoreKey;
 pub(crate) use security::{AuthorizerConfig, SecurityProperties, SecurityProtocol};
 pub use settings::{Setting, Settings, Source};
-pub(crate) use shard_cpus::ShardCpus;
-pub(crate) use share::{DeadLetterTopic, ShareGroupSettings, ShareOffsetReset, ShareSettings};
-pub(crate) use streams::{STREAMS_ASSIGNOR, StreamsSettings};
+pub(crate) use sources::encoding::as_java_reads;
+pub use sources::encoding::decode_properties;
+pub(crate) use sources::images::ScramUser;
+pub(crate) use sources::inputs::{Host, Inputs, Variables};
+pub(crate) use sources::providers;
+pub(crate) use sources::unknown::looks_like_a_key;
 pub(crate) use tiering::{
     REMOTE_STORAGE_ENABLE, RESTORED_FROM, RemoteSettings, RestoreSource, STORE_URL, StoreLocation,
     StoreSettings, TieringConfig, check_tiering, is_tiered,
 };
 pub(crate) use topic::TopicSettings;
+pub(crate) use topic::compaction::{CleanerConfig, CompactionConfig};
 pub use topic::{AckClass, CleanupPolicy, StoredCompression, TimestampType};
-pub use topic_config::TopicConfig;
-pub(crate) use transactions::TransactionSettings;
-pub(crate) use unknown::looks_like_a_key;
 pub use value::{Secret, VALUE_SIZE_MAX, Value};

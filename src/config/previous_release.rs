@@ -1,7 +1,7 @@
 //! The stored settings that release 0.2.0 understands. It would leave the others out, so that the
 //! nodes of a mixed cluster would apply different settings.
 
-use super::dynamic::alterable_broker_key;
+use super::broker::dynamic::alterable_broker_key;
 use super::key::Kind;
 use super::tiering::REMOTE_STORAGE_ENABLE;
 use super::{kafka_names, table};

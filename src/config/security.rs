@@ -1,12 +1,18 @@
 //! The security protocol and the TLS and SASL properties of each listener, and the authorizer.
 
+pub(super) mod check;
+pub(super) mod listener_stores;
+pub(super) mod logins;
+pub(super) mod per_listener;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::broker::listener;
 use super::cluster::{CONTROLLER_NAMES, OwnListeners};
 use super::settings::{Setting, Settings};
 use super::value::Value;
-use super::{BrokerConfig, listener, table};
+use super::{BrokerConfig, table};
 
 pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";

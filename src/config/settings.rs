@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::error::{ConfigError, ConfigErrors, Place, printable};
-use super::inputs::Inputs;
 use super::key::{Key, Scope};
-use super::logins::FileLogin;
-use super::per_listener::ListenerKey;
+use super::security::logins::FileLogin;
+use super::security::per_listener::ListenerKey;
+use super::sources::inputs::Inputs;
+use super::sources::loader;
 use super::value::Value;
-use super::{ScramUser, loader, table};
+use super::{ScramUser, table};
 
 /// Where a value came from; DescribeConfigs shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]

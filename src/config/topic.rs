@@ -1,12 +1,14 @@
 //! What a topic's partitions do, from the topic's overrides and the broker's defaults.
 
+pub(super) mod compaction;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::compaction::CompactionConfig;
+use self::compaction::CompactionConfig;
+use super::cluster::replication::ThrottledReplicas;
 use super::error::InvalidTopicConfig;
 use super::key::{Key, Scope};
-use super::replication::ThrottledReplicas;
 use super::settings::{Setting, Settings, Source, default_of};
 use super::table;
 use super::tiering::TieringConfig;

@@ -16,7 +16,7 @@ mod corruption;
 mod damage;
 mod device_flush;
 mod directories;
-#[path = "../it/exposition.rs"]
+#[path = "../it/harness/exposition.rs"]
 mod exposition;
 mod fetch_sessions;
 mod frames;

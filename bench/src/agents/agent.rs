@@ -13,15 +13,15 @@ use ringlog::client::ClientProperties;
 
 use super::link::{Link, Secret, with_port};
 use super::messages::{Hello, Job, Order, Outcome, Reply, Status};
-use crate::bottleneck::Busiest;
-use crate::client_threads::ClientThreads;
-use crate::console;
-use crate::end_to_end::Group;
-use crate::host::{BrokerCpu, CpuMeter};
-use crate::interrupt::Interrupt;
+use crate::load::client_threads::ClientThreads;
+use crate::load::end_to_end::Group;
+use crate::load::interrupt::Interrupt;
+use crate::load::producer::ProducePlan;
 use crate::load::{LoadPlan, LoadState, watch_with};
-use crate::payload_pool::PayloadPool;
-use crate::producer::ProducePlan;
+use crate::measurement::bottleneck::Busiest;
+use crate::measurement::host::{BrokerCpu, CpuMeter};
+use crate::output::console;
+use crate::records::payload_pool::PayloadPool;
 
 /// Further connections are closed at once.
 const CONNECTION_COUNT_MAX: usize = 64;

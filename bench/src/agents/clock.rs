@@ -39,7 +39,7 @@ impl ClockOffset {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::payload::next_random;
+    use crate::records::payload::next_random;
 
     #[test]
     fn the_estimate_follows_drift_but_not_queueing() {

@@ -16,12 +16,12 @@ use super::fleet::Fleet;
 use super::link::{Link, Secret, TIMEOUT, with_port};
 use super::messages::{Hello, Job, Order, Outcome, Reply};
 use super::report::AgentReport;
-use crate::client_threads::Results;
-use crate::clients;
-use crate::end_to_end::Group;
-use crate::group_consume::lock;
+use crate::commands::group_consume::lock;
+use crate::load::client_threads::Results;
+use crate::load::clients;
+use crate::load::end_to_end::Group;
+use crate::load::producer::ProducePlan;
 use crate::load::{Progress, Watched};
-use crate::producer::ProducePlan;
 
 const AGENT_COUNT_MAX: usize = 64;
 const ORDER_INTERVAL: Duration = Duration::from_millis(20);

@@ -15,8 +15,8 @@ use ring::rand::{SecureRandom, SystemRandom};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::input_file;
-use crate::payload_pool::POOL_SIZE_MAX;
+use crate::options::input_file;
+use crate::records::payload_pool::POOL_SIZE_MAX;
 
 /// A peer that is silent for this long is lost. It also bounds the whole handshake.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);

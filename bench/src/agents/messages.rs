@@ -6,10 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::client_threads::Results;
-use crate::end_to_end::GroupPart;
+use crate::load::client_threads::Results;
+use crate::load::end_to_end::GroupPart;
+use crate::load::producer::ProducePlan;
 use crate::load::{ConsumersEnd, Progress};
-use crate::producer::ProducePlan;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Hello {

@@ -7,11 +7,11 @@ use anyhow::Result;
 use clap::Args;
 
 use super::layout::{Layout, Move, id_list};
-use crate::cli::output::Output;
-use crate::cli::prompt::ask_to_proceed;
-use crate::cli::session::Session;
-use crate::cli::text::{or_dash, write_table};
-use crate::cli::topic_sizes::Sizes;
+use crate::cli::client::session::Session;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::prompt::ask_to_proceed;
+use crate::cli::terminal::text::{or_dash, write_table};
+use crate::cli::topic::sizes::Sizes;
 use crate::types::NodeId;
 
 /// The moves that a plan lists before a change. A dry run lists all.

@@ -10,8 +10,8 @@ use super::layout::{Layout, Scope};
 use super::mover::{Mover, POLL_INTERVAL, tell, until_stopped};
 use super::planner::Goal;
 use super::throttles::parse_rate;
-use crate::cli::client_properties::PropertyArgs;
-use crate::cli::session::{self, ServerArgs, Session};
+use crate::cli::client::properties::PropertyArgs;
+use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::client::{Admin, BrokerView, ClientRole};
 use crate::types::NodeId;
 

@@ -8,12 +8,12 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cli::client_properties::PropertyArgs;
+use crate::cli::client::properties::PropertyArgs;
+use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::format::level_name;
-use crate::cli::output::Output;
-use crate::cli::prompt::ask_to_proceed;
-use crate::cli::session::{self, ServerArgs, Session};
-use crate::cli::text::{write_json, write_table};
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::prompt::ask_to_proceed;
+use crate::cli::terminal::text::{write_json, write_table};
 use crate::client::{Admin, ClientRole, FeatureView};
 use crate::protocol::{METADATA_LEVEL, METADATA_VERSION};
 use crate::types::NodeId;

@@ -11,10 +11,10 @@ use futures_lite::future::or;
 use super::confirm::{ConfirmArgs, Plan, copy_size, counted, partition_size, size_text};
 use super::layout::{Layout, Move, Scope, id_list};
 use super::throttles::{self, Unused};
-use crate::cli::escapes::escape_control;
-use crate::cli::log_output::LogOutput;
-use crate::cli::session::Session;
-use crate::cli::topic_sizes::Sizes;
+use crate::cli::client::session::Session;
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::log_output::LogOutput;
+use crate::cli::topic::sizes::Sizes;
 use crate::client::{Admin, Election, PartitionChanges};
 use crate::types::{KafkaErrorCode, Monotonic, NodeId, TopicPartition};
 

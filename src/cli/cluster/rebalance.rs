@@ -10,9 +10,9 @@ use super::layout::{Layout, Move, Scope};
 use super::mover::{BATCH_SIZE_MAX, Mover, all_changed, tell, until_stopped};
 use super::planner::Goal;
 use super::throttles::{Unused, parse_rate};
-use crate::cli::client_properties::PropertyArgs;
-use crate::cli::session::{self, ServerArgs, Session};
-use crate::cli::topic_sizes::Sizes;
+use crate::cli::client::properties::PropertyArgs;
+use crate::cli::client::session::{self, ServerArgs, Session};
+use crate::cli::topic::sizes::Sizes;
 use crate::client::{Admin, ClientRole};
 
 #[derive(Args, Clone, Debug)]

@@ -7,10 +7,10 @@ use clap::Args;
 
 use super::confirm::counted;
 use super::layout::id_list;
-use crate::cli::output::Output;
-use crate::cli::prompt::ask_to_proceed;
-use crate::cli::signals::FirstSignal;
 use crate::cli::start::ConfigArgs;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::prompt::ask_to_proceed;
+use crate::cli::terminal::signals::FirstSignal;
 use crate::config::BrokerConfig;
 use crate::io::{self, Reactor, ReactorOptions};
 use crate::shard::QuorumRecovery;

@@ -9,11 +9,11 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::layout::{Layout, id_list};
-use crate::cli::client_properties::PropertyArgs;
-use crate::cli::escapes::escape_control;
-use crate::cli::output::Output;
-use crate::cli::session::{self, ServerArgs, Session};
-use crate::cli::text::{or_dash, write_json, write_table};
+use crate::cli::client::properties::PropertyArgs;
+use crate::cli::client::session::{self, ServerArgs, Session};
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::{or_dash, write_json, write_table};
 use crate::client::{Admin, ClientRole, PartitionView, QuorumMember, QuorumView};
 use crate::types::{NodeId, Offset, Timestamp, TopicPartition};
 

@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
 
-use crate::cli::record_format::RecordFormat;
+use crate::cli::consume::record_format::RecordFormat;
 use crate::client::ConsumerRecord;
 
 /// The most that a writable pipe takes without blocking (`PIPE_BUF`), in bytes.

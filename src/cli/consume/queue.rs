@@ -8,9 +8,9 @@ use futures_lite::future::or;
 
 use super::output::{RecordOutput, check_reader};
 use super::{ConsumeArgs, Start, ended_by_signal, outlast_outages};
-use crate::cli::escapes::escape_control;
-use crate::cli::record_format::RecordFormat;
-use crate::cli::session::{self, Session};
+use crate::cli::client::session::{self, Session};
+use crate::cli::consume::record_format::RecordFormat;
+use crate::cli::terminal::escapes::escape_control;
 use crate::client::{
     AcknowledgeType, AcknowledgementMode, Admin, ClientProperties, ClientRole, ConfigEdit,
     ConsumerError, ShareConsumer, ShareConsumerOptions, ShareRecord, StartOffset,

@@ -9,11 +9,11 @@ use serde_json::json;
 use super::describe::{self, DescribeArgs};
 use super::partitions::{self, Selection};
 use super::reset::{self, ResetArgs};
-use crate::cli::client_properties::WithProperties;
-use crate::cli::escapes::escape_control;
-use crate::cli::output::Output;
-use crate::cli::session::{self, ServerArgs, Session};
-use crate::cli::text::{Failures, or_dash, write_json, write_table};
+use crate::cli::client::properties::WithProperties;
+use crate::cli::client::session::{self, ServerArgs, Session};
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::{Failures, or_dash, write_json, write_table};
 use crate::client::{Admin, ClientRole};
 
 const STATES: [&str; 7] = [

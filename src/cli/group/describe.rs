@@ -9,9 +9,9 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::share::{self, Figures};
-use crate::cli::escapes::escape_control;
-use crate::cli::output::Output;
-use crate::cli::text::{Failures, or_dash, write_json, write_table};
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::{Failures, or_dash, write_json, write_table};
 use crate::client::{
     Admin, ConfigTarget, GroupDescription, GroupError, GroupMember, PartitionLag, TopicView,
 };

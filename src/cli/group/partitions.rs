@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, bail};
 
-use crate::cli::topic_suggestion::with_suggestion;
+use crate::cli::topic::suggestion::with_suggestion;
 use crate::client::{Admin, ClientError};
 use crate::types::{PartitionIndex, TopicPartition};
 

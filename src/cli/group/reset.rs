@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::partitions::{self, Selection};
 use super::share::describe_any;
-use crate::cli::escapes::escape_control;
-use crate::cli::output::Output;
-use crate::cli::text::{Failures, or_dash, write_json, write_table};
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::{Failures, or_dash, write_json, write_table};
 use crate::cli::time_options::PointInTime;
 use crate::client::{Admin, GroupError, GroupOffset, OffsetSpec, PartitionResults};
 use crate::types::{Offset, Timestamp, TopicPartition, parse_duration};

@@ -9,8 +9,8 @@ use std::io::Write;
 use serde_json::{Value, json};
 
 use super::describe::seconds_text;
-use crate::cli::escapes::escape_control;
-use crate::cli::text::{or_dash, write_table};
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::text::{or_dash, write_table};
 use crate::client::{Admin, GroupDescription, GroupError, PartitionLag};
 use crate::http::{Url, percent_encode};
 use crate::metrics::{SharePartitionMetrics, ShareScrape};

@@ -16,7 +16,7 @@ use crate::batch::{
     BatchHeader, BatchView, Codec, ControlRecord, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
     RecordIter, ScanEnd, TimestampType,
 };
-use crate::cli::output::Output;
+use crate::cli::terminal::output::Output;
 use crate::inspect::{
     BatchWalk, FileKind, Files, JournalContents, StoredBatch, manifest_base_offset,
     read_small_file, written_at_most,

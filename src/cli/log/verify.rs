@@ -12,7 +12,7 @@ use super::args::VerifyArgs;
 use super::disk_files::DiskFiles;
 use super::line::{Line, Style};
 use super::quorum;
-use crate::cli::output::Output;
+use crate::cli::terminal::output::Output;
 use crate::inspect::{
     FileKind, Files, Finding, PartitionOptions, Report, Severity, Summary, read_small_file,
     verify_log_directory, verify_partition,

@@ -1,5 +1,5 @@
 use super::*;
-use crate::cli::signals::FirstSignal;
+use crate::cli::terminal::signals::FirstSignal;
 use crate::client::Producer;
 use crate::client::tests::scripted_broker::{TOPIC, client, with_broker};
 use crate::io::StopSignal;

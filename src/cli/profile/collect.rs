@@ -8,8 +8,8 @@ use anyhow::{Result, anyhow, bail, ensure};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::findings::{Failure, Findings};
-use crate::cli::nodes::{Node, Nodes, in_parallel};
-use crate::cli::signals::FirstSignal;
+use crate::cli::client::nodes::{Node, Nodes, in_parallel};
+use crate::cli::terminal::signals::FirstSignal;
 use crate::io::StopSignal;
 use crate::profile::{Filter, Followers, Profile, ProfileClient, Stacks, WindowId};
 

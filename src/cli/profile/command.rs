@@ -8,10 +8,10 @@ use clap::Args;
 
 use super::files::FileArgs;
 use super::{collect, text};
-use crate::cli::escapes::escape_control;
-use crate::cli::nodes::NodeArgs;
-use crate::cli::output::Output;
-use crate::cli::text::write_json;
+use crate::cli::client::nodes::NodeArgs;
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::write_json;
 use crate::cli::time_options::parse_seconds;
 use crate::profile::{CPU_TIME_MAX, Filter, WINDOW_TIME_MAX, parse_api};
 use crate::protocol::Api;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::cli::nodes::{Node, Nodes};
+use crate::cli::client::nodes::{Node, Nodes};
 use crate::profile::{Cause, Disk, Filter, Profile, SlowRequest, SlowRequests, Stacks};
 use crate::types::NodeId;
 

@@ -3,7 +3,7 @@
 use inferno::flamegraph::{self, Options, TextTruncateDirection};
 
 use super::frames;
-use crate::cli::escapes::escape_control;
+use crate::cli::terminal::escapes::escape_control;
 
 /// Draws folded stacks, weighted in microseconds, as SVG.
 pub fn draw(title: String, folded: &str) -> std::io::Result<Vec<u8>> {

@@ -4,8 +4,8 @@ use std::io::{Result, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::findings::{DATA_APIS, Findings, MainCause, Origin, is_data};
-use crate::cli::escapes::escape_control;
-use crate::cli::text::write_table;
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::text::write_table;
 use crate::metrics::Stage;
 use crate::profile::{Activity, ApiProfile, Cause, Profile, SlowRequest, format_us};
 use crate::types::NodeId;

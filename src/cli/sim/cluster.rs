@@ -5,7 +5,7 @@ use std::io::Write;
 use anyhow::{Context, Result, bail};
 
 use super::{SimArgs, print_error};
-use crate::cli::output::Output;
+use crate::cli::terminal::output::Output;
 use crate::sim::{ClusterOptions, ClusterOutcome, Tally, run_cluster_seed};
 
 /// Runs the seeds until one fails.

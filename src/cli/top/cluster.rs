@@ -6,7 +6,7 @@ use super::sections::Totals;
 use super::state::State;
 use super::table::Kind::{Number, Text};
 use super::table::{Cell, Column, Table};
-use crate::cli::nodes::Node;
+use crate::cli::client::nodes::Node;
 
 const COLUMNS: &[Column] = &[
     ("NODE", Text),

@@ -8,8 +8,8 @@ use clap::Args;
 
 use super::cluster::Cluster;
 use super::{plain, terminal};
-use crate::cli::nodes::{Node, NodeArgs, discover, in_parallel};
-use crate::cli::output::Output;
+use crate::cli::client::nodes::{Node, NodeArgs, discover, in_parallel};
+use crate::cli::terminal::output::Output;
 use crate::client::ClientProperties;
 use crate::metrics::Activity;
 

@@ -2,7 +2,7 @@
 
 use super::table::Kind::{Bar, Name, Number, Text};
 use super::table::{Cell, Column, Table, age_text, number_text};
-use crate::cli::escapes::escape_control;
+use crate::cli::terminal::escapes::escape_control;
 use crate::metrics::{
     ACTIVITY_INTERVAL, Activity, ShardActivity, Stage, StageActivity, TOTAL_STAGE, Traffic,
 };

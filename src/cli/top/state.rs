@@ -6,7 +6,7 @@ use std::time::Duration;
 use ratatui::crossterm::event::KeyCode;
 
 use super::sections::{Section, Totals};
-use crate::cli::escapes::escape_control;
+use crate::cli::terminal::escapes::escape_control;
 use crate::metrics::Activity;
 
 /// Intervals that the charts keep: more than a chart has columns.

@@ -2,7 +2,7 @@
 
 use ratatui::text::Span;
 
-use crate::cli::escapes::escape_control;
+use crate::cli::terminal::escapes::escape_control;
 
 /// The width of a column of numbers, so that columns do not move when values change.
 const NUMBER_WIDTH: usize = 6;

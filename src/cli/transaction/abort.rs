@@ -7,9 +7,9 @@ use clap::Args;
 use serde_json::json;
 
 use super::list::open_json;
-use crate::cli::escapes::escape_control;
-use crate::cli::output::Output;
-use crate::cli::text::write_json;
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::write_json;
 use crate::client::Admin;
 
 #[derive(Args, Clone, Debug)]

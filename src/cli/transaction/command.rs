@@ -8,9 +8,9 @@ use clap::{Args, Subcommand};
 use super::abort::{self, AbortArgs};
 use super::describe::{self, DescribeArgs};
 use super::list::{self, ListArgs};
-use crate::cli::client_properties::WithProperties;
-use crate::cli::output::Output;
-use crate::cli::session::{self, ServerArgs, Session};
+use crate::cli::client::properties::WithProperties;
+use crate::cli::client::session::{self, ServerArgs, Session};
+use crate::cli::terminal::output::Output;
 use crate::client::{Admin, ClientRole};
 
 /// The arguments of `ringlog transaction`.

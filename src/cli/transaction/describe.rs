@@ -6,9 +6,9 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cli::escapes::escape_control;
-use crate::cli::output::Output;
-use crate::cli::text::{Failures, or_dash, write_json};
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::{Failures, or_dash, write_json};
 use crate::client::{Admin, TransactionDescription};
 use crate::io::Reactor;
 use crate::types::Timestamp;

@@ -6,8 +6,8 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cli::output::Output;
-use crate::cli::text::{write_json, write_table};
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::{write_json, write_table};
 use crate::cli::time_options::parse_milliseconds;
 use crate::client::{Admin, OpenTransaction, TransactionFilter};
 

@@ -10,9 +10,9 @@ use super::command::ConsentArgs;
 use super::finding::{Change, Finding, Status};
 use super::record::{Entry, RECORD, Record, RecordLock};
 use super::tree::Tree;
-use crate::cli::escapes::escape_control;
-use crate::cli::output::Output;
-use crate::cli::text::write_table;
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::write_table;
 
 pub(super) fn run(tree: &Tree, findings: &[Finding], consent: &ConsentArgs) -> Result<()> {
     let changes: Vec<&Change> = findings.iter().flat_map(|it| &it.changes).collect();

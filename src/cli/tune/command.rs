@@ -13,11 +13,11 @@ use super::host::Host;
 use super::io::{self, IoArgs};
 use super::tree::Tree;
 use super::{apply, checks, undo};
-use crate::cli::output::Output;
-use crate::cli::prompt::ask_to_proceed;
-use crate::cli::signals::FirstSignal;
 use crate::cli::start::ConfigArgs;
-use crate::cli::text::write_json;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::prompt::ask_to_proceed;
+use crate::cli::terminal::signals::FirstSignal;
+use crate::cli::terminal::text::write_json;
 
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct TuneArgs {

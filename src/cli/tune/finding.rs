@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::cli::escapes::escape_control;
+use crate::cli::terminal::escapes::escape_control;
 
 /// The report wraps reasons to fit a terminal of this width.
 const COLUMNS: usize = 80;

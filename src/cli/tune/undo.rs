@@ -9,8 +9,8 @@ use super::apply::{say, unseen_plan};
 use super::command::ConsentArgs;
 use super::record::{Entry, RECORD, Record, RecordLock};
 use super::tree::Tree;
-use crate::cli::output::Output;
-use crate::cli::text::write_table;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::text::write_table;
 
 enum Step {
     Restore,

@@ -256,7 +256,9 @@ fn every_ineffective_key_is_stored_described_and_warned_about_once() {
     let before = started(&[]);
     let per_listener = ["max.connections", "max.connection.creation.rate"];
     let per_listener = per_listener.map(|key| format!("listener.name.plaintext.{key}"));
-    let names = super::super::ineffective::KEYS.iter().map(|key| key.name);
+    let names = crate::config::broker::ineffective::KEYS
+        .iter()
+        .map(|key| key.name);
     for name in names.chain(per_listener.iter().map(String::as_str)) {
         let text = if name.ends_with("enable") {
             "false"

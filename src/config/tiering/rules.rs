@@ -5,14 +5,14 @@
 //! setting that is no longer valid, and a topic that lost `remote.storage.enable` in this way would
 //! hide its remote data and delete local segments that were never uploaded.
 
-use super::super::dynamic::Overrides;
 use super::super::settings::Settings;
-use super::super::together::{Mistake, retention_time_key};
 use super::super::topic::TopicSettings;
 use super::store::has_store;
 use super::topic::{
     BY_SIZE, BY_TIME, COPY_DISABLE, DELETE_ON_DISABLE, Limits, REMOTE_STORAGE_ENABLE, SAME_AS_TOTAL,
 };
+use crate::config::broker::dynamic::Overrides;
+use crate::config::broker::together::{Mistake, retention_time_key};
 
 const NO_STORE: &str = "Tiered Storage functionality is disabled in the broker. Topic cannot be \
     configured with remote log storage.";

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::dynamic::Overrides;
 use super::super::settings::Settings;
 use super::restore_source::{RESTORED_FROM, RestoreSource};
+use crate::config::broker::dynamic::Overrides;
 
 pub(crate) const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 pub(super) const COPY_DISABLE: &str = "remote.log.copy.disable";

@@ -1,0 +1,319 @@
+use std::collections::BTreeMap;
+
+use clap::Parser;
+use serde_json::{Value, json};
+
+use super::figures::Figure;
+use super::markdown::{self, BEGIN, END};
+use super::options::{self, CompareArgs};
+use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
+use super::statistics::{Spread, ratios};
+use super::workloads::{self, WORKLOADS};
+use super::{brokers, page, rounds, tables, validity};
+use crate::options::{Cli, Command};
+
+fn parse(line: &str) -> Result<CompareArgs, clap::Error> {
+    let words = ["bench", "compare"].into_iter();
+    match Cli::try_parse_from(words.chain(line.split_whitespace()))?.command {
+        Command::Compare(args) => Ok(*args),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Three rounds of two workloads. The first broker has `name`, and the second is the baseline.
+fn sample(name: &str) -> Comparison {
+    let reports = |rates: [f64; 3], cpu: Option<f64>| -> Vec<Value> {
+        let report = |rate: f64| {
+            json!({
+                "rate": {"mb_per_s": rate},
+                "cpu": {"broker_ms_per_mb": cpu},
+                "timeline": [{"t_s": 1.0, "mb_per_s": rate}, {"t_s": 2.0, "mb_per_s": rate}],
+            })
+        };
+        rates.map(report).to_vec()
+    };
+    let workload = |workload: &str, own, other| WorkloadResult {
+        name: workload.to_owned(),
+        title: workload.to_owned(),
+        disk_mode: Some("power-safe".to_owned()),
+        reference: (workload == "many").then(|| "few".to_owned()),
+        figures: vec![Figure::MbPerS, Figure::CpuMsPerMb],
+        reports: BTreeMap::from([
+            (name.to_owned(), reports(own, Some(2.0))),
+            ("other".to_owned(), reports(other, None)),
+        ]),
+        ..WorkloadResult::default()
+    };
+    let broker = |name: &str, is_started| BrokerFacts {
+        name: name.to_owned(),
+        is_started,
+        ..BrokerFacts::default()
+    };
+    Comparison {
+        format_version: FORMAT_VERSION,
+        brokers: vec![broker(name, true), broker("other", false)],
+        baseline: "other".to_owned(),
+        disk_mb_per_s: BTreeMap::from([("power-safe".to_owned(), vec![500.0, 800.0, 700.0])]),
+        workloads: vec![
+            workload("few", [200.0, 400.0, 600.0], [100.0, 400.0, 150.0]),
+            workload("many", [100.0, 300.0, 300.0], [200.0, 400.0, 300.0]),
+        ],
+        ..Comparison::default()
+    }
+}
+
+#[test]
+fn a_spread_is_the_median_and_the_range() {
+    let text = |values: &[f64]| Spread::of(values.iter().copied()).map(|it| it.to_string());
+    assert_eq!(text(&[9.0, 1.0, 2.0]).unwrap(), "2.00 (1.00–9.00)");
+    assert_eq!(text(&[40.0, 10.0, 20.0, 90.0]).unwrap(), "30.0 (10.0–90.0)");
+    assert_eq!(text(&[1234.5, f64::NAN, f64::INFINITY]).unwrap(), "1,235");
+    assert_eq!(text(&[0.0123]).unwrap(), "0.012");
+    assert_eq!(text(&[]), None);
+}
+
+#[test]
+fn a_round_without_both_values_has_no_ratio() {
+    let dividends = [Some(6.0), None, Some(1.0), Some(0.0), Some(1.0)];
+    let divisors = [Some(2.0), Some(1.0), Some(0.0), Some(0.0), None];
+    let expected = [Some(3.0), None, None, None, None];
+    assert_eq!(ratios(&dividends, &divisors), expected);
+}
+
+#[test]
+fn rows_pair_the_runs_of_a_round() {
+    let table = tables::figures(&sample("own"));
+    let line =
+        |row: &Vec<tables::Cell>| Vec::from_iter(row.iter().map(|it| it.starred())).join("|");
+    let lines: Vec<String> = table.rows.iter().map(line).collect();
+    // The ratio of the medians in the first row would be 2.67.
+    let expected = [
+        "few|Throughput (MB/s)|400 (200–600)|150 (100–400)|2.00 (1.00–4.00)",
+        "|Broker CPU (ms/MB)|2.00 (2.00–2.00)||",
+        "|Share of the disk limit (%)|50.0 (25.0–75.0)||",
+        "many|Throughput (MB/s)|300 (100–300)|300 (200–400)|0.75 (0.50–1.00) *",
+        "|Broker CPU (ms/MB)|2.00 (2.00–2.00)||",
+        "|Share of the disk limit (%)|37.5 (12.5–37.5)||",
+        "|Throughput / own with 16 partitions|0.50 (0.50–0.75)|2.00 (1.00–2.00)|",
+    ];
+    assert_eq!(lines, expected);
+    assert_eq!(table.headings[2..], ["own", "other", "own / other"]);
+}
+
+#[test]
+fn every_broker_takes_every_position() {
+    let order = |count, round| Vec::from_iter(rounds::order(count, round));
+    assert_eq!([0, 1, 2].map(|it| order(2, it)), [[0, 1], [1, 0], [0, 1]]);
+    let three = [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]];
+    assert_eq!([0, 1, 2, 3].map(|it| order(3, it)), three);
+    assert_eq!(order(1, 5), [0]);
+}
+
+#[test]
+fn only_the_text_between_the_markers_changes() {
+    let document = format!("Use `{BEGIN}`.\n{BEGIN}\nold\n  {END} \nno newline");
+    let updated = markdown::replace(&document, "new\n").unwrap();
+    assert_eq!(updated, document.replace("old", "new"));
+    assert_eq!(markdown::replace(&updated, "new\n").unwrap(), updated);
+    let windows = format!("\u{feff}{BEGIN}\r\n{END}\r\n");
+    let expected = format!("\u{feff}{BEGIN}\r\na\r\nb\r\n{END}\r\n");
+    assert_eq!(markdown::replace(&windows, "a\nb\n").unwrap(), expected);
+    for lines in [
+        &[][..],
+        &[BEGIN],
+        &[END],
+        &[END, BEGIN],
+        &[BEGIN, BEGIN, END],
+        &[BEGIN, END, BEGIN, END],
+    ] {
+        let error = markdown::replace(&lines.join("\n"), "").unwrap_err();
+        assert!(error.to_string().contains(BEGIN), "{lines:?}");
+    }
+}
+
+#[test]
+fn names_stay_text_in_every_output() {
+    let mut comparison = sample("<b>|\u{1b}[2J");
+    comparison.warnings.push(format!("\n{END}\n"));
+    let generated = markdown::render(&comparison);
+    assert!(generated.contains(r"\<b\>\|"), "{generated}");
+    markdown::generated_range(&format!("{BEGIN}\n{generated}{END}")).unwrap();
+    assert!(!tables::text(&comparison).contains('\u{1b}'));
+    let mut comparison = sample("<script>");
+    comparison.workloads[0].title = "<script>".to_owned();
+    let svg = page::svg(&comparison).unwrap().unwrap();
+    for output in [page::html(&comparison).unwrap(), svg] {
+        assert!(output.contains("&lt;script&gt;") && !output.contains("<script>"));
+    }
+}
+
+#[test]
+fn a_saved_result_is_read_back() {
+    let comparison = sample("own");
+    let saved = comparison.to_json().unwrap();
+    assert_eq!(Comparison::parse(&saved).unwrap(), comparison);
+    let error = |text: &str| Comparison::parse(text).unwrap_err().to_string();
+    assert!(error(r#"{"format_version": 2}"#).contains("version 2"));
+    assert!(error(r#"{"rate": {}}"#).contains("no `format_version`"));
+}
+
+#[test]
+fn workloads_are_selected_with_their_references() {
+    let select = |names: &[&str], defaults_to_all| {
+        let names: Vec<String> = names.iter().copied().map(From::from).collect();
+        let selected = workloads::select(&names, defaults_to_all);
+        selected.map(|all| Vec::from_iter(all.iter().map(|it| it.name)))
+    };
+    let defaults = ["power-safe", "kill-safe", "kill-safe-20mb"];
+    assert_eq!(select(&[], false).unwrap(), defaults);
+    assert_eq!(select(&[], true).unwrap().len(), WORKLOADS.len());
+    assert_eq!(select(&["all"], false).unwrap().len(), WORKLOADS.len());
+    let selected = select(&["idle", "power-safe-1000", "idle"], true).unwrap();
+    assert_eq!(selected, ["power-safe", "power-safe-1000", "idle"]);
+    assert!(select(&["fast"], false).is_err());
+}
+
+#[test]
+fn every_workload_is_a_valid_command_and_is_documented() {
+    let runs = WORKLOADS.iter().map(|workload| (*workload, 0.1));
+    for (workload, seconds) in runs.chain(workloads::warm_up(WORKLOADS, 20.0)) {
+        let row = format!("`{}`", workload.name);
+        let lines = include_str!("../../../COMPARE.md").lines();
+        let mut first_cells = lines.filter_map(|line| line.split('|').nth(1));
+        assert!(first_cells.any(|cell| cell.contains(&row)), "{row}");
+        if let Some(command) = workload.command(seconds) {
+            let command = ["workers", "members"]
+                .iter()
+                .fold(command, |command, name| {
+                    command.replace(name, &format!("{name} --broker-pid 1"))
+                });
+            let command = command
+                .strip_prefix("groups ")
+                .map_or(command.clone(), |rest| format!("groups -b h:1 {rest}"));
+            let command = command.replace("client ", "client -b h:1 ");
+            let words = ["bench"].into_iter().chain(command.split(' '));
+            Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{command}: {error}"));
+        }
+    }
+    markdown::generated_range(include_str!("../../../RESULTS.md")).unwrap();
+}
+
+#[test]
+fn a_ringlog_option_has_three_optional_parts() {
+    let parts = |text| {
+        let option = options::ringlog(text).unwrap();
+        let (name, program) = (option.name, option.program);
+        let (name, program) = (name.unwrap_or_default(), program.unwrap_or_default());
+        format!(
+            "{name}|{}|{}",
+            program.display(),
+            option.overrides.join("|")
+        )
+    };
+    assert_eq!(parts("old=my builds/ringlog"), "old|my builds/ringlog|");
+    assert_eq!(parts("a/b=c/ringlog"), "|a/b=c/ringlog|");
+    assert_eq!(parts("ringlog -o a=1  -o b=2"), "|ringlog|a=1|b=2");
+    assert_eq!(parts("one shard=-o shards=1"), "one shard||shards=1");
+    assert_eq!(parts("-o shards=1"), "||shards=1");
+    assert_eq!(parts("default="), "default||");
+    for bad in ["=x", "a=x -o b", "a=x -o", "--kafka", "a=-o log.dirs=/"] {
+        options::ringlog(bad).expect_err(bad);
+    }
+    let merged = brokers::merge(&["a=1", "ab=2"], &["a=3".to_owned()]);
+    assert_eq!(merged, ["ab=2", "a=3"]);
+}
+
+#[test]
+fn the_baseline_is_the_broker_to_beat() {
+    let names = |line| {
+        let names = brokers::names(&parse(line).unwrap());
+        names.map(|(names, baseline)| format!("{} / {baseline}", names.join(",")))
+    };
+    for (line, expected) in [
+        ("", "Ringlog / Ringlog"),
+        ("--broker b=h:1 --kafka", "Ringlog,b,Kafka / Kafka"),
+        ("--broker b=h:1", "Ringlog,b / b"),
+        ("--ringlog x --ringlog y", "Ringlog 1,Ringlog 2 / Ringlog 1"),
+        ("--kafka --baseline Ringlog", "Ringlog,Kafka / Ringlog"),
+    ] {
+        assert_eq!(names(line).unwrap(), expected);
+    }
+    for bad in ["--no-ringlog", "--baseline x", "--kafka --broker Kafka=h:1"] {
+        names(bad).expect_err(bad);
+    }
+    for bad in [
+        "--kafka ../4.4",
+        "--kafka 3.9.0",
+        "--kafka --kafka-jars x",
+        "-k a=b",
+        "--broker h:1",
+        "--rounds 0",
+        "--seconds 0",
+        "--from x --kafka",
+    ] {
+        parse(bad).expect_err(bad);
+    }
+}
+
+#[test]
+fn short_and_cold_runs_have_flaws() {
+    let lasting = |seconds: f64| json!({"elapsed_s": seconds});
+    for (report, flaw_count) in [
+        (json!({"rate": lasting(2.99), "jit_compiler_percent": 9}), 0),
+        (json!({"rate": lasting(2.0), "jit_compiler_percent": 11}), 2),
+        (
+            json!({"rate": lasting(9.0), "verified": {"rate": lasting(0.5)}}),
+            1,
+        ),
+        (
+            json!({"rate": lasting(1.0), "verified": {"rate": lasting(4.0)}}),
+            0,
+        ),
+        (
+            json!({"latency_timelines": {"acknowledged": [{"t_s": 0.5}]}}),
+            1,
+        ),
+        (json!({"resident_extra_mb": 1}), 0),
+    ] {
+        assert_eq!(validity::flaws(&report).len(), flaw_count, "{report}");
+    }
+}
+
+#[test]
+fn an_excluded_run_has_neither_a_value_nor_a_ratio() {
+    let mut comparison = sample("own");
+    let reports = comparison.workloads[0].reports.get_mut("own").unwrap();
+    reports[2][validity::IS_EXCLUDED] = json!(true);
+    let row = comparison.rows().remove(0);
+    assert_eq!(row.values["own"].to_string(), "300 (200–400)");
+    assert_eq!(row.ratios["own"].to_string(), "1.50 (1.00–2.00)");
+}
+
+#[test]
+fn a_workload_runs_once_for_each_of_its_options() {
+    let selected = workloads::select(&["idle".into(), "commits".into()], false).unwrap();
+    let values = ["commits=--groups 1", "commits=--groups 2"].map(str::to_owned);
+    let varied = workloads::with_options(&selected, &values).unwrap();
+    let names = Vec::from_iter(varied.iter().map(|it| it.name));
+    assert_eq!(names, ["idle", "commits", "commits#2"]);
+    assert!(varied[2].command(3.0).unwrap().contains("--groups 2 "));
+    assert!(workloads::with_options(&selected[..1], &values).is_err());
+}
+
+#[test]
+fn doubtful_runs_get_warnings() {
+    let clean = json!({"cpu": {"steal_percent": 1}, "ended_by": null, "warnings": []});
+    assert!(rounds::doubts(&clean).is_empty());
+    let doubtful = json!({"steal_percent": 9, "ended_by": "--max-bytes 5", "warnings": ["slow"]});
+    let doubts = rounds::doubts(&doubtful).join("\n");
+    for part in ["slow", "steal time", "--max-bytes 5"] {
+        assert!(doubts.contains(part), "{doubts}");
+    }
+}
+
+#[test]
+fn credentials_stay_out_of_the_result() {
+    let settings = ["linger.ms=1", "ssl.key.password=abc"].map(str::to_owned);
+    let published = rounds::without_credentials(&settings);
+    assert_eq!(published, ["linger.ms=1", "ssl.key.password=[hidden]"]);
+}

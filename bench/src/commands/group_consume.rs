@@ -1,0 +1,235 @@
+//! `bench consume --group`: reads a topic through a consumer group, checked across rebalances.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, bail, ensure};
+use ringlog::client::{
+    AutoOffsetReset, Client, ClientProperties, ClientRole, Consumer, ConsumerOptions,
+    ConsumerRecord, ListenerResult, RebalanceListener,
+};
+use ringlog::io::Reactor;
+use ringlog::types::TopicPartition;
+
+use crate::commands::consume::{ReaderPlan, bounds};
+use crate::load::LoadState;
+use crate::load::clients;
+use crate::records::checker::{Checker, Faults};
+
+/// How often a member without records checks whether the run is over.
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_millis(5);
+
+/// The progress of each partition. All members share it, because partitions move between them.
+#[derive(Default)]
+pub(crate) struct GroupProgress {
+    partitions: OnceLock<Vec<Mutex<Partition>>>,
+    finished_count: AtomicUsize,
+}
+
+#[derive(Default)]
+struct Partition {
+    /// The high watermark at the start of the run.
+    end: i64,
+    is_at_end: bool,
+    is_finished: bool,
+    checker: Checker,
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns a group name that no earlier run has used.
+pub(crate) fn new_name() -> String {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    let now_ms = now.unwrap_or_default().as_millis();
+    format!("ringlog-bench-{now_ms}-{}", std::process::id())
+}
+
+/// Pauses assigned partitions until the measurement starts.
+#[derive(Clone, Default)]
+struct Gate {
+    is_open: Rc<Cell<bool>>,
+    has_joined: Rc<Cell<bool>>,
+}
+
+impl RebalanceListener for Gate {
+    async fn on_assigned(&self, consumer: &Consumer, added: &[TopicPartition]) -> ListenerResult {
+        self.has_joined.set(true);
+        if !self.is_open.get() {
+            consumer.pause(added)?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs one member until the group has read every partition. The caller closes `member`.
+pub(crate) async fn read(
+    reactor: &Reactor,
+    plan: &ReaderPlan,
+    group_id: &str,
+    member: &mut Option<Consumer>,
+) -> Result<Faults> {
+    let topic = plan.reading.topic.as_str();
+    let client = clients::connect(reactor, &plan.properties, ClientRole::Consumer).await?;
+    let count = client.topic(topic).await?.partitions.len() as i32;
+    let indexes: Vec<i32> = (0..count).collect();
+    let parts = bounds(&client, topic, &indexes).await?;
+    let partitions = plan.group.partitions.get_or_init(|| {
+        let partition = |end| Partition {
+            end,
+            ..Partition::default()
+        };
+        let ends = parts.values().map(|part| part.end);
+        ends.map(partition).map(Mutex::new).collect()
+    });
+    let consumer = member.insert(new_member(&client, &plan.properties, group_id)?);
+    let all: Vec<_> = (0..count)
+        .map(|it| TopicPartition::new(topic, it))
+        .collect();
+    ensure!(
+        consumer.committed(&all).await?.is_empty(),
+        "group `{group_id}` already has offsets for topic `{topic}`; specify another name, or none"
+    );
+    let membership = Membership {
+        topic,
+        partition_count: partitions.len(),
+        member_count: plan.reading.args.consumers,
+        poll_timeout: POLL_TIMEOUT,
+    };
+    join(&client, &plan.state, consumer, membership).await?;
+    let timeout = client.options().api_timeout;
+    let mut progress = (plan.state.records(), reactor.now());
+    let is_finished = || plan.group.finished_count.load(Ordering::Acquire) == partitions.len();
+    while !is_finished() && !plan.state.must_stop() {
+        let records = consumer.poll(POLL_TIMEOUT).await?;
+        check(plan, partitions, &records)?;
+        note_ends(plan, partitions, consumer).await?;
+        if plan.state.records() != progress.0 {
+            progress = (plan.state.records(), reactor.now());
+        } else if reactor.now() - progress.1 >= timeout {
+            // Records that are missing from a partition that was read to its end count as lost.
+            let Some(index) = partitions.iter().position(|it| !lock(it).is_at_end) else {
+                break;
+            };
+            bail!("no records arrived for {timeout:?}, although {topic}-{index} has more");
+        }
+    }
+    Ok(faults(reactor, plan, partitions))
+}
+
+/// Creates a member that reads from the start of each partition.
+pub(crate) fn new_member(
+    client: &Client,
+    properties: &ClientProperties,
+    group_id: &str,
+) -> Result<Consumer> {
+    let mut options = properties.consumer_options(ConsumerOptions::default())?;
+    options.group_id = Some(group_id.to_owned());
+    options.auto_offset_reset = AutoOffsetReset::Earliest;
+    Ok(Consumer::new(client, options)?)
+}
+
+/// What a group reads, and its size.
+pub(crate) struct Membership<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) partition_count: usize,
+    pub(crate) member_count: usize,
+    pub(crate) poll_timeout: Duration,
+}
+
+/// Waits until this member has its share of the partitions, and then for the other threads.
+pub(crate) async fn join(
+    client: &Client,
+    state: &LoadState,
+    consumer: &Consumer,
+    membership: Membership<'_>,
+) -> Result<()> {
+    let (count, member_count) = (membership.partition_count, membership.member_count);
+    let (reactor, timeout) = (client.reactor(), client.options().api_timeout);
+    let gate = Gate::default();
+    consumer.set_listener(gate.clone());
+    consumer.subscribe(&[membership.topic])?;
+    let share = count / member_count..=count.div_ceil(member_count);
+    let deadline = reactor.now() + timeout;
+    let mut is_ready = false;
+    while !state.is_started() {
+        consumer.poll(membership.poll_timeout).await?;
+        if !is_ready && gate.has_joined.get() && share.contains(&consumer.assignment().len()) {
+            is_ready = true;
+            state.set_ready();
+        }
+        ensure!(
+            is_ready || reactor.now() < deadline,
+            "the group is not balanced after {timeout:?}; check that it has no other members"
+        );
+    }
+    gate.is_open.set(true);
+    Ok(consumer.resume(&consumer.paused())?)
+}
+
+fn check(
+    plan: &ReaderPlan,
+    partitions: &[Mutex<Partition>],
+    records: &[ConsumerRecord],
+) -> Result<()> {
+    let sizes = records.iter().flat_map(|it| &it.value).map(|it| it.len());
+    let size = sizes.sum::<usize>();
+    plan.state.add(records.len() as u64, size as u64);
+    if plan.reading.args.no_check {
+        return Ok(());
+    }
+    for run in records.chunk_by(|a, b| a.partition == b.partition) {
+        let index = run[0].partition as u32;
+        let partition = partitions.get(index as usize);
+        let mut partition = lock(partition.context("the topic gained partitions during the run")?);
+        for record in run {
+            let value = record.value.as_deref();
+            partition.checker.record(index, record.offset, value);
+        }
+    }
+    Ok(())
+}
+
+/// Marks the member's partitions that are read to their end and lack no written record.
+async fn note_ends(
+    plan: &ReaderPlan,
+    partitions: &[Mutex<Partition>],
+    consumer: &Consumer,
+) -> Result<()> {
+    let written = plan.reading.written.as_ref();
+    let written = written.filter(|_| !plan.reading.args.no_check);
+    for key in consumer.assignment() {
+        // A partition with a lag has a position, so the lookup below does not wait.
+        let partition = partitions.get(key.partition as usize);
+        let Some((partition, _)) = partition.zip(consumer.lag(&key)) else {
+            continue;
+        };
+        let position = consumer.position(&key).await?;
+        let mut partition = lock(partition);
+        partition.is_at_end = position >= partition.end;
+        if partition.is_at_end
+            && !partition.is_finished
+            && written.is_none_or(|it| partition.checker.has_all(key.partition as u32, it))
+        {
+            partition.is_finished = true;
+            plan.group.finished_count.fetch_add(1, Ordering::AcqRel);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the faults of all partitions for the first member, and none for the others.
+fn faults(reactor: &Reactor, plan: &ReaderPlan, partitions: &[Mutex<Partition>]) -> Faults {
+    let mut faults = Faults::default();
+    if reactor.shard().index() == 0 && !plan.reading.args.no_check {
+        for (index, partition) in (0..).zip(partitions) {
+            let checker = std::mem::take(&mut lock(partition).checker);
+            faults.merge(checker.finish(&[index], plan.reading.written.as_ref()));
+        }
+    }
+    faults
+}

@@ -1,0 +1,10 @@
+//! The subcommands, each from its arguments to its report.
+
+pub(crate) mod compare;
+pub(crate) mod consume;
+pub(crate) mod group_consume;
+pub(crate) mod groups;
+pub(crate) mod latency;
+pub(crate) mod produce;
+mod queue_consume;
+pub(crate) mod sweep;

@@ -1,0 +1,712 @@
+//! `bench produce` and `bench e2e`: from the arguments to the report.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, bail, ensure};
+use ringlog::client::{Acks, ClientProperties, ClientRole};
+use ringlog::protocol::ApiKey;
+
+use crate::agents::{AgentReport, Remote};
+use crate::commands::consume::{self, Reading};
+use crate::commands::group_consume;
+use crate::commands::sweep::sustainable_rate;
+use crate::environment::local_cluster::{self, Cluster};
+use crate::environment::machine::{Machine, on_cpus};
+use crate::environment::target::{Target, inspect_host};
+use crate::environment::workspace::{Base, Manifest, Workspace};
+use crate::limits::appends::AppendPlan;
+use crate::limits::disk_baselines::DiskBaselines;
+use crate::limits::raw;
+use crate::load::client_threads::{ClientThreads, Results};
+use crate::load::clients;
+use crate::load::end_to_end::{Consumed, Group};
+use crate::load::interrupt::Interrupt;
+use crate::load::producer::{self, ProducePlan, Produced};
+use crate::load::sizing::{LocalBroker, Request, Sizing};
+use crate::load::transactions::Commits;
+use crate::load::{LoadPlan, LoadState, Watched, watch};
+use crate::measurement::bottleneck::{Bottleneck, Busiest};
+use crate::measurement::disk_bytes::DiskReport;
+use crate::measurement::explanation::{ClientTail, Explanation};
+use crate::measurement::host::{self, CpuMeter};
+use crate::measurement::latencies::Latencies;
+use crate::measurement::profiler::{Profiled, Profiler};
+use crate::measurement::stages::{self, StageReport};
+use crate::measurement::timeline;
+use crate::options::workload;
+use crate::options::{AckClass, EndToEndCommand, LoadArgs, ProduceArgs, ReadingArgs, Verify};
+use crate::output::baseline::{self, Baseline};
+use crate::output::console;
+use crate::output::html::units::binary_size;
+use crate::output::outputs::Outputs;
+use crate::output::progress::Phase;
+use crate::output::report::{self, CpuReport, ProduceReport, ProduceSettings, RateReport};
+use crate::records::checker::Written;
+use crate::records::payload::STAMPED_SIZE_MIN;
+use crate::records::payload_pool::PayloadPool;
+
+/// When the records of a run are read and verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadBack {
+    Never,
+    Afterwards(Verify),
+    /// By consumer groups of this many members, while they are produced. `None` derives the
+    /// number from the machine.
+    Concurrently(Option<usize>),
+}
+
+impl From<Option<Verify>> for ReadBack {
+    fn from(verify: Option<Verify>) -> ReadBack {
+        verify.map_or(ReadBack::Never, ReadBack::Afterwards)
+    }
+}
+
+impl ReadBack {
+    fn is_concurrent(self) -> bool {
+        matches!(self, ReadBack::Concurrently(_))
+    }
+
+    /// Fails if a value of `record_size` bytes has no room for what the readers need.
+    pub(crate) fn check_record_size(self, record_size: usize) -> Result<()> {
+        ensure!(
+            !self.is_concurrent() || record_size >= STAMPED_SIZE_MIN,
+            "--record-size must be at least {STAMPED_SIZE_MIN} to measure end-to-end latency, \
+             because each value carries the time at which it was due"
+        );
+        Ok(())
+    }
+}
+
+pub(crate) fn run_end_to_end(mut command: EndToEndCommand) -> Result<()> {
+    command.run.backlog_size = command.backlog;
+    let read_back = match &command.workload {
+        Some(path) => workload::apply(path, &mut command.run)?,
+        None => ReadBack::Concurrently(command.consumers),
+    };
+    run(&command.run, read_back)
+}
+
+pub(crate) fn run(args: &ProduceArgs, read_back: ReadBack) -> Result<()> {
+    read_back.check_record_size(args.record_size)?;
+    let properties = args.properties()?;
+    let saved = Baseline::load(&args.baseline)?;
+    let outputs = Outputs::open(&args.report.format, args.hdr_log.as_deref())?;
+    let outputs = outputs.with_flame(args.flame.as_deref())?;
+    let (mut args, interrupt) = (args.clone(), Interrupt::install()?);
+    if args.workload.as_ref().is_some_and(|it| it.is_rate_searched) {
+        args.rate = Some(sustainable_rate(&args, read_back, &properties, &interrupt)?);
+    }
+    let mut report = measure(&args, read_back, &properties, &interrupt)?;
+    let compared = saved.compare(&report).map(|it| report.baseline = it);
+    outputs.write(&report)?;
+    report.verified.as_ref().map_or(Ok(()), consume::verdict)?;
+    compared.and(baseline::verdict(&report.baseline))
+}
+
+/// Runs the load once, on a new topic.
+pub(crate) fn measure(
+    args: &ProduceArgs,
+    read_back: ReadBack,
+    properties: &ClientProperties,
+    interrupt: &Interrupt,
+) -> Result<ProduceReport> {
+    let external = Target::external(&args.load.broker, args.load.dir.as_deref(), properties)?;
+    let machine = Machine::detect();
+    let mut report = match external.filter(|_| args.load.brokers.is_none()) {
+        Some(target) => {
+            let run = Run::new(args, read_back, target.properties(), &machine, None)?;
+            run_external(&run, &target, interrupt)?
+        }
+        None if !args.load.driver.agents.is_empty() => {
+            bail!("--agents needs a cluster that they can reach; specify --bootstrap-server")
+        }
+        None => run_embedded(args, read_back, properties, &machine, interrupt)?,
+    };
+    report.limited_by = Bottleneck::of(&report);
+    Ok(report)
+}
+
+fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result<ProduceReport> {
+    let (args, topic) = (run.args, &run.topics[0]);
+    ensure!(
+        args.flame.is_none() || !target.metrics_urls().is_empty(),
+        "--flame found no metrics listener of a Ringlog broker; specify --metrics-url"
+    );
+    run.create_topics(target)?;
+    let outcome = run.load(target, interrupt).and_then(|loaded| {
+        let verified = run.verify(target, &loaded, false, interrupt)?;
+        Ok((loaded, verified))
+    });
+    let (loaded, verified) = match args.keep {
+        true => outcome.with_context(|| format!("the run failed; topic `{topic}` is kept"))?,
+        false => delete_topics_after(outcome, target, &run.topics)?,
+    };
+    let mut report = run.report(target, loaded);
+    report.verified = report.verified.or(verified);
+    if report.agents.is_empty() {
+        report.raw.loopback_mb_per_s = run.loopback_rate()?;
+    }
+    report.host = host::facts(None);
+    report.kept = args.keep.then(|| format!("topic {topic}"));
+    if run.read_back == ReadBack::Afterwards(Verify::Cold) {
+        let warning = "--verify cold cannot restart an external broker, so the read was hot";
+        report.warnings.push(warning.to_owned());
+    }
+    Ok(report)
+}
+
+fn delete_topics_after<T>(outcome: Result<T>, target: &Target, topics: &[String]) -> Result<T> {
+    let delete =
+        |outcome, topic: &String| clients::delete_topic_after(outcome, target.properties(), topic);
+    topics.iter().fold(outcome, delete)
+}
+
+fn local_broker(args: &LoadArgs, free_size: u64, copies: u64) -> LocalBroker {
+    let node_count = args.brokers.map_or(1, usize::from);
+    let mut keys = args
+        .broker
+        .overrides
+        .iter()
+        .filter_map(|it| it.split_once('='));
+    LocalBroker {
+        shard_count: args
+            .broker
+            .shards
+            .map(|count| count.saturating_mul(node_count)),
+        is_placed: keys.any(|(key, _)| matches!(key.trim(), "shards" | "shard.cpus")),
+        free_size,
+        copies,
+    }
+}
+
+fn run_embedded(
+    args: &ProduceArgs,
+    read_back: ReadBack,
+    properties: &ClientProperties,
+    machine: &Machine,
+    interrupt: &Interrupt,
+) -> Result<ProduceReport> {
+    let base = Base::create(args.load.dir.as_deref())?;
+    let free_size = base.free_size()?;
+    let factor = (args.load.brokers)
+        .map(|count| local_cluster::replication_factor(count, &args.load.broker));
+    let factor = factor.transpose()?;
+    let copies = factor.map_or(1, u64::from);
+    let local = local_broker(&args.load, free_size, copies);
+    let run = Run::new(args, read_back, properties, machine, Some(local))?;
+    let probe_duration = args
+        .report
+        .baseline_duration()
+        .filter(|_| !base.is_in_memory());
+    let probe_size = probe_duration.map_or(0, |_| raw::FILE_SIZE);
+    let needed = run
+        .bytes_max()
+        .saturating_mul(copies)
+        .saturating_add(probe_size);
+    let mut workspace = Workspace::create(base.path(), needed)?;
+    let data = workspace.data();
+    let start = || run.start_brokers(properties, &data, interrupt);
+
+    let mut target = start()?;
+    let mut baselines = None;
+    if let Some((duration, class)) = probe_duration.zip(target.class(args.load.class)) {
+        let spare_size = free_size.saturating_sub(needed);
+        let plan = AppendPlan::new(
+            class,
+            run.settings.partitions * run.topics.len(),
+            duration,
+            spare_size,
+        );
+        baselines = Some(DiskBaselines::start(workspace.path(), duration, plan)?);
+    }
+    run.create_topics(&target)?;
+    let loaded = run.load(&target, interrupt)?;
+    let is_cold = read_back == ReadBack::Afterwards(Verify::Cold);
+    if is_cold {
+        target.stop()?;
+        target = start()?;
+    }
+    let verified = run.verify(&target, &loaded, is_cold, interrupt)?;
+    let written = loaded.written.clone();
+    let mut report = run.report(&target, loaded);
+    report.replication_factor = factor;
+    target.stop()?;
+
+    run.add_baselines(&mut report, baselines)?;
+    report.warnings.extend(workspace.durability_warning());
+    let (host, warnings) = inspect_host(&args.load.broker, workspace.path(), report.mode);
+    report.host = host;
+    report.warnings.extend(warnings);
+    report.verified = report.verified.or(verified);
+    if args.keep {
+        let topic = run.topics[0].clone();
+        workspace.keep(&Manifest { topic, written })?;
+        report.kept = Some(workspace.path().display().to_string());
+    }
+    Ok(report)
+}
+
+/// One run's constants.
+struct Run<'a> {
+    args: &'a ProduceArgs,
+    read_back: ReadBack,
+    settings: ProduceSettings,
+    number: u32,
+    /// Only a workload file makes several, and it excludes `--keep` and `--verify`.
+    topics: Vec<String>,
+    sizing: Sizing,
+    pool: Option<Arc<PayloadPool>>,
+}
+
+/// What a load has come to.
+struct Loaded {
+    watched: Watched,
+    written: Written,
+    produced: Produced,
+    busiest: Busiest,
+    agents: Vec<AgentReport>,
+    stages: Vec<StageReport>,
+    /// The end of the warm-up, since the Unix epoch.
+    measured_from: Duration,
+    profiled: Profiled,
+    consumed: Option<Consumed>,
+    disk: Option<DiskReport>,
+}
+
+impl Loaded {
+    fn new(run: u32, watched: Watched, results: Results, groups: &[Group]) -> Loaded {
+        Loaded {
+            watched,
+            written: Written {
+                run,
+                counts: results.counts.into_values().collect(),
+            },
+            produced: results.produced,
+            busiest: Busiest::default(),
+            agents: Vec::new(),
+            stages: Vec::new(),
+            measured_from: Duration::ZERO,
+            profiled: Profiled::default(),
+            consumed: groups.iter().map(Group::finish).reduce(Consumed::merge),
+            disk: None,
+        }
+    }
+}
+
+/// The running clients of a load.
+enum Clients {
+    Local(ClientThreads),
+    Remote(Remote),
+}
+
+impl Clients {
+    fn join(self, run: u32, mut watched: Watched, groups: &[Group]) -> Result<Loaded> {
+        match self {
+            Clients::Local(threads) => Ok(Loaded {
+                busiest: Busiest::of(&watched, threads.producer_thread_count),
+                ..Loaded::new(run, watched, threads.join()?, groups)
+            }),
+            Clients::Remote(remote) => {
+                let merged = remote.join(groups, &mut watched)?;
+                let mut loaded = Loaded::new(run, watched, merged.results, groups);
+                let shares = merged.agents.iter().map(|it| it.producer_share);
+                loaded.busiest.producer_share = shares.fold(0.0, f64::max);
+                loaded.agents = merged.agents;
+                if let Some((consumed, lag)) = loaded.consumed.as_mut().zip(merged.lag) {
+                    consumed.lag = lag;
+                }
+                Ok(loaded)
+            }
+        }
+    }
+}
+
+impl<'a> Run<'a> {
+    fn new(
+        args: &'a ProduceArgs,
+        read_back: ReadBack,
+        properties: &ClientProperties,
+        machine: &Machine,
+        local: Option<LocalBroker>,
+    ) -> Result<Self> {
+        let mut request = Request {
+            producers: args.producers,
+            consumers: match read_back {
+                ReadBack::Concurrently(count) => count,
+                ReadBack::Never | ReadBack::Afterwards(_) => Some(0),
+            },
+            partitions: args.partitions.map(|count| count as usize),
+            max_bytes: args.load.max_bytes,
+            rate: args.rate,
+            record_size: args.record_size,
+            is_workload: args.workload.is_some(),
+            local,
+        };
+        let driver = &args.load.driver;
+        if !driver.agents.is_empty() {
+            request.for_agents(driver.agents.len(), driver.check()?);
+        }
+        let sizing = Sizing::derive(machine, &request);
+        let content = args.workload.as_ref().map(|it| it.content.clone());
+        let content = content.or(args.load.payload.content());
+        let pool =
+            content.map(|it| PayloadPool::new(&it, args.record_size, read_back.is_concurrent()));
+        let pool = pool.transpose()?.map(Arc::new);
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        // Enough to tell runs apart that write to one topic.
+        let number = now.as_millis() as u32 ^ std::process::id();
+        let topic = |index| match args.topic_count() {
+            1 => format!("ringlog-bench-{number:08x}"),
+            _ => format!("ringlog-bench-{number:08x}-{index}"),
+        };
+        let run = Run {
+            args,
+            read_back,
+            settings: settings(args, properties, &sizing, pool.as_deref())?,
+            number,
+            topics: (0..args.topic_count()).map(topic).collect(),
+            sizing,
+            pool,
+        };
+        run.note_early_end();
+        Ok(run)
+    }
+
+    fn bytes_max(&self) -> u64 {
+        self.sizing.max_bytes.unwrap_or(u64::MAX)
+    }
+
+    /// Warns before a workload, which can take an hour, that it will not fit.
+    fn note_early_end(&self) {
+        let args = self.args;
+        let records = args.rate.unwrap_or(0) as f64 * (args.seconds() + args.load.warmup_seconds());
+        let backlog_size = args.backlog_size.unwrap_or(0) / args.group_count().max(1) as u64;
+        let size = backlog_size.saturating_add((records * args.record_size as f64) as u64);
+        if args.workload.is_some() && args.records.is_none() && size > self.bytes_max() {
+            let [size, limit] = [size, self.bytes_max()].map(binary_size);
+            console::note(format!(
+                "the workload offers {size}, but the run ends after {limit} (--max-bytes)"
+            ));
+        }
+    }
+
+    /// Returns the number of consumer groups on all topics.
+    fn group_count(&self) -> usize {
+        usize::from(self.read_back.is_concurrent()) * self.topics.len() * self.args.group_count()
+    }
+
+    fn thread_count(&self) -> usize {
+        self.sizing.producers + self.group_count() * self.sizing.consumers
+    }
+
+    /// Starts the embedded broker or the local cluster, which size themselves by their CPUs.
+    fn start_brokers(
+        &self,
+        properties: &ClientProperties,
+        data: &Path,
+        interrupt: &Interrupt,
+    ) -> Result<Target> {
+        let (load, cpus) = (&self.args.load, &self.sizing.broker_cpus);
+        on_cpus(cpus, || {
+            if let Some(count) = load.brokers {
+                let cluster = Cluster::start(count, &load.broker, properties, data, interrupt)?;
+                return Ok(Target::Cluster(Box::new(cluster)));
+            }
+            let mut broker = load.broker.clone();
+            if self.args.flame.is_some() {
+                (broker.overrides).insert(0, "metrics.listener=127.0.0.1:0".to_owned());
+            }
+            let sharing_count = if cpus.is_empty() {
+                self.thread_count()
+            } else {
+                0
+            };
+            Target::embedded(&broker, properties, data, sharing_count)
+        })
+    }
+
+    /// Creates all topics, or none.
+    fn create_topics(&self, target: &Target) -> Result<()> {
+        let _phase = Phase::start("creating the topic");
+        let (partitions, class) = (self.settings.partitions, self.args.load.class);
+        for (index, name) in self.topics.iter().enumerate() {
+            let created = clients::create_topic(target.properties(), name, partitions, class);
+            if created.is_err() {
+                return delete_topics_after(created, target, &self.topics[..index]);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_baselines(&self, report: &mut ProduceReport, disk: Option<DiskBaselines>) -> Result<()> {
+        if let Some(disk) = disk {
+            report.raw = disk.finish()?;
+            if report.raw.append_mb_per_s.is_empty() {
+                let warning = "too little free space to measure the disk limit; lower --max-bytes";
+                report.warnings.push(warning.to_owned());
+            }
+        }
+        report.raw.loopback_mb_per_s = self.loopback_rate()?;
+        report.compare_with_baselines();
+        Ok(())
+    }
+
+    fn loopback_rate(&self) -> Result<Option<f64>> {
+        let _phase = Phase::start("measuring the loopback interface");
+        self.args
+            .report
+            .baseline_duration()
+            .map(raw::loopback_rate)
+            .transpose()
+    }
+
+    fn plan(&self, target: &Target) -> ProducePlan {
+        let args = self.args;
+        ProducePlan {
+            properties: target.properties().clone(),
+            batch_size: self.settings.batch_size,
+            topics: self.topics.clone(),
+            producer_count: self.sizing.producers,
+            partition_count: self.settings.partitions,
+            group_count: self.group_count(),
+            group_prefix: group_consume::new_name(),
+            member_count: self.sizing.consumers,
+            record_size: args.record_size,
+            rate: args.rate,
+            records: args.records,
+            keys: args.load.keys,
+            has_random_keys: args.has_random_keys(),
+            is_spread: args.load.spread,
+            transaction_size: args.transaction_size(),
+            pool: self.pool.clone(),
+            run: self.number,
+            warmup: Duration::from_secs_f64(args.load.warmup_seconds()),
+            bytes_max: self.bytes_max() / self.sizing.producers as u64,
+            state: Arc::new(if args.load.driver.agents.is_empty() {
+                LoadState::default()
+            } else {
+                LoadState::remote()
+            }),
+        }
+    }
+
+    fn load(&self, target: &Target, interrupt: &Interrupt) -> Result<Loaded> {
+        let args = self.args;
+        let disk = args.disk.start()?;
+        let mut meter = CpuMeter::new(target.cpu());
+        let plan = Arc::new(self.plan(target));
+        let state = Arc::clone(&plan.state);
+        let (groups, members) = (Group::all(&plan), plan.member_count);
+        let before = target.snapshot();
+        // Preparing the profiler can take seconds, and agents do not wait once they are ready.
+        let mut profiler = Profiler::new(target).sampling(args.flame.is_some());
+        let (clients, thread_count) = if state.is_remote() {
+            let remote = Remote::start(&args.load.driver, &plan)?;
+            (Clients::Remote(remote), args.load.driver.agents.len())
+        } else {
+            let all = Vec::from_iter(0..plan.client_count());
+            let start = || ClientThreads::start(&plan, &groups, &all);
+            let threads = on_cpus(&self.sizing.client_cpus, start)?;
+            (Clients::Local(threads), all.len())
+        };
+        let load = LoadPlan {
+            what: "producing",
+            thread_count,
+            backlog: args.backlog(),
+            warmup: plan.warmup,
+            duration: Some(Duration::from_secs_f64(args.seconds())),
+            bytes_expected: args
+                .records
+                .map(|count| count.saturating_mul(args.record_size as u64)),
+        };
+        let watched = watch(&state, load, &mut meter, &mut profiler, interrupt);
+        let profiled = profiler.finish(&[ApiKey::Produce, ApiKey::Fetch][..1 + members.min(1)]);
+        let mut loaded = Loaded {
+            measured_from: state.started_unix() + load.warmup,
+            profiled,
+            ..clients.join(self.number, watched, &groups)?
+        };
+        if loaded.produced.records == 0 && loaded.produced.is_full {
+            bail!(
+                "nothing was measured, because all records were written during the {} s warm-up; \
+                 increase --records or --max-bytes, or use --warmup-seconds 0",
+                args.load.warmup_seconds()
+            );
+        }
+        if let (Some(before), Some(after)) = (before, target.snapshot()) {
+            loaded.stages = stages::of(&after.since(&before), ApiKey::Produce);
+        }
+        let bytes = state.bytes();
+        loaded.disk = disk.map(|it| it.finish(bytes, interrupt)).transpose()?;
+        Ok(loaded)
+    }
+
+    /// Reads back what was written, if that is to be done after the load.
+    fn verify(
+        &self,
+        target: &Target,
+        loaded: &Loaded,
+        is_cold: bool,
+        interrupt: &Interrupt,
+    ) -> Result<Option<report::ConsumeReport>> {
+        if !matches!(self.read_back, ReadBack::Afterwards(_)) {
+            return Ok(None);
+        }
+        let reading = Reading {
+            args: ReadingArgs::default(),
+            topic: self.topics[0].clone(),
+            is_cold,
+            is_transactional: self.args.transaction_size().is_some(),
+            group_id: None,
+            queue: (self.read_back == ReadBack::Afterwards(Verify::Queue))
+                .then(group_consume::new_name),
+            written: Some(loaded.written.clone()),
+        };
+        consume::read_back(target, &reading, interrupt).map(Some)
+    }
+
+    fn report(&self, target: &Target, loaded: Loaded) -> ProduceReport {
+        let (watched, produced) = (&loaded.watched, &loaded.produced);
+        let elapsed_s = produced.elapsed.as_secs_f64();
+        let (records, bytes) = (produced.records, produced.bytes);
+        let watched_s = watched.elapsed.as_secs_f64();
+        let ended_by = if watched.is_interrupted {
+            Some("Ctrl-C".to_owned())
+        } else if produced.is_full && self.args.records.is_none() {
+            Some(format!("--max-bytes {}", self.bytes_max()))
+        } else {
+            None
+        };
+        let mut latencies = Latencies::new(loaded.measured_from);
+        latencies.add("batch", &produced.acknowledgement, produced.elapsed);
+        latencies.add("record", &produced.record, produced.elapsed);
+        // Later windows cover only the time in which the consumers caught up.
+        let windows = &watched.windows[..watched.windows.len().min(elapsed_s as usize)];
+        let mut report = ProduceReport {
+            latencies,
+            timeline: timeline::of_records(
+                &produced.record,
+                produced.elapsed,
+                self.args.record_size,
+            ),
+            broker_profiles: loaded.profiled.profiles,
+            warnings: loaded.profiled.failures,
+            broker: target.describe(),
+            class: class_text(self.args.load.class, target),
+            mode: target.class(self.args.load.class).map(AckClass::name),
+            settings: self.settings.clone(),
+            sizing: self.sizing.clone(),
+            workload: self.args.workload.clone(),
+            stacks: loaded.profiled.stacks,
+            busiest_threads: loaded.busiest,
+            agents: loaded.agents,
+            backlog: watched.backlog,
+            compression_ratio: (self.settings.compression != "none" && produced.batch_bytes > 0)
+                .then(|| bytes as f64 / produced.batch_bytes as f64),
+            rate: RateReport::new(records, bytes, elapsed_s, windows),
+            batch_us: produced.acknowledgement.summary(),
+            record_us: produced.record.summary(),
+            records_per_batch: records as f64 / produced.batches.max(1) as f64,
+            transactions: produced.commits.as_ref().map(Commits::report),
+            // The bytes of the same interval as the CPU time.
+            cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent),
+            disk: loaded.disk,
+            ended_by,
+            broker_stages: loaded.stages,
+            ..ProduceReport::default()
+        };
+        if let Some(consumed) = loaded.consumed {
+            consumed.add_to(&mut report, &self.topics[0]);
+        }
+        report.warnings.extend(report.shortfall_warning());
+        report
+            .warnings
+            .extend(watched.backlog.and_then(|it| it.warning()));
+        report.explanation = Explanation::new(ClientTail::of(&report), &report.broker_profiles);
+        report
+    }
+}
+
+fn settings(
+    args: &ProduceArgs,
+    properties: &ClientProperties,
+    sizing: &Sizing,
+    pool: Option<&PayloadPool>,
+) -> Result<ProduceSettings> {
+    let producer = producer::options(properties)?;
+    Ok(ProduceSettings {
+        acks: acks_text(producer.acks).to_owned(),
+        topics: Some(args.topic_count()).filter(|count| *count > 1),
+        partitions: sizing.partitions,
+        payload: pool.map(|it| it.description.clone()),
+        record_size: args.record_size,
+        batch_size: producer.batch_size,
+        linger_ms: producer.linger.as_millis() as u64,
+        compression: producer.compression.codec.name(),
+        producers: sizing.producers,
+        in_flight: clients::options(properties, ClientRole::Producer)?
+            .0
+            .in_flight_max,
+        idempotent: producer.is_idempotent,
+        rate: args.rate,
+        keys: args.load.keys,
+        spread: args.load.spread,
+        transaction_ms: args.transaction_ms,
+        transaction_records: args.transaction_records,
+        backlog_bytes: args.backlog_size.filter(|size| *size > 0),
+        warmup_s: args.load.warmup_seconds(),
+    })
+}
+
+/// Returns the value of the JSON field `class`.
+pub(crate) fn class_text(requested: Option<AckClass>, target: &Target) -> String {
+    match (requested, target.class(None)) {
+        (Some(class), _) => format!("{class:?}"),
+        (None, Some(class)) => format!("{class:?} (the broker's default)"),
+        (None, None) => "not known (the broker's default)".to_owned(),
+    }
+}
+
+pub(crate) fn acks_text(acks: Acks) -> &'static str {
+    match acks {
+        Acks::None => "0",
+        Acks::Leader => "1",
+        Acks::All => "all",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::options::{Cli, Command};
+
+    #[test]
+    fn a_large_machine_gives_the_broker_and_the_clients_their_own_cpus() {
+        // Eight cores, of which the broker's six are all the same real CPU.
+        let cpus = ringlog::io::available_cpus();
+        let (first, last) = (cpus[0], cpus[cpus.len() - 1]);
+        let machine = Machine {
+            cores: [vec![vec![first]; 6], vec![vec![last]; 2]].concat(),
+            has_quota: false,
+        };
+        let directory = tempfile::tempdir().unwrap();
+        let line = "bench produce --records 101 --partitions 2 --warmup-seconds 0 --raw-seconds 0 \
+                    --max-bytes 1M";
+        let Command::Produce(mut command) = Cli::parse_from(line.split(' ')).command else {
+            panic!("not produce");
+        };
+        command.run.load.dir = Some(directory.path().to_owned());
+        let (args, read_back) = (&command.run, ReadBack::Afterwards(Verify::Hot));
+        let (properties, interrupt) = (args.properties().unwrap(), Interrupt::install().unwrap());
+        let report = run_embedded(args, read_back, &properties, &machine, &interrupt).unwrap();
+        assert_eq!(report.broker, "embedded, 1 shards");
+        assert_eq!(report.settings.producers, 2);
+        let verified = report.verified.unwrap();
+        assert_eq!((verified.rate.records, verified.faults.count()), (101, 0));
+        assert_eq!(ringlog::io::available_cpus(), cpus);
+    }
+}

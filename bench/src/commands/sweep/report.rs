@@ -1,0 +1,291 @@
+//! The result of a sweep, as text and as JSON.
+
+use std::fmt::{self, Display, Formatter};
+
+use super::search::End;
+use crate::measurement::host::HostFacts;
+use crate::measurement::latency_log::LatencySummary;
+use crate::output::html::units::{duration, number, thousands};
+use crate::output::report::{
+    ACHIEVED_SHARE_MIN, ProduceReport, ProduceSettings, RateReport, explanation_lines, host_lines,
+    line, mode_text, warning_lines,
+};
+
+/// One combination of the swept options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+pub(super) struct Workload {
+    pub(super) partitions: u32,
+    pub(super) record_size: usize,
+    pub(super) producers: usize,
+}
+
+impl Display for Workload {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (partitions, size, producers) = (self.partitions, self.record_size, self.producers);
+        let (a, b) = (plural(partitions == 1), plural(producers == 1));
+        write!(
+            f,
+            "{partitions} partition{a}, {size} B, {producers} producer{b}"
+        )
+    }
+}
+
+fn plural(is_one: bool) -> &'static str {
+    if is_one { "" } else { "s" }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Verdict {
+    Passed,
+    RateNotAchieved,
+    OverBound,
+}
+
+impl Verdict {
+    pub(super) fn text(self) -> &'static str {
+        match self {
+            Verdict::Passed => "passed",
+            Verdict::RateNotAchieved => "rate not achieved",
+            Verdict::OverBound => "over the bound",
+        }
+    }
+}
+
+/// One run at a fixed rate.
+#[derive(Clone, Copy, Debug, serde::Serialize)]
+pub(super) struct Step {
+    pub(super) offered_per_s: u64,
+    /// With consumers, the lower of the two sides' rates.
+    pub(super) records_per_s: f64,
+    pub(super) mb_per_s: f64,
+    /// Record latency or, with consumers, end-to-end latency.
+    pub(super) latency_us: LatencySummary,
+    pub(super) verdict: Verdict,
+}
+
+impl Step {
+    pub(super) fn new(offered_per_s: u64, run: &ProduceReport, bound_us: f64) -> Step {
+        let (mut rate, mut latency_us) = (&run.rate, run.record_us);
+        if let Some(read) = &run.end_to_end {
+            latency_us = read.end_to_end_us;
+            if read.consumed.records_per_s < rate.records_per_s {
+                rate = &read.consumed;
+            }
+        }
+        let verdict = if rate.records_per_s < ACHIEVED_SHARE_MIN * offered_per_s as f64 {
+            Verdict::RateNotAchieved
+        } else if latency_us.p99 > bound_us {
+            Verdict::OverBound
+        } else {
+            Verdict::Passed
+        };
+        Step {
+            offered_per_s,
+            records_per_s: rate.records_per_s,
+            mb_per_s: rate.mb_per_s,
+            latency_us,
+            verdict,
+        }
+    }
+}
+
+impl Display for Step {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (offered, achieved) = (thousands(self.offered_per_s), number(self.records_per_s));
+        let (p99, verdict) = (duration(self.latency_us.p99), self.verdict.text());
+        write!(
+            f,
+            "{offered} records/s: achieved {achieved}, p99 {p99}, {verdict}"
+        )
+    }
+}
+
+/// The search of one workload.
+#[derive(Debug, serde::Serialize)]
+pub(super) struct WorkloadResult {
+    #[serde(flatten)]
+    pub(super) workload: Workload,
+    /// The highest step that passed.
+    pub(super) highest: Option<Step>,
+    pub(super) ended_by: End,
+    /// `None` with `--max-rate`.
+    pub(super) full_speed: Option<RateReport>,
+    /// In the order in which they ran.
+    pub(super) steps: Vec<Step>,
+    /// The whole report of `highest` or, if no step passed, of the last one.
+    pub(super) run: Option<ProduceReport>,
+}
+
+impl WorkloadResult {
+    pub(super) fn new(workload: Workload) -> WorkloadResult {
+        WorkloadResult {
+            workload,
+            highest: None,
+            ended_by: End::Failed,
+            full_speed: None,
+            steps: Vec::new(),
+            run: None,
+        }
+    }
+
+    /// Adds a step. The search tries only rates above the highest one that has passed.
+    pub(super) fn add(&mut self, step: Step, run: ProduceReport) {
+        self.steps.push(step);
+        let has_passed = step.verdict == Verdict::Passed;
+        if has_passed || self.highest.is_none() {
+            self.run = Some(run);
+            self.highest = has_passed.then_some(step);
+        }
+    }
+
+    /// Says what keeps the rate from being higher.
+    fn limit_text(&self) -> &'static str {
+        let last_failed = self.steps.iter().rfind(|it| it.verdict != Verdict::Passed);
+        match (self.ended_by, last_failed.map(|step| step.verdict)) {
+            (End::Converged | End::MinRate, Some(Verdict::OverBound)) => "latency",
+            (End::Converged | End::MinRate, _) => "throughput",
+            (End::MaxRate, _) => "--max-rate",
+            (End::MaxSteps, _) => "--max-steps",
+            (End::Interrupted, _) => "Ctrl-C",
+            (End::Failed, _) => "an error",
+        }
+    }
+
+    /// Returns the cells below [`COLUMNS`].
+    pub(super) fn cells(&self) -> [String; 9] {
+        let of_highest = |text: fn(Step) -> String| self.highest.map_or("-".to_owned(), text);
+        let full_speed = self.full_speed.as_ref();
+        [
+            self.workload.partitions.to_string(),
+            self.workload.record_size.to_string(),
+            self.workload.producers.to_string(),
+            of_highest(|step| thousands(step.offered_per_s)),
+            of_highest(|step| number(step.mb_per_s)),
+            of_highest(|step| duration(step.latency_us.p50)),
+            of_highest(|step| duration(step.latency_us.p99)),
+            full_speed.map_or("-".to_owned(), |rate| number(rate.mb_per_s)),
+            self.limit_text().to_owned(),
+        ]
+    }
+}
+
+pub(super) const COLUMNS: [&str; 9] = [
+    "partitions",
+    "bytes",
+    "producers",
+    "records/s",
+    "MB/s",
+    "p50",
+    "p99",
+    "full MB/s",
+    "limited by",
+];
+
+/// `bench sweep`.
+#[derive(Debug, Default, serde::Serialize)]
+pub(super) struct SweepReport {
+    pub(super) broker: String,
+    pub(super) mode: Option<&'static str>,
+    pub(super) p99_bound_us: f64,
+    /// `record` or `end_to_end`: a key of a run's `percentile_curves`.
+    pub(super) bounded_latency: &'static str,
+    pub(super) step_s: f64,
+    pub(super) consumers: Option<usize>,
+    pub(super) results: Vec<WorkloadResult>,
+    pub(super) host: HostFacts,
+    pub(super) warnings: Vec<String>,
+    /// Of any run; the swept ones differ between runs.
+    #[serde(skip)]
+    pub(super) settings: ProduceSettings,
+}
+
+impl SweepReport {
+    pub(super) fn new(p99_bound_us: f64, step_s: f64, consumers: Option<usize>) -> SweepReport {
+        SweepReport {
+            p99_bound_us,
+            bounded_latency: consumers.map_or("record", |_| "end_to_end"),
+            step_s,
+            consumers,
+            ..SweepReport::default()
+        }
+    }
+
+    /// Takes from a run what applies to the whole sweep.
+    pub(super) fn describe(&mut self, run: &ProduceReport) {
+        (self.broker, self.mode) = (run.broker.clone(), run.mode);
+        (self.host, self.settings) = (run.host.clone(), run.settings.clone());
+        // A step that misses its rate is a result here, not a reason to warn.
+        let shortfall = run.shortfall_warning();
+        let warnings = run
+            .warnings
+            .iter()
+            .filter(|it| Some(*it) != shortfall.as_ref());
+        let cut = run.ended_by.as_ref();
+        let cut = cut.map(|reason| format!("some runs were shortened by {reason}"));
+        for warning in warnings.cloned().chain(cut) {
+            // The default of --max-bytes follows the free space, so its digits vary.
+            let words = |text: &str| text.replace(|it: char| it.is_ascii_digit(), "");
+            if !self.warnings.iter().any(|it| words(it) == words(&warning)) {
+                self.warnings.push(warning);
+            }
+        }
+    }
+
+    pub(super) fn bound_text(&self) -> String {
+        let latency = self.bounded_latency.replace('_', "-");
+        format!(
+            "p99 {latency} latency of at most {}",
+            duration(self.p99_bound_us)
+        )
+    }
+
+    /// Returns the workload with the most MB/s under the bound or, if none passed, any with a run.
+    pub(super) fn featured(&self) -> Option<(&WorkloadResult, &ProduceReport)> {
+        let mb_per_s = |it: &WorkloadResult| it.highest.map_or(0.0, |step| step.mb_per_s);
+        let results = self
+            .results
+            .iter()
+            .filter_map(|it| Some((it, it.run.as_ref()?)));
+        results.max_by(|a, b| mb_per_s(a.0).total_cmp(&mb_per_s(b.0)))
+    }
+}
+
+/// Names a run by its workload and rate.
+pub(super) fn run_text(result: &WorkloadResult, run: &ProduceReport) -> String {
+    let rate = thousands(run.settings.rate.unwrap_or(0));
+    format!("{} at {rate} records/s", result.workload)
+}
+
+impl Display for SweepReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        warning_lines(f, &self.warnings)?;
+        line(f, "broker", &self.broker)?;
+        let (acks, linger_ms) = (&self.settings.acks, self.settings.linger_ms);
+        let mode = mode_text(self.mode);
+        line(
+            f,
+            "load",
+            format_args!("{mode}, acks={acks}, linger.ms={linger_ms}"),
+        )?;
+        let (bound, seconds) = (self.bound_text(), self.step_s);
+        line(
+            f,
+            "bound",
+            format_args!("{bound}, in steps of {seconds} s\n"),
+        )?;
+        let rows = self.results.iter().map(WorkloadResult::cells);
+        for [numbers @ .., limit] in [COLUMNS.map(str::to_owned)].into_iter().chain(rows) {
+            numbers
+                .iter()
+                .try_for_each(|cell| write!(f, "{cell:>10} "))?;
+            writeln!(f, " {limit}")?;
+        }
+        writeln!(f)?;
+        if let Some((result, run)) = self.featured() {
+            line(f, "details of", run_text(result, run))?;
+            explanation_lines(f, &run.explanation, &run.broker_profiles)?;
+        }
+        host_lines(f, &self.host)
+    }
+}

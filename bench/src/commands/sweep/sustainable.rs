@@ -1,0 +1,65 @@
+//! Finds the rate of a workload file with `producerRate: 0`.
+
+use anyhow::{Context, Result, ensure};
+use ringlog::client::ClientProperties;
+
+use super::search::{Limits, Search};
+use crate::commands::consume;
+use crate::commands::produce::{self, ReadBack};
+use crate::load::interrupt::Interrupt;
+use crate::measurement::disk_bytes::DiskArgs;
+use crate::options::{ProduceArgs, ReportArgs};
+use crate::output::console;
+use crate::output::html::units::thousands;
+use crate::output::report::ACHIEVED_SHARE_MIN;
+
+const TRIAL_SECONDS_MAX: f64 = 10.0;
+const LIMITS: Limits = Limits {
+    min_rate: 100,
+    max_rate: u64::MAX,
+    step_count_max: 10,
+};
+
+/// Returns the highest rate that the producers and all groups keep up with in short trials.
+pub(crate) fn sustainable_rate(
+    args: &ProduceArgs,
+    read_back: ReadBack,
+    properties: &ClientProperties,
+    interrupt: &Interrupt,
+) -> Result<u64> {
+    let mut trial = ProduceArgs {
+        seconds: Some(args.seconds().min(TRIAL_SECONDS_MAX)),
+        records: None,
+        disk: DiskArgs::default(),
+        report: ReportArgs::default(),
+        flame: None,
+        backlog_size: None,
+        ..args.clone()
+    };
+    trial.load.warmup_seconds = None;
+    let mut achieved_at = |rate: Option<u64>| {
+        trial.rate = rate;
+        let run = produce::measure(&trial, read_back, properties, interrupt)?;
+        ensure!(!interrupt.is_set(), "interrupted");
+        if let Some(verified) = &run.verified {
+            consume::verdict(verified).with_context(|| verified.faults.to_string())?;
+        }
+        let consumed = run
+            .end_to_end
+            .map_or(f64::INFINITY, |it| it.consumed.records_per_s);
+        let achieved = (consumed / args.group_count() as f64).min(run.rate.records_per_s);
+        let offered = rate.map_or("full speed".to_owned(), thousands);
+        console::note(format!(
+            "trial at {offered}: {} records/s",
+            thousands(achieved as u64)
+        ));
+        Ok(achieved)
+    };
+    let (mut search, mut highest) = (Search::new(achieved_at(None)? as u64, LIMITS), None);
+    while let Ok(rate) = search.next_rate() {
+        let has_passed = achieved_at(Some(rate))? >= ACHIEVED_SHARE_MIN * rate as f64;
+        search.record(rate, has_passed);
+        highest = highest.max(has_passed.then_some(rate));
+    }
+    highest.context("`producerRate: 0`: no trial sustained its rate; specify --rate")
+}

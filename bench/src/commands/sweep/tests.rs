@@ -1,0 +1,173 @@
+use clap::Parser;
+
+use super::report::{Step, Verdict, Workload, WorkloadResult};
+use super::search::{End, Limits, PRECISION, Search};
+use crate::load::end_to_end::EndToEndReport;
+use crate::options::{Cli, Command};
+use crate::output::report::ProduceReport;
+
+const BOUND_US: f64 = 20_000.0;
+const LIMITS: Limits = Limits {
+    min_rate: 100,
+    max_rate: u64::MAX,
+    step_count_max: 12,
+};
+
+/// The report of a broker that takes `capacity` records per second, with this p99.
+fn run(offered: u64, capacity: f64, p99_us: f64) -> ProduceReport {
+    let mut run = ProduceReport::default();
+    run.rate.records_per_s = capacity.min(offered as f64);
+    run.record_us.p99 = p99_us;
+    run
+}
+
+fn sweep(
+    first: u64,
+    limits: Limits,
+    mut model: impl FnMut(u64) -> ProduceReport,
+) -> WorkloadResult {
+    let mut search = Search::new(first, limits);
+    let mut result = WorkloadResult::new(Workload {
+        partitions: 1,
+        record_size: 100,
+        producers: 1,
+    });
+    result.ended_by = loop {
+        let rate = match search.next_rate() {
+            Ok(rate) => rate,
+            Err(end) => break end,
+        };
+        assert!((limits.min_rate..=limits.max_rate).contains(&rate));
+        assert!(result.steps.iter().all(|it| it.offered_per_s != rate));
+        assert!(result.steps.len() < limits.step_count_max as usize);
+        let run = model(rate);
+        let step = Step::new(rate, &run, BOUND_US);
+        search.record(rate, step.verdict == Verdict::Passed);
+        result.add(step, run);
+    };
+    result
+}
+
+fn assert_finds(result: &WorkloadResult, limit: f64) {
+    let found = result.highest.unwrap().offered_per_s as f64;
+    assert_eq!(result.ended_by, End::Converged, "{result:?}");
+    assert!(
+        found <= limit && limit <= found * PRECISION,
+        "{found} for {limit}"
+    );
+    let run = result.run.as_ref().unwrap();
+    assert_eq!(
+        run.rate.records_per_s,
+        result.highest.unwrap().records_per_s
+    );
+}
+
+#[test]
+fn the_search_finds_where_a_queue_reaches_the_bound() {
+    for capacity in [50_000.0, 420_000.0, 9e6] {
+        for idle_us in [100.0, 5_000.0, 15_000.0, 19_500.0] {
+            // An M/M/1 queue: latency grows as 1 / (1 - utilization).
+            let p99 = |rate| idle_us / (1.0 - rate as f64 / capacity).max(1e-9);
+            for first in [0.7 * capacity, capacity, 1.3 * capacity] {
+                let result = sweep(first as u64, LIMITS, |rate| run(rate, capacity, p99(rate)));
+                assert_finds(&result, capacity * (1.0 - idle_us / BOUND_US));
+            }
+        }
+    }
+}
+
+#[test]
+fn the_search_finds_a_cliff() {
+    for cliff in (0..30).map(|index| 150.0 * 1.3_f64.powi(index)) {
+        let p99 = |rate| if rate as f64 <= cliff { 1e3 } else { 1e6 };
+        let result = sweep(400_000, LIMITS, |rate| run(rate, 1e9, p99(rate)));
+        assert_finds(&result, cliff);
+        assert_eq!(result.cells()[8], "latency");
+    }
+}
+
+#[test]
+fn a_low_p99_does_not_count_if_the_rate_was_not_achieved() {
+    let result = sweep(80_000, LIMITS, |rate| run(rate, 49_000.0, 1e3));
+    assert_finds(&result, 50_000.0);
+    assert_eq!(result.cells()[8], "throughput");
+
+    let mut lagging = run(1000, 1000.0, 1e3);
+    let mut read = EndToEndReport::default();
+    read.consumed.records_per_s = 900.0;
+    lagging.end_to_end = Some(read.clone());
+    assert_eq!(
+        Step::new(1000, &lagging, BOUND_US).verdict,
+        Verdict::RateNotAchieved
+    );
+    (read.consumed.records_per_s, read.end_to_end_us.p99) = (1000.0, 2.0 * BOUND_US);
+    lagging.end_to_end = Some(read);
+    assert_eq!(
+        Step::new(1000, &lagging, BOUND_US).verdict,
+        Verdict::OverBound
+    );
+}
+
+#[test]
+fn the_search_ends_at_each_limit() {
+    let slow = sweep(1_000_000, LIMITS, |rate| run(rate, 1e9, 1e6));
+    assert_eq!((slow.ended_by, slow.steps.len()), (End::MinRate, 6));
+    assert!(slow.highest.is_none() && slow.run.is_some());
+    let fast = |rate| run(rate, 1e9, 1.0);
+    assert_eq!(sweep(0, LIMITS, fast).ended_by, End::MaxSteps);
+    let limits = Limits {
+        max_rate: 1500,
+        ..LIMITS
+    };
+    let capped = sweep(1000, limits, fast);
+    assert_eq!(capped.ended_by, End::MaxRate);
+    assert_eq!(capped.highest.unwrap().offered_per_s, 1500);
+}
+
+#[test]
+fn with_random_results_the_answer_is_the_highest_rate_that_passed() {
+    let limits = Limits {
+        min_rate: 1,
+        ..LIMITS
+    };
+    // Each bit of `outcomes` decides one step.
+    for (first, mut outcomes) in (0..1_u32 << 10).flat_map(|bits| [(7, bits), (90_000, bits)]) {
+        let result = sweep(first, limits, |rate| {
+            let p99_us = f64::from(outcomes & 1) * 1e6;
+            outcomes >>= 1;
+            run(rate, 1e9, p99_us)
+        });
+        let passed = result
+            .steps
+            .iter()
+            .filter(|it| it.verdict == Verdict::Passed);
+        let highest = passed.map(|it| it.offered_per_s).max();
+        assert_eq!(result.highest.map(|it| it.offered_per_s), highest);
+    }
+}
+
+#[test]
+fn the_lists_are_combined_and_checked() {
+    let workloads = |options: &str| {
+        let cli = Cli::parse_from(format!("bench sweep {options}").split(' '));
+        let Command::Sweep(args) = cli.command else {
+            panic!("not a sweep");
+        };
+        args.workloads()
+    };
+    let grid = workloads("--partitions 1,8 --record-size 100,200,300 --connections 1,4").unwrap();
+    assert_eq!(grid.len(), 12);
+    assert_eq!(grid[11].to_string(), "8 partitions, 300 B, 4 producers");
+    for (options, words) in [
+        ("--max-rate 50", "below --min-rate 100"),
+        ("--seconds 0", "above 0"),
+        ("--consumers 1 --record-size 100,30", "at least 36"),
+        (
+            "--partitions 1,2,3,4,5,6,7,8,9 --producers 1,2,3,4,5,6,7,8",
+            "72 workloads",
+        ),
+    ] {
+        let error = workloads(options).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+}

@@ -1,0 +1,70 @@
+//! The cluster of `--brokers`: child processes that run this program as `ringlog`.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use ringlog::cli::{LocalCluster, LocalOptions, convert_durations};
+use ringlog::client::ClientProperties;
+
+use crate::environment::target;
+use crate::load::interrupt::Interrupt;
+use crate::options::{AckClass, BrokerArgs};
+use crate::output::progress::Phase;
+
+/// A running cluster. Dropping it stops the brokers.
+pub(crate) struct Cluster {
+    pub(crate) nodes: LocalCluster,
+    pub(crate) properties: ClientProperties,
+    pub(crate) class: AckClass,
+    pub(crate) description: String,
+}
+
+/// Returns how many copies of each record a cluster of `broker_count` stores.
+pub(crate) fn replication_factor(broker_count: u8, args: &BrokerArgs) -> Result<u16> {
+    let config = target::load_config(&settings(broker_count, args))?;
+    Ok(config.default_replication_factor.unsigned_abs())
+}
+
+fn settings(broker_count: u8, args: &BrokerArgs) -> Vec<String> {
+    let min_insync = if broker_count >= 3 { 2 } else { 1 };
+    let mut settings = vec![
+        format!("default.replication.factor={}", broker_count.min(3)),
+        format!("min.insync.replicas={min_insync}"),
+    ];
+    settings.extend(args.shards.map(|count| format!("shards={count}")));
+    settings.extend(args.overrides.iter().cloned());
+    settings
+}
+
+impl Cluster {
+    /// Starts the brokers in `directory`, on the data that they left there, if any.
+    pub(crate) fn start(
+        broker_count: u8,
+        args: &BrokerArgs,
+        properties: &ClientProperties,
+        directory: &Path,
+        interrupt: &Interrupt,
+    ) -> Result<Cluster> {
+        let _phase = Phase::start("starting the brokers");
+        let overrides = settings(broker_count, args);
+        let class = target::default_class(&target::load_config(&overrides)?);
+        let description = format!("{broker_count} local brokers, {}", overrides.join(" "));
+        let options = LocalOptions {
+            directory: directory.to_owned(),
+            node_count: Some(broker_count),
+            first_port: Some(0),
+            overrides: convert_durations(&overrides)?,
+            ..LocalOptions::default()
+        };
+        let nodes = LocalCluster::start(&options, || interrupt.is_set());
+        let nodes = nodes.context("cannot start the local cluster")?;
+        let mut properties = properties.clone();
+        properties.set("--brokers", "bootstrap.servers", nodes.bootstrap_servers());
+        Ok(Cluster {
+            nodes,
+            properties,
+            class,
+            description,
+        })
+    }
+}

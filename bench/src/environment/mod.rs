@@ -1,0 +1,7 @@
+//! The brokers, directory and cores of a run.
+
+pub(crate) mod local_cluster;
+pub(crate) mod machine;
+pub(crate) mod target;
+pub(crate) mod tuning;
+pub(crate) mod workspace;

@@ -1,0 +1,61 @@
+//! The disk baselines of a produce run.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::limits::appends::{AppendPlan, Appends};
+use crate::limits::raw::{DiskProbe, RawReport};
+use crate::output::progress::Phase;
+
+/// Measures the disk without a broker, before and after the load.
+pub(crate) struct DiskBaselines {
+    directory: PathBuf,
+    overwrites: DiskProbe,
+    overwrite_rates: Vec<f64>,
+    plan: Option<AppendPlan>,
+    appends: Vec<Appends>,
+}
+
+impl DiskBaselines {
+    pub(crate) fn start(
+        directory: &Path,
+        duration: Duration,
+        plan: Option<AppendPlan>,
+    ) -> Result<Self> {
+        let _phase = Phase::start("measuring the disk");
+        let mut baselines = DiskBaselines {
+            directory: directory.to_owned(),
+            overwrites: DiskProbe::create(directory, duration)?,
+            overwrite_rates: Vec::new(),
+            plan,
+            appends: Vec::new(),
+        };
+        baselines.measure()?;
+        Ok(baselines)
+    }
+
+    fn measure(&mut self) -> Result<()> {
+        if let Some(plan) = self.plan {
+            let directory = self
+                .directory
+                .join(format!("appends-{}", self.appends.len()));
+            self.appends.push(Appends::measure(directory, plan)?);
+        }
+        self.overwrite_rates.push(self.overwrites.write_rate()?);
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self) -> Result<RawReport> {
+        let _phase = Phase::start("measuring the disk");
+        self.measure()?;
+        Ok(RawReport {
+            append_mb_per_s: self.appends.iter().map(Appends::mb_per_s).collect(),
+            append_files: self.plan.map(|plan| plan.file_count),
+            append_128k_us: Some(self.overwrites.append_latency()?),
+            disk_mb_per_s: self.overwrite_rates,
+            loopback_mb_per_s: None,
+        })
+    }
+}

@@ -1,0 +1,401 @@
+//! The consumer groups of `bench e2e`, which read and verify records while they are produced.
+//!
+//! Each value carries the time at which it was due, on the clock that all clients share. A
+//! producer that falls behind its schedule therefore adds to the latency instead of hiding it.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use ringlog::client::{Client, ClientRole, Consumer, ConsumerRecord};
+use ringlog::io::Reactor;
+use ringlog::types::Monotonic;
+
+use crate::commands::consume;
+use crate::commands::group_consume::{self, Membership, POLL_TIMEOUT, lock};
+use crate::load::ConsumersEnd;
+use crate::load::clients;
+use crate::load::producer::ProducePlan;
+use crate::measurement::latency_log::{LatencyLog, LatencySummary};
+use crate::measurement::timeline::{self, TimelinePoint};
+use crate::output::html::units::{duration, thousands};
+use crate::output::report::{ConsumeReport, ProduceReport, RateReport};
+use crate::records::checker::{Checker, CheckerPart, Faults, Written};
+use crate::records::payload;
+
+/// The fields that `bench e2e` adds to the report of `bench produce`.
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct EndToEndReport {
+    /// Of each group.
+    pub(crate) consumers: usize,
+    /// Every group reads all records of its topic, and `consumed` counts each reading.
+    pub(crate) groups: usize,
+    /// From the end of the warm-up to the last record that was consumed.
+    pub(crate) consumed: RateReport,
+    /// From when a record was due until a poll returned it.
+    pub(crate) end_to_end_us: LatencySummary,
+    /// Records that were not yet consumed when the last producer finished.
+    pub(crate) lag_records: u64,
+    /// From the last acknowledgement to the last record that was consumed.
+    pub(crate) catch_up_s: f64,
+    pub(crate) consumed_timeline: Vec<TimelinePoint>,
+}
+
+impl EndToEndReport {
+    pub(crate) fn consumers_text(&self) -> String {
+        match self.groups {
+            1 => format!("{} in one group", self.consumers),
+            count => format!("{} in each of {count} groups", self.consumers),
+        }
+    }
+
+    pub(crate) fn lag_text(&self) -> String {
+        let count = thousands(self.lag_records);
+        match self.lag_records {
+            0 => "0 records when the producers finished".to_owned(),
+            _ => format!(
+                "{count} records when the producers finished, consumed within {}",
+                duration(self.catch_up_s * 1e6)
+            ),
+        }
+    }
+}
+
+/// What the members of a group share with the producers of its topic.
+pub(crate) struct Group {
+    id: String,
+    topic: String,
+    run: u32,
+    member_count: usize,
+    /// By partition, because partitions can move between members.
+    checkers: Vec<Mutex<Checker>>,
+    /// Including the warm-up.
+    consumed_count: AtomicU64,
+    /// The acknowledged records of each producer that has finished, by partition.
+    produced: Mutex<Vec<Option<Vec<u64>>>>,
+    ending: OnceLock<Ending>,
+    /// Set when a thread has failed, so that no member waits for more records.
+    is_aborted: AtomicBool,
+    tally: Mutex<Tally>,
+}
+
+/// What the members of a group on one agent have read.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct GroupPart {
+    checkers: Vec<CheckerPart>,
+    consumed_count: u64,
+    /// `None` if they have read nothing.
+    tally: Option<Tally>,
+}
+
+/// The state when the last producer finished.
+struct Ending {
+    written: Written,
+    record_count: u64,
+    lag: u64,
+}
+
+/// The records that were consumed after the warm-up.
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct Tally {
+    latencies: LatencyLog,
+    /// From the end of the warm-up to the last record.
+    elapsed: Duration,
+}
+
+impl Tally {
+    fn new() -> Tally {
+        Tally {
+            latencies: LatencyLog::new(),
+            elapsed: Duration::ZERO,
+        }
+    }
+
+    fn merge(&mut self, other: &Tally) {
+        self.latencies.merge(&other.latencies);
+        self.elapsed = self.elapsed.max(other.elapsed);
+    }
+
+    /// Records the latencies of what a poll returned at `now`.
+    fn add(&mut self, records: &[ConsumerRecord], now: Monotonic, measured_from: Monotonic) {
+        if records.is_empty() || now < measured_from {
+            return;
+        }
+        self.elapsed = now - measured_from;
+        let due = |record: &ConsumerRecord| payload::stamp(record.value.as_deref()?);
+        for burst in records.chunk_by(|a, b| due(a) == due(b)) {
+            // The checker reports a value without a stamp as corrupt.
+            if let Some(due) = due(&burst[0]) {
+                let (latency, count) = (now.since(Monotonic(due)), burst.len() as u64);
+                self.latencies.record_at(self.elapsed, latency, count);
+            }
+        }
+    }
+}
+
+impl Group {
+    pub(crate) fn all(plan: &ProducePlan) -> Arc<[Group]> {
+        (0..plan.group_count)
+            .map(|index| Group::new(plan, index))
+            .collect()
+    }
+
+    /// Group `index` reads the topic of the producer with that index.
+    fn new(plan: &ProducePlan, index: usize) -> Group {
+        Group {
+            id: format!("{}-{index}", plan.group_prefix),
+            topic: plan.topic_of(index).to_owned(),
+            run: plan.run,
+            member_count: plan.member_count,
+            checkers: (0..plan.partition_count)
+                .map(|_| Mutex::default())
+                .collect(),
+            consumed_count: AtomicU64::new(0),
+            produced: Mutex::new(vec![None; plan.producers_per_topic()]),
+            ending: OnceLock::new(),
+            is_aborted: AtomicBool::new(false),
+            tally: Mutex::new(Tally::new()),
+        }
+    }
+
+    pub(crate) fn take_part(&self) -> GroupPart {
+        let checkers = self
+            .checkers
+            .iter()
+            .map(|it| std::mem::take(&mut *lock(it)));
+        GroupPart {
+            checkers: checkers.map(Checker::into_part).collect(),
+            consumed_count: self.consumed_count(),
+            tally: (self.consumed_count() > 0).then(|| lock(&self.tally).clone()),
+        }
+    }
+
+    pub(crate) fn add_part(&self, part: GroupPart) {
+        for (checker, part) in self.checkers.iter().zip(part.checkers) {
+            lock(checker).add_part(part);
+        }
+        (self.consumed_count).fetch_add(part.consumed_count, Ordering::AcqRel);
+        if let Some(tally) = &part.tally {
+            lock(&self.tally).merge(tally);
+        }
+    }
+
+    /// Takes the record counts of any producer of the run; `None` if it failed.
+    pub(crate) fn end_producer(&self, plan: &ProducePlan, index: usize, counts: Option<&[u64]>) {
+        let Some(counts) = counts else {
+            return self.is_aborted.store(true, Ordering::Release);
+        };
+        if plan.topic_of(index) != self.topic {
+            return;
+        }
+        let mut all = lock(&self.produced);
+        all[plan.number_in_topic(index)] = Some(counts.to_vec());
+        if all.iter().all(Option::is_some) {
+            let counts: Vec<Vec<u64>> = all.iter().flatten().cloned().collect();
+            let record_count: u64 = counts.iter().flatten().sum();
+            let run = self.run;
+            self.ending.get_or_init(|| Ending {
+                written: Written { run, counts },
+                record_count,
+                lag: record_count.saturating_sub(self.consumed_count()),
+            });
+        }
+    }
+
+    fn consumed_count(&self) -> u64 {
+        self.consumed_count.load(Ordering::Acquire)
+    }
+
+    fn check(&self, records: &[ConsumerRecord]) -> Result<()> {
+        for run in records.chunk_by(|a, b| a.partition == b.partition) {
+            let index = run[0].partition as u32;
+            let checker = self.checkers.get(index as usize);
+            let mut checker = lock(checker.context("the topic gained partitions during the run")?);
+            for record in run {
+                checker.record(index, record.offset, record.value.as_deref());
+            }
+        }
+        Ok(())
+    }
+
+    fn has_all(&self, ending: &Ending) -> bool {
+        let mut checkers = (0..).zip(&self.checkers);
+        self.consumed_count() >= ending.record_count
+            && checkers.all(|(index, checker)| lock(checker).has_all(index, &ending.written))
+    }
+
+    /// Returns the result. Call it after all threads have ended.
+    pub(crate) fn finish(&self) -> Consumed {
+        let ending = self.ending.get();
+        let mut faults = Faults::default();
+        for (index, checker) in (0..).zip(&self.checkers) {
+            let checker = std::mem::take(&mut *lock(checker));
+            faults.merge(checker.finish(&[index], ending.map(|it| &it.written)));
+        }
+        Consumed {
+            group: self.id.clone(),
+            group_count: 1,
+            member_count: self.member_count,
+            record_count: self.consumed_count(),
+            lag: ending.map_or(0, |it| it.lag),
+            tally: lock(&self.tally).clone(),
+            faults,
+        }
+    }
+}
+
+/// Runs one member until the group has consumed every acknowledged record.
+pub(crate) async fn run_member(reactor: &Reactor, plan: &ProducePlan, group: &Group) -> Result<()> {
+    let mut member = None;
+    let result = async {
+        let mut properties = plan.properties.clone();
+        if plan.transaction_size.is_some() {
+            properties.set("bench e2e", "isolation.level", "read_committed");
+        }
+        let client = clients::connect(reactor, &properties, ClientRole::Consumer).await?;
+        client.created_topic(&group.topic).await?;
+        let consumer = member.insert(group_consume::new_member(&client, &properties, &group.id)?);
+        let membership = Membership {
+            topic: &group.topic,
+            partition_count: group.checkers.len(),
+            member_count: group.member_count,
+            poll_timeout: plan.idle_interval().unwrap_or(POLL_TIMEOUT),
+        };
+        group_consume::join(&client, &plan.state, consumer, membership).await?;
+        read(&client, consumer, plan, group).await
+    };
+    let result = result.await.context("a consumer failed");
+    plan.state.record_failure(&result);
+    if result.is_err() {
+        group.is_aborted.store(true, Ordering::Release);
+    }
+    plan.state.finish(reactor, result.is_err()).await;
+    // Leaving the group is not part of the measurement. The last commit can fail because other
+    // members leave at the same time, and nothing depends on it.
+    if let Some(consumer) = member
+        && let Err(error) = consumer.close().await
+    {
+        tracing::debug!(%error, "cannot leave the consumer group cleanly");
+    }
+    result
+}
+
+async fn read(
+    client: &Client,
+    consumer: &Consumer,
+    plan: &ProducePlan,
+    group: &Group,
+) -> Result<()> {
+    let (reactor, timeout) = (client.reactor(), client.options().api_timeout);
+    let measured_from = Monotonic(0) + plan.warmup;
+    let mut tally = Tally::new();
+    let mut progress = (0, reactor.now());
+    let poll_timeout = plan.idle_interval().unwrap_or(POLL_TIMEOUT);
+    let mut is_paused = false;
+    while !group.is_aborted.load(Ordering::Acquire) {
+        if plan.state.is_paused() && group.ending.get().is_none() {
+            consumer.pause(&consumer.assignment())?;
+            is_paused = true;
+        } else if std::mem::take(&mut is_paused) {
+            consumer.resume(&consumer.paused())?;
+        }
+        let records = consumer.poll(poll_timeout).await?;
+        let now = reactor.now();
+        (group.consumed_count).fetch_add(records.len() as u64, Ordering::AcqRel);
+        plan.state.add_consumed(records.len() as u64);
+        tally.add(
+            &records,
+            plan.state.common_time(reactor, now),
+            measured_from,
+        );
+        group.check(&records)?;
+        let (ending, count) = (group.ending.get(), group.consumed_count());
+        if ending.is_none() || count != progress.0 {
+            progress = (count, now);
+        }
+        let ordered = plan.state.consumers_end();
+        if ordered == Some(ConsumersEnd::Complete) || ending.is_some_and(|it| group.has_all(it)) {
+            break;
+        } else if ordered == Some(ConsumersEnd::Stalled) || now - progress.1 > timeout {
+            ensure_at_end(client, consumer, &group.topic).await?;
+            break;
+        }
+    }
+    lock(&group.tally).merge(&tally);
+    Ok(())
+}
+
+/// Fails if the cluster is unreachable or has more records, so that neither is reported as loss.
+async fn ensure_at_end(client: &Client, consumer: &Consumer, topic: &str) -> Result<()> {
+    let assignment = consumer.assignment();
+    let indexes: Vec<i32> = assignment.iter().map(|it| it.partition).collect();
+    let parts = consume::bounds(client, topic, &indexes).await?;
+    for key in &assignment {
+        if consumer.position(key).await? < parts[&key.partition].end {
+            let (timeout, index) = (client.options().api_timeout, key.partition);
+            bail!("no records arrived for {timeout:?}, although {topic}-{index} has more");
+        }
+    }
+    Ok(())
+}
+
+/// What the groups have read.
+pub(crate) struct Consumed {
+    /// The first one.
+    group: String,
+    group_count: usize,
+    member_count: usize,
+    /// Including the warm-up.
+    record_count: u64,
+    pub(crate) lag: u64,
+    tally: Tally,
+    faults: Faults,
+}
+
+impl Consumed {
+    pub(crate) fn merge(mut self, other: Consumed) -> Consumed {
+        self.group_count += other.group_count;
+        self.record_count += other.record_count;
+        self.lag += other.lag;
+        self.tally.merge(&other.tally);
+        self.faults.merge(other.faults);
+        self
+    }
+
+    /// Adds the consumers' side to the producers' report.
+    pub(crate) fn add_to(self, report: &mut ProduceReport, topic: &str) {
+        let Tally { latencies, elapsed } = &self.tally;
+        let (size, elapsed_s) = (report.settings.record_size, elapsed.as_secs_f64());
+        let rate = |count: u64, seconds| RateReport::new(count, count * size as u64, seconds, &[]);
+        let end_to_end_us = latencies.summary();
+        report.latencies.add("end_to_end", latencies, *elapsed);
+        if report.agents.len() > 1 {
+            let warnings = report
+                .agents
+                .iter()
+                .filter_map(|it| it.clock_warning(&end_to_end_us));
+            report.warnings.extend(warnings);
+        }
+        report.end_to_end = Some(EndToEndReport {
+            consumers: self.member_count,
+            groups: self.group_count,
+            consumed: rate(end_to_end_us.count, elapsed_s),
+            end_to_end_us,
+            lag_records: self.lag,
+            catch_up_s: (elapsed_s - report.rate.elapsed_s).max(0.0),
+            consumed_timeline: timeline::of_records(latencies, *elapsed, size),
+        });
+        report.verified = Some(ConsumeReport {
+            broker: report.broker.clone(),
+            topic: topic.to_owned(),
+            is_checked: true,
+            rate: rate(self.record_count, report.settings.warmup_s + elapsed_s),
+            cpu: report.cpu,
+            faults: self.faults,
+            consumers: self.member_count,
+            group: Some(self.group),
+            ..ConsumeReport::default()
+        });
+    }
+}

@@ -1,0 +1,538 @@
+//! One producer of a writing load.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use ringlog::batch::HEADER_SIZE;
+use ringlog::client::{
+    BatchReport, ClientProperties, ClientRole, ProducerOptions, ProducerRecord, TopicProducer,
+    partition_for_key,
+};
+use ringlog::io::Reactor;
+use ringlog::types::{Monotonic, Timestamp};
+
+use crate::load::client_threads::Results;
+use crate::load::clients::{self, failed};
+use crate::load::transactions::{Commits, Committer, TransactionSize};
+use crate::load::{LoadState, POLL_INTERVAL};
+use crate::measurement::latency_log::LatencyLog;
+use crate::options::THREAD_COUNT_MAX;
+use crate::records::payload::{PayloadWriter, next_random};
+use crate::records::payload_pool::PayloadPool;
+
+const DEFAULT_BATCH_SIZE: usize = 128 << 10;
+/// Records between two looks at the clock and at the shared state.
+const LOOK_AFTER: u64 = 32;
+/// With a fixed rate, records are due in bursts at these intervals: waiting for each record on its
+/// own would cost more than sending it.
+const BURST_INTERVAL: Duration = Duration::from_micros(250);
+const SHARED_IDLE_INTERVAL: Duration = Duration::from_millis(100);
+/// The most bursts that a producer without a due record sleeps through.
+const SKIPPED_BURSTS_MAX: u64 = 200;
+/// Bytes of a record in a batch besides key and value, about.
+const RECORD_OVERHEAD: usize = 8;
+
+/// The load of a run. An agent receives it, and fills in the skipped fields.
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+pub(crate) struct ProducePlan {
+    #[serde(skip)]
+    pub(crate) properties: ClientProperties,
+    /// The producers' `batch.size`.
+    pub(crate) batch_size: usize,
+    /// Producer `i` writes to topic `i` modulo their number.
+    pub(crate) topics: Vec<String>,
+    /// Of all topics together.
+    pub(crate) producer_count: usize,
+    /// Of each topic.
+    pub(crate) partition_count: usize,
+    /// Of all topics together; 0 without concurrent consumers.
+    pub(crate) group_count: usize,
+    pub(crate) group_prefix: String,
+    /// Of each group.
+    pub(crate) member_count: usize,
+    pub(crate) record_size: usize,
+    /// Both are totals of all producers.
+    pub(crate) rate: Option<u64>,
+    pub(crate) records: Option<u64>,
+    pub(crate) keys: Option<u32>,
+    pub(crate) has_random_keys: bool,
+    pub(crate) is_spread: bool,
+    pub(crate) transaction_size: Option<TransactionSize>,
+    #[serde(skip)]
+    pub(crate) pool: Option<Arc<PayloadPool>>,
+    pub(crate) run: u32,
+    pub(crate) warmup: Duration,
+    /// Of each producer.
+    pub(crate) bytes_max: u64,
+    #[serde(skip)]
+    pub(crate) state: Arc<LoadState>,
+}
+
+impl ProducePlan {
+    /// Returns whether each value carries the time at which it was due.
+    pub(crate) fn is_stamped(&self) -> bool {
+        self.group_count > 0
+    }
+
+    /// Returns how often an idle client wakes up, if the usual intervals of so many clients would
+    /// saturate the threads that they share.
+    pub(crate) fn idle_interval(&self) -> Option<Duration> {
+        let count = self
+            .producer_count
+            .max(self.group_count * self.member_count);
+        (count > THREAD_COUNT_MAX).then_some(SHARED_IDLE_INTERVAL)
+    }
+
+    pub(crate) fn client_count(&self) -> usize {
+        self.producer_count + self.group_count * self.member_count
+    }
+
+    pub(crate) fn topic_of(&self, producer: usize) -> &str {
+        &self.topics[producer % self.topics.len()]
+    }
+
+    /// Returns a producer's number among those of its topic, which its values carry.
+    pub(crate) fn number_in_topic(&self, producer: usize) -> usize {
+        producer / self.topics.len()
+    }
+
+    pub(crate) fn producers_per_topic(&self) -> usize {
+        self.producer_count / self.topics.len()
+    }
+
+    /// Returns a producer's share of `--records`. The shares add up exactly.
+    fn records_max(&self, producer: usize) -> u64 {
+        let count = self.producer_count as u64;
+        let share = |total: u64| total / count + u64::from((producer as u64) < total % count);
+        self.records.map_or(u64::MAX, share)
+    }
+}
+
+/// What one or several producers have measured.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct Produced {
+    /// After the warm-up.
+    pub(crate) batches: u64,
+    pub(crate) records: u64,
+    pub(crate) bytes: u64,
+    /// Of the batches as sent, after compression.
+    pub(crate) batch_bytes: u64,
+    /// From sending a batch to its acknowledgement.
+    pub(crate) acknowledgement: LatencyLog,
+    /// From when a record was due (with a fixed rate), or when the first record of its batch was
+    /// handed to the client, to its acknowledgement.
+    pub(crate) record: LatencyLog,
+    /// From the end of the warm-up to the last acknowledgement.
+    pub(crate) elapsed: Duration,
+    pub(crate) is_full: bool,
+    /// `None` without transactions.
+    pub(crate) commits: Option<Commits>,
+}
+
+/// What the acknowledgements are noted in.
+struct Tally {
+    measured_from: Monotonic,
+    last: Monotonic,
+    /// Acknowledged records, by partition.
+    counts: Vec<u64>,
+    produced: Produced,
+    /// With a fixed rate: when the records of each partition were due, and how many.
+    due: Option<Vec<VecDeque<(Monotonic, u64)>>>,
+    value_size: u64,
+    fault: Option<String>,
+    state: Arc<LoadState>,
+}
+
+impl Tally {
+    fn batch(&mut self, report: &BatchReport<'_>) {
+        let count = u64::try_from(report.record_count).unwrap_or(0);
+        let partition = report.partition as usize;
+        if let Err(error) = report.result {
+            let text = || format!("partition {partition}: {error}");
+            self.fault.get_or_insert_with(text);
+            self.state.stop();
+            return;
+        }
+        self.counts[partition] += count;
+        self.state.add(count, count * self.value_size);
+        let is_measured = report.settled >= self.measured_from;
+        let at = report.settled - self.measured_from;
+        if is_measured {
+            self.last = report.settled;
+            self.produced.batches += 1;
+            self.produced.records += count;
+            self.produced.bytes += count * self.value_size;
+            self.produced.batch_bytes += report.size as u64;
+            let sent = report.sent.unwrap_or(report.created);
+            self.produced
+                .acknowledgement
+                .record_at(at, report.settled - sent, 1);
+        }
+        match &mut self.due {
+            Some(due) => {
+                let due = &mut due[partition];
+                let log = &mut self.produced.record;
+                each_due(due, count, |since, count| {
+                    if is_measured {
+                        log.record_at(at, report.settled - since, count);
+                    }
+                });
+            }
+            None if is_measured => {
+                let since = report.created;
+                self.produced
+                    .record
+                    .record_at(at, report.settled - since, count);
+            }
+            None => {}
+        }
+    }
+}
+
+/// Takes `count` records from the front.
+fn each_due(
+    due: &mut VecDeque<(Monotonic, u64)>,
+    mut count: u64,
+    mut take: impl FnMut(Monotonic, u64),
+) {
+    while count > 0
+        && let Some((since, waiting)) = due.front_mut()
+    {
+        let taken = count.min(*waiting);
+        take(*since, taken);
+        count -= taken;
+        *waiting -= taken;
+        if *waiting == 0 {
+            due.pop_front();
+        }
+    }
+}
+
+/// Applies the client properties to the defaults of `bench produce`.
+pub(crate) fn options(properties: &ClientProperties) -> Result<ProducerOptions> {
+    let builder = properties.producer_builder(ProducerOptions {
+        batch_size: DEFAULT_BATCH_SIZE,
+        ..ProducerOptions::default()
+    })?;
+    Ok(builder.options().clone())
+}
+
+/// Runs one producer until the load is over and all its records are acknowledged.
+pub(crate) async fn produce(
+    reactor: &Reactor,
+    plan: &ProducePlan,
+    index: usize,
+) -> Result<Results> {
+    let client = clients::connect(reactor, &plan.properties, ClientRole::Producer).await?;
+    let name = plan.topic_of(index);
+    let partition_count = client.created_topic(name).await?.partitions.len();
+    let tally = Rc::new(RefCell::new(new_tally(plan, partition_count)));
+    let noting = Rc::clone(&tally);
+    let options = ProducerOptions {
+        on_batch: Some(Rc::new(move |report| noting.borrow_mut().batch(report))),
+        ..options(&plan.properties)?
+    };
+    let mut builder = plan.properties.producer_builder(options)?;
+    let transaction_size = plan.transaction_size;
+    if transaction_size.is_some() {
+        let prefix = plan.properties.transactional_id().unwrap_or(name);
+        builder = builder.transactional_id(format!("{prefix}-{index}"));
+    }
+    let producer = builder.build(&client).map_err(failed)?;
+    if transaction_size.is_some() {
+        let initialized = producer.init_transactions().await;
+        initialized.context("cannot initialize transactions")?;
+    }
+    let topic = producer.topic(name).await.map_err(failed)?;
+    let interval = plan.idle_interval().unwrap_or(POLL_INTERVAL);
+    plan.state.poll_for_start(reactor, interval).await;
+    let started = plan.state.started(reactor);
+    tally.borrow_mut().measured_from = started + plan.warmup;
+    let mut generator = Generator::new(reactor, plan, index, topic, partition_count);
+    generator.committer = transaction_size
+        .map(|size| Committer::new(reactor, &producer, size, started + plan.warmup));
+    let generated = generator.generate(&tally, started).await;
+    let is_full = generated.context("cannot send a record")?;
+    let commits = match generator.committer.take() {
+        Some(committer) => Some(committer.finish().await?),
+        None => None,
+    };
+    producer.flush().await;
+    drop(producer);
+    let mut tally = tally.borrow_mut();
+    if let Some(fault) = tally.fault.take() {
+        return Err(anyhow!("a batch was not delivered: {fault}"));
+    }
+    let elapsed = tally.last - tally.measured_from;
+    let produced = std::mem::replace(&mut tally.produced, Produced::new());
+    Ok(Results {
+        counts: [(index, std::mem::take(&mut tally.counts))].into(),
+        produced: Produced {
+            elapsed,
+            is_full,
+            commits,
+            ..produced
+        },
+    })
+}
+
+impl Produced {
+    pub(crate) fn new() -> Produced {
+        Produced {
+            batches: 0,
+            records: 0,
+            bytes: 0,
+            batch_bytes: 0,
+            acknowledgement: LatencyLog::new(),
+            record: LatencyLog::new(),
+            elapsed: Duration::ZERO,
+            is_full: false,
+            commits: None,
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: Produced) {
+        self.batches += other.batches;
+        self.records += other.records;
+        self.bytes += other.bytes;
+        self.batch_bytes += other.batch_bytes;
+        self.acknowledgement.merge(&other.acknowledgement);
+        self.record.merge(&other.record);
+        self.elapsed = self.elapsed.max(other.elapsed);
+        self.is_full |= other.is_full;
+        let commits = self.commits.take().into_iter().chain(other.commits);
+        self.commits = commits.reduce(Commits::merge);
+    }
+}
+
+fn new_tally(plan: &ProducePlan, partition_count: usize) -> Tally {
+    Tally {
+        measured_from: Monotonic::default(),
+        last: Monotonic::default(),
+        counts: vec![0; partition_count],
+        produced: Produced::new(),
+        due: plan.rate.map(|_| vec![VecDeque::new(); partition_count]),
+        value_size: plan.record_size as u64,
+        fault: None,
+        state: Arc::clone(&plan.state),
+    }
+}
+
+/// Makes records and hands them to the client.
+struct Generator<'a> {
+    reactor: &'a Reactor,
+    plan: &'a ProducePlan,
+    index: usize,
+    topic: TopicProducer,
+    payload: PayloadWriter,
+    partitions: Partitions,
+    /// Next of each partition.
+    sequences: Vec<u64>,
+    timestamp: Timestamp,
+    committer: Option<Committer>,
+}
+
+impl Generator<'_> {
+    fn new<'a>(
+        reactor: &'a Reactor,
+        plan: &'a ProducePlan,
+        index: usize,
+        topic: TopicProducer,
+        partition_count: usize,
+    ) -> Generator<'a> {
+        let producer = plan.number_in_topic(index) as u32;
+        let stamp = plan.is_stamped().then_some(0);
+        Generator {
+            reactor,
+            plan,
+            index,
+            topic,
+            payload: PayloadWriter::with_stamp(plan.run, producer, plan.record_size, stamp)
+                .with_pool(plan.pool.clone()),
+            partitions: Partitions::new(plan, partition_count, producer),
+            sequences: vec![0; partition_count],
+            timestamp: reactor.wall_clock(),
+            committer: None,
+        }
+    }
+
+    /// Sends until the load is over, or a bound is reached: then it returns `true`.
+    async fn generate(&mut self, tally: &RefCell<Tally>, started: Monotonic) -> Result<bool> {
+        let plan = self.plan;
+        let record_size = (plan.record_size + RECORD_OVERHEAD) as u64;
+        let records_max = plan.records_max(self.index);
+        let count_max = records_max.min(plan.bytes_max / record_size);
+        let share = plan
+            .rate
+            .map(|rate| rate as f64 / plan.producer_count as f64);
+        let mut count = 0;
+        while count < count_max {
+            // A thread that is first scheduled after the end of a short run still sends records.
+            if plan.state.must_stop() && (count > 0 || share.is_some()) {
+                return Ok(false);
+            }
+            let (until, due) = match share {
+                None => (count + LOOK_AFTER, None),
+                Some(rate) => {
+                    let (until, due) = self.next_burst(started, rate, count).await;
+                    (until, Some(due))
+                }
+            };
+            self.timestamp = self.reactor.wall_clock();
+            self.payload.set_stamp(|| {
+                let due = due.unwrap_or_else(|| self.reactor.now());
+                plan.state.common_time(self.reactor, due).0
+            });
+            // At a low rate, a transaction can become due between records.
+            if let Some(committer) = self.committer.as_mut().filter(|it| it.is_due()) {
+                committer.commit().await?;
+            }
+            while count < until.min(count_max) {
+                self.send(tally, due).await?;
+                if let Some(committer) = self.committer.as_mut().filter(|it| it.is_due()) {
+                    committer.commit().await?;
+                }
+                count += 1;
+                if due.is_some() && count % LOOK_AFTER == 0 && plan.state.must_stop() {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Waits for the next burst, unless it is past. Returns the number of records that are due by
+    /// then, and its time.
+    async fn next_burst(
+        &mut self,
+        started: Monotonic,
+        rate: f64,
+        sent_count: u64,
+    ) -> (u64, Monotonic) {
+        let (plan, mut head_start) = (self.plan, 0.0);
+        // Many slow producers must neither send all at once nor wake up for empty bursts.
+        if plan.idle_interval().is_some() && self.committer.is_none() {
+            head_start = self.index as f64 / plan.producer_count as f64;
+            let next_s = ((sent_count + 1) as f64 - head_start) / rate;
+            let empty_count = ((next_s / BURST_INTERVAL.as_secs_f64()).ceil() - 1.0) as u64;
+            let burst = &mut self.partitions.burst;
+            *burst = empty_count.clamp(*burst, *burst + SKIPPED_BURSTS_MAX);
+        }
+        let due = self.partitions.next_burst(started);
+        let now = self.reactor.now();
+        if now < due {
+            self.reactor.sleep(due - now).await;
+        }
+        let due_count = (due - started).as_secs_f64() * rate + head_start;
+        (due_count as u64, due)
+    }
+
+    async fn send(&mut self, tally: &RefCell<Tally>, due: Option<Monotonic>) -> Result<()> {
+        if let Some(committer) = &mut self.committer {
+            committer.add_record()?;
+        }
+        let (partition, key) = self.partitions.next();
+        if let (Some(due), Some(waiting)) = (due, &mut tally.borrow_mut().due) {
+            let waiting = &mut waiting[partition];
+            match waiting.back_mut() {
+                Some((since, count)) if *since == due => *count += 1,
+                _ => waiting.push_back((due, 1)),
+            }
+        }
+        let sequence = self.sequences[partition];
+        self.sequences[partition] += 1;
+        let record = ProducerRecord {
+            partition: Some(partition as i32),
+            key: key.as_ref().map(<[u8; KEY_SIZE]>::as_slice),
+            value: Some(self.payload.value(partition as u32, sequence)),
+            headers: &[],
+            timestamp: Some(self.timestamp),
+        };
+        self.topic.send(&record).await.map_err(failed)?;
+        Ok(())
+    }
+}
+
+const KEY_SIZE: usize = 8;
+
+/// Which partition is next: by key, by turns of one record, or by turns of about one batch, as a
+/// sticky partitioner does.
+struct Partitions {
+    count: usize,
+    current: usize,
+    records_per_turn: u64,
+    left_of_turn: u64,
+    keys: Option<u32>,
+    next_key: u32,
+    /// The generator's state, if keys are drawn at random.
+    random: Option<u64>,
+    burst: u64,
+}
+
+impl Partitions {
+    fn new(plan: &ProducePlan, count: usize, producer: u32) -> Partitions {
+        let record_size = plan.record_size + RECORD_OVERHEAD;
+        let of_batch = plan.batch_size.saturating_sub(HEADER_SIZE) / record_size;
+        let records_per_turn = if plan.is_spread {
+            1
+        } else {
+            of_batch.max(1) as u64
+        };
+        Partitions {
+            count,
+            // Not all producers begin with the same one.
+            current: (producer as usize * count / plan.producers_per_topic()) % count,
+            records_per_turn,
+            left_of_turn: records_per_turn,
+            keys: plan.keys.filter(|&keys| keys > 0),
+            next_key: 0,
+            random: plan
+                .has_random_keys
+                .then_some(u64::from(producer) << 32 | 1),
+            burst: 0,
+        }
+    }
+
+    fn next(&mut self) -> (usize, Option<[u8; KEY_SIZE]>) {
+        if let Some(keys) = self.keys {
+            let key = format!("{:08x}", self.next_key);
+            let random = self
+                .random
+                .as_mut()
+                .map(|it| (next_random(it) >> 32) as u32);
+            self.next_key = random.unwrap_or(self.next_key + 1) % keys;
+            let key: [u8; KEY_SIZE] = key.as_bytes().try_into().expect("eight digits");
+            return (partition_for_key(&key, self.count) as usize, Some(key));
+        }
+        if self.left_of_turn == 0 {
+            self.current = (self.current + 1) % self.count;
+            self.left_of_turn = self.records_per_turn;
+        }
+        self.left_of_turn -= 1;
+        (self.current, None)
+    }
+
+    fn next_burst(&mut self, started: Monotonic) -> Monotonic {
+        self.burst += 1;
+        started + BURST_INTERVAL * u32::try_from(self.burst).unwrap_or(u32::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_records_are_taken_in_the_order_in_which_they_were_due() {
+        let mut due = VecDeque::from([(Monotonic(1), 3), (Monotonic(2), 2), (Monotonic(3), 9)]);
+        let mut taken = Vec::new();
+        each_due(&mut due, 4, |since, count| taken.push((since.0, count)));
+        each_due(&mut due, 2, |since, count| taken.push((since.0, count)));
+        assert_eq!(taken, [(1, 3), (2, 1), (2, 1), (3, 1)]);
+        assert_eq!(due, [(Monotonic(3), 8)]);
+    }
+}

@@ -1,0 +1,153 @@
+//! Names the side that limits the producers' throughput.
+
+use crate::load::Watched;
+use crate::load::clients::THREAD_NAME;
+use crate::output::report::ProduceReport;
+
+/// A thread or a set of cores counts as saturated from this share of its time.
+const SATURATED_SHARE: f64 = 0.85;
+/// CPU times have a resolution of 10 ms.
+const ELAPSED_S_MIN: f64 = 0.5;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Side {
+    Rate,
+    Client,
+    Disk,
+    SharedCores,
+    Broker,
+    Responses,
+    #[default]
+    Unknown,
+}
+
+/// The CPU time of the busiest thread of each side, as a share of the measured time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct Busiest {
+    pub(crate) producer_share: f64,
+    /// Known for the embedded broker.
+    pub(crate) shard_share: Option<f64>,
+}
+
+impl Busiest {
+    /// The first `producer_count` client threads are the producers.
+    pub(crate) fn of(watched: &Watched, producer_count: usize) -> Busiest {
+        let share = |kind: &str, count: usize| {
+            let index = |name: &str| name.strip_prefix(kind)?.strip_prefix('-')?.parse().ok();
+            let threads = watched.threads.iter();
+            let threads =
+                threads.filter(|(name, _)| index(name).is_some_and(|it: usize| it < count));
+            let seconds = threads.map(|(_, seconds)| *seconds).reduce(f64::max)?;
+            Some(seconds / watched.elapsed.as_secs_f64().max(1e-9))
+        };
+        Busiest {
+            producer_share: share(THREAD_NAME, producer_count).unwrap_or(0.0),
+            shard_share: share("shard", usize::MAX),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct Bottleneck {
+    side: Side,
+    pub(crate) text: String,
+}
+
+impl Bottleneck {
+    /// Call it once the report has its disk limit.
+    pub(crate) fn of(report: &ProduceReport) -> Bottleneck {
+        let (side, text) = find(report);
+        Bottleneck { side, text }
+    }
+}
+
+fn find(report: &ProduceReport) -> (Side, String) {
+    if report.rate.elapsed_s < ELAPSED_S_MIN {
+        return (Side::Unknown, "unknown; the run was too short".to_owned());
+    }
+    if report.settings.rate.is_some() && report.shortfall_warning().is_none() {
+        return (Side::Rate, "the offered rate".to_owned());
+    }
+    for agent in &report.agents {
+        let percent = 100.0 * agent.busy_cores / agent.cpu_count as f64;
+        if percent >= 100.0 * SATURATED_SHARE {
+            let text = format!(
+                "agent {}, whose cores were {percent:.0} % busy",
+                agent.address
+            );
+            return (Side::Client, text);
+        }
+    }
+    let (cpu, sizing) = (&report.cpu, &report.sizing);
+    let share_of = |cores: f64, count: usize| (count > 0).then(|| cores / count as f64);
+    let total = cpu.client_cores + cpu.broker_cores.unwrap_or(0.0);
+    // Time that the host gave to other guests was not available.
+    let total = total / (1.0 - cpu.steal_percent / 100.0).max(0.5);
+    let is_shared = sizing.client_cpus.is_empty() && report.agents.is_empty();
+    let shared = share_of(total, sizing.cpu_count).filter(|_| is_shared);
+    let candidates = [
+        (
+            Side::Client,
+            share_of(cpu.client_cores, sizing.client_cpus.len()),
+            "the client, whose cores were {} busy",
+        ),
+        (
+            Side::Client,
+            Some(report.busiest_threads.producer_share),
+            "the client: a producer was {} busy; raise --producers if cores are free",
+        ),
+        (
+            Side::Disk,
+            report.share_of_appends,
+            "the disk, at {} of its limit",
+        ),
+        (
+            Side::SharedCores,
+            shared,
+            "the cores that client and broker share, which were {} busy",
+        ),
+        (
+            Side::Broker,
+            report.busiest_threads.shard_share,
+            "the broker: a shard was {} busy",
+        ),
+    ];
+    let found = candidates.into_iter().find_map(|(side, share, text)| {
+        let share = share.filter(|it| *it >= SATURATED_SHARE)?;
+        Some((side, text.replace("{}", &format!("{:.0} %", 100.0 * share))))
+    });
+    let waited = "the broker's responses, the network or other programs; no producer was saturated";
+    found.unwrap_or((Side::Responses, waited.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::output::report::RateReport;
+
+    fn side(change: fn(&mut ProduceReport)) -> Side {
+        let mut report = ProduceReport {
+            rate: RateReport::new(1000, 1000, 10.0, &[]),
+            ..ProduceReport::default()
+        };
+        report.sizing.cpu_count = 8;
+        (report.cpu.client_cores, report.cpu.broker_cores) = (1.9, Some(2.0));
+        change(&mut report);
+        Bottleneck::of(&report).side
+    }
+
+    #[test]
+    fn the_saturated_side_is_named() {
+        assert_eq!(side(|_| {}), Side::Responses);
+        assert_eq!(side(|it| it.rate.elapsed_s = 0.1), Side::Unknown);
+        assert_eq!(side(|it| it.settings.rate = Some(100)), Side::Rate);
+        assert_eq!(side(|it| it.settings.rate = Some(200)), Side::Responses);
+        assert_eq!(side(|it| it.share_of_appends = Some(0.9)), Side::Disk);
+        assert_eq!(side(|it| it.sizing.cpu_count = 4), Side::SharedCores);
+        assert_eq!(side(|it| it.sizing.client_cpus = vec![6, 7]), Side::Client);
+        let producer = side(|it| it.busiest_threads.producer_share = 0.99);
+        let shard = side(|it| it.busiest_threads.shard_share = Some(0.99));
+        assert_eq!([producer, shard], [Side::Client, Side::Broker]);
+    }
+}

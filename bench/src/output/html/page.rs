@@ -1,0 +1,160 @@
+//! A page as a sequence of blocks.
+
+use anyhow::{Context, Result};
+use askama::Template;
+
+use super::chart::Chart;
+use crate::measurement::host::HostFacts;
+
+/// A report page. Each method appends a block.
+#[derive(Template)]
+#[template(path = "page.html")]
+pub(crate) struct Page {
+    title: String,
+    subtitle: String,
+    version: &'static str,
+    blocks: Vec<Block>,
+}
+
+enum Block {
+    Heading(String),
+    Subheading(String),
+    Paragraph(String),
+    Warning(String),
+    Code(String),
+    Figures(Vec<Figure>),
+    Chart(Chart),
+    Table(Table),
+    Facts(Vec<(String, String)>),
+}
+
+/// A headline number.
+pub(crate) struct Figure {
+    label: String,
+    value: String,
+    note: String,
+}
+
+impl Figure {
+    /// `note` is shown below the value, and may be empty.
+    pub(crate) fn new(label: &str, value: impl Into<String>, note: impl Into<String>) -> Figure {
+        Figure {
+            label: label.to_owned(),
+            value: value.into(),
+            note: note.into(),
+        }
+    }
+}
+
+/// A table. Columns that hold only numbers are aligned to the right.
+pub(crate) struct Table {
+    header: Vec<String>,
+    rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    pub(crate) fn new<S: Into<String>>(header: impl IntoIterator<Item = S>) -> Table {
+        Table {
+            header: header.into_iter().map(Into::into).collect(),
+            rows: Vec::new(),
+        }
+    }
+
+    pub(crate) fn row<S: Into<String>>(&mut self, cells: impl IntoIterator<Item = S>) {
+        self.rows.push(cells.into_iter().map(Into::into).collect());
+    }
+
+    /// Pairs each cell with the CSS class of its column.
+    fn cells<'a>(&self, row: &'a [String]) -> Vec<(&'static str, &'a str)> {
+        let class = |column: usize| {
+            let mut cells = self.rows.iter().filter_map(|row| row.get(column));
+            if cells.all(|cell| is_number(cell)) {
+                "number"
+            } else {
+                "text"
+            }
+        };
+        let cells = row.iter().map(String::as_str);
+        (0..).map(class).zip(cells).collect()
+    }
+}
+
+/// Returns whether a cell is a number with at most a unit, such as `12.5 ms`.
+fn is_number(cell: &str) -> bool {
+    let mut words = cell.split(|it: char| !it.is_alphabetic());
+    !cell.starts_with(char::is_alphabetic) && words.all(|word| word.len() <= 3)
+}
+
+impl Page {
+    pub(crate) fn new(title: &str, subtitle: &str) -> Page {
+        Page {
+            title: title.to_owned(),
+            subtitle: subtitle.to_owned(),
+            version: env!("CARGO_PKG_VERSION"),
+            blocks: Vec::new(),
+        }
+    }
+
+    pub(crate) fn heading(&mut self, text: &str) {
+        self.blocks.push(Block::Heading(text.to_owned()));
+    }
+
+    pub(crate) fn subheading(&mut self, text: &str) {
+        self.blocks.push(Block::Subheading(text.to_owned()));
+    }
+
+    pub(crate) fn paragraph(&mut self, text: &str) {
+        self.blocks.push(Block::Paragraph(text.to_owned()));
+    }
+
+    pub(crate) fn warnings(&mut self, warnings: &[String]) {
+        let blocks = warnings.iter().cloned().map(Block::Warning);
+        self.blocks.extend(blocks);
+    }
+
+    /// Appends preformatted text, such as a command.
+    pub(crate) fn code(&mut self, text: &str) {
+        self.blocks.push(Block::Code(text.to_owned()));
+    }
+
+    pub(crate) fn figures(&mut self, figures: Vec<Figure>) {
+        self.blocks.push(Block::Figures(figures));
+    }
+
+    pub(crate) fn chart(&mut self, chart: Chart) {
+        self.blocks.push(Block::Chart(chart));
+    }
+
+    pub(crate) fn table(&mut self, table: Table) {
+        self.blocks.push(Block::Table(table));
+    }
+
+    /// Appends a list of names and values, such as settings.
+    pub(crate) fn facts<S: Into<String>>(&mut self, facts: impl IntoIterator<Item = (S, String)>) {
+        let facts = facts.into_iter().map(|(name, value)| (name.into(), value));
+        self.blocks.push(Block::Facts(facts.collect()));
+    }
+
+    /// Appends the section "Host".
+    pub(crate) fn host(&mut self, host: &HostFacts) {
+        let memory_gib = host.memory_bytes as f64 / f64::from(1 << 30);
+        let mut facts = vec![
+            ("CPU", host.cpu_model.clone()),
+            ("Cores", host.core_count.to_string()),
+            ("Memory", format!("{memory_gib:.1} GiB")),
+            ("Kernel", format!("Linux {}", host.kernel)),
+        ];
+        facts.extend(host.file_system.clone().map(|text| ("File system", text)));
+        self.heading("Host");
+        self.facts(facts);
+        if !host.tune_findings.is_empty() {
+            self.subheading("Findings of ringlog tune check");
+            let findings = host.tune_findings.iter();
+            self.facts(findings.map(|it| (it.name(), it.to_string())));
+        }
+    }
+
+    pub(crate) fn to_html(&self) -> Result<String> {
+        self.render().context("cannot render the HTML report")
+    }
+}

@@ -1,0 +1,747 @@
+//! The reports of single runs, as text and as JSON. `pages` has their HTML form.
+
+mod pages;
+pub(crate) mod sections;
+
+use std::fmt::{self, Display, Formatter, Write as _};
+
+use anyhow::Result;
+use ringlog::cli::escape_control;
+
+use crate::agents::AgentReport;
+use crate::limits::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
+use crate::limits::raw::RawReport;
+use crate::load::backlog::Backlog;
+use crate::load::end_to_end::EndToEndReport;
+use crate::load::sizing::Sizing;
+use crate::load::transactions::TransactionReport;
+use crate::measurement::bottleneck::{Bottleneck, Busiest};
+use crate::measurement::disk_bytes::DiskReport;
+use crate::measurement::explanation::Explanation;
+use crate::measurement::fetch_paths::FetchPathBytes;
+use crate::measurement::host::{CpuTimes, HostFacts};
+use crate::measurement::latencies::Latencies;
+use crate::measurement::latency_log::LatencySummary;
+use crate::measurement::profiler::BrokerProfile;
+use crate::measurement::stages::{self, StageReport};
+use crate::measurement::timeline::TimelinePoint;
+use crate::options::AckClass;
+use crate::options::workload::WorkloadFile;
+use crate::output::baseline::Change;
+use crate::output::console;
+use crate::output::html::units::{duration, thousands};
+use crate::records::checker::Faults;
+
+/// A fixed rate counts as achieved from this share of it.
+pub(crate) const ACHIEVED_SHARE_MIN: f64 = 0.98;
+
+/// CPU time of each side.
+#[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct CpuReport {
+    /// Milliseconds, user and system, for 10^6 bytes of record values.
+    pub(crate) broker_ms_per_mb: Option<f64>,
+    pub(crate) broker_cores: Option<f64>,
+    pub(crate) client_ms_per_mb: f64,
+    pub(crate) client_cores: f64,
+    /// Share of the machine's time that its host gave to others.
+    pub(crate) steal_percent: f64,
+}
+
+impl CpuReport {
+    pub(crate) fn new(cpu: CpuTimes, bytes: u64, elapsed_s: f64, steal_percent: f64) -> CpuReport {
+        let per_mb = |seconds: f64| 1e3 * seconds / (bytes.max(1) as f64 / 1e6);
+        let cores = |seconds: f64| seconds / elapsed_s.max(1e-9);
+        CpuReport {
+            broker_ms_per_mb: cpu.broker.map(per_mb),
+            broker_cores: cpu.broker.map(cores),
+            client_ms_per_mb: per_mb(cpu.client),
+            client_cores: cores(cpu.client),
+            steal_percent,
+        }
+    }
+}
+
+/// How records were moved. MB is 10^6 bytes of record values.
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct RateReport {
+    pub(crate) elapsed_s: f64,
+    pub(crate) records: u64,
+    pub(crate) records_per_s: f64,
+    pub(crate) mb_per_s: f64,
+    /// Least, median and largest of whole seconds.
+    pub(crate) mb_per_s_of_seconds: Option<[f64; 3]>,
+}
+
+impl RateReport {
+    pub(crate) fn new(records: u64, bytes: u64, elapsed_s: f64, windows: &[f64]) -> RateReport {
+        let mut windows = windows.to_vec();
+        windows.sort_by(f64::total_cmp);
+        let middle = windows.get(windows.len() / 2).copied();
+        let ends = windows.first().zip(windows.last());
+        let per_second = |amount: f64| amount / elapsed_s.max(1e-9);
+        RateReport {
+            elapsed_s,
+            records,
+            records_per_s: per_second(records as f64),
+            mb_per_s: per_second(bytes as f64 / 1e6),
+            mb_per_s_of_seconds: middle
+                .zip(ends)
+                .map(|(median, (least, largest))| [*least, median, *largest]),
+        }
+    }
+}
+
+/// `bench produce` and `bench e2e`.
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct ProduceReport {
+    pub(crate) broker: String,
+    /// `mode` in its original form: P, K, or the broker's default.
+    pub(crate) class: String,
+    /// `power-safe` or `kill-safe`; `None` for an external broker's default.
+    pub(crate) mode: Option<&'static str>,
+    pub(crate) settings: ProduceSettings,
+    pub(crate) sizing: Sizing,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) agents: Vec<AgentReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backlog: Option<Backlog>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) workload: Option<WorkloadFile>,
+    /// Set with `--brokers`. The shares of the disk and of loopback count every copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) replication_factor: Option<u16>,
+    pub(crate) rate: RateReport,
+    /// From sending a batch to its acknowledgement, by batch, us.
+    pub(crate) batch_us: LatencySummary,
+    /// To the acknowledgement, by record, us: from when it was due at a fixed rate, otherwise from
+    /// when its batch was opened in the client.
+    pub(crate) record_us: LatencySummary,
+    pub(crate) records_per_batch: f64,
+    /// The bytes of the values divided by those of the batches as sent. `None` without a codec.
+    pub(crate) compression_ratio: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) transactions: Option<TransactionReport>,
+    /// Where the embedded broker's time for Produce requests went, warm-up included.
+    pub(crate) broker_stages: Vec<StageReport>,
+    pub(crate) cpu: CpuReport,
+    pub(crate) busiest_threads: Busiest,
+    pub(crate) limited_by: Bottleneck,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) baseline: Vec<Change>,
+    /// Folded, for `--flame`.
+    #[serde(skip)]
+    pub(crate) stacks: String,
+    /// Set with `--disk-bytes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) disk: Option<DiskReport>,
+    pub(crate) raw: RawReport,
+    /// The rate divided by the disk's rate for appends in the same mode.
+    pub(crate) share_of_appends: Option<f64>,
+    /// The rate divided by the disk's rate for unflushed overwrites.
+    pub(crate) share_of_disk: Option<f64>,
+    /// The rate divided by the lower of the overwrite rate and the loopback rate.
+    pub(crate) share_of_limit: Option<f64>,
+    pub(crate) host: HostFacts,
+    /// Why the run ended before its time.
+    pub(crate) ended_by: Option<String>,
+    pub(crate) verified: Option<ConsumeReport>,
+    /// Where the data was left.
+    pub(crate) kept: Option<String>,
+    pub(crate) warnings: Vec<String>,
+    #[serde(flatten)]
+    pub(crate) end_to_end: Option<EndToEndReport>,
+    pub(crate) explanation: Explanation,
+    pub(crate) broker_profiles: Vec<BrokerProfile>,
+    /// Acknowledged records.
+    pub(crate) timeline: Vec<TimelinePoint>,
+    #[serde(flatten)]
+    pub(crate) latencies: Latencies,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct ProduceSettings {
+    pub(crate) acks: String,
+    /// Set if there are several. `partitions` then counts those of each.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) topics: Option<usize>,
+    pub(crate) partitions: usize,
+    /// The contents of the values, unless they are the default letters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) payload: Option<String>,
+    pub(crate) record_size: usize,
+    pub(crate) batch_size: usize,
+    pub(crate) linger_ms: u64,
+    pub(crate) compression: &'static str,
+    pub(crate) producers: usize,
+    pub(crate) in_flight: usize,
+    pub(crate) idempotent: bool,
+    pub(crate) rate: Option<u64>,
+    pub(crate) keys: Option<u32>,
+    pub(crate) spread: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) transaction_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) transaction_records: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backlog_bytes: Option<u64>,
+    pub(crate) warmup_s: f64,
+}
+
+/// `bench consume`, and `bench produce --verify`.
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct ConsumeReport {
+    pub(crate) broker: String,
+    pub(crate) topic: String,
+    /// Read from a broker that was restarted before.
+    pub(crate) is_cold: bool,
+    /// Records and CRCs were looked at.
+    pub(crate) is_checked: bool,
+    pub(crate) rate: RateReport,
+    pub(crate) cpu: CpuReport,
+    /// `None` for an external broker.
+    pub(crate) fetch_path_bytes: Option<FetchPathBytes>,
+    pub(crate) faults: Faults,
+    pub(crate) loopback_mb_per_s: Option<f64>,
+    /// `None` in the report of a writing run, which has them.
+    pub(crate) host: Option<HostFacts>,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) consumers: usize,
+    pub(crate) group: Option<String>,
+    /// Whether `group` is a share group. The rate then counts confirmed acceptances.
+    pub(crate) is_queue: bool,
+    /// The embedded broker's Fetch requests, by stage.
+    pub(crate) broker_stages: Vec<StageReport>,
+    pub(crate) broker_profiles: Vec<BrokerProfile>,
+    pub(crate) timeline: Vec<TimelinePoint>,
+    /// `[percentile, microseconds]` of the embedded broker's Fetch requests.
+    pub(crate) fetch_percentile_curve: Vec<[f64; 2]>,
+}
+
+/// `bench latency`. All in us.
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct LatencyReport {
+    pub(crate) broker: String,
+    pub(crate) class: String,
+    pub(crate) mode: Option<&'static str>,
+    pub(crate) acks: String,
+    pub(crate) record_size: usize,
+    /// From handing over a record to its acknowledgement.
+    pub(crate) acknowledged_us: LatencySummary,
+    /// From handing over a record to reading it, behind its acknowledgement.
+    pub(crate) consumed_us: LatencySummary,
+    /// A round trip of the same client to a thread that only echoes.
+    pub(crate) echo_us: Option<LatencySummary>,
+    /// 4 KiB to already-written blocks, and with a flush.
+    pub(crate) write_us: Option<LatencySummary>,
+    pub(crate) write_flush_us: Option<LatencySummary>,
+    pub(crate) steal_percent: f64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) baseline: Vec<Change>,
+    pub(crate) host: HostFacts,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) explanation: Explanation,
+    pub(crate) broker_profiles: Vec<BrokerProfile>,
+    pub(crate) timeline: Vec<TimelinePoint>,
+    #[serde(flatten)]
+    pub(crate) latencies: Latencies,
+}
+
+/// Prints a report.
+pub(crate) fn print<R: Display + serde::Serialize>(report: &R, as_json: bool) -> Result<()> {
+    let text = if as_json {
+        serde_json::to_string_pretty(report)?
+    } else {
+        report.to_string()
+    };
+    console::print(&(text + "\n"))
+}
+
+/// One line: a name and what is said of it.
+pub(crate) fn line(f: &mut Formatter<'_>, name: &str, text: impl Display) -> fmt::Result {
+    writeln!(f, "{name:<14}{text}")
+}
+
+/// As [`line()`], for prose: wraps it at 100 columns and escapes control characters.
+pub(crate) fn wrapped_lines(f: &mut Formatter<'_>, mut name: &str, text: &str) -> fmt::Result {
+    let mut row = String::new();
+    for word in escape_control(text).split(' ') {
+        if !row.is_empty() && row.len() + word.len() > 86 {
+            line(f, std::mem::take(&mut name), row.trim_end())?;
+            row.clear();
+        }
+        write!(row, "{word} ")?;
+    }
+    line(f, name, row.trim_end())
+}
+
+/// Prints the explanation, then what the slowest requests of each broker have in common.
+pub(crate) fn explanation_lines(
+    f: &mut Formatter<'_>,
+    explanation: &Explanation,
+    profiles: &[BrokerProfile],
+) -> fmt::Result {
+    if !explanation.text.is_empty() {
+        wrapped_lines(f, "p99.9", &explanation.text)?;
+    }
+    for profile in profiles {
+        wrapped_lines(
+            f,
+            &format!("node {}", profile.node_id),
+            &profile.tail_text(),
+        )?;
+        if let Some(request) = profile.slowest.first() {
+            let (total, text) = (duration(request.delay_us as f64), &request.explanation);
+            wrapped_lines(f, "", &format!("The slowest took {total}: {text}"))?;
+        }
+    }
+    writeln!(f)
+}
+
+/// Names a durability mode, or says that it is not known.
+pub(crate) fn mode_text(mode: Option<&'static str>) -> &'static str {
+    mode.unwrap_or("the broker's default durability")
+}
+
+pub(crate) fn warning_lines(f: &mut Formatter<'_>, warnings: &[String]) -> fmt::Result {
+    warnings
+        .iter()
+        .try_for_each(|text| line(f, "WARNING", text))
+}
+
+impl Display for ProduceReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        warning_lines(f, &self.warnings)?;
+        self.load_lines(f)?;
+        writeln!(f)?;
+        self.rate_lines(f)?;
+        latency_head(f)?;
+        latency_line(f, "batch", &self.batch_us)?;
+        latency_line(f, "record", &self.record_us)?;
+        if let Some(read) = &self.end_to_end {
+            latency_line(f, "end to end", &read.end_to_end_us)?;
+        }
+        if let Some(transactions) = &self.transactions {
+            latency_line(f, "commit", &transactions.commit_us)?;
+            latency_line(f, "transaction", &transactions.transaction_us)?;
+        }
+        let (count, average) = (thousands(self.batch_us.count), self.records_per_batch);
+        line(
+            f,
+            "batches",
+            format_args!("{count}, with {average:.1} records on average"),
+        )?;
+        if let Some(text) = self.compression_text() {
+            line(f, "compression", text)?;
+        }
+        line(f, "CPU", self.cpu)?;
+        for agent in &self.agents {
+            wrapped_lines(f, "agent", &agent.to_string())?;
+        }
+        writeln!(f)?;
+        stages::lines(f, &self.broker_stages)?;
+        explanation_lines(f, &self.explanation, &self.broker_profiles)?;
+        self.baseline_lines(f)?;
+        host_lines(f, &self.host)?;
+        change_lines(f, &self.baseline)?;
+        match &self.verified {
+            Some(verified) if self.end_to_end.is_some() => verified.verdict_line(f)?,
+            Some(verified) => write!(f, "\nverification\n{verified}")?,
+            None => {}
+        }
+        if let Some(kept) = &self.kept {
+            line(f, "kept", kept)?;
+        }
+        Ok(())
+    }
+}
+
+impl ProduceReport {
+    fn load_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let settings = &self.settings;
+        if let Some(workload) = &self.workload {
+            wrapped_lines(f, "workload", &workload.to_string())?;
+        }
+        line(f, "broker", &self.broker)?;
+        let (partitions, size) = (settings.partitions_text(), settings.record_size);
+        let mode = mode_text(self.mode);
+        line(
+            f,
+            "topic",
+            format_args!("{partitions}, {mode}, {size}-byte records"),
+        )?;
+        if let Some(payload) = &settings.payload {
+            wrapped_lines(f, "values", payload)?;
+        }
+        line(f, "producers", settings)?;
+        if let Some(read) = &self.end_to_end {
+            line(f, "consumers", read.consumers_text())?;
+        }
+        line(f, "limits", &self.sizing)
+    }
+
+    fn compression_text(&self) -> Option<String> {
+        let (ratio, codec) = (self.compression_ratio?, self.settings.compression);
+        let sent = self.rate.mb_per_s / ratio;
+        Some(format!(
+            "{ratio:.2} to 1 with {codec}; {sent:.1} MB/s of batches"
+        ))
+    }
+
+    /// Returns how often each record crosses loopback and is written to the disk.
+    fn copies(&self) -> f64 {
+        self.replication_factor.map_or(1.0, f64::from)
+    }
+
+    /// Returns a warning if the producers did not achieve a fixed rate.
+    pub(crate) fn shortfall_warning(&self) -> Option<String> {
+        let share = self.rate.records_per_s / self.settings.rate? as f64;
+        (share < ACHIEVED_SHARE_MIN).then(|| {
+            format!(
+                "the producers reached only {:.0} % of --rate; the latencies omit the records that \
+             were due but not yet sent at the end",
+                (100.0 * share).floor()
+            )
+        })
+    }
+
+    /// Computes the shares from the rate and the baselines.
+    pub(crate) fn compare_with_baselines(&mut self) {
+        let written = self.rate.mb_per_s * self.copies();
+        let share_of = |limit: f64| written / limit.max(1e-9);
+        self.share_of_appends = self.raw.best_append_mb_per_s().map(share_of);
+        self.share_of_disk = self.raw.best_overwrite_mb_per_s().map(share_of);
+        self.share_of_limit = self.raw.limit_mb_per_s().map(share_of);
+    }
+
+    fn rate_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.rate.fmt_lines(f)?;
+        if let Some(read) = &self.end_to_end {
+            line(f, "consumed", &read.consumed)?;
+            line(f, "lag", read.lag_text())?;
+        }
+        if let Some(backlog) = self.backlog {
+            line(f, "backlog", backlog)?;
+        }
+        if let Some(transactions) = &self.transactions {
+            line(f, "transactions", transactions)?;
+        }
+        if let Some((limit, share)) = self.raw.best_append_mb_per_s().zip(self.share_of_appends) {
+            let (percent, mode) = (100.0 * share, mode_text(self.mode));
+            let per_copy = self.replication_factor.map_or(String::new(), |copies| {
+                format!(", {:.0} MB/s for {copies} copies", limit / self.copies())
+            });
+            let text = format!(
+                "{limit:.0} MB/s of {mode} appends{per_copy}; this run reached {percent:.0} %"
+            );
+            line(f, "disk limit", text)?;
+        }
+        line(f, "limited by", &self.limited_by.text)?;
+        if let Some(disk) = self.disk {
+            line(f, "disk bytes", disk)?;
+        }
+        if let Some(reason) = &self.ended_by {
+            line(f, "stopped by", reason)?;
+        }
+        Ok(())
+    }
+
+    fn baseline_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let rates = |rates: &[f64]| {
+            let rates: Vec<String> = rates.iter().map(|rate| format!("{rate:.0}")).collect();
+            format!("{} MB/s before and after the run", rates.join(" and "))
+        };
+        if let Some(files) = self.raw.append_files {
+            let flushes = match self.mode == Some(AckClass::P.name()) {
+                true => "after every append".to_owned(),
+                false => format!("every {} MiB", KILL_SAFE_FLUSH_INTERVAL >> 20),
+            };
+            let size = APPEND_SIZE >> 10;
+            line(f, "disk appends", rates(&self.raw.append_mb_per_s))?;
+            line(
+                f,
+                "",
+                format_args!("{size} KiB each to {files} new files, flushed {flushes}"),
+            )?;
+        }
+        if !self.raw.disk_mb_per_s.is_empty() {
+            line(f, "overwrites", rates(&self.raw.disk_mb_per_s))?;
+            line(f, "", "1 MiB each, 16 in flight, not flushed")?;
+        }
+        if let Some(LatencySummary { p50, p99, .. }) = &self.raw.append_128k_us {
+            line(
+                f,
+                "write + flush",
+                format_args!("128 KiB: p50 {p50:.0} us, p99 {p99:.0} us"),
+            )?;
+        }
+        let sent = self.rate.mb_per_s * self.copies();
+        loopback_line(f, self.raw.loopback_mb_per_s, sent)
+    }
+}
+
+fn loopback_line(f: &mut Formatter<'_>, limit: Option<f64>, mb_per_s: f64) -> fmt::Result {
+    let Some(limit) = limit else {
+        return Ok(());
+    };
+    let percent = 100.0 * mb_per_s / limit.max(1e-9);
+    line(
+        f,
+        "loopback",
+        format_args!("{limit:.0} MB/s over TCP; this run reached {percent:.0} %"),
+    )
+}
+
+impl ProduceSettings {
+    fn partitions_text(&self) -> String {
+        let topics = self.topics.map(|count| format!("{count} topics of "));
+        format!(
+            "{}{} partitions",
+            topics.unwrap_or_default(),
+            self.partitions
+        )
+    }
+}
+
+impl Display for ProduceSettings {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, acks={}", self.producers, self.acks)?;
+        if self.idempotent {
+            f.write_str(", idempotent")?;
+        }
+        let (batch_size, linger_ms, in_flight) = (self.batch_size, self.linger_ms, self.in_flight);
+        write!(
+            f,
+            ", batch.size={batch_size}, linger.ms={linger_ms}, {in_flight} requests in flight"
+        )?;
+        if self.compression != "none" {
+            write!(f, ", {}", self.compression)?;
+        }
+        if let Some(keys) = self.keys {
+            write!(f, ", {keys} keys")?;
+        }
+        if self.spread {
+            f.write_str(", round-robin per record")?;
+        }
+        if let Some(ms) = self.transaction_ms {
+            write!(f, ", a commit every {ms} ms")?;
+        }
+        if let Some(count) = self.transaction_records {
+            write!(f, ", a commit every {count} records")?;
+        }
+        if let Some(rate) = self.rate {
+            write!(f, ", {} records/s", thousands(rate))?;
+        }
+        Ok(())
+    }
+}
+
+impl Display for TransactionReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (count, records) = (thousands(self.count), self.records_per_transaction);
+        write!(
+            f,
+            "{:.1}/s ({count}, with {records:.1} records on average",
+            self.per_s
+        )?;
+        if let Some(version) = self.protocol_version {
+            write!(f, "; protocol {version}")?;
+        }
+        f.write_str(")")
+    }
+}
+
+impl RateReport {
+    fn fmt_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (records, per_second) = (
+            thousands(self.records),
+            thousands(self.records_per_s as u64),
+        );
+        line(
+            f,
+            "records",
+            format_args!("{per_second}/s ({records} in {:.2} s)", self.elapsed_s),
+        )?;
+        let mut text = format!("{:.1} MB/s", self.mb_per_s);
+        if let Some([least, median, largest]) = self.mb_per_s_of_seconds {
+            write!(
+                text,
+                " (per second: min {least:.0}, median {median:.0}, max {largest:.0})"
+            )?;
+        }
+        line(f, "throughput", text)
+    }
+}
+
+impl Display for CpuReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self.broker_ms_per_mb.zip(self.broker_cores) {
+            Some((cost, cores)) => write!(f, "broker {cost:.2} ms/MB ({cores:.2} cores), ")?,
+            None => f.write_str("broker unknown (see --broker-pid), ")?,
+        }
+        let (cost, cores) = (self.client_ms_per_mb, self.client_cores);
+        write!(
+            f,
+            "client {cost:.2} ms/MB ({cores:.2} cores), {:.1} % steal time",
+            self.steal_percent
+        )
+    }
+}
+
+impl Display for ConsumeReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        warning_lines(f, &self.warnings)?;
+        line(f, "broker", &self.broker)?;
+        let state = if self.is_cold { ", cold" } else { "" };
+        line(f, "topic", format_args!("{}{state}", self.topic))?;
+        self.rate.fmt_lines(f)?;
+        line(f, "CPU", self.cpu)?;
+        if let Some(bytes) = self.fetch_path_bytes {
+            line(f, "served from", bytes)?;
+        }
+        loopback_line(f, self.loopback_mb_per_s, self.rate.mb_per_s)?;
+        self.verdict_line(f)?;
+        self.host.iter().try_for_each(|host| host_lines(f, host))
+    }
+}
+
+impl ConsumeReport {
+    fn verdict_text(&self) -> String {
+        let count = thousands(self.rate.records);
+        match (self.faults.count(), self.is_checked) {
+            (0, true) if self.is_queue => {
+                format!("{count} accepted records: none lost, duplicated or corrupt")
+            }
+            (0, true) => format!("{count} records: none lost, duplicated, reordered or corrupt"),
+            (0, false) => "the record count only".to_owned(),
+            _ => self.faults.to_string(),
+        }
+    }
+
+    fn verdict_line(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let name = if self.faults.count() == 0 {
+            "verified"
+        } else {
+            "FAILED"
+        };
+        line(f, name, self.verdict_text())
+    }
+}
+
+impl Display for RateReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let per_second = thousands(self.records_per_s as u64);
+        write!(f, "{per_second} records/s, {:.1} MB/s", self.mb_per_s)
+    }
+}
+
+impl Display for Faults {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let kinds = [
+            (self.lost, "lost"),
+            (self.doubled, "duplicated"),
+            (self.reordered, "reordered"),
+            (self.damaged, "corrupt"),
+            (self.misplaced, "in the wrong partition"),
+        ];
+        let told = kinds.iter().filter(|(count, _)| *count > 0);
+        let told: Vec<String> = told
+            .map(|(count, kind)| format!("{} {kind}", thousands(*count)))
+            .collect();
+        f.write_str(&told.join(", "))?;
+        for text in &self.described {
+            write!(f, "\n  {text}")?;
+        }
+        Ok(())
+    }
+}
+
+impl Display for LatencyReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        warning_lines(f, &self.warnings)?;
+        line(f, "broker", &self.broker)?;
+        let (size, mode, acks) = (self.record_size, mode_text(self.mode), &self.acks);
+        line(
+            f,
+            "records",
+            format_args!("{size} bytes, one at a time, acks={acks}, {mode}"),
+        )?;
+        latency_head(f)?;
+        latency_line(f, "acknowledged", &self.acknowledged_us)?;
+        latency_line(f, "consumed", &self.consumed_us)?;
+        let beside = [
+            ("TCP echo", &self.echo_us),
+            ("write", &self.write_us),
+            ("write + flush", &self.write_flush_us),
+        ];
+        for (name, summary) in beside {
+            if let Some(summary) = summary {
+                latency_line(f, name, summary)?;
+            }
+        }
+        writeln!(f)?;
+        explanation_lines(f, &self.explanation, &self.broker_profiles)?;
+        line(f, "steal time", format_args!("{:.1} %", self.steal_percent))?;
+        host_lines(f, &self.host)?;
+        change_lines(f, &self.baseline)
+    }
+}
+
+fn latency_head(f: &mut Formatter<'_>) -> fmt::Result {
+    write!(f, "\n{:<14}", "latency (us)")?;
+    for name in ["p50", "p90", "p99", "p99.9", "p99.99", "max"] {
+        write!(f, "{name:>10}")?;
+    }
+    writeln!(f)
+}
+
+fn latency_line(f: &mut Formatter<'_>, name: &str, of: &LatencySummary) -> fmt::Result {
+    write!(f, "{name:<14}")?;
+    for us in of.columns() {
+        write!(
+            f,
+            "{:>10}",
+            us.map_or("-".to_owned(), |us| format!("{us:.0}"))
+        )?;
+    }
+    if let Some(shortage) = of.shortage() {
+        write!(f, "  {} samples: {shortage}", thousands(of.count))?;
+    }
+    writeln!(f)
+}
+
+pub(crate) fn host_lines(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result {
+    let memory = host.memory_bytes as f64 / f64::from(1 << 30);
+    let (model, cores, kernel) = (&host.cpu_model, host.core_count, &host.kernel);
+    line(
+        f,
+        "host",
+        format_args!("{cores} cores, {model}, {memory:.0} GiB, Linux {kernel}"),
+    )?;
+    host.file_system
+        .iter()
+        .try_for_each(|text| line(f, "", text))?;
+    let mut name = "tune check";
+    for finding in &host.tune_findings {
+        wrapped_lines(
+            f,
+            std::mem::take(&mut name),
+            &format!("{}: {finding}", finding.name()),
+        )?;
+    }
+    Ok(())
+}
+
+fn change_lines(f: &mut Formatter<'_>, changes: &[Change]) -> fmt::Result {
+    let mut name = "baseline";
+    for change in changes {
+        line(
+            f,
+            std::mem::take(&mut name),
+            format_args!("{}: {change}", change.figure),
+        )?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,5 @@
+//! The contents of records, and their verification.
+
+pub(crate) mod checker;
+pub(crate) mod payload;
+pub(crate) mod payload_pool;

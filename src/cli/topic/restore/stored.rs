@@ -1,0 +1,105 @@
+//! Reads and lists the topics of a store.
+
+use std::io::Write;
+use std::ops::Range;
+
+use anyhow::{Context, Result, bail};
+use serde_json::{Value, json};
+
+use crate::cli::client::session::reactor_options;
+use crate::cli::terminal::text::{write_json, write_table};
+use crate::config::{StoreLocation, StoreSettings};
+use crate::io::{preflight, start, store};
+use crate::remote::catalog::{StoredTopic, find_topics};
+use crate::remote::{Manifest, Store};
+use crate::types::{Offset, PartitionIndex, TopicId};
+
+/// Returns the store's topics, or those called `name`, in the order of their names. It needs no
+/// cluster.
+pub(super) fn read(settings: &StoreSettings, name: Option<&str>) -> Result<Vec<StoredTopic>> {
+    // A broker creates the directory with its first object, so the store would seem empty.
+    if let StoreLocation::Directory(path) = &settings.location {
+        let context = || format!("cannot read the store {}", settings.location);
+        std::fs::read_dir(path).with_context(context)?;
+    }
+    preflight()?;
+    let (backend, name) = (store::open(settings), name.map(str::to_owned));
+    let shards = start(reactor_options(), move |reactor| {
+        let (store, name) = (Store::new(&reactor, backend.clone()), name.clone());
+        async move { find_topics(&store, name.as_deref()).await }
+    })?;
+    let result = shards.join().into_iter().next();
+    let mut topics = result.context("the store thread returned no result")???;
+    topics.sort_by(|a, b| (&a.name, a.topic_id).cmp(&(&b.name, b.topic_id)));
+    Ok(topics)
+}
+
+/// Picks the topic to restore from those that are called `name`.
+pub(super) fn choose(
+    mut topics: Vec<StoredTopic>,
+    name: &str,
+    topic_id: Option<TopicId>,
+) -> Result<StoredTopic> {
+    if topics.is_empty() {
+        bail!("the store has no topic `{name}`; omit the name to list its topics");
+    }
+    let ids = Vec::from_iter(topics.iter().map(|it| it.topic_id.to_string())).join(", ");
+    topics.retain(|it| topic_id.is_none_or(|id| id == it.topic_id));
+    match topics.len() {
+        1 => Ok(topics.remove(0)),
+        0 => bail!("no stored topic `{name}` has that ID; pass one of these to --topic-id: {ids}"),
+        count => bail!("{count} stored topics are called `{name}`; pass --topic-id: {ids}"),
+    }
+}
+
+/// Returns the stored offsets of a partition. One without a manifest has none.
+pub(super) fn offsets(topic: &StoredTopic, partition: PartitionIndex) -> Range<Offset> {
+    let manifest = topic.manifests.get(&partition);
+    manifest.map_or(0..0, |it| it.start_offset()..it.end_offset())
+}
+
+fn size(topic: &StoredTopic) -> u64 {
+    topic.manifests.values().map(Manifest::size).sum()
+}
+
+/// Includes the offsets of transaction markers and of aborted records.
+fn offset_count(topic: &StoredTopic) -> i128 {
+    let manifests = topic.manifests.values();
+    (manifests.map(|it| i128::from(it.end_offset() - it.start_offset()))).sum()
+}
+
+fn to_json(topic: &StoredTopic) -> Value {
+    let partitions = topic.manifests.iter().map(|(partition, manifest)| {
+        json!({
+            "partition": partition,
+            "start_offset": manifest.start_offset(),
+            "end_offset": manifest.end_offset(),
+            "size_bytes": manifest.size(),
+        })
+    });
+    json!({
+        "topic": topic.name,
+        "topic_id": topic.topic_id.to_string(),
+        "partition_count": topic.description.partition_count,
+        "size_bytes": size(topic),
+        "configs": topic.description.configs,
+        "partitions": Vec::from_iter(partitions),
+    })
+}
+
+pub(super) fn list(out: &mut impl Write, topics: &[StoredTopic], is_json: bool) -> Result<()> {
+    if is_json {
+        return Ok((topics.iter()).try_for_each(|topic| write_json(out, &to_json(topic)))?);
+    }
+    let rows = topics.iter().map(|topic| {
+        [
+            topic.name.clone(),
+            topic.topic_id.to_string(),
+            topic.description.partition_count.to_string(),
+            offset_count(topic).to_string(),
+            size(topic).to_string(),
+        ]
+    });
+    let titles = ["TOPIC", "TOPIC-ID", "PARTITIONS", "OFFSETS", "SIZE"];
+    Ok(write_table(out, titles, rows)?)
+}

@@ -1,0 +1,68 @@
+//! The sizes of topics on the brokers' disks and in the remote store.
+
+use std::collections::BTreeMap;
+
+use crate::client::{Admin, ClientError};
+use crate::types::{NodeId, TopicPartition};
+
+/// Where each partition's replicas lie and how large they are, by broker.
+#[derive(Default)]
+pub(in crate::cli) struct Sizes {
+    replicas: BTreeMap<TopicPartition, BTreeMap<NodeId, Placed>>,
+    /// The partitions of tiered topics, with the size that their leader reported.
+    remote: BTreeMap<TopicPartition, Option<u64>>,
+}
+
+/// A replica on a broker.
+pub(in crate::cli) struct Placed {
+    /// Of its records, bytes.
+    pub(in crate::cli) size: u64,
+    pub(in crate::cli) log_dir: String,
+}
+
+impl Sizes {
+    /// Asks every broker of the cluster. What lies in a directory that is offline is not known.
+    pub(in crate::cli) async fn ask(admin: &Admin) -> Result<Sizes, ClientError> {
+        let mut sizes = Sizes::default();
+        for &broker in admin.describe_cluster().await?.brokers.keys() {
+            let (log_dirs, remote_logs) = match admin.describe_local_and_remote_logs(broker).await {
+                // The broker has been fenced since it was listed.
+                Err(ClientError::UnknownBroker(_)) => continue,
+                described => described?,
+            };
+            for (partition, log) in remote_logs {
+                let size = sizes.remote.entry(partition).or_default();
+                *size = size.or(log.size);
+            }
+            for log_dir in log_dirs {
+                let path = log_dir.path;
+                let replicas = log_dir.replicas.into_iter();
+                for (partition, replica) in replicas.filter(|(_, replica)| !replica.is_future) {
+                    let placed = Placed {
+                        size: replica.size,
+                        log_dir: path.clone(),
+                    };
+                    let on_brokers = sizes.replicas.entry(partition).or_default();
+                    on_brokers.insert(broker, placed);
+                }
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// The replica of a partition on a broker.
+    pub(in crate::cli) fn of(&self, partition: &TopicPartition, broker: NodeId) -> Option<&Placed> {
+        self.replicas.get(partition)?.get(&broker)
+    }
+
+    /// Returns whether a broker has reported the topic as tiered.
+    pub(super) fn is_tiered(&self, topic: &str) -> bool {
+        let mut following = self.remote.range(TopicPartition::new(topic, 0)..);
+        following.next().is_some_and(|(it, _)| *it.topic == *topic)
+    }
+
+    /// Returns the bytes of a partition's remote segments, if its leader knows them.
+    pub(super) fn remote_size(&self, partition: &TopicPartition) -> Option<u64> {
+        *self.remote.get(partition)?
+    }
+}

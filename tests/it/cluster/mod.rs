@@ -1,0 +1,11 @@
+//! Clusters of processes: formation, replication, failures and upgrades.
+
+pub(crate) mod admin;
+pub(crate) mod controller_listener;
+pub(crate) mod failures;
+pub(crate) mod format;
+pub(crate) mod metrics;
+pub(crate) mod replication;
+pub(crate) mod replication_regressions;
+pub(crate) mod start;
+pub(crate) mod upgrades;

@@ -1,0 +1,21 @@
+//! The subcommands of `ringlog`.
+
+pub(crate) mod client_properties;
+pub(crate) mod cluster;
+pub(crate) mod cluster_local;
+pub(crate) mod config;
+pub(crate) mod consume;
+pub(crate) mod consume_group;
+pub(crate) mod conventions;
+pub(crate) mod group;
+pub(crate) mod log_files;
+pub(crate) mod man;
+pub(crate) mod produce;
+pub(crate) mod security;
+pub(crate) mod share;
+pub(crate) mod sim;
+pub(crate) mod topic;
+pub(crate) mod transaction;
+pub(crate) mod tune_apply;
+pub(crate) mod tune_check;
+pub(crate) mod tune_io;

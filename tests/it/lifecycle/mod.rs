@@ -1,0 +1,7 @@
+//! Starting, stopping, killing and restarting a broker.
+
+pub(crate) mod hosts;
+pub(crate) mod kill;
+pub(crate) mod restart;
+pub(crate) mod startup;
+pub(crate) mod stop;

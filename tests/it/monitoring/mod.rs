@@ -1,0 +1,8 @@
+//! Metrics, logging and the profiler.
+
+pub(crate) mod log_output;
+pub(crate) mod loggers;
+pub(crate) mod metrics;
+pub(crate) mod profile;
+pub(crate) mod profile_cluster;
+pub(crate) mod top;

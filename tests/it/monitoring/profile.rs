@@ -1,0 +1,219 @@
+//! `ringlog profile` and profiling windows on a real broker.
+
+use std::net::SocketAddr;
+use std::process::{Command, Output};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::unistd::Pid;
+use ringlog::config::BrokerConfig;
+use ringlog::io::StopSignal;
+use ringlog::profile::{Cause, Profile, ProfileClient, ProfileError};
+use ringlog::server::Broker;
+
+use crate::broker::{TestBroker, directory, settings};
+use crate::monitoring::metrics::{free_address, get};
+use crate::process::BrokerProcess;
+use crate::records::batch;
+use crate::topics::{create, produce, values, works};
+use crate::wire::Wire;
+use crate::{DEADLINE, eventually};
+
+const FLAME_GRAPH_COUNT: u32 = 3;
+
+fn profile(pages: SocketAddr, arguments: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args(["profile", "--url", &format!("http://{pages}")]);
+    command.args(arguments).output().unwrap()
+}
+
+fn printed(output: Output) -> String {
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn failure(output: Output) -> String {
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+#[test]
+fn an_embedded_broker_profiles_a_window() {
+    let directory = directory();
+    let config = BrokerConfig::load(None, &settings(directory.path(), &[])).unwrap();
+    let broker = Broker::start(config, StopSignal::new()).unwrap();
+    let mut wire = Wire::connect(broker.info().address);
+    works(&mut wire, "before");
+    let window = broker.begin_profile(DEADLINE).unwrap();
+    works(&mut wire, "during");
+    let profile = broker.end_profile(window).unwrap();
+    let produce = profile.api("Produce").unwrap();
+    assert_eq!((produce.count, produce.tail.count), (1, 1));
+    assert_eq!(produce.slowest[0].topic.as_deref(), Some("during"));
+    let activity = produce.slowest[0].activity.as_ref().unwrap();
+    assert!(activity.cpu_us.is_some_and(|us| us > 0), "{activity:?}");
+    let again = broker.end_profile(window);
+    assert!(matches!(again, Err(ProfileError::Invalid(_))), "{again:?}");
+    broker.stop().unwrap();
+}
+
+#[test]
+fn the_command_explains_the_recent_past_and_reports_failures() {
+    let broker = TestBroker::start(&[]);
+    let pages = broker.info().metrics_address.unwrap();
+    assert!(printed(profile(pages, &[])).contains("no requests"));
+    works(&mut broker.connect(), "t");
+    let text = printed(profile(pages, &["--limit", "10"]));
+    for expected in ["Produce took", "topic t, 1 partition", "Stages: ", "on CPU"] {
+        assert!(text.contains(expected), "{text}");
+    }
+    let file = broker.directory().join("flame.svg");
+    let flame = ["--flame", file.to_str().unwrap()];
+    let too_long = profile(pages, &[&flame[..], &["--seconds", "301"]].concat());
+    assert!(failure(too_long).contains("at most 300 seconds"));
+    assert!(!file.exists());
+    drop(broker);
+    let stopped = failure(profile(pages, &[]));
+    assert!(stopped.contains("metrics.listener"), "{stopped}");
+}
+
+#[test]
+fn a_window_counts_only_the_requests_that_match_its_filter() {
+    let broker = TestBroker::start(&[]);
+    let (pages, mut wire) = (broker.info().metrics_address.unwrap(), broker.connect());
+    let [a, b] = ["a", "b"].map(|name| create(&mut wire, name, 1, &[]));
+    let client = ProfileClient::new(&pages.to_string()).unwrap();
+    let id = client.slow_requests().unwrap().requests[0]
+        .client_id
+        .clone();
+    for (query, expected) in [
+        ("topic=a", 1),
+        ("topic=b&api=fetch&api=produce", 2),
+        ("api=Fetch", 0),
+        (format!("client={}", id.replace(' ', "+")).as_str(), 3),
+        ("client=other", 0),
+    ] {
+        let begun = get(pages, &format!("/profile/start?seconds=600&{query}"));
+        let begun: serde_json::Value = serde_json::from_str(&begun).unwrap();
+        for topic in [&a, &b, &b] {
+            produce(&mut wire, topic, 0, &batch(&["x"]));
+        }
+        // A request is recorded after its response is sent, and before the next response.
+        values(&mut wire, &a, 0);
+        let profile = client
+            .end(serde_json::from_value(begun["id"].clone()).unwrap())
+            .unwrap();
+        assert_eq!(
+            profile.api("Produce").map_or(0, |it| it.count),
+            expected,
+            "{query}"
+        );
+    }
+    assert!(failure(profile(pages, &["--topic", "a&b"])).contains("a&b"));
+}
+
+/// Sets its flag when dropped, so that a failed assertion also ends the other threads.
+struct SetOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Produces records and reads all of them back from disk, until `is_done`.
+fn load(mut wire: Wire, name: &str, is_done: &AtomicBool) {
+    let began = Instant::now();
+    for round in 0.. {
+        let topic = create(&mut wire, &format!("{name}-{round}"), 1, &[]);
+        let sent: Vec<_> = (0..150).map(|it| format!("{it:09}").repeat(1000)).collect();
+        for records in sent.chunks(3) {
+            produce(&mut wire, &topic, 0, &batch(records));
+        }
+        assert!(values(&mut wire, &topic, 0) == sent, "round {round}");
+        if is_done.load(Ordering::Relaxed) || began.elapsed() > DEADLINE * FLAME_GRAPH_COUNT {
+            return;
+        }
+    }
+}
+
+#[test]
+fn continuous_sampling_loses_no_record_and_draws_the_shards_functions() {
+    let (directory, pages) = (directory(), free_address());
+    let listener = format!("metrics.listener={pages}");
+    let more = [
+        listener.as_str(),
+        "shard.tail.cache.bytes=0",
+        "fetch.path=sendfile",
+    ];
+    let mut broker = BrokerProcess::start(directory.path(), &more);
+    let (file, is_done) = (directory.path().join("flame.svg"), AtomicBool::new(false));
+    let flame = ["--flame", file.to_str().unwrap(), "--frequency", "1000"];
+    std::thread::scope(|scope| {
+        let _ends_the_load = SetOnDrop(&is_done);
+        for name in ["a", "b"] {
+            let (wire, is_done) = (broker.connect(), &is_done);
+            scope.spawn(move || load(wire, name, is_done));
+        }
+        let draw = || {
+            let arguments = [&flame[..], &["--seconds", "0.7", "--json"]].concat();
+            let json = printed(profile(pages, &arguments));
+            let profile: Profile = serde_json::from_str(&json).unwrap();
+            let svg = std::fs::read_to_string(&file).unwrap();
+            assert!(json.contains("stack_samples") && !svg.contains("<title>profiler"));
+            let frames = ["<title>shard-0 (", "<title>shard-1 (", "ringlog::server::"];
+            let is_drawn = frames.iter().all(|it| svg.contains(it));
+            (is_drawn && profile.api("Produce").is_some()).then_some(())
+        };
+        for _ in 0..FLAME_GRAPH_COUNT {
+            eventually("a flame graph shows requests", draw);
+        }
+    });
+    get(pages, "/profile/start?seconds=300&frequency=1000");
+    assert!(failure(profile(pages, &flame)).contains("another CPU profile"));
+    let errors = crate::monitoring::metrics::page(pages).sum("ringlog_disk_errors_total", &[]);
+    assert_eq!(errors, 0.0);
+    broker.signal(nix::sys::signal::Signal::SIGTERM);
+    assert!(broker.wait().success());
+}
+
+#[test]
+fn a_thread_that_spins_on_the_shards_cpu_is_named_as_a_cpu_hog() {
+    let this_thread = Pid::from_raw(0);
+    let allowed = sched_getaffinity(this_thread).unwrap();
+    let cpu = (0..CpuSet::count()).find(|it| allowed.is_set(*it) == Ok(true));
+    let mut pinned = CpuSet::new();
+    pinned.set(cpu.unwrap()).unwrap();
+    let (directory, pages) = (directory(), free_address());
+    let listener = format!("metrics.listener={pages}");
+    let broker =
+        BrokerProcess::start_after(directory.path(), &[&listener, "shards=1"], move || {
+            // SAFETY: `nice` has no preconditions.
+            unsafe { nix::libc::nice(10) };
+            Ok(sched_setaffinity(this_thread, &pinned)?)
+        });
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &[("flush.before.ack", "false")]);
+    let (client, is_done) = (
+        ProfileClient::new(&pages.to_string()).unwrap(),
+        AtomicBool::new(false),
+    );
+    std::thread::scope(|scope| {
+        let _ends_the_hog = SetOnDrop(&is_done);
+        scope.spawn(|| {
+            sched_setaffinity(this_thread, &pinned).unwrap();
+            while !is_done.load(Ordering::Relaxed) {
+                std::hint::spin_loop();
+            }
+        });
+        eventually("the hog is the cause of the tail", || {
+            let window = client.begin(Duration::from_secs(60)).unwrap();
+            for _ in 0..20 {
+                produce(&mut wire, &topic, 0, &batch(&["a"]));
+            }
+            let profile = client.end(window).unwrap();
+            (profile.api("Produce")?.tail.causes[0].cause == Cause::CpuHog).then_some(())
+        });
+    });
+}

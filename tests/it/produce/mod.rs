@@ -1,0 +1,7 @@
+//! Writing records, with idempotence and transactions.
+
+pub(crate) mod accepted;
+pub(crate) mod errors;
+pub(crate) mod idempotence;
+pub(crate) mod stored_batches;
+pub(crate) mod transactions;

@@ -1,0 +1,14 @@
+//! Logs and log directories: formats, cleanup and disk failures.
+
+pub(crate) mod compaction;
+pub(crate) mod cordon;
+pub(crate) mod corruption;
+pub(crate) mod directories;
+pub(crate) mod disk_errors;
+pub(crate) mod file_systems;
+pub(crate) mod formats;
+pub(crate) mod full_disk;
+pub(crate) mod journal;
+pub(crate) mod kafkas_directories;
+pub(crate) mod log_dir_moves;
+pub(crate) mod retention;
