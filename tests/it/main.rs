@@ -40,7 +40,7 @@ mod tiering;
 use std::time::{Duration, Instant};
 
 use harness::{
-    broker, cluster_harness, consumers, exposition, extremes, fake_host, process, records,
+    broker, cluster_harness, consumers, exposition, extremes, fake_host, process, program, records,
     share_worker, small_disk, topics, transactor, wire,
 };
 

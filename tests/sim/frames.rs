@@ -1,13 +1,14 @@
 //! A whole broker in a simulation, and a connection to it that sends frames as a test wants them.
 
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::protocol::Request;
 use ringlog::config::BrokerConfig;
-use ringlog::io::sim::{MachineId, ProcessId, Simulation};
+use ringlog::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
 use ringlog::io::{Closer, Reactor, Reader, StopSignal, Writer};
 use ringlog::protocol::{
     FRAME_PREFIX_SIZE, decode_response, encode_request, response_correlation_id,
@@ -46,6 +47,19 @@ pub(crate) fn start_broker(sim: &Simulation, shard_count: usize, more: &[&str]) 
         panic!("the broker does not start: {error}");
     }
     started.stop
+}
+
+/// Runs `body` in a new simulation, beside a broker with two shards.
+pub(crate) fn simulate<F: Future<Output = ()> + 'static>(
+    seed: u64,
+    settings: &[&str],
+    body: impl FnOnce(Reactor, Rc<Simulation>) -> F + 'static,
+) {
+    let sim = Rc::new(Simulation::new(SimOptions::with_seed(seed)));
+    let stop = start_broker(&sim, 2, settings);
+    let world = Rc::clone(&sim);
+    sim.run(MachineId::FIRST, |reactor| body(reactor, world));
+    stop.set();
 }
 
 /// [`start_broker`] of one that may refuse to start, and may end with an error.

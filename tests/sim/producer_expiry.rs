@@ -1,7 +1,6 @@
 //! `producer.id.expiration.ms`: a silent producer is forgotten, one that lives is not, whatever its
 //! timestamps and the clock on the wall say, and a start forgets nobody.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -16,7 +15,7 @@ use ringlog::io::Reactor;
 use ringlog::io::sim::{MachineId, SimOptions, Simulation};
 use ringlog::types::{ErrorCode, Timestamp};
 
-use crate::frames::{Frames, scrape, start_broker};
+use crate::frames::{Frames, scrape, simulate, start_broker};
 
 const TOPIC: &str = "producers";
 
@@ -113,21 +112,10 @@ async fn create(reactor: &Reactor) -> Writer {
     Writer::new(reactor).await
 }
 
-fn with_broker<F: Future<Output = ()> + 'static>(
-    seed: u64,
-    body: impl FnOnce(Reactor, Rc<Simulation>) -> F + 'static,
-) {
-    let sim = Rc::new(Simulation::new(SimOptions::with_seed(seed)));
-    let stop = start_broker(&sim, 2, SETTINGS);
-    let world = Rc::clone(&sim);
-    sim.run(MachineId::FIRST, |reactor| body(reactor, world));
-    stop.set();
-}
-
 #[test]
 fn the_silent_are_forgotten_in_time_and_not_before() {
     for seed in 0..4 {
-        with_broker(seed, |reactor, _| async move {
+        simulate(seed, SETTINGS, |reactor, _| async move {
             let mut writer = create(&reactor).await;
             assert_eq!(writer.write(0, reactor.wall_clock()).await, 0);
             reactor.sleep(EXPIRATION - LOOKS).await;
@@ -148,7 +136,7 @@ fn the_silent_are_forgotten_in_time_and_not_before() {
 #[test]
 fn who_writes_records_of_last_year_is_not_silent() {
     for seed in 0..4 {
-        with_broker(seed, |reactor, _| async move {
+        simulate(seed, SETTINGS, |reactor, _| async move {
             let mut writer = create(&reactor).await;
             let last_year = reactor.wall_clock() - YEAR_MS;
             for sequence in 0..5 {
@@ -166,7 +154,7 @@ fn who_writes_records_of_last_year_is_not_silent() {
 #[test]
 fn a_clock_that_jumps_forgets_nobody() {
     for seed in 0..4 {
-        with_broker(seed, |reactor, world| async move {
+        simulate(seed, SETTINGS, |reactor, world| async move {
             let mut writer = create(&reactor).await;
             assert_eq!(writer.write(0, reactor.wall_clock()).await, 0);
             world.jump_wall_clock(MachineId::FIRST, YEAR_MS);
@@ -217,7 +205,7 @@ fn a_retry_after_a_crash_finds_its_first_try_whatever_its_timestamp() {
 
 #[test]
 fn the_time_can_be_changed_while_the_broker_runs() {
-    with_broker(0, |reactor, _| async move {
+    simulate(0, SETTINGS, |reactor, _| async move {
         let mut writer = create(&reactor).await;
         assert_eq!(writer.write(0, reactor.wall_clock()).await, 0);
         reactor.sleep(EXPIRATION / 2).await;

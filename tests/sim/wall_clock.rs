@@ -3,7 +3,6 @@
 //! else.
 
 use std::ops::ControlFlow;
-use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
@@ -14,11 +13,11 @@ use ringlog::client::{
     ProducerOptions, ProducerRecord, StartOffset, TopicProducer,
 };
 use ringlog::io::Reactor;
-use ringlog::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog::io::sim::MachineId;
 use ringlog::protocol::to_uuid;
 use ringlog::types::{Offset, Timestamp, TopicId};
 
-use crate::frames::{Frames, start_broker};
+use crate::frames::{Frames, simulate};
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
@@ -28,18 +27,7 @@ const FETCH_VERSION: i16 = 17;
 
 /// How often retention looks; virtual time.
 const RETENTION_CHECK: Duration = Duration::from_secs(1);
-
-/// Runs `body` beside a broker whose wall clock it moves.
-fn with_broker<F: Future<Output = ()> + 'static>(
-    seed: u64,
-    body: impl FnOnce(Reactor, Rc<Simulation>) -> F + 'static,
-) {
-    let sim = Rc::new(Simulation::new(SimOptions::with_seed(seed)));
-    let stop = start_broker(&sim, 2, &["log.retention.check.interval.ms=1000"]);
-    let world = Rc::clone(&sim);
-    sim.run(MachineId::FIRST, |reactor| body(reactor, world));
-    stop.set();
-}
+const SETTINGS: &[&str] = &["log.retention.check.interval.ms=1000"];
 
 async fn connect(reactor: &Reactor) -> Client {
     let options = ClientOptions::new("127.0.0.1:9092");
@@ -106,7 +94,7 @@ async fn timestamps(client: &Client) -> Vec<Timestamp> {
 #[test]
 fn append_times_are_what_the_wall_says_and_lookups_exact() {
     for seed in 0..4 {
-        with_broker(seed, |reactor, world| async move {
+        simulate(seed, SETTINGS, |reactor, world| async move {
             let client = connect(&reactor).await;
             let configs = [("message.timestamp.type", "LogAppendTime")];
             create(&client, &configs).await;
@@ -150,7 +138,7 @@ fn append_times_are_what_the_wall_says_and_lookups_exact() {
 #[test]
 fn a_fetch_waits_for_its_time_whatever_the_wall_says() {
     for (seed, jump) in [(0, DAY_MS), (1, -DAY_MS), (2, 1000), (3, -1000)] {
-        with_broker(seed, move |reactor, world| async move {
+        simulate(seed, SETTINGS, move |reactor, world| async move {
             let client = connect(&reactor).await;
             let topic_id = create(&client, &[]).await;
             let mut frames = Frames::connect(&reactor).await;
@@ -181,7 +169,7 @@ fn a_fetch_waits_for_its_time_whatever_the_wall_says() {
 #[test]
 fn retention_counts_by_the_wall_and_a_jump_back_deletes_nothing() {
     for seed in 0..4 {
-        with_broker(seed, |reactor, world| async move {
+        simulate(seed, SETTINGS, |reactor, world| async move {
             let client = connect(&reactor).await;
             let retention = HOUR_MS.to_string();
             let configs = [

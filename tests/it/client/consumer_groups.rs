@@ -34,7 +34,7 @@ async fn share_and_hand_over(client: &Client, property: &str) -> Vec<(&'static s
 
 #[test]
 fn eager_assignors_revoke_everything_and_repeat_nothing() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         for name in ["range", "roundrobin", "sticky"] {
             let property = format!("partition.assignment.strategy={name}");
             let expected = [
@@ -50,7 +50,7 @@ fn eager_assignors_revoke_everything_and_repeat_nothing() {
 
 #[test]
 fn incremental_rebalances_revoke_only_the_partitions_that_move() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         for property in [
             "partition.assignment.strategy=cooperative-sticky",
             PROTOCOLS[1],
@@ -73,7 +73,7 @@ impl RebalanceListener for CommitThenFail {
 
 #[test]
 fn a_listener_can_commit_and_its_error_does_not_stop_the_rebalance() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         for protocol in PROTOCOLS {
             let topic = new_topic(&client, 2).await;
             let properties = [protocol, "enable.auto.commit=false"];
@@ -98,7 +98,7 @@ fn a_listener_can_commit_and_its_error_does_not_stop_the_rebalance() {
 
 #[test]
 fn a_member_that_stops_polling_loses_its_partitions_and_cannot_commit() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         for protocol in PROTOCOLS {
             let topic = new_topic(&client, 2).await;
             fill(&client, &topic, &["a"]).await;
@@ -120,7 +120,7 @@ fn a_member_that_stops_polling_loses_its_partitions_and_cannot_commit() {
 
 #[test]
 fn heartbeats_continue_between_polls() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let topic = new_topic(&client, 1).await;
         fill(&client, &topic, &["a"]).await;
         let member = Member::subscribe(&client, &topic, &["session.timeout.ms=3000"]);
@@ -140,7 +140,7 @@ fn heartbeats_continue_between_polls() {
 
 #[test]
 fn a_static_member_restarts_without_a_rebalance() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         for protocol in PROTOCOLS {
             let topic = new_topic(&client, 2).await;
             let start = |id| Member::subscribe(&client, &topic, &[protocol, id]);
@@ -175,7 +175,7 @@ async fn failure(member: &Member) -> String {
 
 #[test]
 fn a_rejected_member_reports_the_coordinators_error() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let topic = new_topic(&client, 1).await;
         let start = |properties: &[&str]| Member::subscribe(&client, &topic, properties);
         let error = failure(&start(&[PROTOCOLS[1], "group.remote.assignor=x"])).await;
@@ -196,7 +196,7 @@ fn a_rejected_member_reports_the_coordinators_error() {
 
 #[test]
 fn a_regex_subscription_follows_created_grown_and_deleted_topics() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         for protocol in PROTOCOLS {
             let prefix = new_topic(&client, 1).await;
             let member = Member::new(&client, &prefix, &[protocol]);
@@ -226,7 +226,7 @@ fn a_regex_subscription_follows_created_grown_and_deleted_topics() {
 
 #[test]
 fn a_subscription_can_be_replaced() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         for protocol in PROTOCOLS {
             let (old, new) = (new_topic(&client, 1).await, new_topic(&client, 1).await);
             fill(&client, &old, &["old"]).await;

@@ -26,7 +26,7 @@ fn assigned(client: &Client, topic: &str, properties: &[&str]) -> (Member, Topic
 
 #[test]
 fn automatic_commits_cover_only_returned_records() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let topic = new_topic(&client, 1).await;
         fill(&client, &topic, &["a", "b", "c", "d", "e"]).await;
         let properties = ["max.poll.records=2", "auto.commit.interval.ms=0"];
@@ -47,7 +47,7 @@ fn automatic_commits_cover_only_returned_records() {
 
 #[test]
 fn commits_keep_their_order_and_metadata() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let topic = new_topic(&client, 1).await;
         let (member, partition) = assigned(&client, &topic, &["enable.auto.commit=false"]);
         let consumer = &member.consumer;
@@ -74,7 +74,7 @@ fn commits_keep_their_order_and_metadata() {
 
 #[test]
 fn resets_and_seeks_find_their_offsets() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let topic = new_topic(&client, 1).await;
         let producer = Producer::new(&client, ProducerOptions::default()).unwrap();
         let writer = producer.topic(&topic).await.unwrap();
@@ -115,7 +115,7 @@ fn resets_and_seeks_find_their_offsets() {
 
 #[test]
 fn a_position_out_of_range_follows_the_reset_policy() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let topic = new_topic(&client, 1).await;
         fill(&client, &topic, &["a"]).await;
         let (member, partition) = assigned(&client, &topic, &[]);
@@ -138,7 +138,7 @@ fn a_position_out_of_range_follows_the_reset_policy() {
 
 #[test]
 fn a_recreated_topic_is_read_from_its_beginning() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let options = ClientOptions {
             allow_auto_create_topics: false,
             ..client.options().clone()
@@ -161,7 +161,7 @@ fn a_recreated_topic_is_read_from_its_beginning() {
 
 #[test]
 fn a_paused_partition_does_not_hold_up_the_others() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let topic = new_topic(&client, 2).await;
         let member = Member::subscribe(&client, &topic, &[]);
         poll_until(&[&member], || member.partition_count() == 2).await;
@@ -178,7 +178,7 @@ fn a_paused_partition_does_not_hold_up_the_others() {
 
 #[test]
 fn an_invalid_record_stops_deserialization_until_it_is_skipped() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let topic = new_topic(&client, 1).await;
         let options = ProducerOptions {
             compression: Codec::Zstd.into(),
@@ -228,7 +228,7 @@ fn an_invalid_record_stops_deserialization_until_it_is_skipped() {
 
 #[test]
 fn misuse_is_an_error() {
-    with_broker(async |client| {
+    with_broker(&[], async |client| {
         let topic = new_topic(&client, 1).await;
         let groupless = Consumer::new(&client, ConsumerOptions::default()).unwrap();
         assert!(groupless.subscribe(&[&topic]).is_err() && groupless.commit().await.is_err());

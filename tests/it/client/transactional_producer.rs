@@ -1,7 +1,7 @@
 //! Ringlog's transactional producer, `read_committed` consumer and commands, against a broker.
 
 use std::io::Write;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use ringlog::client::{
@@ -11,9 +11,8 @@ use ringlog::client::{
 use ringlog::types::TopicPartition;
 
 use crate::broker::TestBroker;
-use crate::consumers::{
-    Member, POLL_TIMEOUT, PROTOCOLS, QUICK_GROUPS, fill, new_topic, poll_until, with_client,
-};
+use crate::consumers::{Member, POLL_TIMEOUT, PROTOCOLS, fill, new_topic, poll_until, with_broker};
+use crate::program::ringlog;
 
 const QUICK_TRANSACTIONS: &[&str] = &[
     "transaction.state.log.num.partitions=2",
@@ -22,15 +21,6 @@ const QUICK_TRANSACTIONS: &[&str] = &[
 
 const READ_COMMITTED: &str = "isolation.level=read_committed";
 const MANUAL_COMMITS: &str = "enable.auto.commit=false";
-
-/// As [`crate::consumers::with_broker`]. An external broker also needs [`QUICK_TRANSACTIONS`].
-fn with_broker(body: impl AsyncFn(Client) + Clone + Send + 'static) {
-    if let Ok(address) = std::env::var("RINGLOG_TEST_BROKER") {
-        return with_client(address.parse().expect("IP:PORT"), body);
-    }
-    let broker = TestBroker::start(&[QUICK_GROUPS, QUICK_TRANSACTIONS].concat());
-    with_client(broker.address(), body);
-}
 
 async fn initialized(client: &Client, id: &str, timeout_ms: u64) -> Producer {
     let builder = Producer::builder(ProducerOptions::default()).transactional_id(id);
@@ -64,7 +54,7 @@ fn reader(client: &Client, topic: &str, partition: i32, isolation: &str) -> Memb
 
 #[test]
 fn read_committed_skips_aborted_records_and_markers() {
-    with_broker(async |client| {
+    with_broker(QUICK_TRANSACTIONS, async |client| {
         let topic = new_topic(&client, 2).await;
         let producer = initialized(&client, &topic, 60_000).await;
         for (value, is_commit) in [("a", true), ("b", false), ("c", true), ("d", false)] {
@@ -98,7 +88,7 @@ fn read_committed_skips_aborted_records_and_markers() {
 
 #[test]
 fn an_open_transaction_holds_back_later_records_and_the_end_offset() {
-    with_broker(async |client| {
+    with_broker(QUICK_TRANSACTIONS, async |client| {
         let topic = new_topic(&client, 1).await;
         let key = TopicPartition::new(topic.as_str(), 0);
         let producer = initialized(&client, &topic, 60_000).await;
@@ -117,7 +107,7 @@ fn an_open_transaction_holds_back_later_records_and_the_end_offset() {
 
 #[test]
 fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
-    with_broker(async |client| {
+    with_broker(QUICK_TRANSACTIONS, async |client| {
         let topic = new_topic(&client, 1).await;
         let old = initialized(&client, &topic, 60_000).await;
         write(&old, &topic, "old").await;
@@ -133,7 +123,7 @@ fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
 
 #[test]
 fn a_producer_continues_after_aborting_a_transaction_that_timed_out() {
-    with_broker(async |client| {
+    with_broker(QUICK_TRANSACTIONS, async |client| {
         let topic = new_topic(&client, 1).await;
         let producer = initialized(&client, &topic, 500).await;
         write(&producer, &topic, "late").await;
@@ -157,7 +147,7 @@ fn a_producer_continues_after_aborting_a_transaction_that_timed_out() {
 
 #[test]
 fn offsets_follow_their_transaction_and_a_former_member_is_rejected() {
-    with_broker(async |client| {
+    with_broker(QUICK_TRANSACTIONS, async |client| {
         for protocol in PROTOCOLS {
             let topic = new_topic(&client, 1).await;
             let keys = [TopicPartition::new(topic.as_str(), 0)];
@@ -197,8 +187,8 @@ fn offsets_follow_their_transaction_and_a_former_member_is_rejected() {
 #[test]
 fn the_produce_command_commits_all_of_its_input_or_none() {
     let broker = TestBroker::start(QUICK_TRANSACTIONS);
-    let ringlog = |arguments: &str, input: &str| -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let run = |arguments: &str, input: &str| -> Output {
+        let mut command = ringlog();
         command
             .args(arguments.split(' '))
             .args(["-t", "t", "-p", "0"]);
@@ -211,11 +201,11 @@ fn the_produce_command_commits_all_of_its_input_or_none() {
         child.wait_with_output().unwrap()
     };
     let produce = "produce --transactional-id load -X max.request.size=100";
-    let failed = ringlog(produce, &format!("a\n{}\n", "x".repeat(200)));
+    let failed = run(produce, &format!("a\n{}\n", "x".repeat(200)));
     let message = String::from_utf8_lossy(&failed.stderr);
     assert!(message.contains("the transaction was aborted"), "{message}");
     assert_eq!(failed.status.code(), Some(1));
-    assert!(ringlog(produce, "b\nc\n").status.success());
+    assert!(run(produce, "b\nc\n").status.success());
     let consume = "consume -o beginning -c 2 --isolation-level read_committed";
-    assert_eq!(ringlog(consume, "").stdout, b"b\nc\n");
+    assert_eq!(run(consume, "").stdout, b"b\nc\n");
 }

@@ -1,13 +1,14 @@
 //! `ringlog format` for cluster members, and the starts that are refused before any network use.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use kafka_protocol::messages::FindCoordinatorRequest;
 
 use crate::cluster::admin::describe_quorum;
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
 use crate::process::start_in_vain;
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::storage::formats::{FORMAT_1, contents, copy};
 use crate::storage::kafkas_directories::SAMPLE;
@@ -59,7 +60,7 @@ fn a_member_needs_an_explicit_format_with_a_cluster_id() {
     }
     assert!(!cluster.data(1).exists());
 
-    let mut generate = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut generate = ringlog();
     let generated = generate.args(["cluster", "random-uuid"]).output().unwrap();
     let id = String::from_utf8(generated.stdout).unwrap();
     assert_eq!(id.trim().len(), 22);
@@ -182,7 +183,7 @@ fn the_compose_files_settings_format_three_members() {
     assert_eq!(services.len(), 3);
     for (id, service) in (1..).zip(services) {
         let directory = crate::broker::directory();
-        let mut format = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let mut format = ringlog();
         format.args(["format", "--env"]).env_clear();
         format.envs(variables(shared).chain(variables(service)));
         let output = format.env("KAFKA_LOG_DIRS", directory.path()).output();

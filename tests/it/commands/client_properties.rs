@@ -1,11 +1,11 @@
 //! Client properties, bootstrap lists, time options and error output of the client commands.
 
 use std::io::{Seek, Write};
-use std::process::Command;
 
 use ringlog::security::tls::generate::Authority;
 
 use crate::broker::{TestBroker, directory};
+use crate::program::ringlog;
 use crate::topics::create;
 
 struct Output {
@@ -28,11 +28,11 @@ impl Output {
 }
 
 /// Runs `ringlog` with arguments that are separated by single spaces.
-fn ringlog(arguments: &str, input: &str) -> Output {
+fn run_with_input(arguments: &str, input: &str) -> Output {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(input.as_bytes()).unwrap();
     file.rewind().unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = ringlog();
     let output = command
         .args(arguments.split(' '))
         .stdin(file)
@@ -55,13 +55,13 @@ fn max_request_size_allows_a_2_mb_record() {
     create(&mut broker.connect(), "t", 1, &limits);
     let target = format!("-t t -b {}", broker.address());
     let record = "x".repeat(2_000_000) + "\n";
-    ringlog(&format!("produce {target}"), &record).assert_error(1, "-X max.request.size=");
-    ringlog(
+    run_with_input(&format!("produce {target}"), &record).assert_error(1, "-X max.request.size=");
+    run_with_input(
         &format!("produce {target} -X max.request.size=3000000"),
         &record,
     )
     .success();
-    assert!(ringlog(&format!("consume {target} -e"), "").success() == record);
+    assert!(run_with_input(&format!("consume {target} -e"), "").success() == record);
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn every_client_command_reads_a_properties_file() {
     )
     .unwrap();
     let run = |command: &str, input| {
-        ringlog(
+        run_with_input(
             &format!("{command} --command-config {}", path.display()),
             input,
         )
@@ -104,13 +104,13 @@ fn options_override_properties_and_properties_override_files() {
         format!("--command-config {}", path.display()),
         broker.address().port(),
     );
-    ringlog(&format!("topic list {file}"), "").assert_error(1, "client.properties:1: ");
-    ringlog(
+    run_with_input(&format!("topic list {file}"), "").assert_error(1, "client.properties:1: ");
+    run_with_input(
         &format!("topic -X bootstrap.servers=:{port} list {file}"),
         "",
     )
     .success();
-    ringlog(
+    run_with_input(
         &format!("topic -b :{port} list -X bootstrap.servers=host:invalid"),
         "",
     )
@@ -142,7 +142,7 @@ fn a_secure_protocol_on_a_plaintext_listener_stops_every_client_command() {
             "does not use SASL",
         ),
     ] {
-        let output = ringlog(&format!("{command} -b {}", broker.address()), "secret\n");
+        let output = run_with_input(&format!("{command} -b {}", broker.address()), "secret\n");
         output.assert_error(1, message);
     }
 }
@@ -152,8 +152,8 @@ fn consume_starts_at_a_date_or_an_age() {
     let broker = TestBroker::start(&[]);
     create(&mut broker.connect(), "t", 1, &[]);
     let target = format!("-t t -b {}", broker.address());
-    ringlog(&format!("produce {target}"), "a\n").success();
-    let from = |start| ringlog(&format!("consume {target} -e -o {start}"), "");
+    run_with_input(&format!("produce {target}"), "a\n").success();
+    let from = |start| run_with_input(&format!("consume {target} -e -o {start}"), "");
     assert_eq!(from("s@2020-01-01T10:30+01:00").success(), "a\n");
     assert_eq!(from("s@2999-01-01").success(), "");
     assert_eq!(from("s@1d").success(), "a\n");
@@ -175,7 +175,7 @@ fn control_characters_in_errors_are_escaped() {
         (format!("topic -b {server} list -X a\x1b[2J\r\nb=1"), 1),
         (format!("consume -b {server} -t t -o a\x1b[2J\r\nb"), 2),
     ] {
-        let output = ringlog(&command, "");
+        let output = run_with_input(&command, "");
         output.assert_error(code, r"a\u{1b}[2J\r\nb");
         assert!(
             !output.stderr.contains(['\x1b', '\r']),

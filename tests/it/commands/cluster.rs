@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -12,6 +12,7 @@ use crate::broker::TestBroker;
 use crate::cluster::admin::reassignments;
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
 use crate::config::apis::value;
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::topics::{create, values};
 
@@ -20,7 +21,7 @@ const BROKER: i8 = 4;
 
 /// Starts `ringlog cluster` with `input` as its whole standard input.
 pub(crate) fn spawn(address: SocketAddr, arguments: &str, input: &str) -> Child {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+    let mut child = ringlog()
         .arg("cluster")
         .args(arguments.split(' '))
         .args(["-b", &address.to_string()])

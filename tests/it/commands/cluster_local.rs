@@ -12,17 +12,17 @@ use nix::unistd::Pid;
 
 use crate::broker::directory;
 use crate::cluster_harness::{SMALL, wait_for};
-use crate::commands::group::Ran;
+use crate::program::{Ran, ringlog};
 
-fn ringlog(directory: &Path, arguments: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+fn command_in(directory: &Path, arguments: &str) -> Command {
+    let mut command = ringlog();
     command.current_dir(directory).stdin(Stdio::null());
     command.args(arguments.split_whitespace());
     command
 }
 
 fn output(directory: &Path, arguments: &str) -> String {
-    let output = ringlog(directory, arguments).output().unwrap();
+    let output = command_in(directory, arguments).output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
@@ -42,7 +42,7 @@ impl Running {
     fn start(directory: &Path, arguments: &str, ready_text: &str) -> Running {
         let log = directory.join(format!("output-{}", fastrand::u64(..)));
         let file = File::create(&log).unwrap();
-        let mut command = ringlog(directory, arguments);
+        let mut command = command_in(directory, arguments);
         command.stdout(file.try_clone().unwrap()).stderr(file);
         let child = command.spawn().unwrap();
         let mut running = Running { child, log };
@@ -121,7 +121,7 @@ fn a_local_cluster_survives_a_killed_node_and_keeps_its_data() {
     kill(pids[0], Signal::SIGKILL).unwrap();
     cluster.wait_for("node 111 has ended");
     fs::write(directory.join("input"), "kept\n").unwrap();
-    let mut produce = ringlog(directory, &format!("produce -t t -b {servers}"));
+    let mut produce = command_in(directory, &format!("produce -t t -b {servers}"));
     produce.stdin(File::open(directory.join("input")).unwrap());
     assert!(produce.status().unwrap().success());
 
@@ -152,7 +152,7 @@ fn a_local_cluster_survives_a_killed_node_and_keeps_its_data() {
 /// Runs a command with a client properties file, and with `input` on standard input.
 fn client(directory: &Path, file: &str, arguments: &str, input: &str) -> Ran {
     fs::write(directory.join("input"), input).unwrap();
-    let mut command = ringlog(directory, arguments);
+    let mut command = command_in(directory, arguments);
     command.env("RINGLOG_COMMAND_CONFIG", file);
     command.stdin(File::open(directory.join("input")).unwrap());
     command.output().unwrap().into()

@@ -1,15 +1,14 @@
 //! `ringlog config` and `ringlog topic alter`, as their users run them.
 
-use std::process::Command;
-
 use serde_json::Value;
 
 use crate::broker::TestBroker;
+use crate::program::ringlog;
 use crate::topics::create;
 
 /// Exit code, standard output, standard error.
-pub(crate) fn ringlog(broker: &TestBroker, arguments: &[&str]) -> (i32, String, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+pub(crate) fn outcome_of(broker: &TestBroker, arguments: &[&str]) -> (i32, String, String) {
+    let output = ringlog()
         .args(arguments)
         .args(["--bootstrap-server", &broker.address().to_string()])
         .output()
@@ -21,7 +20,7 @@ pub(crate) fn ringlog(broker: &TestBroker, arguments: &[&str]) -> (i32, String, 
 
 /// What a command that goes well prints.
 pub(crate) fn done(broker: &TestBroker, arguments: &[&str]) -> String {
-    let (code, out, err) = ringlog(broker, arguments);
+    let (code, out, err) = outcome_of(broker, arguments);
     assert_eq!((code, err.as_str()), (0, ""), "{arguments:?}");
     out
 }
@@ -164,7 +163,7 @@ fn what_cannot_be_done_is_one_sentence() {
         ),
     ];
     for (arguments, expected, reason) in cases {
-        let (code, out, err) = ringlog(&broker, arguments);
+        let (code, out, err) = outcome_of(&broker, arguments);
         assert_eq!((code, out.as_str()), (expected, ""), "{arguments:?}: {err}");
         assert!(err.contains(reason), "{arguments:?}: {err}");
         assert!(expected == 2 || err.lines().count() == 1, "{err}");

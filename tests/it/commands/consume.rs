@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::SocketAddr;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -15,6 +15,7 @@ use crate::broker::{TestBroker, directory};
 use crate::eventually;
 use crate::monitoring::metrics::free_address;
 use crate::process::BrokerProcess;
+use crate::program::ringlog;
 use crate::records::{batch, changed};
 use crate::storage::directories::{Two, filled, stop};
 use crate::topics::{create, produce};
@@ -29,7 +30,7 @@ impl Running {
     pub(crate) fn start(server: SocketAddr, arguments: &[&str]) -> Running {
         let directory = directory();
         let file = |name| File::create(directory.path().join(name)).unwrap();
-        let child = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+        let child = ringlog()
             .args(arguments)
             .args(["-t", "t", "-b", &server.to_string()])
             .stdin(Stdio::piped())
@@ -81,7 +82,7 @@ fn a_partition_that_cannot_be_read_hides_no_other() {
     }
     let server = broker.address().to_string();
     // Partition 1 has no offset 2.
-    let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+    let output = ringlog()
         .args(["consume", "-t", "t", "-e", "-o", "2", "-b", &server])
         .output()
         .expect("the binary can be run");
@@ -110,7 +111,7 @@ fn with_an_end_in_sight_offline_partitions_do_not_hold_it_up_for_ever() {
     let server = broker.address().to_string();
     // Both at once: each waits until the cluster has had its time.
     let consuming = ["0", "beginning"].map(|start| {
-        Command::new(env!("CARGO_BIN_EXE_ringlog"))
+        ringlog()
             .args(["consume", "-t", "t", "-e", "-o", start, "-b", &server])
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -173,7 +174,7 @@ fn a_signal_before_the_end_that_was_asked_for_is_an_error() {
         (&["-c", "1000"], 128 + 15),
         (&[], 0),
     ] {
-        let mut reading = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+        let mut reading = ringlog()
             .args(["consume", "-t", "t", "-b", &server])
             .args(end)
             .stdout(Stdio::piped())

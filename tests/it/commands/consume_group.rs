@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -11,6 +11,7 @@ use crate::broker::TestBroker;
 use crate::commands::consume::Running;
 use crate::consumers::QUICK_GROUPS;
 use crate::eventually;
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::topics::{create, produce};
 
@@ -27,7 +28,7 @@ fn run(broker: &TestBroker, more: &[&str]) -> String {
 }
 
 fn spawn(broker: &TestBroker, stdout: Stdio) -> Child {
-    Command::new(env!("CARGO_BIN_EXE_ringlog"))
+    ringlog()
         .args(MEMBER)
         .args(["-t", "t", "-b", &broker.address().to_string()])
         .stdout(stdout)

@@ -1,13 +1,11 @@
 //! Conventions that the commands share: tables, JSON, durations, suggestions and closed pipes.
 
-use std::process::Command;
-
 use ringlog::batch::{BatchBuilder, BatchOptions, Header};
 use serde_json::{Value, json};
 
 use crate::broker::{TestBroker, directory};
-use crate::commands::group::ringlog;
 use crate::process::{BrokerProcess, start_in_vain};
+use crate::program::{ringlog, run_against};
 use crate::records::{batch, now};
 use crate::topics::{create, produce};
 
@@ -28,7 +26,7 @@ fn broker_with_topics() -> TestBroker {
 
 /// Returns the lines of a command's output, with single spaces between the columns.
 fn rows(broker: &TestBroker, command: &str) -> Vec<String> {
-    let output = ringlog(broker, command).done();
+    let output = run_against(broker, command).done();
     let row = |line: &str| Vec::from_iter(line.split_whitespace()).join(" ");
     output.lines().map(row).collect()
 }
@@ -62,7 +60,7 @@ fn json_keeps_text_binary_data_and_nulls_apart() {
     }];
     builder.append(timestamp, Some(b"\x00\xff"), Some(b"a\n\"b\""), &headers);
     produce(&mut wire, &topic, 0, &builder.close());
-    let line = ringlog(&broker, "consume -t t -e -J").done();
+    let line = run_against(&broker, "consume -t t -e -J").done();
     assert_eq!(line.lines().count(), 1);
     let expected = json!({
         "topic": "t", "partition": 0, "offset": 0, "timestamp": timestamp,
@@ -88,7 +86,7 @@ fn topics_have_tables_and_offsets() {
         text[1].ends_with("LogStartOffset: 0 HighWatermark: 2"),
         "{text:?}"
     );
-    let line = ringlog(&broker, "topic describe orders --offsets --json").done();
+    let line = run_against(&broker, "topic describe orders --offsets --json").done();
     let topic: Value = serde_json::from_str(&line).unwrap();
     assert_eq!(topic["partitions"][0]["log_start_offset"], 0);
     assert_eq!(topic["partitions"][0]["high_watermark"], 2);
@@ -103,14 +101,15 @@ fn the_broker_stores_durations_as_numbers() {
         ("config alter -t t -s retention.ms=PT1H30M", "5400000"),
         ("topic alter t -s retention.ms=-1", "-1"),
     ] {
-        ringlog(&broker, command).done();
+        run_against(&broker, command).done();
         let row = rows(&broker, "config describe -t t retention.ms").remove(0);
         assert!(row.starts_with(&format!("retention.ms={stored} ")), "{row}");
     }
-    ringlog(&broker, "topic alter t -s retention.ms=1us").failed("whole number of milliseconds");
+    run_against(&broker, "topic alter t -s retention.ms=1us")
+        .failed("whole number of milliseconds");
     // Neither a size nor a month may be read as minutes.
     for setting in ["retention.bytes=10m", "retention.ms=1M"] {
-        ringlog(&broker, &format!("topic alter t -s {setting}")).failed("INVALID_CONFIG");
+        run_against(&broker, &format!("topic alter t -s {setting}")).failed("INVALID_CONFIG");
     }
 }
 
@@ -135,9 +134,9 @@ fn a_misspelled_topic_gets_a_suggestion() {
         "config describe -t order",
         "group reset-offsets g -t order --to-latest",
     ] {
-        ringlog(&broker, command).failed("; did you mean `orders`?");
+        run_against(&broker, command).failed("; did you mean `orders`?");
     }
-    let error = ringlog(&broker, "topic describe invoices").stderr;
+    let error = run_against(&broker, "topic describe invoices").stderr;
     assert!(
         error.ends_with("UNKNOWN_TOPIC_OR_PARTITION (3)\n"),
         "{error}"
@@ -162,7 +161,7 @@ fn no_command_panics_on_a_closed_pipe() {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
         let arguments = command.replace("BROKER", &broker.address().to_string());
-        let status = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+        let status = ringlog()
             .args(arguments.split(' '))
             .stdout(writer.try_clone().unwrap())
             .stderr(writer)

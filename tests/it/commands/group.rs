@@ -1,7 +1,5 @@
 //! `ringlog group` against groups that the tests form over the wire.
 
-use std::process::{Command, Output};
-
 use bytes::{BufMut, Bytes};
 use ringlog::batch::Codec;
 use ringlog::metadata::owner_shard;
@@ -15,54 +13,12 @@ use serde_json::{Value, json};
 
 use crate::broker::TestBroker;
 use crate::eventually;
+use crate::program::{Ran, run_against};
 use crate::records::{now, timed};
 use crate::topics::{create, produce, text, topic_name};
 use crate::wire::Wire;
 
 const HOUR_MS: i64 = 3_600_000;
-
-pub(crate) struct Ran {
-    code: Option<i32>,
-    stdout: String,
-    pub(crate) stderr: String,
-}
-
-impl From<Output> for Ran {
-    fn from(output: Output) -> Ran {
-        Ran {
-            code: output.status.code(),
-            stdout: String::from_utf8(output.stdout).unwrap(),
-            stderr: String::from_utf8(output.stderr).unwrap(),
-        }
-    }
-}
-
-impl Ran {
-    pub(crate) fn done(self) -> String {
-        assert_eq!(self.code, Some(0), "{}", self.stderr);
-        self.stdout
-    }
-
-    pub(crate) fn objects(&self) -> Vec<Value> {
-        let lines = self.stdout.lines();
-        lines.map(|it| serde_json::from_str(it).unwrap()).collect()
-    }
-
-    pub(crate) fn failed(&self, message: &str) {
-        assert_eq!(self.code, Some(1), "{}", self.stderr);
-        assert!(self.stderr.contains(message), "{}", self.stderr);
-    }
-}
-
-/// Runs `ringlog` with the arguments in `line`, which are separated by spaces.
-pub(crate) fn ringlog(broker: &TestBroker, line: &str) -> Ran {
-    let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
-        .args(line.split(' '))
-        .args(["--bootstrap-server", &broker.address().to_string()])
-        .output()
-        .expect("the binary can be run");
-    output.into()
-}
 
 /// Starts a broker with topic `t`. Partition 0 has four records that are 4, 3, 2 and 1 hours older
 /// than the returned time, and partition 1 is empty.
@@ -77,11 +33,11 @@ fn start(more: &[&str]) -> (TestBroker, i64) {
 }
 
 fn reset(broker: &TestBroker, arguments: &str) -> Ran {
-    ringlog(broker, &format!("group reset-offsets {arguments}"))
+    run_against(broker, &format!("group reset-offsets {arguments}"))
 }
 
 fn describe(broker: &TestBroker, group: &str) -> Value {
-    let ran = ringlog(broker, &format!("group describe --json {group}"));
+    let ran = run_against(broker, &format!("group describe --json {group}"));
     serde_json::from_str(&ran.done()).unwrap()
 }
 
@@ -160,13 +116,13 @@ fn describe_shows_lag_in_records_and_seconds() {
     assert_eq!(group["lag_seconds"], partitions[0]["lag_seconds"]);
 
     // After a deletion, the first unconsumed record is the first in the log.
-    ringlog(
+    run_against(
         &broker,
         "topic delete-records --topic t --partition 0 --before 3",
     )
     .done();
     assert_hours(&describe(&broker, "g")["lag_seconds"], 1);
-    ringlog(
+    run_against(
         &broker,
         "topic delete-records --topic t --partition 0 --before end",
     )
@@ -174,7 +130,7 @@ fn describe_shows_lag_in_records_and_seconds() {
     assert_eq!(describe(&broker, "g")["lag_seconds"], 0.0);
 
     reset(&broker, "g --all-topics --to-latest --execute").done();
-    let shown = ringlog(&broker, "group describe").done();
+    let shown = run_against(&broker, "group describe").done();
     let expected = "Members: 0\tLag: 0\tLagSeconds: 0.0\n\n\
         TOPIC  PARTITION  COMMITTED  END  LAG  LAG-SECONDS  MEMBER\n\
         t      0          4          4    0    0.0          -\n\
@@ -188,7 +144,7 @@ fn describe_locates_the_coordinator_with_the_running_shard_count() {
     let shard_count = broker.info().shard_count as u16;
     for (group, partition) in [("test", 48), ("hello", 22), ("connect-cluster", 13)] {
         reset(&broker, &format!("{group} -t t --to-earliest --execute")).done();
-        let topic = ringlog(&broker, "topic describe --json __consumer_offsets").objects();
+        let topic = run_against(&broker, "topic describe --json __consumer_offsets").objects();
         let topic_id = TopicId::parse(topic[0]["topic_id"].as_str().unwrap()).unwrap();
         let (address, core) = (
             broker.address(),
@@ -198,7 +154,7 @@ fn describe_locates_the_coordinator_with_the_running_shard_count() {
             describe(&broker, group)["coordinator"],
             json!({"node": 3, "address": address.to_string(), "partition": partition, "core": core})
         );
-        let shown = ringlog(&broker, &format!("group describe {group}")).done();
+        let shown = run_against(&broker, &format!("group describe {group}")).done();
         let line =
             format!("({address})\tPartition: __consumer_offsets-{partition}\tCore: {core}\n");
         assert!(shown.contains(&line), "{shown}");
@@ -281,8 +237,8 @@ fn an_active_classic_group_is_described_and_protected() {
     assert_eq!(column(partitions, "lag_records"), json!([4, null, 0]));
 
     reset(&broker, "g -t t --to-latest --execute").failed("`g` is active");
-    ringlog(&broker, "group delete g").failed("`g` has active members");
-    let deleted = ringlog(&broker, "group delete-offsets g -t t:0 -t u --json");
+    run_against(&broker, "group delete g").failed("`g` has active members");
+    let deleted = run_against(&broker, "group delete-offsets g -t t:0 -t u --json");
     deleted.failed("is subscribed to topic `t`");
     assert_eq!(column(&deleted.objects(), "deleted"), json!([false, true]));
     assert_eq!(committed(&broker, "g"), json!([0, null]));
@@ -311,7 +267,7 @@ fn a_kip_848_group_is_described_and_listed() {
     assert_eq!(group["partitions"][0]["member_id"], "member");
     reset(&broker, "new -t t --to-latest").failed("`new` is active");
 
-    let list = |filter| ringlog(&broker, &format!("group list{filter}"));
+    let list = |filter| run_against(&broker, &format!("group list{filter}"));
     assert_eq!(list("").done(), "new\nold\n");
     assert_eq!(list(" --state empty").done(), "old\n");
     assert_eq!(list(" --type consumer").done(), "new\n");
@@ -322,15 +278,18 @@ fn a_kip_848_group_is_described_and_listed() {
 #[test]
 fn delete_continues_after_a_failure() {
     let (broker, _) = start(&[]);
-    assert_eq!(ringlog(&broker, "group list").done(), "");
+    assert_eq!(run_against(&broker, "group list").done(), "");
     reset(&broker, "g -t t --to-latest --execute").done();
-    assert_eq!(ringlog(&broker, "group delete-offsets g -t t:1").done(), "");
+    assert_eq!(
+        run_against(&broker, "group delete-offsets g -t t:1").done(),
+        ""
+    );
     assert_eq!(committed(&broker, "g"), json!([4]));
-    let deleted = ringlog(&broker, "group delete --json unknown g");
+    let deleted = run_against(&broker, "group delete --json unknown g");
     deleted.failed("group `unknown` does not exist");
     assert_eq!(column(&deleted.objects(), "deleted"), json!([false, true]));
-    ringlog(&broker, "group delete-offsets g -t t").failed("does not exist");
-    let described = ringlog(&broker, "group describe --json g");
+    run_against(&broker, "group delete-offsets g -t t").failed("does not exist");
+    let described = run_against(&broker, "group describe --json g");
     described.failed("group `g` does not exist");
     let expected = json!({"group": "g", "error": "group `g` does not exist"});
     assert_eq!(described.objects(), [expected]);
@@ -350,8 +309,8 @@ fn control_characters_in_ids_do_not_reach_the_terminal() {
         format!("delete-offsets {id} -t t"),
         format!("reset-offsets {id} -t t --to-latest"),
     ] {
-        outputs.push(ringlog(&broker, &format!("group {command}")));
-        outputs.push(ringlog(&broker, &format!("group {command} --json")));
+        outputs.push(run_against(&broker, &format!("group {command}")));
+        outputs.push(run_against(&broker, &format!("group {command} --json")));
     }
     for Ran { stdout, stderr, .. } in outputs {
         let output = stdout + &stderr;

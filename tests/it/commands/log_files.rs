@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use nix::sys::signal::Signal;
 use ringlog::batch::Codec;
@@ -10,6 +9,7 @@ use serde_json::Value;
 
 use crate::broker::directory;
 use crate::process::BrokerProcess;
+use crate::program::ringlog;
 use crate::records::compressed;
 use crate::topics::{create, produce};
 
@@ -23,7 +23,7 @@ pub(crate) struct Ran {
 
 /// Runs `ringlog log`.
 pub(crate) fn log(command: &str, options: &[&str], path: &Path) -> Ran {
-    let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+    let output = ringlog()
         .args(["log", command])
         .args(options)
         .arg(path)
@@ -301,7 +301,7 @@ fn verification_names_the_byte_that_is_wrong() {
     // Nobody reads what it says, as behind `| head -1`.
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let unread = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+    let unread = ringlog()
         .args(["log", "verify"])
         .arg(directory.path())
         .stdout(writer)

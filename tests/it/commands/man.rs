@@ -1,14 +1,13 @@
 //! `ringlog man`.
 
 use std::fs;
-use std::process::Command;
 
 use crate::broker::directory;
 use crate::fake_host::stdout_of;
+use crate::program::ringlog;
 
 #[test]
 fn every_command_in_the_help_has_a_page() {
-    let ringlog = || Command::new(env!("CARGO_BIN_EXE_ringlog"));
     let base = directory();
     let out = base.path().join("man/man1");
     stdout_of(ringlog().args(["man", "--out"]).arg(&out).output().unwrap());

@@ -9,6 +9,7 @@ use nix::unistd::Pid;
 use crate::broker::{TestBroker, directory};
 use crate::eventually;
 use crate::process::BrokerProcess;
+use crate::program::ringlog;
 use crate::topics::{create, values};
 
 /// Records that fill the client's memory but for a rest, in which smaller ones have room.
@@ -24,8 +25,8 @@ const TOO_LARGE_SIZE: usize = (1 << 20) + 1000;
 /// More bytes than the client reads before it sends the first of them.
 const READ_AHEAD_SIZE: usize = 4 << 20;
 
-fn ringlog(server: &str, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+fn client_command(server: &str, arguments: &[&str]) -> Command {
+    let mut command = ringlog();
     command.args(arguments).args(["--bootstrap-server", server]);
     command
 }
@@ -55,7 +56,7 @@ fn what_is_stored_before_a_signal_is_the_beginning_of_the_input() {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&input).unwrap();
     file.rewind().unwrap();
-    let mut producing = ringlog(&server, &["produce", "-t", "t"])
+    let mut producing = client_command(&server, &["produce", "-t", "t"])
         .stdin(file.try_clone().unwrap())
         .stderr(Stdio::piped())
         .spawn()
@@ -67,13 +68,13 @@ fn what_is_stored_before_a_signal_is_the_beginning_of_the_input() {
 
     kill(Pid::from_raw(producing.id() as i32), Signal::SIGTERM).unwrap();
     let alter = ["topic", "alter", "t", "--set", "min.insync.replicas=1"];
-    assert!(ringlog(&server, &alter).status().unwrap().success());
+    assert!(client_command(&server, &alter).status().unwrap().success());
     eventually("the client ends", || producing.try_wait().unwrap());
     let ended = producing.wait_with_output().unwrap();
     let stderr = String::from_utf8(ended.stderr).unwrap();
     assert_eq!(ended.status.code(), Some(128 + 15), "{stderr}");
 
-    let read = ringlog(&server, &["consume", "-t", "t", "-e"]).output();
+    let read = client_command(&server, &["consume", "-t", "t", "-e"]).output();
     let stored = read.unwrap().stdout;
     let count = stored.iter().filter(|&&byte| byte == b'\n').count();
     let told = format!("stopped by SIGTERM, before the end of the input: {count} records were");
@@ -96,7 +97,7 @@ fn whoever_sends_the_rest_again_learns_that_it_was_not_sent() {
         String::from_utf8(ended.stderr).unwrap()
     };
     let start = || {
-        let mut producing = ringlog(&server, &["produce", "-t", "t"])
+        let mut producing = client_command(&server, &["produce", "-t", "t"])
             .stdin(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
@@ -128,7 +129,7 @@ fn after_a_signal_it_says_what_it_waits_for_and_a_second_one_gives_up() {
     let broker = BrokerProcess::start(directory.path(), &[]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, &[]);
-    let mut producing = ringlog(&broker.address().to_string(), &["produce", "-t", "t"])
+    let mut producing = client_command(&broker.address().to_string(), &["produce", "-t", "t"])
         .stdin(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()

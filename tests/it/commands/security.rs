@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use crate::broker::{TestBroker, directory};
-use crate::commands::group::{Ran, ringlog};
+use crate::program::{Ran, ringlog, run_against};
 
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -22,7 +22,7 @@ fn with_authorizer() -> TestBroker {
 }
 
 fn command(broker: &TestBroker, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = ringlog();
     command.args(line.split(' '));
     command.args(["-b", &broker.address().to_string()]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -38,7 +38,7 @@ fn with_input(broker: &TestBroker, line: &str, input: &str) -> Ran {
 
 /// Lists ACLs as `NAME PRINCIPAL OPERATION`.
 fn acls(broker: &TestBroker, filter: &str) -> Vec<String> {
-    let ran = ringlog(broker, format!("acl list --json {filter}").trim_end());
+    let ran = run_against(broker, format!("acl list --json {filter}").trim_end());
     let objects = ran.objects();
     ran.done();
     let summary = |acl: &Value| {
@@ -51,15 +51,15 @@ fn acls(broker: &TestBroker, filter: &str) -> Vec<String> {
 #[test]
 fn users_are_set_listed_and_deleted() {
     let broker = TestBroker::start(&[]);
-    assert_eq!(ringlog(&broker, "user list").done(), "");
+    assert_eq!(run_against(&broker, "user list").done(), "");
     assert_eq!(with_input(&broker, "user set bob", "secret\n").done(), "");
     let files = directory();
     let file = files.path().join("password");
     fs::write(&file, "secret\r\n").unwrap();
     let line = "user set alice --mechanism scram-sha-512 --iterations 8192 --password-file";
-    ringlog(&broker, &format!("{line} {}", file.display())).done();
+    run_against(&broker, &format!("{line} {}", file.display())).done();
     assert_eq!(
-        ringlog(&broker, "user list").done(),
+        run_against(&broker, "user list").done(),
         "USER   MECHANISM      ITERATIONS\n\
          alice  SCRAM-SHA-512  8192\n\
          bob    SCRAM-SHA-256  4096\n\
@@ -73,12 +73,12 @@ fn users_are_set_listed_and_deleted() {
     let ran = with_input(&broker, "user set User:carol", "secret");
     assert!(ran.stderr.contains("without `User:`"), "{}", ran.stderr);
 
-    let ran = ringlog(&broker, "user delete --json carol alice");
+    let ran = run_against(&broker, "user delete --json carol alice");
     ran.failed("user `carol` has no SCRAM credential");
     let deleted = json!({ "user": "alice", "deleted": true, "mechanisms": ["SCRAM-SHA-512"] });
     assert_eq!(ran.objects()[1], deleted);
-    ringlog(&broker, "user delete bob --mechanism SCRAM-SHA-512").done();
-    let ran = ringlog(&broker, "user list --json bob alice bob");
+    run_against(&broker, "user delete bob --mechanism SCRAM-SHA-512").done();
+    let ran = run_against(&broker, "user list --json bob alice bob");
     ran.failed("user `alice` has no SCRAM credential");
     let credentials = json!([{ "mechanism": "SCRAM-SHA-256", "iterations": 4096 }]);
     assert_eq!(ran.objects()[0]["credentials"], credentials);
@@ -152,24 +152,24 @@ fn the_password_prompt_does_not_echo_and_restores_the_terminal() {
     let pid = Pid::from_raw(prompt.child.id().cast_signed());
     kill(pid, Signal::SIGINT).unwrap();
     assert!(prompt.finish().stderr.contains("stopped by SIGINT"));
-    assert_eq!(ringlog(&broker, "user list").done(), "");
+    assert_eq!(run_against(&broker, "user list").done(), "");
 
     let mut prompt = Prompt::start(&broker);
     prompt.enter("secret");
     prompt.enter("secret");
     prompt.finish().done();
-    assert!(ringlog(&broker, "user list").done().contains("alice"));
+    assert!(run_against(&broker, "user list").done().contains("alice"));
 }
 
 #[test]
 fn shortcuts_add_the_acls_of_kafka_acls() {
     let broker = with_authorizer();
     let producer = "acl add --allow-principal User:p --producer --topic t --transactional-id x";
-    let planned = ringlog(&broker, &format!("{producer} --dry-run")).done();
+    let planned = run_against(&broker, &format!("{producer} --dry-run")).done();
     assert!(acls(&broker, "").is_empty());
-    assert_eq!(ringlog(&broker, producer).done(), planned);
+    assert_eq!(run_against(&broker, producer).done(), planned);
     let consumer = "acl add --allow User:c --consumer --topic t --group g --pattern prefixed";
-    ringlog(&broker, consumer).done();
+    run_against(&broker, consumer).done();
     assert_eq!(
         acls(&broker, ""),
         [
@@ -195,10 +195,13 @@ fn shortcuts_add_the_acls_of_kafka_acls() {
         "principal": "User:*", "host": "0:0:0:0:0:0:0:1", "operation": "ALTER_CONFIGS",
         "permission": "DENY", "added": true,
     });
-    assert_eq!(ringlog(&broker, line).objects(), [expected]);
+    assert_eq!(run_against(&broker, line).objects(), [expected]);
     assert_eq!(acls(&broker, "--deny-host ::1").len(), 1);
     let line = "acl add --json --cluster --deny User:x --deny-host 192.0.2.0/24 --operation Alter";
-    assert_eq!(ringlog(&broker, line).objects()[0]["host"], "192.0.2.0/24");
+    assert_eq!(
+        run_against(&broker, line).objects()[0]["host"],
+        "192.0.2.0/24"
+    );
     assert_eq!(acls(&broker, "--deny-host 192.0.2.0/24").len(), 1);
 }
 
@@ -206,11 +209,11 @@ fn shortcuts_add_the_acls_of_kafka_acls() {
 fn deletion_shows_the_matches_and_spares_wider_acls() {
     let broker = with_authorizer();
     let line = "acl add --allow User:a --allow User:b --topic t --topic * --operation read";
-    ringlog(&broker, line).done();
+    run_against(&broker, line).done();
     let delete = "acl delete --topic t --principal User:a";
     let declined = with_input(&broker, delete, "n\n");
     declined.failed("nothing was changed");
-    let shown = ringlog(&broker, &format!("{delete} --dry-run")).done();
+    let shown = run_against(&broker, &format!("{delete} --dry-run")).done();
     assert_eq!(
         shown,
         "RESOURCE  NAME  PATTERN  PRINCIPAL  HOST  OPERATION  PERMISSION\n\
@@ -221,13 +224,13 @@ fn deletion_shows_the_matches_and_spares_wider_acls() {
     let rest = ["* User:a READ", "* User:b READ", "t User:b READ"];
     assert_eq!(acls(&broker, ""), rest);
 
-    ringlog(&broker, &format!("{delete} --yes")).failed("no ACL matches");
-    ringlog(&broker, "acl delete --yes").failed("either --all");
-    ringlog(&broker, "acl delete --yes --all --topic t").failed("either --all");
-    let ran = ringlog(&broker, "acl delete --yes --json --allow User:b");
+    run_against(&broker, &format!("{delete} --yes")).failed("no ACL matches");
+    run_against(&broker, "acl delete --yes").failed("either --all");
+    run_against(&broker, "acl delete --yes --all --topic t").failed("either --all");
+    let ran = run_against(&broker, "acl delete --yes --json --allow User:b");
     assert_eq!(ran.objects().len(), 2);
     assert_eq!(ran.objects()[0]["deleted"], true);
-    ringlog(&broker, "acl delete --yes --all").done();
+    run_against(&broker, "acl delete --yes --all").done();
     assert!(acls(&broker, "").is_empty());
 }
 
@@ -248,7 +251,7 @@ fn acls_that_could_never_match_are_rejected() {
         ("--allow User:a --allow-host 192.0.2.0/33", "0 and 32"),
         ("--allow User:a -t t --pattern any", "literal or prefixed"),
     ] {
-        ringlog(&broker, &format!("acl add {options}")).failed(expected);
+        run_against(&broker, &format!("acl add {options}")).failed(expected);
     }
     assert!(acls(&broker, "").is_empty());
 }
@@ -257,8 +260,8 @@ fn acls_that_could_never_match_are_rejected() {
 fn a_missing_authorizer_or_permission_is_explained() {
     let add = "acl add --allow User:a --topic t --producer";
     let open = TestBroker::start(&[]);
-    ringlog(&open, "acl list").failed("set authorizer.class.name=");
-    ringlog(&open, add).failed("set authorizer.class.name=");
+    run_against(&open, "acl list").failed("set authorizer.class.name=");
+    run_against(&open, add).failed("set authorizer.class.name=");
     let closed = TestBroker::start(&[AUTHORIZER]);
     for (line, operation) in [
         ("acl list", "DESCRIBE"),
@@ -268,14 +271,15 @@ fn a_missing_authorizer_or_permission_is_explained() {
         ("quota list", "DESCRIBE_CONFIGS"),
         ("quota set --user a --request-percentage 5", "ALTER_CONFIGS"),
     ] {
-        ringlog(&closed, line).failed(&format!("needs the {operation} operation on the cluster"));
+        run_against(&closed, line)
+            .failed(&format!("needs the {operation} operation on the cluster"));
     }
 }
 
 #[test]
 fn quotas_are_set_listed_and_deleted() {
     let broker = TestBroker::start(&[]);
-    let run = |options: &str| ringlog(&broker, &format!("quota {options}"));
+    let run = |options: &str| run_against(&broker, &format!("quota {options}"));
     run("set --user a --producer-byte-rate 1M --request-percentage 12.5").done();
     run("set --user a --default-client-id --consumer-byte-rate 5000").done();
     run("set --default-user --producer-byte-rate 2K").done();

@@ -8,9 +8,9 @@ use ringlog::client::{
 use serde_json::{Value, json};
 
 use crate::broker::TestBroker;
-use crate::commands::group::ringlog;
 use crate::consumers::{create_topic, fill, with_client};
 use crate::eventually;
+use crate::program::run_against;
 use crate::share_worker::SETTINGS;
 
 /// Starts a broker whose topic `t` has the records a, b, c and d.
@@ -25,7 +25,7 @@ fn start(more: &[&str]) -> TestBroker {
 
 fn describe(broker: &TestBroker) -> Value {
     let url = broker.info().metrics_address.unwrap();
-    let ran = ringlog(
+    let ran = run_against(
         broker,
         &format!("group describe q --json --metrics-url {url}"),
     );
@@ -35,7 +35,7 @@ fn describe(broker: &TestBroker) -> Value {
 #[test]
 fn a_queue_accepts_only_what_was_printed_and_can_be_reset() {
     let broker = start(&[]);
-    let run = |line: &str| ringlog(&broker, line);
+    let run = |line: &str| run_against(&broker, line);
     assert_eq!(
         run("consume -t t --queue q -o beginning -c 1").done(),
         "a\n"
@@ -73,7 +73,7 @@ fn a_queue_accepts_only_what_was_printed_and_can_be_reset() {
 fn describe_counts_redeliveries_and_the_delivery_limit() {
     let broker = start(&["group.share.delivery.count.limit=2"]);
     let line = "config alter --group q --set share.auto.offset.reset=earliest";
-    ringlog(&broker, line).done();
+    run_against(&broker, line).done();
     with_client(broker.address(), async |client: Client| {
         let mut options = ShareConsumerOptions::for_group("q");
         options.acknowledgement_mode = AcknowledgementMode::Explicit;

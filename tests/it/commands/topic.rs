@@ -1,11 +1,10 @@
 //! `ringlog topic` and `ringlog completions`, as somebody types them.
 
-use std::process::Command;
-
 use ringlog::protocol::from_uuid;
 use serde_json::{Value, json};
 
 use crate::broker::TestBroker;
+use crate::program::ringlog;
 use crate::records::{batch, now, sequenced};
 use crate::topics::{create, new_producer, produce};
 
@@ -39,8 +38,8 @@ impl Ran {
     }
 }
 
-fn ringlog(arguments: &[&str]) -> Ran {
-    let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+fn run(arguments: &[&str]) -> Ran {
+    let output = ringlog()
         .args(arguments)
         .output()
         .expect("the binary can be run");
@@ -54,7 +53,7 @@ fn ringlog(arguments: &[&str]) -> Ran {
 fn topic(broker: &TestBroker, arguments: &[&str]) -> Ran {
     let server = broker.address().to_string();
     let command = ["topic", "--bootstrap-server", &server];
-    ringlog(&[&command[..], arguments].concat())
+    run(&[&command[..], arguments].concat())
 }
 
 #[test]
@@ -190,10 +189,10 @@ fn producers_of_a_partition_are_described() {
 #[test]
 fn every_shell_gets_its_completions() {
     for shell in ["bash", "zsh", "fish"] {
-        let script = ringlog(&["completions", shell]).done();
+        let script = run(&["completions", shell]).done();
         for word in ["add-partitions", "bootstrap-server", "completions"] {
             assert!(script.contains(word), "{shell}: no {word}");
         }
     }
-    assert_eq!(ringlog(&["completions", "tcsh"]).code, Some(2));
+    assert_eq!(run(&["completions", "tcsh"]).code, Some(2));
 }

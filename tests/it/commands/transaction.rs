@@ -7,8 +7,8 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 use serde_json::json;
 
-use crate::commands::group::ringlog;
 use crate::produce::transactions::start;
+use crate::program::run_against;
 use crate::records::batch;
 use crate::topics::{produce, text};
 use crate::transactor::{LONG_TIMEOUT_MS, Protocol, Transactor, committed_values, describe};
@@ -18,7 +18,7 @@ use crate::wire::Wire;
 fn list_and_describe_show_states_and_partitions() {
     let (broker, mut wire, topic) = start(&["node.id=3"]);
     let wire = &mut wire;
-    assert_eq!(ringlog(&broker, "transaction list").done(), "");
+    assert_eq!(run_against(&broker, "transaction list").done(), "");
     let mut open = Transactor::init(wire, "open", Protocol::New, LONG_TIMEOUT_MS);
     open.write(wire, (&topic, 1), "a");
     open.write(wire, (&topic, 0), "a");
@@ -26,7 +26,7 @@ fn list_and_describe_show_states_and_partitions() {
     done.write(wire, (&topic, 0), "b");
     done.complete(wire, true);
 
-    let table = ringlog(&broker, "transaction list").done();
+    let table = run_against(&broker, "transaction list").done();
     assert_eq!(table.lines().count(), 3, "{table}");
     assert!(
         table.contains("CompleteCommit") && !table.contains('\x1b'),
@@ -38,21 +38,21 @@ fn list_and_describe_show_states_and_partitions() {
     })];
     let by_producer = format!("--producer-id {}", open.producer_id);
     for filter in ["--state ongoing,empty", "--pattern op.*", &by_producer] {
-        let ran = ringlog(&broker, &format!("transaction list --json {filter}"));
+        let ran = run_against(&broker, &format!("transaction list --json {filter}"));
         assert_eq!(ran.objects(), listed, "{filter}");
     }
     assert_eq!(
-        ringlog(&broker, "transaction list --older-than 1h").done(),
+        run_against(&broker, "transaction list --older-than 1h").done(),
         ""
     );
-    ringlog(&broker, "transaction list --pattern (").failed("not a valid regular expression");
+    run_against(&broker, "transaction list --pattern (").failed("not a valid regular expression");
 
-    let line = ringlog(&broker, "transaction describe open").done();
+    let line = run_against(&broker, "transaction describe open").done();
     assert!(
         line.contains("State: Ongoing") && line.contains("Partitions: t-0,t-1"),
         "{line}"
     );
-    let ran = ringlog(&broker, "transaction describe --json open absent done\x1b");
+    let ran = run_against(&broker, "transaction describe --json open absent done\x1b");
     ran.failed("transactional ID `absent` does not exist");
     let [first, absent, last] = &ran.objects()[..] else {
         panic!("expected three objects");
@@ -74,7 +74,7 @@ fn abort_by_id_fences_the_producer() {
     let mut producer = Transactor::init(wire, "x", Protocol::New, LONG_TIMEOUT_MS);
     producer.write(wire, (&topic, 0), "aborted");
     produce(wire, &topic, 0, &batch(&["plain"]));
-    let ran = ringlog(&broker, "transaction abort x --json");
+    let ran = run_against(&broker, "transaction abort x --json");
     assert_eq!(ran.objects()[0]["previous_state"], "Ongoing");
     assert_eq!(committed_values(wire, &topic, 0), ["plain"]);
     assert_eq!(
@@ -82,7 +82,7 @@ fn abort_by_id_fences_the_producer() {
         ResponseError::ProducerFenced.code()
     );
 
-    ringlog(&broker, "transaction abort typo").failed("`typo` does not exist");
+    run_against(&broker, "transaction abort typo").failed("`typo` does not exist");
     let not_found = ResponseError::TransactionalIdNotFound.code();
     assert_eq!(describe(wire, "typo").error_code, not_found);
 }
@@ -104,7 +104,10 @@ fn only_a_hanging_transaction_is_listed_and_aborted_in_its_partition() {
     let mut live = Transactor::init(wire, "live", Protocol::Old, LONG_TIMEOUT_MS);
     live.write(wire, (&topic, 0), "live");
     produce(wire, &topic, 1, &batch(&["before"]));
-    assert_eq!(ringlog(&broker, "transaction list --hanging").done(), "");
+    assert_eq!(
+        run_against(&broker, "transaction list --hanging").done(),
+        ""
+    );
     // The same producer writes to a partition that it has not added.
     let unverified = ResponseError::TransactionAbortable.code();
     assert_eq!(live.produce(wire, (&topic, 1), "hangs"), unverified);
@@ -114,7 +117,7 @@ fn only_a_hanging_transaction_is_listed_and_aborted_in_its_partition() {
     assert_eq!(committed_values(wire, &topic, 1), ["before"]);
 
     for scope in ["", " --topic t"] {
-        let hanging = ringlog(
+        let hanging = run_against(
             &broker,
             &format!("transaction list --hanging --json{scope}"),
         );
@@ -124,14 +127,17 @@ fn only_a_hanging_transaction_is_listed_and_aborted_in_its_partition() {
             .collect();
         assert_eq!(places, [json!([1, 1])]);
     }
-    ringlog(&broker, "transaction list --hanging --topic u").failed("`u` does not exist");
-    let abort = |place: &str| ringlog(&broker, &format!("transaction abort --topic t {place}"));
+    run_against(&broker, "transaction list --hanging --topic u").failed("`u` does not exist");
+    let abort = |place: &str| run_against(&broker, &format!("transaction abort --topic t {place}"));
     abort("--partition 0 --start-offset 0").failed("does not hang");
     abort("--partition 1 --start-offset 0").failed("no open transaction starts at offset 0");
     abort("--partition 2 --start-offset 0").failed("has no partition 2");
     abort("--partition 1 --start-offset 1").done();
     assert_eq!(committed_values(wire, &topic, 1), ["before", "after"]);
-    assert_eq!(ringlog(&broker, "transaction list --hanging").done(), "");
+    assert_eq!(
+        run_against(&broker, "transaction list --hanging").done(),
+        ""
+    );
 
     produce(wire, &topic, 0, &batch(&["plain"]));
     abort("--partition 0 --start-offset 0 --force").done();

@@ -1,9 +1,9 @@
 //! `ringlog tune check`.
 
 use std::fs;
-use std::process::Command;
 
 use crate::fake_host::{CPU, FakeHost, Findings, stdout_of};
+use crate::program::ringlog;
 
 #[test]
 fn a_two_socket_server_is_checked_down_to_its_nvme_queues() {
@@ -196,7 +196,7 @@ fn missing_and_odd_files_are_unknown_and_not_changed() {
 
 #[test]
 fn every_finding_on_this_host_has_a_value_a_recommendation_and_a_reason() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = ringlog();
     let output = command.args(["tune", "check", "--json"]).output().unwrap();
     let findings = Findings::parse(&stdout_of(output));
     assert_ne!(findings.field("fs.options", "status"), "unknown");

@@ -16,20 +16,21 @@ use crate::broker::{TestBroker, directory};
 use crate::eventually;
 use crate::fake_host::{stdout_of, tuning_file};
 use crate::process::BrokerProcess;
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::topics::{create, produce, works};
 
 const MIB: u64 = 1 << 20;
 
-fn ringlog(arguments: &str, config: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+fn with_config(arguments: &str, config: &Path) -> Command {
+    let mut command = ringlog();
     command.args(arguments.split(' ')).arg("-c").arg(config);
     command.stdin(Stdio::null());
     command
 }
 
 fn start(config: &Path) -> Command {
-    ringlog(
+    with_config(
         "start -o listeners=PLAINTEXT://127.0.0.1:0 -o metrics.listener=",
         config,
     )
@@ -50,7 +51,7 @@ fn measured_budgets_replace_those_of_a_profile_and_reach_the_broker() {
     fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
     symlink(&file, &link).unwrap();
 
-    let mut command = ringlog("tune io --max-mib 48 --write --json", &link);
+    let mut command = with_config("tune io --max-mib 48 --write --json", &link);
     let report: Value = serde_json::from_str(&stdout_of(command.output().unwrap())).unwrap();
     let measured = &report["measurements"][0];
     assert!((24 * MIB..=48 * MIB).contains(&measured["written_bytes"].as_u64().unwrap()));
@@ -72,7 +73,7 @@ fn measured_budgets_replace_those_of_a_profile_and_reach_the_broker() {
         .unwrap();
     let (mut stdout, mut banner) = (broker.stdout.take().unwrap(), "R".to_owned());
     let started = stdout.read_exact(&mut [0]);
-    let refused = ringlog("tune io", &link).output().unwrap();
+    let refused = with_config("tune io", &link).output().unwrap();
     signal(&broker, Signal::SIGTERM);
     stdout.read_to_string(&mut banner).unwrap();
     assert!(broker.wait().unwrap().success() && started.is_ok());
@@ -95,7 +96,7 @@ fn an_interrupted_measurement_leaves_nothing_behind() {
     let file = base.path().join("server");
     let text = format!("log.dirs={}\n", base.path().display());
     fs::write(&file, &text).unwrap();
-    let mut command = ringlog("tune io --seconds 3600 --max-mib 4096 --write", &file);
+    let mut command = with_config("tune io --seconds 3600 --max-mib 4096 --write", &file);
     let child = command
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

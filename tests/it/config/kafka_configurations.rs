@@ -7,6 +7,7 @@ use tempfile::TempDir;
 use crate::broker::directory;
 use crate::config::apis::{BROKER, DELETE, NODE, TOPIC, alter, set, value};
 use crate::process::BrokerProcess;
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::topics::{create, produce, values};
 
@@ -22,7 +23,7 @@ impl Installation {
 
     /// Sets none of Ringlog's size limits, unlike the other tests' brokers.
     fn command(&self, subcommand: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let mut command = ringlog();
         command
             .current_dir(self.0.path())
             .args([subcommand, "-c", "server.properties", "-o", "shards=1"])
@@ -162,7 +163,7 @@ fn start_with_sasl(installation: &Installation, variables: &[(&str, &str)]) -> B
 
 /// Returns whether `ringlog topic list` can log in.
 fn logs_in(broker: &BrokerProcess, properties: &[&str], variables: &[(&str, &str)]) -> bool {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = ringlog();
     command.args(["topic", "list", "-b", &broker.address().to_string()]);
     command.args(["-X", "security.protocol=SASL_PLAINTEXT"]);
     command.args(properties.iter().flat_map(|it| ["-X", it]));

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 use ringlog::log_state::format_version;
 
 use crate::broker::{TestBroker, directory};
-use crate::commands::config::{done, ringlog};
+use crate::commands::config::{done, outcome_of};
 use crate::config::apis::{DELETE, SET, alter, set, value};
 use crate::eventually;
 use crate::process::BrokerProcess;
@@ -163,7 +163,7 @@ fn the_config_command_describes_and_alters_groups() {
     done(&broker, &alter("consumer.session.timeout.ms=50000"));
     let expected = "consumer.session.timeout.ms=50000\tDYNAMIC_GROUP_CONFIG\n";
     assert_eq!(done(&broker, &describe), expected);
-    let (code, _, error) = ringlog(&broker, &alter("consumer.session.timeout.ms=1"));
+    let (code, _, error) = outcome_of(&broker, &alter("consumer.session.timeout.ms=1"));
     assert!(code == 1 && error.contains("group `g`"), "{error}");
 }
 

@@ -1,7 +1,6 @@
 //! Streams groups: internal topics, restarts, group settings and `ringlog group`.
 
 use crate::broker::TestBroker;
-use crate::commands::group::ringlog;
 use crate::config::apis::{set, value};
 use crate::groups::coordinator::{committed, group};
 use crate::latest::streams_group_describe_response::DescribedGroup;
@@ -9,6 +8,7 @@ use crate::latest::streams_group_heartbeat_request::{KeyValue, Subtopology, Topi
 use crate::latest::{
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
+use crate::program::run_against;
 use crate::topics::{create, text, topic_name};
 use crate::wire::Wire;
 
@@ -80,7 +80,7 @@ fn a_group_gets_its_topics_and_standbys_and_survives_a_restart() {
         "compact"
     );
     assert_eq!(
-        ringlog(&broker, "group list --type streams --state NotReady").done(),
+        run_against(&broker, "group list --type streams --state NotReady").done(),
         "app\n"
     );
     for (id, active, standby) in [("b", 1, 0), ("a", 0, 1)] {
@@ -95,7 +95,7 @@ fn a_group_gets_its_topics_and_standbys_and_survives_a_restart() {
     let wire = &mut broker.connect();
     assert_eq!(committed(wire, "app"), None);
     assert_eq!(described(wire), before);
-    let shown = ringlog(&broker, "group describe app --json")
+    let shown = run_against(&broker, "group describe app --json")
         .objects()
         .remove(0);
     assert_eq!(shown["type"], "streams");
@@ -104,8 +104,8 @@ fn a_group_gets_its_topics_and_standbys_and_survives_a_restart() {
         let leave = join(id, 0).with_member_epoch(-1).with_topology(None);
         assert_eq!(wire.call(1, &leave).error_code, 0);
     }
-    ringlog(&broker, "group delete app").done();
-    assert_eq!(ringlog(&broker, "group list").done(), "");
+    run_against(&broker, "group delete app").done();
+    assert_eq!(run_against(&broker, "group list").done(), "");
 }
 
 #[test]

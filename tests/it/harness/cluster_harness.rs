@@ -19,6 +19,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::broker::directory;
+use crate::program::ringlog;
 use crate::topics::{
     ACKS_ALL, LATEST, LIST_OFFSETS_VERSION, Topic, list_offset_in, new_topic, produce_in,
 };
@@ -192,7 +193,7 @@ impl TestCluster {
     }
 
     pub(crate) fn command(&self, id: i32, subcommand: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let mut command = ringlog();
         command.args(subcommand.split(' ')).arg("-c");
         command.arg(self.file(id, "properties"));
         command.stdin(Stdio::null());

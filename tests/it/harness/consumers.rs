@@ -30,12 +30,12 @@ pub(crate) const PROTOCOLS: [&str; 2] = ["group.protocol=classic", "group.protoc
 pub(crate) const POLL_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Runs a test against a new broker, or against the one at `RINGLOG_TEST_BROKER`. That one may be
-/// Kafka, and needs [`QUICK_GROUPS`].
-pub(crate) fn with_broker(body: impl AsyncFn(Client) + Clone + Send + 'static) {
+/// Kafka, and needs [`QUICK_GROUPS`] and `settings`.
+pub(crate) fn with_broker(settings: &[&str], body: impl AsyncFn(Client) + Clone + Send + 'static) {
     if let Ok(address) = std::env::var("RINGLOG_TEST_BROKER") {
         return with_client(address.parse().expect("IP:PORT"), body);
     }
-    let broker = TestBroker::start(QUICK_GROUPS);
+    let broker = TestBroker::start(&[QUICK_GROUPS, settings].concat());
     with_client(broker.address(), body);
 }
 

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::broker::directory;
+use crate::program::ringlog;
 
 pub(crate) const CPU: &str = "sys/devices/system/cpu";
 pub(crate) const BOOT_ID: &str = "proc/sys/kernel/random/boot_id";
@@ -234,7 +235,7 @@ impl FakeHost {
     pub(crate) fn command(&self, arguments: &str) -> Command {
         let mut words = arguments.split(' ');
         let action = words.next().unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let mut command = ringlog();
         command
             .args(["tune", action, "--root"])
             .arg(self.root.path());

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `wire` | a synchronous connection: raw frames, requests in, responses out |
 //! | `broker`, `process` | a broker in this process, and as a process |
+//! | `program` | the `ringlog` program, and the output of its commands |
 //! | `cluster_harness` | a cluster of processes that can be killed, paused and wiped |
 //! | `consumers` | Ringlog's own consumer, with a listener that records its calls |
 //! | `share_worker` | a share consumer that sends the requests that a test dictates |
@@ -20,6 +21,7 @@ pub(crate) mod exposition;
 pub(crate) mod extremes;
 pub(crate) mod fake_host;
 pub(crate) mod process;
+pub(crate) mod program;
 pub(crate) mod records;
 pub(crate) mod share_worker;
 pub(crate) mod small_disk;

@@ -12,6 +12,7 @@ use nix::unistd::{Pid, SysconfVar, sysconf};
 
 use crate::broker::settings;
 use crate::eventually;
+use crate::program::ringlog;
 use crate::wire::Wire;
 
 /// The limit that a broker may raise its own to.
@@ -46,7 +47,7 @@ impl Failed {
 }
 
 pub(crate) fn command(directory: &Path, more: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = ringlog();
     command.arg("start").stdin(Stdio::null());
     for setting in settings(directory, more) {
         command.arg("-o").arg(setting);

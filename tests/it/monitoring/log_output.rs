@@ -5,13 +5,14 @@ use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, PipeWriter, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{ExitStatus, Stdio};
 
 use nix::libc;
 use nix::sys::signal::Signal;
 
 use crate::broker::directory;
 use crate::process::BrokerProcess;
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::topics::{create, produce};
 use crate::wire::Outcome;
@@ -93,7 +94,7 @@ fn a_log_output_that_nobody_reads_keeps_nobody_waiting() {
 
 #[test]
 fn a_failure_that_cannot_be_told_is_still_one() {
-    let status = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+    let status = ringlog()
         .args(["start", "-c", "/no/such/server.properties"])
         .stderr(full_disk())
         .status()
@@ -105,7 +106,7 @@ fn a_failure_that_cannot_be_told_is_still_one() {
 fn a_log_output_that_is_no_terminal_has_no_colours() {
     let directory = directory();
     let log_dir = format!("log.dirs={}", directory.path().join("d").display());
-    let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+    let output = ringlog()
         .args(["format", "-o", &log_dir, "-o", "zookeeper.connect=h:2181"])
         .env_remove("NO_COLOR")
         .env_remove("RINGLOG_LOG")

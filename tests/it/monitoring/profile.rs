@@ -1,7 +1,7 @@
 //! `ringlog profile` and profiling windows on a real broker.
 
 use std::net::SocketAddr;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ use ringlog::server::Broker;
 use crate::broker::{TestBroker, directory, settings};
 use crate::monitoring::metrics::{free_address, get};
 use crate::process::BrokerProcess;
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::topics::{create, produce, values, works};
 use crate::wire::Wire;
@@ -23,7 +24,7 @@ use crate::{DEADLINE, eventually};
 const FLAME_GRAPH_COUNT: u32 = 3;
 
 fn profile(pages: SocketAddr, arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = ringlog();
     command.args(["profile", "--url", &format!("http://{pages}")]);
     command.args(arguments).output().unwrap()
 }

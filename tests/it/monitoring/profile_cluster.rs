@@ -1,10 +1,9 @@
 //! `ringlog profile` and `ringlog top` with the address of one broker of a cluster.
 
-use std::process::Command;
-
 use serde_json::Value;
 
 use crate::cluster_harness::{TestCluster, wait_for};
+use crate::program::ringlog;
 use crate::records::batch;
 
 #[test]
@@ -13,7 +12,7 @@ fn one_address_finds_every_broker_and_names_the_one_that_is_down() {
     cluster.wait_for_brokers(1, &[1, 2, 3]);
     let (address, directory) = (cluster.address(1).to_string(), crate::broker::directory());
     let run = |arguments: &str, code| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let mut command = ringlog();
         command.args(arguments.split(' ')).args(["-b", &address]);
         let output = command.current_dir(directory.path()).output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{output:?}");

@@ -19,6 +19,7 @@ use serde_json::Value;
 use crate::broker::TestBroker;
 use crate::eventually;
 use crate::monitoring::metrics::{free_address, get, page, talk};
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::topics::{FETCH_VERSION, FetchOptions, create, fetch_in, fetch_request, produce};
 
@@ -138,7 +139,7 @@ fn measurements_beyond_the_limit_are_rejected() {
 }
 
 fn top(address: SocketAddr) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = ringlog();
     command.args(["top", "--url", &format!("http://{address}")]);
     command
 }

@@ -2,7 +2,7 @@
 //! a cluster.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use bytes::Bytes;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
@@ -18,6 +18,7 @@ use ringlog::server::authorization::Resource;
 use crate::broker::{TestBroker, directory};
 use crate::commands::log_files::log;
 use crate::process::{BrokerProcess, start_in_vain};
+use crate::program::ringlog;
 use crate::security::acls::{self, AUTHORIZER};
 use crate::security::client_quotas::{self, PRODUCE};
 use crate::storage::formats::{copy, copy_of};
@@ -86,7 +87,7 @@ pub(crate) fn list(wire: &mut Wire) -> Vec<String> {
 }
 
 fn format(directory: &Path, credentials: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = ringlog();
     command.args(["format", "-o", &format!("log.dirs={}", directory.display())]);
     command.args(credentials.iter().flat_map(|it| ["--add-scram", it]));
     command.output().unwrap()

@@ -2,7 +2,6 @@
 
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::TcpStream;
-use std::process::Command;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,6 +16,7 @@ use tempfile::TempDir;
 
 use crate::broker::{TestBroker, directory};
 use crate::monitoring::metrics::page;
+use crate::program::ringlog;
 use crate::wire::Outcome;
 use crate::{DEADLINE, eventually};
 
@@ -121,7 +121,7 @@ fn records_pass_through_tls_from_the_cache_and_from_disk() {
     }
     std::fs::write(files.join("input"), &lines).unwrap();
     let run = |broker: &TestBroker, arguments: &str| {
-        let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+        let output = ringlog()
             .current_dir(&files)
             .args(arguments.split(' '))
             .args(["-t", "t", "-b", &broker.address().to_string()])

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -13,6 +12,7 @@ use tempfile::TempDir;
 
 use crate::broker::{TestBroker, directory};
 use crate::config::apis::{BROKER, DELETE, NODE, SET, alter, set, value};
+use crate::program::ringlog;
 use crate::topics::text;
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/tls");
@@ -75,7 +75,7 @@ impl Rotating {
     #[track_caller]
     fn serves(&self, name: &str) {
         let address = self.broker.info().listeners[1].1.to_string();
-        let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+        let output = ringlog()
             .args([
                 "topic",
                 "list",

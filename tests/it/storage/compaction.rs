@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use bytes::Bytes;
 use kafka_protocol::messages::offset_commit_request::{
@@ -25,6 +24,7 @@ use crate::config::apis::set;
 use crate::eventually;
 use crate::fetch::zero_copy::FETCH_PATHS;
 use crate::process::BrokerProcess;
+use crate::program::ringlog;
 use crate::records::now;
 use crate::storage::formats::{FORMAT_1, SETTINGS, TIME, copy, copy_of, topic};
 use crate::storage::kafkas_directories::SAMPLE as KAFKAS_SAMPLE;
@@ -245,7 +245,7 @@ fn tombstones_expire_and_the_command_line_reads_to_the_end_of_an_emptied_log() {
     });
     assert_eq!(end_offset(&mut wire, &topic, 0), 4);
     for (start, printed) in [("0", "new\n"), ("2", "")] {
-        let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+        let output = ringlog()
             .args(["consume", "-t", "t", "-b", &broker.address().to_string()])
             .args(["--partition", "0", "--offset", start, "--exit-at-end"])
             .output()

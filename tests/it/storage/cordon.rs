@@ -1,7 +1,5 @@
 //! `cordoned.log.dirs`, on a single node and in a cluster.
 
-use std::process::Command;
-
 use kafka_protocol::messages::CreateTopicsRequest;
 
 use crate::broker::{TestBroker, directory};
@@ -9,6 +7,7 @@ use crate::cluster::admin::reassign;
 use crate::cluster_harness::{Roles, TestCluster};
 use crate::config::apis::{BROKER, DELETE, NODE, SET, alter, set};
 use crate::latest::DescribeLogDirsRequest;
+use crate::program::ringlog;
 use crate::storage::log_dir_moves::request_move;
 use crate::topics::{create, new_topic};
 use crate::wire::Wire;
@@ -83,7 +82,7 @@ fn a_cordoned_broker_gets_no_replicas_even_while_it_is_stopped() {
 
     set(wire, (BROKER, "2"), KEY, "*");
     assert_eq!(try_create(wire, "second", 2), INVALID_REPLICATION_FACTOR);
-    let mut rebalance = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut rebalance = ringlog();
     rebalance.args(["cluster", "rebalance", "--yes", "-b"]);
     let output = rebalance
         .arg(cluster.address(1).to_string())

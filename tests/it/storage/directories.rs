@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::broker::{TestBroker, directory};
 use crate::process::{BrokerProcess, Failed, start_in_vain};
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::small_disk::SmallDisk;
 use crate::topics::{
@@ -101,7 +102,7 @@ impl Two {
 
     /// Adds what is not formatted, on purpose.
     fn format(&self) {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let mut command = ringlog();
         let ran = command.args(["format", "-o", &self.setting()]).output();
         let ran = ran.unwrap();
         let said = String::from_utf8_lossy(&ran.stderr);

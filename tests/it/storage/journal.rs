@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 use crate::broker::directory;
 use crate::commands::log_files::log;
 use crate::process::BrokerProcess;
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::storage::formats::{copy, copy_of, topic};
 use crate::topics::{create, produce, values};
@@ -120,7 +121,7 @@ fn a_partition_that_is_moved_by_hand_after_a_kill_keeps_its_records() {
     let (first, second) = (copy_of(Path::new(FORMAT_4)), directory());
     let (from, to) = (first.path(), second.path());
     let log_dirs = format!("log.dirs={},{}", from.display(), to.display());
-    let mut format = std::process::Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut format = ringlog();
     let formatted = format.args(["format", "-o", &log_dirs]).output().unwrap();
     assert!(formatted.status.success(), "{formatted:?}");
     std::fs::rename(from.join("power-safe-0"), to.join("power-safe-0")).unwrap();

@@ -21,6 +21,7 @@ use crate::commands::log_files::log;
 use crate::eventually;
 use crate::groups::coordinator::committed;
 use crate::process::{BrokerProcess, start_in_vain};
+use crate::program::ringlog;
 use crate::storage::formats::{PRODUCER_IDS, SETTINGS, TIME, batch, contents, copy_of, topic};
 use crate::topics::{
     FetchOptions, Topic, end_offset, fetch_in, init_producer_id, list_offset_in, new_producer,
@@ -517,7 +518,7 @@ fn format_leaves_kafkas_directory_to_start() {
     let directory = copy_of(Path::new(SAMPLE));
     let before = contents(directory.path());
     let log_dirs = format!("log.dirs={}", directory.path().display());
-    let ran = std::process::Command::new(env!("CARGO_BIN_EXE_ringlog"))
+    let ran = ringlog()
         .args(["format", "-o", &log_dirs])
         .output()
         .unwrap();

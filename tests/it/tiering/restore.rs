@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use ringlog::batch::{BatchIter, Codec, CrcCheck};
 use ringlog::metrics::ExtraCounter;
@@ -13,9 +12,10 @@ use serde_json::{Value, json};
 use crate::admin::create_topics::delete;
 use crate::broker::{TestBroker, directory};
 use crate::cluster_harness::wait_for;
-use crate::commands::config::{done, ringlog};
+use crate::commands::config::{done, outcome_of};
 use crate::config::apis::{TOPIC, set, value};
 use crate::produce::transactions::FEW_PARTITIONS;
+use crate::program::ringlog;
 use crate::records::{Fetched, batch, fetched, timed};
 use crate::storage::formats::copy;
 use crate::tiering::single_node::{EARLIEST_LOCAL, TestStore};
@@ -59,7 +59,7 @@ impl Store {
     fn restore(&self, broker: &TestBroker, arguments: &str) -> (i32, String, String) {
         let command = ["topic", "restore", "--url", &self.url()];
         let arguments = command.into_iter().chain(arguments.split_whitespace());
-        ringlog(broker, &Vec::from_iter(arguments))
+        outcome_of(broker, &Vec::from_iter(arguments))
     }
 
     fn restored(&self, broker: &TestBroker, arguments: &str) -> String {
@@ -383,7 +383,7 @@ fn a_listing_needs_only_the_store() {
             "must not contain credentials",
         ),
     ] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let mut command = ringlog();
         let output = command
             .args(["topic", "restore"])
             .args(arguments)

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::broker::{TestBroker, directory};
 use crate::cluster_harness::wait_for;
-use crate::commands::config::{done, ringlog};
+use crate::commands::config::{done, outcome_of};
 use crate::monitoring::metrics::get;
 use crate::records::batch;
 use crate::topics::{FetchOptions, Topic, create, fetch_in, produce, records_of, versions};
@@ -187,7 +187,7 @@ fn commands_work_while_the_log_start_is_unavailable() {
     );
 
     let reset = cells("group reset-offsets g -t tiered --to-latest --json");
-    let (code, plan, warnings) = ringlog(&tiered.broker, &reset);
+    let (code, plan, warnings) = outcome_of(&tiered.broker, &reset);
     assert_eq!(code, 0, "{warnings}");
     assert!(plan.contains(":3"), "{plan}");
 
