@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::buffer::{BufferFiller, BufferSide};
 use super::reactor::Side;
 use super::{Reactor, Semaphore, Task, WriteBuffer, sim, uring};
-use crate::metrics::{BackgroundWork, Counter, Distribution, ExtraCounter, Gauge, ShardMetrics};
+use crate::metrics::{BackgroundWork, Distribution, ShardCounter, ShardGauge, ShardMetrics};
 use crate::types::Monotonic;
 
 pub(crate) use cached::{CachedFile, FileSlice, FileStamp};
@@ -411,10 +411,10 @@ impl File {
         self.disk.reactor.spawn(async move {
             let _permit = file.disk.budget(class, size).await;
             let metrics = &file.disk.metrics;
-            metrics.increment(Counter::DiskWrites);
-            metrics.add(Counter::DiskWrittenBytes, size as u64);
+            metrics.count_one(ShardCounter::DiskWrites);
+            metrics.count(ShardCounter::DiskWrittenBytes, size as u64);
             if position + size as u64 > file.size() {
-                metrics.add_extra(ExtraCounter::DiskExtendingWrites, 1);
+                metrics.count(ShardCounter::DiskExtendingWrites, 1);
             }
             metrics.record(Distribution::DiskWriteSize, size as u64);
             let writing = file.write_now(buffer, position);
@@ -471,9 +471,9 @@ impl File {
             let measured = (class, size, Distribution::DiskReadTime);
             let read = file.disk.measure(measured, reading).await;
             let metrics = &file.disk.metrics;
-            metrics.increment(Counter::DiskReads);
+            metrics.count_one(ShardCounter::DiskReads);
             if let Ok(bytes) = &read {
-                metrics.add(Counter::DiskReadBytes, bytes.len() as u64);
+                metrics.count(ShardCounter::DiskReadBytes, bytes.len() as u64);
             }
             read
         })
@@ -570,9 +570,9 @@ impl Disk {
             return None;
         }
         let asked = self.reactor.now();
-        self.metrics.adjust(Gauge::BackgroundWaiting, 1);
+        self.metrics.adjust_gauge(ShardGauge::BackgroundWaiting, 1);
         let permit = self.background.acquire(size).await;
-        self.metrics.adjust(Gauge::BackgroundWaiting, -1);
+        self.metrics.adjust_gauge(ShardGauge::BackgroundWaiting, -1);
         let waited = self.reactor.now().since(asked);
         self.metrics
             .record_time(Distribution::BackgroundWaitTime, waited);
@@ -586,13 +586,13 @@ impl Disk {
         operation: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let (depth, amount) = match class {
-            IoClass::Commit => (Gauge::CommitDepth, 1),
-            IoClass::Background => (Gauge::BackgroundDepthBytes, size as i64),
+            IoClass::Commit => (ShardGauge::CommitDepth, 1),
+            IoClass::Background => (ShardGauge::BackgroundDepthBytes, size as i64),
         };
         let submitted = self.reactor.now();
-        self.metrics.adjust(depth, amount);
+        self.metrics.adjust_gauge(depth, amount);
         let result = operation.await;
-        self.metrics.adjust(depth, -amount);
+        self.metrics.adjust_gauge(depth, -amount);
         let now = self.reactor.now();
         match time {
             Distribution::DiskReadTime => self.last_read_at.set(now),
@@ -600,13 +600,13 @@ impl Disk {
         }
         self.metrics.record_time(time, now.since(submitted));
         if result.is_err() {
-            self.metrics.increment(Counter::DiskErrors);
+            self.metrics.count_one(ShardCounter::DiskErrors);
         }
         result
     }
 
     async fn measure_flush(&self, sync: impl Future<Output = Result<()>>) -> Result<()> {
-        self.metrics.increment(Counter::DiskFlushes);
+        self.metrics.count_one(ShardCounter::DiskFlushes);
         let measured = (IoClass::Commit, 0, Distribution::DiskFlushTime);
         self.measure(measured, sync).await
     }

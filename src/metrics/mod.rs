@@ -1,9 +1,10 @@
 //! Counters, gauges and histograms of one shard, and the named stages of a request.
 //!
-//! - [`names`]: ONE table of metrics: name, unit, doc. The enums [`Counter`], [`Gauge`] and
-//!   [`Distribution`] are made from it.
-//! - [`Stage`]: where a request's time goes; the same names appear in histograms, the web page
+//! - [`names`]: one table each for `ShardCounter`, `ShardGauge` and [`Distribution`], with name,
+//!   unit and description.
+//! - `RequestStage`: where a request's time goes; the same names appear in histograms, the web page
 //!   and bench's reports. [`StageClock`] measures them.
+//! - `released`: [`Counter`], [`Gauge`], [`Stage`] and the other public subsets of those tables.
 //! - [`ShardMetrics`]: the handle that components of a shard record with. A counter costs some
 //!   1 ns, a histogram 10 to 25: record by request, write or flush, never by record.
 //! - [`Snapshot`]: plain data that crosses shards, is merged, and subtracted for an interval.
@@ -40,13 +41,16 @@ pub(crate) use activity::{
 };
 pub(crate) use groups::{GroupMetrics, GroupScrape};
 pub use histogram::Summary;
-pub use names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge, Metric, Unit};
+pub use names::{Distribution, Metric, Unit};
+pub(crate) use names::{ShardCounter, ShardGauge};
 pub use prometheus::{Broker, CONTENT_TYPE, prometheus_text};
 pub(crate) use prometheus::{LogDirSpace, log_dir_space_text};
+pub use released::{Counter, ExtraCounter, ExtraGauge, ExtraStage, Gauge, Stage};
 pub(crate) use replication::ReplicationScrape;
 pub use shard_metrics::ShardMetrics;
 pub use shares::{ShareCounts, SharePartitionMetrics, ShareScrape};
 pub use snapshot::{ApiSnapshot, HistogramSnapshot, Snapshot};
-pub use stage::{ExtraStage, Stage, StageClock};
+pub(crate) use stage::RequestStage;
+pub use stage::StageClock;
 pub(crate) use totals::{BackgroundWork, Totals};
 pub(crate) use traffic::{Baseline, Traffic, TrafficCounter, keep_busiest};

@@ -1,5 +1,7 @@
 //! The one table of metric names. A row makes the enum's variant and what is shown of it.
 
+pub use super::released::{Counter, ExtraCounter, ExtraGauge, Gauge};
+
 /// What a value counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {
@@ -18,24 +20,24 @@ pub struct Metric {
 }
 
 macro_rules! metrics {
-    ($(#[$meta:meta])* $kind:ident {
+    ($(#[$meta:meta])* $vis:vis $kind:ident {
         $($variant:ident, $name:literal, $unit:ident, $doc:literal;)*
     }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-        pub enum $kind {
+        $vis enum $kind {
             $(#[doc = $doc] $variant,)*
         }
 
         impl $kind {
-            pub const ALL: &[$kind] = &[$($kind::$variant,)*];
+            $vis const ALL: &[$kind] = &[$($kind::$variant,)*];
 
             const TABLE: &[Metric] = &[
                 $(Metric { name: $name, unit: Unit::$unit, doc: $doc },)*
             ];
 
             /// The row of the table.
-            pub fn metric(self) -> Metric {
+            $vis fn metric(self) -> Metric {
                 Self::TABLE[self as usize]
             }
         }
@@ -44,7 +46,7 @@ macro_rules! metrics {
 
 metrics! {
     /// Only goes up while the shard lives.
-    Counter {
+    pub(crate) ShardCounter {
         ConnectionsAccepted, "connections_accepted", Count, "Connections accepted.";
         ConnectionsClosed, "connections_closed", Count, "Connections closed by either side.";
         ConnectionsRefused, "connections_refused", Count,
@@ -86,14 +88,6 @@ metrics! {
         SegmentsRecycled, "segments_recycled", Count,
             "New segments that reused the file of a deleted segment.";
         MeshMessages, "mesh_messages", Count, "Messages sent to other shards.";
-    }
-}
-
-metrics! {
-    /// More counters. New ones go here: a variant added to [`Counter`] would break a program that
-    /// matches on all of its variants.
-    #[non_exhaustive]
-    ExtraCounter {
         FetchedBytesSendfile, "fetched_sendfile_bytes", Bytes, "Bytes served by sendfile.";
         FetchedBytesSplice, "fetched_splice_bytes", Bytes, "Bytes served by splice.";
         CleanerPasses, "cleaner_passes", Count, "Completed passes of the log cleaner.";
@@ -158,7 +152,7 @@ metrics! {
 
 metrics! {
     /// Goes up and down; the value of the broker is the sum over its shards.
-    Gauge {
+    pub(crate) ShardGauge {
         Connections, "connections", Count, "Open connections.";
         Partitions, "partitions", Count, "Partitions with an open log.";
         OfflinePartitions, "offline_partitions", Count, "Partitions whose log cannot be opened.";
@@ -190,13 +184,6 @@ metrics! {
         ReactorTimers, "reactor_timers", Count, "Pending reactor timers.";
         BackgroundWaiting, "background_waiting", Count,
             "Background operations waiting for the disk.";
-    }
-}
-
-metrics! {
-    /// More gauges. New ones go here, because [`Gauge`] is exhaustive and cannot grow.
-    #[non_exhaustive]
-    ExtraGauge {
         UncleanablePartitions, "cleaner_uncleanable_partitions", Count,
             "Compacted partitions whose last cleaning failed.";
         GroupMemoryBytes, "group_memory_bytes", Bytes,
@@ -230,7 +217,7 @@ metrics! {
 
 metrics! {
     /// How values are spread.
-    Distribution {
+    pub Distribution {
         DiskWriteTime, "disk_write_time", Nanoseconds,
             "Time from submitting a write to its completion.";
         DiskFlushTime, "disk_flush_time", Nanoseconds,
@@ -255,7 +242,7 @@ pub const REQUEST_TIME: Metric = Metric {
     doc: "Total request time, from the first byte read to the last byte sent.",
 };
 
-/// As [`REQUEST_TIME`] by the parts of [`Stage`](super::Stage): labels `api`, `stage`.
+/// As [`REQUEST_TIME`] by stage: labels `api`, `stage`.
 pub const STAGE_TIME: Metric = Metric {
     name: "stage_time",
     unit: Unit::Nanoseconds,

@@ -10,9 +10,9 @@ use std::time::Duration;
 use crate::types::error_name;
 
 use super::names::{
-    BUILD_INFO, Counter, Distribution, ExtraCounter, ExtraGauge, Gauge, LOG_DIRECTORY_FREE,
-    LOG_DIRECTORY_FULL, LOG_DIRECTORY_ONLINE, LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE,
-    Metric, REQUEST_ERRORS, REQUEST_TIME, STAGE_TIME, UPTIME, Unit,
+    BUILD_INFO, Distribution, LOG_DIRECTORY_FREE, LOG_DIRECTORY_FULL, LOG_DIRECTORY_ONLINE,
+    LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE, Metric, REQUEST_ERRORS, REQUEST_TIME,
+    STAGE_TIME, ShardCounter, ShardGauge, UPTIME, Unit,
 };
 use super::snapshot::{HistogramSnapshot, Snapshot};
 
@@ -210,30 +210,17 @@ impl Text {
     }
 
     fn by_shard(&mut self, shards: &[Snapshot]) {
-        for &counter in Counter::ALL {
-            let counts = shards.iter().map(|shard| shard.counter(counter));
+        for &counter in ShardCounter::ALL {
+            let counts = shards.iter().map(|shard| shard.counter_value(counter));
             self.counter(&counter.metric(), counts);
         }
-        for &counter in ExtraCounter::ALL {
-            let counts = shards.iter().map(|shard| shard.extra_counter(counter));
-            self.counter(&counter.metric(), counts);
-        }
-        for &gauge in Gauge::ALL {
+        for &gauge in ShardGauge::ALL {
             let metric = gauge.metric();
             self.head(&metric, "gauge");
             let name = full_name(&metric, false);
             for (shard, snapshot) in shards.iter().enumerate() {
                 let label = [("shard", &*shard.to_string())];
-                self.sample(&name, &label, snapshot.gauge(gauge));
-            }
-        }
-        for &gauge in ExtraGauge::ALL {
-            let metric = gauge.metric();
-            self.head(&metric, "gauge");
-            let name = full_name(&metric, false);
-            for (shard, snapshot) in shards.iter().enumerate() {
-                let label = [("shard", &*shard.to_string())];
-                self.sample(&name, &label, snapshot.extra_gauge(gauge));
+                self.sample(&name, &label, snapshot.gauge_value(gauge));
             }
         }
     }
@@ -273,14 +260,8 @@ impl Text {
             self.histogram(&REQUEST_TIME, &[("api", name)], &api.request_time);
         }
         self.head(&STAGE_TIME, "histogram");
-        for (name, api) in named() {
-            for (stage, histogram) in &api.stages {
-                let labels = [("api", name), ("stage", stage.name())];
-                self.histogram(&STAGE_TIME, &labels, histogram);
-            }
-        }
-        for ((api_key, stage), histogram) in &all.extra_stages {
-            if let Some(name) = (broker.api_name)(*api_key) {
+        for (api_key, stage, histogram) in all.stage_times() {
+            if let Some(name) = (broker.api_name)(api_key) {
                 let labels = [("api", name), ("stage", stage.name())];
                 self.histogram(&STAGE_TIME, &labels, histogram);
             }

@@ -10,17 +10,15 @@ use std::time::Duration;
 use crate::types::KafkaErrorCode;
 
 use super::histogram::ShardHistogram;
-use super::names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge};
-use super::snapshot::{ApiSnapshot, HistogramSnapshot, Snapshot};
-use super::stage::{ExtraStage, Stage};
+use super::names::{Distribution, ShardCounter, ShardGauge};
+use super::snapshot::{HistogramSnapshot, Snapshot};
+use super::stage::RequestStage;
 use super::totals::{BackgroundWork, RunningWork, Totals, WorkCount};
 
-const COUNTERS: usize = Counter::ALL.len();
-const EXTRA_COUNTERS: usize = ExtraCounter::ALL.len();
-const GAUGES: usize = Gauge::ALL.len();
-const EXTRA_GAUGES: usize = ExtraGauge::ALL.len();
+const COUNTERS: usize = ShardCounter::ALL.len();
+const GAUGES: usize = ShardGauge::ALL.len();
 const DISTRIBUTIONS: usize = Distribution::ALL.len();
-const STAGES: usize = Stage::ALL.len();
+const STAGES: usize = RequestStage::ALL.len();
 
 /// Slots for API keys 0 to 127; Kafka 4.1's end at 92. Others share the last slot: their requests
 /// are refused, and only counted.
@@ -32,17 +30,13 @@ pub struct ShardMetrics(Rc<Inner>);
 
 struct Inner {
     counters: [Cell<u64>; COUNTERS],
-    extra_counters: [Cell<u64>; EXTRA_COUNTERS],
     gauges: [Cell<i64>; GAUGES],
-    extra_gauges: [Cell<i64>; EXTRA_GAUGES],
     distributions: [Slot; DISTRIBUTIONS],
     /// The count and the wrapping sum of each distribution.
     sums: [Cell<(u64, u64)>; DISTRIBUTIONS],
     request_count: Cell<u64>,
     work: [Cell<WorkCount>; BackgroundWork::NAMES.len()],
     apis: [RefCell<Option<Box<Api>>>; APIS],
-    /// By API key and stage.
-    extra_stages: RefCell<BTreeMap<(i16, ExtraStage), ShardHistogram>>,
     /// Values that are not in their histograms yet.
     deferred: RefCell<Vec<(Series, u64)>>,
 }
@@ -54,7 +48,7 @@ const DEFERRED_COUNT_MAX: usize = 512;
 /// Identifies a histogram. The numbers are API keys.
 enum Series {
     Distribution(Distribution),
-    Stage(i16, Stage),
+    Stage(i16, RequestStage),
     Request(i16),
 }
 
@@ -85,47 +79,36 @@ impl ShardMetrics {
     pub fn new() -> ShardMetrics {
         ShardMetrics(Rc::new(Inner {
             counters: array::from_fn(|_| Cell::new(0)),
-            extra_counters: array::from_fn(|_| Cell::new(0)),
             gauges: array::from_fn(|_| Cell::new(0)),
-            extra_gauges: array::from_fn(|_| Cell::new(0)),
             distributions: array::from_fn(|_| RefCell::new(None)),
             sums: Default::default(),
             request_count: Cell::new(0),
             work: Default::default(),
             apis: array::from_fn(|_| RefCell::new(None)),
-            extra_stages: RefCell::default(),
             deferred: RefCell::default(),
         }))
     }
 
-    pub fn increment(&self, counter: Counter) {
-        self.add(counter, 1);
+    pub(crate) fn count_one(&self, counter: ShardCounter) {
+        self.count(counter, 1);
     }
 
-    pub fn add(&self, counter: Counter, count: u64) {
+    pub(crate) fn count(&self, counter: ShardCounter, count: u64) {
         let cell = &self.0.counters[counter as usize];
         cell.set(cell.get() + count);
     }
 
-    pub(crate) fn add_extra(&self, counter: ExtraCounter, count: u64) {
-        self.0.extra_counters[counter as usize].update(|sum| sum + count);
-    }
-
     /// Raises a counter to a total that is kept elsewhere, such as in the kernel.
-    pub(crate) fn raise_extra(&self, counter: ExtraCounter, total: u64) {
-        self.0.extra_counters[counter as usize].update(|known| known.max(total));
+    pub(crate) fn raise(&self, counter: ShardCounter, total: u64) {
+        self.0.counters[counter as usize].update(|known| known.max(total));
     }
 
-    pub fn set(&self, gauge: Gauge, value: i64) {
+    pub(crate) fn set_gauge(&self, gauge: ShardGauge, value: i64) {
         self.0.gauges[gauge as usize].set(value);
     }
 
-    pub(crate) fn set_extra(&self, gauge: ExtraGauge, value: i64) {
-        self.0.extra_gauges[gauge as usize].set(value);
-    }
-
     /// Moves a gauge by `change`.
-    pub fn adjust(&self, gauge: Gauge, change: i64) {
+    pub(crate) fn adjust_gauge(&self, gauge: ShardGauge, change: i64) {
         let cell = &self.0.gauges[gauge as usize];
         cell.set(cell.get() + change);
     }
@@ -142,16 +125,8 @@ impl ShardMetrics {
     }
 
     /// One stage of a request took this long; [`super::StageClock`] calls it.
-    pub fn record_stage(&self, api_key: i16, stage: Stage, time: Duration) {
+    pub(super) fn record_stage_time(&self, api_key: i16, stage: RequestStage, time: Duration) {
         self.defer(Series::Stage(api_key, stage), nanoseconds(time));
-    }
-
-    pub(super) fn record_extra_stage(&self, api_key: i16, stage: ExtraStage, time: Duration) {
-        let mut stages = self.0.extra_stages.borrow_mut();
-        let histogram = stages.entry((api_key, stage));
-        histogram
-            .or_insert_with(ShardHistogram::new)
-            .record(nanoseconds(time));
     }
 
     /// A whole request took this long.
@@ -191,26 +166,25 @@ impl ShardMetrics {
 
     pub(crate) fn totals(&self) -> Totals {
         let inner = &*self.0;
-        let counter = |counter: Counter| inner.counters[counter as usize].get();
-        let extra = |counter: ExtraCounter| inner.extra_counters[counter as usize].get();
+        let counter = |counter: ShardCounter| inner.counters[counter as usize].get();
         let mut work = inner.work.each_ref().map(Cell::get);
         // These kinds show as the growth of a counter.
         for (kind, count) in [
             (
                 BackgroundWork::Compaction,
-                extra(ExtraCounter::CleanerReadBytes),
+                counter(ShardCounter::CleanerReadBytes),
             ),
             (
                 BackgroundWork::Replication,
-                extra(ExtraCounter::ReplicatedBytes),
+                counter(ShardCounter::ReplicatedBytes),
             ),
             (
                 BackgroundWork::SegmentRoll,
-                counter(Counter::SegmentsRolled),
+                counter(ShardCounter::SegmentsRolled),
             ),
             (
                 BackgroundWork::Verification,
-                counter(Counter::VerifiedBytes),
+                counter(ShardCounter::VerifiedBytes),
             ),
         ] {
             let (begun, ended) = (count as u32, count as u32);
@@ -219,10 +193,10 @@ impl ShardMetrics {
         let (flushes, flush_ns) = inner.sums[Distribution::DiskFlushTime as usize].get();
         Totals {
             requests: inner.request_count.get(),
-            received_bytes: counter(Counter::ReceivedBytes),
-            sent_bytes: counter(Counter::SentBytes),
-            written_bytes: counter(Counter::DiskWrittenBytes),
-            admission_waits: counter(Counter::AdmissionWaits),
+            received_bytes: counter(ShardCounter::ReceivedBytes),
+            sent_bytes: counter(ShardCounter::SentBytes),
+            written_bytes: counter(ShardCounter::DiskWrittenBytes),
+            admission_waits: counter(ShardCounter::AdmissionWaits),
             flushes,
             flush_ns,
             stall_ns: inner.sums[Distribution::ReactorStallTime as usize].get().1,
@@ -234,32 +208,22 @@ impl ShardMetrics {
     pub fn snapshot(&self) -> Snapshot {
         self.record_deferred();
         let inner = &*self.0;
-        let counters = Counter::ALL.iter().zip(&inner.counters);
-        let extra_counters = ExtraCounter::ALL.iter().zip(&inner.extra_counters);
-        let gauges = Gauge::ALL.iter().zip(&inner.gauges);
-        let extra_gauges = ExtraGauge::ALL.iter().zip(&inner.extra_gauges);
-        let apis = (0i16..).zip(&inner.apis);
-        let extra_stages = inner.extra_stages.borrow();
-        Snapshot {
+        let counters = ShardCounter::ALL.iter().zip(&inner.counters);
+        let gauges = ShardGauge::ALL.iter().zip(&inner.gauges);
+        let mut snapshot = Snapshot {
             counters: counters
                 .map(|(&counter, cell)| (counter, cell.get()))
                 .collect(),
-            extra_counters: extra_counters
-                .map(|(&counter, cell)| (counter, cell.get()))
-                .collect(),
             gauges: gauges.map(|(&gauge, cell)| (gauge, cell.get())).collect(),
-            extra_gauges: extra_gauges
-                .map(|(&gauge, cell)| (gauge, cell.get()))
-                .collect(),
             distributions: used(Distribution::ALL, &inner.distributions),
-            extra_stages: extra_stages
-                .iter()
-                .map(|(&key, histogram)| (key, histogram.snapshot()))
-                .collect(),
-            apis: apis
-                .filter_map(|(api_key, api)| Some((api_key, api.borrow().as_ref()?.snapshot())))
-                .collect(),
+            ..Snapshot::default()
+        };
+        for (api_key, api) in (0i16..).zip(&inner.apis) {
+            if let Some(api) = &*api.borrow() {
+                api.add_to(&mut snapshot, api_key);
+            }
         }
+        snapshot
     }
 
     #[inline]
@@ -292,15 +256,14 @@ impl ShardMetrics {
 }
 
 impl Api {
-    fn snapshot(&self) -> ApiSnapshot {
-        let request_time = self.request_time.borrow();
-        ApiSnapshot {
-            errors: self.errors.iter().copied().collect(),
-            request_time: request_time
-                .as_ref()
-                .map(|h| h.snapshot())
-                .unwrap_or_default(),
-            stages: used(Stage::ALL, &self.stages),
+    fn add_to(&self, snapshot: &mut Snapshot, api_key: i16) {
+        let api = snapshot.apis.entry(api_key).or_default();
+        api.errors = self.errors.iter().copied().collect();
+        if let Some(histogram) = &*self.request_time.borrow() {
+            api.request_time = histogram.snapshot();
+        }
+        for (stage, histogram) in used(RequestStage::ALL, &self.stages) {
+            snapshot.insert_stage_time(api_key, stage, histogram);
         }
     }
 }

@@ -6,18 +6,18 @@ use std::fmt;
 use hdrhistogram::Histogram;
 
 use super::histogram::{Summary, empty};
-use super::names::{Counter, Distribution, ExtraCounter, ExtraGauge, Gauge};
-use super::stage::{ExtraStage, Stage};
+use super::names::{Distribution, ShardCounter, ShardGauge};
+use super::released::Stage;
+use super::stage::RequestStage;
 
 /// The metrics of a shard, or the sum over several, at one moment.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Snapshot {
-    pub(super) counters: BTreeMap<Counter, u64>,
-    pub(super) extra_counters: BTreeMap<ExtraCounter, u64>,
-    pub(super) gauges: BTreeMap<Gauge, i64>,
-    pub(super) extra_gauges: BTreeMap<ExtraGauge, i64>,
+    pub(super) counters: BTreeMap<ShardCounter, u64>,
+    pub(super) gauges: BTreeMap<ShardGauge, i64>,
     pub(super) distributions: BTreeMap<Distribution, HistogramSnapshot>,
-    pub(super) extra_stages: BTreeMap<(i16, ExtraStage), HistogramSnapshot>,
+    /// The stages that [`ApiSnapshot::stages`] cannot hold. [`Snapshot::stage_time`] reads both.
+    pub(super) other_stages: BTreeMap<(i16, RequestStage), HistogramSnapshot>,
     /// By API key; only those that were used.
     pub apis: BTreeMap<i16, ApiSnapshot>,
 }
@@ -126,34 +126,16 @@ impl HistogramSnapshot {
 }
 
 impl Snapshot {
-    pub fn counter(&self, counter: Counter) -> u64 {
+    pub(crate) fn counter_value(&self, counter: ShardCounter) -> u64 {
         self.counters.get(&counter).copied().unwrap_or(0)
     }
 
-    pub fn extra_counter(&self, counter: ExtraCounter) -> u64 {
-        self.extra_counters.get(&counter).copied().unwrap_or(0)
-    }
-
-    pub fn gauge(&self, gauge: Gauge) -> i64 {
+    pub(crate) fn gauge_value(&self, gauge: ShardGauge) -> i64 {
         self.gauges.get(&gauge).copied().unwrap_or(0)
-    }
-
-    pub fn extra_gauge(&self, gauge: ExtraGauge) -> i64 {
-        self.extra_gauges.get(&gauge).copied().unwrap_or(0)
     }
 
     pub fn distribution(&self, distribution: Distribution) -> Option<&HistogramSnapshot> {
         self.distributions.get(&distribution)
-    }
-
-    /// The histogram of one stage of one API, if any such request came.
-    pub fn stage(&self, api_key: i16, stage: Stage) -> Option<&HistogramSnapshot> {
-        self.apis.get(&api_key)?.stages.get(&stage)
-    }
-
-    /// As [`Snapshot::stage`], for an [`ExtraStage`].
-    pub fn extra_stage(&self, api_key: i16, stage: ExtraStage) -> Option<&HistogramSnapshot> {
-        self.extra_stages.get(&(api_key, stage))
     }
 
     /// All shards together.
@@ -170,23 +152,17 @@ impl Snapshot {
         for (&counter, count) in &other.counters {
             *self.counters.entry(counter).or_default() += count;
         }
-        for (&counter, count) in &other.extra_counters {
-            *self.extra_counters.entry(counter).or_default() += count;
-        }
         for (&gauge, value) in &other.gauges {
-            *self.gauges.entry(gauge).or_default() += value;
-        }
-        for (&gauge, value) in &other.extra_gauges {
-            let merged = self.extra_gauges.entry(gauge).or_default();
+            let merged = self.gauges.entry(gauge).or_default();
             *merged = match gauge {
-                ExtraGauge::OldestTransactionAge | ExtraGauge::StableOffsetLag => {
+                ShardGauge::OldestTransactionAge | ShardGauge::StableOffsetLag => {
                     (*merged).max(*value)
                 }
                 _ => *merged + value,
             };
         }
         merge_all(&mut self.distributions, &other.distributions);
-        merge_all(&mut self.extra_stages, &other.extra_stages);
+        merge_all(&mut self.other_stages, &other.other_stages);
         for (&api_key, api) in &other.apis {
             let sum = self.apis.entry(api_key).or_default();
             for (&code, count) in &api.errors {
@@ -215,11 +191,9 @@ impl Snapshot {
         };
         Snapshot {
             counters: counts_since(&self.counters, &earlier.counters),
-            extra_counters: counts_since(&self.extra_counters, &earlier.extra_counters),
             gauges: self.gauges.clone(),
-            extra_gauges: self.extra_gauges.clone(),
             distributions: histograms_since(&self.distributions, &earlier.distributions),
-            extra_stages: histograms_since(&self.extra_stages, &earlier.extra_stages),
+            other_stages: histograms_since(&self.other_stages, &earlier.other_stages),
             apis: self.apis.iter().map(api).collect(),
         }
     }

@@ -1,9 +1,8 @@
-//! The named stages of a request, in the order of its path.
+//! The named stages of a request.
 //!
 //! The stages of one request follow each other without gaps, whichever shard they run on, so
 //! their sum is the time from the first byte read to the last byte sent.
 
-use std::fmt;
 use std::ops::Range;
 
 use crate::types::{Monotonic, NodeId, ShardId, TopicIdPartition};
@@ -14,36 +13,29 @@ macro_rules! stages {
     ($(#[$meta:meta])* $kind:ident { $($variant:ident, $name:literal, $doc:literal;)* }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-        pub enum $kind {
+        pub(crate) enum $kind {
             $(#[doc = $doc] $variant,)*
         }
 
         impl $kind {
-            /// In the order of the path.
-            pub const ALL: &[$kind] = &[$($kind::$variant,)*];
+            pub(crate) const ALL: &[$kind] = &[$($kind::$variant,)*];
 
             /// As in histograms, pages and reports.
-            pub fn name(self) -> &'static str {
+            pub(crate) fn name(self) -> &'static str {
                 [$($name,)*][self as usize]
             }
 
             /// What happens in it.
-            pub fn doc(self) -> &'static str {
+            pub(crate) fn doc(self) -> &'static str {
                 [$($doc,)*][self as usize]
-            }
-        }
-
-        impl fmt::Display for $kind {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, "{}", self.name())
             }
         }
     };
 }
 
 stages! {
-    /// A part of a request's time.
-    Stage {
+    /// A part of a request's time. Profiles list the stages in this order.
+    RequestStage {
         ReadFrame, "read_frame", "Reading the request frame, from its first byte to its last.";
         Admit, "admit", "Waiting for memory to decode the request.";
         Decode, "decode", "Checking field lengths and decoding the request.";
@@ -65,13 +57,6 @@ stages! {
         Handle, "handle", "Other APIs: handling the request.";
         ReplyQueue, "reply_queue", "Waiting for earlier responses on the same connection.";
         Send, "send", "Encoding the response and writing it to the socket.";
-    }
-}
-
-stages! {
-    /// More stages. New ones go here, because [`Stage`] is exhaustive and cannot grow.
-    #[non_exhaustive]
-    ExtraStage {
         Replicate, "replicate",
             "Produce with acks=all: waiting for the followers after the leader's own flush.";
         ReadRemote, "read_remote", "Fetch: waiting for records from the remote store.";
@@ -87,7 +72,7 @@ pub struct StageClock {
     api_key: i16,
     started: Monotonic,
     last: Monotonic,
-    /// The microseconds of each [`Stage`], then of each [`ExtraStage`].
+    /// The microseconds of each [`RequestStage`].
     times: [u32; StageClock::STAGE_COUNT],
     /// The request's first partition, and its number of partitions.
     subject: Option<(TopicIdPartition, u32)>,
@@ -97,7 +82,7 @@ pub struct StageClock {
 }
 
 impl StageClock {
-    pub(crate) const STAGE_COUNT: usize = Stage::ALL.len() + ExtraStage::ALL.len();
+    pub(crate) const STAGE_COUNT: usize = RequestStage::ALL.len();
 
     /// Starts when the first byte of the request is there.
     pub fn start(api_key: i16, now: Monotonic) -> StageClock {
@@ -114,15 +99,14 @@ impl StageClock {
     }
 
     /// The stage has ended: records the time since the last one did.
-    pub fn lap(&mut self, metrics: &ShardMetrics, stage: Stage, now: Monotonic) {
-        metrics.record_stage(self.api_key, stage, now.since(self.last));
+    pub(crate) fn end_stage(
+        &mut self,
+        metrics: &ShardMetrics,
+        stage: RequestStage,
+        now: Monotonic,
+    ) {
+        metrics.record_stage_time(self.api_key, stage, now.since(self.last));
         self.advance(stage as usize, now);
-    }
-
-    /// As [`StageClock::lap`], for an [`ExtraStage`].
-    pub(crate) fn lap_extra(&mut self, metrics: &ShardMetrics, stage: ExtraStage, now: Monotonic) {
-        metrics.record_extra_stage(self.api_key, stage, now.since(self.last));
-        self.advance(Stage::ALL.len() + stage as usize, now);
     }
 
     /// Rounds the two instants, not their difference, so that rounding errors do not add up.
@@ -174,31 +158,26 @@ impl StageClock {
 
     /// Returns the names of the stages, in the order of [`StageClock::times_us`].
     pub(crate) fn stage_names() -> impl Iterator<Item = &'static str> {
-        let names = Stage::ALL.iter().map(|stage| stage.name());
-        names.chain(ExtraStage::ALL.iter().map(|stage| stage.name()))
+        RequestStage::ALL.iter().map(|stage| stage.name())
     }
 
     pub(crate) fn times_us(&self) -> [u64; StageClock::STAGE_COUNT] {
         self.times.map(u64::from)
     }
 
-    pub(crate) fn time_us(&self, stage: Stage) -> u64 {
+    pub(crate) fn time_us(&self, stage: RequestStage) -> u64 {
         self.times[stage as usize].into()
-    }
-
-    pub(crate) fn extra_time_us(&self, stage: ExtraStage) -> u64 {
-        self.times[Stage::ALL.len() + stage as usize].into()
     }
 
     /// Returns when the request was delayed. For a fetch that waited for records, that is the part
     /// before the wait or the part after it, whichever is longer.
     pub(crate) fn delay_span(&self) -> Range<Monotonic> {
-        if self.time_us(Stage::WaitRecords) == 0 {
+        if self.time_us(RequestStage::WaitRecords) == 0 {
             return self.started..self.last;
         }
-        let before = self.times[..Stage::WaitRecords as usize].iter();
+        let before = self.times[..RequestStage::WaitRecords as usize].iter();
         let before_us: u64 = before.copied().map(u64::from).sum();
-        let before_us = before_us + self.extra_time_us(ExtraStage::ReadRemote);
+        let before_us = before_us + self.time_us(RequestStage::ReadRemote);
         match self.delay_us() - before_us {
             after_us if after_us > before_us => {
                 Monotonic(self.last.0.saturating_sub(after_us * 1000))..self.last
@@ -214,7 +193,7 @@ impl StageClock {
 
     /// Returns the total without the wait that a fetch asked for.
     pub(crate) fn delay_us(&self) -> u64 {
-        self.total_us() - u64::from(self.times[Stage::WaitRecords as usize])
+        self.total_us() - u64::from(self.times[RequestStage::WaitRecords as usize])
     }
 
     /// The last byte was sent: records the whole time.

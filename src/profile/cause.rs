@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::timeline::Meanwhile;
-use crate::metrics::{ExtraStage, Stage, StageClock};
+use crate::metrics::{RequestStage, StageClock};
 use crate::types::NodeId;
 
 /// A request that waits for a disk or a peer needs its thread about this often. Other descheduling
@@ -102,9 +102,8 @@ pub(super) struct Evidence<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Diagnosis {
     pub(super) cause: Cause,
-    /// The longest stage. `WaitHighWatermark` stands for `replicate`, and `WaitRecords` for
-    /// `read_remote`.
-    pub(super) stage: Stage,
+    /// The longest stage, apart from the wait that a fetch asked for.
+    pub(super) stage: RequestStage,
     pub(super) stage_us: u64,
     /// Whether the cause lies on the partition's owner rather than the connection's shard.
     pub(super) is_on_owner: bool,
@@ -116,6 +115,7 @@ pub(super) struct Diagnosis {
 }
 
 pub(super) fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
+    use RequestStage::{Enqueue, Handle, ReplyQueue, Session};
     let clock = evidence.clock;
     let (stage, stage_us) = longest_stage(clock);
     let mut diagnosis = Diagnosis {
@@ -132,7 +132,7 @@ pub(super) fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
     }
     let explains = |us: u64| us > 0 && (us * 4 >= stage_us * 3 || us * 2 >= clock.delay_us());
     // Except for Produce, a handler may start only after the earlier responses.
-    let can_queue = matches!(stage, Stage::ReplyQueue | Stage::Session | Stage::Handle);
+    let can_queue = matches!(stage, ReplyQueue | Session | Handle);
     let is_queued = can_queue && explains(evidence.behind_us);
     if is_queued && let Some(previous) = evidence.previous.filter(|it| explains(it.stage_us)) {
         (diagnosis.cause, diagnosis.follower) = (previous.cause, previous.follower);
@@ -158,23 +158,23 @@ pub(super) fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
     let served_others = core.is_some_and(|it| it.activity.requests > 0);
     diagnosis.cause = match stage {
         _ if is_queued => Cause::EarlierRequest,
-        Stage::Flush => Cause::SlowFlush,
-        Stage::Write => Cause::SlowWrite,
-        Stage::ReadDisk => Cause::SlowRead,
-        Stage::WaitRecords => Cause::Remote,
-        Stage::WaitHighWatermark => Cause::SlowFollower,
-        Stage::Admit => Cause::RequestMemory,
-        Stage::Decode if own.is_some_and(|it| it.had_admission_wait) => Cause::RequestMemory,
-        Stage::Send if explains(evidence.deferred_read_us) => Cause::SlowRead,
-        Stage::ReadFrame | Stage::Send if stage_us >= WAIT_MIN_US => {
+        RequestStage::Flush => Cause::SlowFlush,
+        RequestStage::Write => Cause::SlowWrite,
+        RequestStage::ReadDisk => Cause::SlowRead,
+        RequestStage::ReadRemote => Cause::Remote,
+        RequestStage::Replicate => Cause::SlowFollower,
+        RequestStage::Admit => Cause::RequestMemory,
+        RequestStage::Decode if own.is_some_and(|it| it.had_admission_wait) => Cause::RequestMemory,
+        RequestStage::Send if explains(evidence.deferred_read_us) => Cause::SlowRead,
+        RequestStage::ReadFrame | RequestStage::Send if stage_us >= WAIT_MIN_US => {
             match was_running && !served_others {
                 true => Cause::SlowHandler,
                 false => Cause::SlowClient,
             }
         }
-        Stage::Enqueue | Stage::ReplyQueue if was_running || cpu_us.is_none() => Cause::BusyCore,
-        Stage::Enqueue | Stage::ReplyQueue => Cause::StalledCore,
-        Stage::ReadMemory if was_running && served_others => Cause::BusyCore,
+        Enqueue | ReplyQueue if was_running || cpu_us.is_none() => Cause::BusyCore,
+        Enqueue | ReplyQueue => Cause::StalledCore,
+        RequestStage::ReadMemory if was_running && served_others => Cause::BusyCore,
         _ => Cause::SlowHandler,
     };
     if diagnosis.cause == Cause::SlowFollower {
@@ -186,7 +186,7 @@ pub(super) fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
 /// Returns how the shard itself delayed the request, if it did.
 pub(super) fn held_up(
     core: &Meanwhile,
-    stage: Stage,
+    stage: RequestStage,
     explains: &impl Fn(u64) -> bool,
 ) -> Option<Cause> {
     let activity = &core.activity;
@@ -201,42 +201,41 @@ pub(super) fn held_up(
         return None;
     }
     // These stages stall the reactor themselves.
-    let is_computing = matches!(stage, Stage::Decode | Stage::Validate | Stage::Append);
+    let is_computing = matches!(
+        stage,
+        RequestStage::Decode | RequestStage::Validate | RequestStage::Append
+    );
     match activity.cpu_us.is_some_and(explains) {
         true => (!is_computing).then_some(Cause::BusyCore),
         false => Some(Cause::StalledCore),
     }
 }
 
-fn longest_stage(clock: &StageClock) -> (Stage, u64) {
-    let stages = Stage::ALL.iter().filter(|it| **it != Stage::WaitRecords);
+fn longest_stage(clock: &StageClock) -> (RequestStage, u64) {
+    let stages = RequestStage::ALL
+        .iter()
+        .filter(|it| **it != RequestStage::WaitRecords);
     let stages = stages.map(|&stage| (stage, clock.time_us(stage)));
-    let replicate_us = clock.extra_time_us(ExtraStage::Replicate);
-    let remote_us = clock.extra_time_us(ExtraStage::ReadRemote);
-    let stages = stages.chain([
-        (Stage::WaitHighWatermark, replicate_us),
-        (Stage::WaitRecords, remote_us),
-    ]);
     let longest = stages.filter(|it| it.1 > 0).max_by_key(|it| it.1);
-    longest.unwrap_or((Stage::Handle, 0))
+    longest.unwrap_or((RequestStage::Handle, 0))
 }
 
-fn runs_on_owner(stage: Stage) -> bool {
-    use Stage::{Append, Enqueue, Flush, WaitHighWatermark, Write};
-    matches!(stage, Enqueue | Append | Write | Flush | WaitHighWatermark)
+fn runs_on_owner(stage: RequestStage) -> bool {
+    use RequestStage::{Append, Enqueue, Flush, Replicate, Write};
+    matches!(stage, Enqueue | Append | Write | Flush | Replicate)
 }
 
 /// These stages begin and end on the connection's shard, and read on the owner.
-fn is_read(stage: Stage) -> bool {
+fn is_read(stage: RequestStage) -> bool {
     matches!(
         stage,
-        Stage::ReadMemory | Stage::ReadDisk | Stage::WaitRecords
+        RequestStage::ReadMemory | RequestStage::ReadDisk | RequestStage::ReadRemote
     )
 }
 
-fn waits_for_outside(stage: Stage) -> bool {
-    use Stage::{Admit, Flush, Handle, ReadDisk, ReadFrame, Send, Write};
-    let waits_for_peer = matches!(stage, Stage::WaitHighWatermark | Stage::WaitRecords);
+fn waits_for_outside(stage: RequestStage) -> bool {
+    use RequestStage::{Admit, Flush, Handle, ReadDisk, ReadFrame, Send, Write};
+    let waits_for_peer = matches!(stage, RequestStage::Replicate | RequestStage::ReadRemote);
     waits_for_peer
         || matches!(
             stage,

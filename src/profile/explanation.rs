@@ -3,7 +3,7 @@
 use super::cause::Cause;
 use super::report::{Activity, Disk};
 use super::slowest::Kept;
-use crate::metrics::{ExtraStage, Stage};
+use crate::metrics::RequestStage;
 
 /// Formats microseconds with about three digits.
 pub(crate) fn format_us(us: u64) -> String {
@@ -25,7 +25,7 @@ pub(super) fn explain(request: &Kept, disk: Option<&Disk>) -> String {
     let shard = format!("{role}'s shard {}", shard.index());
     let disk = disk.map(|it| format!(" in {it}")).unwrap_or_default();
     let time = format_us(diagnosis.stage_us);
-    let stage = name_of(diagnosis.stage);
+    let stage = diagnosis.stage.name();
     let follower = diagnosis.follower;
     let follower = follower.map_or("the followers".to_owned(), |id| format!("broker {id}"));
     let behind = format!("The request waited {time} behind an earlier one on its connection");
@@ -70,7 +70,7 @@ pub(super) fn explain(request: &Kept, disk: Option<&Disk>) -> String {
         Cause::RequestMemory => {
             format!("The request waited {time} for memory that other requests held")
         }
-        Cause::SlowClient if diagnosis.stage == Stage::Send => {
+        Cause::SlowClient if diagnosis.stage == RequestStage::Send => {
             format!("The client or the network took {time} to accept the response")
         }
         Cause::SlowClient => {
@@ -81,15 +81,6 @@ pub(super) fn explain(request: &Kept, disk: Option<&Disk>) -> String {
         }
     };
     text + "."
-}
-
-/// In a diagnosis, two stages stand for extra ones.
-fn name_of(stage: Stage) -> &'static str {
-    match stage {
-        Stage::WaitHighWatermark => ExtraStage::Replicate.name(),
-        Stage::WaitRecords => ExtraStage::ReadRemote.name(),
-        stage => stage.name(),
-    }
 }
 
 fn background(activity: Option<&Activity>) -> String {

@@ -14,7 +14,7 @@ use super::timeline::{Sample, Timelines};
 use super::window::{WINDOW_GRACE, WindowId, WindowPart};
 use crate::io::{Reactor, ThreadClock};
 use crate::metadata::owner_shard;
-use crate::metrics::{ShardMetrics, Stage, StageClock};
+use crate::metrics::{RequestStage, ShardMetrics, StageClock};
 use crate::protocol::Api;
 use crate::types::{Monotonic, ShardId};
 
@@ -247,7 +247,7 @@ impl Recorder {
     pub(crate) fn follower_stored(
         &self,
         span: Range<Monotonic>,
-        stage: Stage,
+        stage: RequestStage,
         log_dir: Option<u16>,
     ) {
         self.is_follower.set(self.is_enabled);
@@ -260,10 +260,10 @@ impl Recorder {
             return;
         }
         let start = Monotonic(now.0.saturating_sub(time.as_nanos() as u64));
-        self.follower_delayed(&(start..now), Stage::Enqueue, None);
+        self.follower_delayed(&(start..now), RequestStage::Enqueue, None);
     }
 
-    fn follower_delayed(&self, span: &Range<Monotonic>, stage: Stage, log_dir: Option<u16>) {
+    fn follower_delayed(&self, span: &Range<Monotonic>, stage: RequestStage, log_dir: Option<u16>) {
         let (at, delay_us) = (span.end, span.end.since(span.start).as_micros() as u64);
         if delay_us < WAIT_MIN_US || !self.is_follower.get() {
             return;
@@ -273,8 +273,8 @@ impl Recorder {
             let own = self.timelines.during(shard, span, Some(&self.sample(at)));
             let of_shard = own.and_then(|it| held_up(&it, stage, &|us| us * 2 >= delay_us));
             let cause = of_shard.unwrap_or(match stage {
-                Stage::Flush => Cause::SlowFlush,
-                Stage::Write => Cause::SlowWrite,
+                RequestStage::Flush => Cause::SlowFlush,
+                RequestStage::Write => Cause::SlowWrite,
                 _ => Cause::StalledCore,
             });
             let finished_at = self.reactor.wall_clock();

@@ -115,7 +115,7 @@ impl Stacks {
     }
 }
 
-/// The time in one [`Stage`](crate::metrics::Stage) or [`ExtraStage`](crate::metrics::ExtraStage).
+/// The time in one stage of a request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StageTime {

@@ -7,7 +7,7 @@ use super::report::Activity;
 use super::slowest::{Kept, MINUTE_NS, MINUTES_MAX, Minutes, Reporter};
 use super::timeline::{Meanwhile, SAMPLE_COUNT_MAX, Sample, Timelines};
 use super::window::{DATA_REQUESTS_MAX, WindowPart, summarize};
-use crate::metrics::{BackgroundWork, ExtraStage, ShardMetrics, Stage, StageClock};
+use crate::metrics::{BackgroundWork, RequestStage, ShardMetrics, StageClock};
 use crate::types::{Monotonic, ShardId};
 
 const SHARD: ShardId = ShardId(0);
@@ -17,11 +17,11 @@ fn ms(ms: u64) -> Monotonic {
 }
 
 /// Returns the clock of a Produce request with these microseconds.
-fn clock(metrics: &ShardMetrics, stages: &[(Stage, u64)]) -> StageClock {
+fn clock(metrics: &ShardMetrics, stages: &[(RequestStage, u64)]) -> StageClock {
     let (mut clock, mut now) = (StageClock::start(0, Monotonic(0)), 0);
     for &(stage, us) in stages {
         now += us * 1000;
-        clock.lap(metrics, stage, Monotonic(now));
+        clock.end_stage(metrics, stage, Monotonic(now));
     }
     clock
 }
@@ -57,7 +57,10 @@ fn kept(clock: &StageClock) -> Arc<Kept> {
 fn the_slowest_of_each_minute_are_kept_and_a_long_poll_is_not_slow() {
     let (metrics, mut minutes) = (ShardMetrics::new(), Minutes::default());
     let mut offer = |now, wait_us, send_us| {
-        let stages = [(Stage::WaitRecords, wait_us), (Stage::Send, send_us)];
+        let stages = [
+            (RequestStage::WaitRecords, wait_us),
+            (RequestStage::Send, send_us),
+        ];
         let clock = clock(&metrics, &stages);
         let (minute, _) = minutes.current(Monotonic(now));
         minute.offer(clock.delay_us(), || kept(&clock));
@@ -88,7 +91,10 @@ fn a_windows_tail_equals_that_of_all_requests_sorted() {
         let mut delays = Vec::new();
         for _ in 0..random.usize(1..3 * DATA_REQUESTS_MAX) {
             let (write, flush) = (random.u64(..1000), random.u64(..1_000_000));
-            let clock = clock(&metrics, &[(Stage::Write, write), (Stage::Flush, flush)]);
+            let clock = clock(
+                &metrics,
+                &[(RequestStage::Write, write), (RequestStage::Flush, flush)],
+            );
             shards[usize::from(random.u8(..8) == 0)].record(&clock, || kept(&clock));
             delays.push(write + flush);
         }
@@ -159,20 +165,20 @@ fn core([cpu, descheduled, longest, stall]: [u64; 4]) -> Meanwhile {
 #[test]
 fn a_stage_of_100_ms_gets_its_cause_from_the_shards_activity() {
     for (stage, times, cause) in [
-        (Stage::Flush, [1, 0, 0, 0], Cause::SlowFlush),
+        (RequestStage::Flush, [1, 0, 0, 0], Cause::SlowFlush),
         // Polling for work keeps a shard on the CPU while the disk is slow.
-        (Stage::Flush, [100, 0, 0, 0], Cause::SlowFlush),
+        (RequestStage::Flush, [100, 0, 0, 0], Cause::SlowFlush),
         // Many short time slices of another process do not explain one long flush.
-        (Stage::Flush, [40, 60, 3, 0], Cause::SlowFlush),
-        (Stage::Flush, [1, 90, 45, 80], Cause::CpuHog),
-        (Stage::Flush, [95, 0, 0, 80], Cause::BusyCore),
-        (Stage::Flush, [1, 0, 0, 80], Cause::StalledCore),
-        (Stage::Validate, [40, 60, 3, 0], Cause::CpuHog),
-        (Stage::Validate, [100, 0, 0, 80], Cause::SlowHandler),
-        (Stage::Enqueue, [100, 0, 0, 0], Cause::BusyCore),
-        (Stage::Enqueue, [1, 0, 0, 0], Cause::StalledCore),
-        (Stage::Admit, [1, 0, 0, 0], Cause::RequestMemory),
-        (Stage::Send, [100, 0, 0, 0], Cause::SlowClient),
+        (RequestStage::Flush, [40, 60, 3, 0], Cause::SlowFlush),
+        (RequestStage::Flush, [1, 90, 45, 80], Cause::CpuHog),
+        (RequestStage::Flush, [95, 0, 0, 80], Cause::BusyCore),
+        (RequestStage::Flush, [1, 0, 0, 80], Cause::StalledCore),
+        (RequestStage::Validate, [40, 60, 3, 0], Cause::CpuHog),
+        (RequestStage::Validate, [100, 0, 0, 80], Cause::SlowHandler),
+        (RequestStage::Enqueue, [100, 0, 0, 0], Cause::BusyCore),
+        (RequestStage::Enqueue, [1, 0, 0, 0], Cause::StalledCore),
+        (RequestStage::Admit, [1, 0, 0, 0], Cause::RequestMemory),
+        (RequestStage::Send, [100, 0, 0, 0], Cause::SlowClient),
     ] {
         let clock = clock(&ShardMetrics::new(), &[(stage, 100_000)]);
         let own = core(times);
@@ -180,14 +186,14 @@ fn a_stage_of_100_ms_gets_its_cause_from_the_shards_activity() {
             own: Some(&own),
             ..evidence(&clock)
         });
-        assert_eq!(diagnosis.cause, cause, "{stage} {times:?}");
+        assert_eq!(diagnosis.cause, cause, "{stage:?} {times:?}");
     }
 }
 
 #[test]
 fn a_request_below_a_millisecond_has_no_cause() {
     for (us, cause) in [(128, Cause::NotSlow), (1000, Cause::SlowFlush)] {
-        let clock = clock(&ShardMetrics::new(), &[(Stage::Flush, us)]);
+        let clock = clock(&ShardMetrics::new(), &[(RequestStage::Flush, us)]);
         assert_eq!(diagnose(&evidence(&clock)).cause, cause);
     }
 }
@@ -195,9 +201,9 @@ fn a_request_below_a_millisecond_has_no_cause() {
 #[test]
 fn a_wait_for_the_store_is_a_delay_and_a_longer_wait_for_records_is_not() {
     let metrics = ShardMetrics::new();
-    let mut clock = clock(&metrics, &[(Stage::ReadMemory, 2000)]);
-    clock.lap_extra(&metrics, ExtraStage::ReadRemote, ms(102));
-    clock.lap(&metrics, Stage::WaitRecords, ms(500));
+    let mut clock = clock(&metrics, &[(RequestStage::ReadMemory, 2000)]);
+    clock.end_stage(&metrics, RequestStage::ReadRemote, ms(102));
+    clock.end_stage(&metrics, RequestStage::WaitRecords, ms(500));
     assert_eq!(clock.delay_us(), 102_000);
     assert_eq!(clock.delay_span(), ms(0)..ms(102));
     assert_eq!(
@@ -219,7 +225,7 @@ fn a_wait_for_the_store_is_a_delay_and_a_longer_wait_for_records_is_not() {
 
 #[test]
 fn only_the_shard_that_ran_the_stage_is_blamed() {
-    let clock = clock(&ShardMetrics::new(), &[(Stage::Flush, 100_000)]);
+    let clock = clock(&ShardMetrics::new(), &[(RequestStage::Flush, 100_000)]);
     let (idle, hogged) = (core([1, 0, 0, 0]), core([1, 90, 90, 0]));
     let cause = |own, owner| {
         let evidence = Evidence {
@@ -237,8 +243,8 @@ fn only_the_shard_that_ran_the_stage_is_blamed() {
 #[test]
 fn a_queued_request_inherits_a_cause_only_if_that_explains_its_wait() {
     let metrics = ShardMetrics::new();
-    let flush = |us| diagnose(&evidence(&clock(&metrics, &[(Stage::Flush, us)])));
-    let queued = clock(&metrics, &[(Stage::ReplyQueue, 100_000)]);
+    let flush = |us| diagnose(&evidence(&clock(&metrics, &[(RequestStage::Flush, us)])));
+    let queued = clock(&metrics, &[(RequestStage::ReplyQueue, 100_000)]);
     let cause = |previous: Option<Diagnosis>| {
         let evidence = Evidence {
             behind_us: 100_000,

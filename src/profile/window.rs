@@ -13,7 +13,7 @@ use super::explanation::{explain, format_us};
 use super::followers::list_delays;
 use super::report::{ApiProfile, CauseCount, Profile, Tail};
 use super::slowest::{Kept, Reporter, Slowest, api_name, stage_times};
-use crate::metrics::{Stage, StageClock};
+use crate::metrics::{RequestStage, StageClock};
 use crate::protocol::Api;
 
 /// The longest time that a profiling window records.
@@ -119,7 +119,8 @@ fn summarize_api(api: String, parts: &[&ApiPart], reporter: &Reporter<'_>) -> Ap
     let listed = requests.iter().take(LISTED_MAX);
     ApiProfile {
         count,
-        delay_total_us: stages_us.iter().sum::<u64>() - stages_us[Stage::WaitRecords as usize],
+        delay_total_us: stages_us.iter().sum::<u64>()
+            - stages_us[RequestStage::WaitRecords as usize],
         stages: stage_times(stages_us),
         tail: tail(&api, count, &requests, reporter),
         slowest: listed.map(|it| it.listed(reporter)).collect(),
@@ -144,7 +145,7 @@ fn tail(api: &str, request_count: u64, slowest_first: &[&Kept], reporter: &Repor
         });
         entry.count += 1;
     }
-    stages_us[Stage::WaitRecords as usize] = 0;
+    stages_us[RequestStage::WaitRecords as usize] = 0;
     let means_us = stages_us.map(|total| total / explained_count);
     let mut causes: Vec<_> = causes.into_values().collect();
     causes.sort_by_key(|it| Reverse(it.count));

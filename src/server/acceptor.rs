@@ -11,7 +11,7 @@ use super::connections::ConnectionCounts;
 use super::descriptor_share::DescriptorShare;
 use super::quotas::QuotaBuckets;
 use crate::io::{Accepted, Listener, Reactor, Semaphore};
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 use crate::shard::{Incoming, Shard};
 use crate::types::{Monotonic, ShardId};
 
@@ -146,7 +146,9 @@ impl Acceptor {
 
     /// Closes a connection above its quota after `delay`, which slows down the client's retries.
     fn throttle(&self, accepted: Accepted, ip: IpAddr, delay: Duration) {
-        self.shard.metrics().increment(Counter::ConnectionsRefused);
+        self.shard
+            .metrics()
+            .count_one(ShardCounter::ConnectionsRefused);
         let (now, warn_at) = (self.reactor.now(), &self.told.next_throttle_warning);
         if now >= warn_at.get() {
             warn_at.set(now + THROTTLE_WARNING_INTERVAL);
@@ -179,7 +181,9 @@ impl Acceptor {
         let own_limit = self.ip_limits.get(&ip).copied();
         let of_ip_max = own_limit.unwrap_or_else(|| self.limit("max.connections.per.ip"));
         let Some(to) = self.counts.add(ip, of_ip_max) else {
-            self.shard.metrics().increment(Counter::ConnectionsRefused);
+            self.shard
+                .metrics()
+                .count_one(ShardCounter::ConnectionsRefused);
             if self.told.ip_refused.replace(Some(ip)) != Some(ip) {
                 tracing::warn!(
                     "rejecting connections from {ip}: it has reached max.connections.per.ip \

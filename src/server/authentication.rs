@@ -16,7 +16,7 @@ use super::request_memory::RequestMemory;
 use super::session::{Phase, Session};
 use crate::config::BrokerConfig;
 use crate::io::{CpuShare, Stream};
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::quorum::KafkaClient;
 use crate::security::listener::ListenerSecurity;
 use crate::security::sasl::{Rejection, Step};
@@ -87,7 +87,7 @@ pub(super) async fn open_session(
         let principal = principal
             .inspect_err(|error| report_failure(node, peer, security, None, &error.to_string()));
         session.begin(&principal.ok()?, None);
-        count(node, ExtraCounter::AuthenticationsSucceeded);
+        count(node, ShardCounter::AuthenticationsSucceeded);
     }
     Some((stream, session))
 }
@@ -106,13 +106,13 @@ pub(super) fn controller_session(
     session.is_on_controller = true;
     if session.security.tls.is_some() && session.security.sasl.is_none() {
         session.begin(&client.principal, None);
-        count(node, ExtraCounter::AuthenticationsSucceeded);
+        count(node, ShardCounter::AuthenticationsSucceeded);
     }
     session
 }
 
-fn count(node: &Node, counter: ExtraCounter) {
-    node.shard.metrics().add_extra(counter, 1);
+fn count(node: &Node, counter: ShardCounter) {
+    node.shard.metrics().count(counter, 1);
 }
 
 fn report_failure(
@@ -122,7 +122,7 @@ fn report_failure(
     user: Option<&str>,
     reason: &str,
 ) {
-    count(node, ExtraCounter::AuthenticationsFailed);
+    count(node, ShardCounter::AuthenticationsFailed);
     let now = node.reactor.wall_clock();
     node.audit
         .authentication_failed(now, peer, &listener.name, user, reason);
@@ -188,8 +188,8 @@ fn try_step(node: &Node, session: &Session, token: &[u8]) -> Result<Accepted, Re
     let lifetime = limits.into_iter().flatten().min();
     let lifetime = lifetime.map(|time| time.min(SESSION_TIME_MAX));
     let counter = match session.has_principal() {
-        true => ExtraCounter::Reauthentications,
-        false => ExtraCounter::AuthenticationsSucceeded,
+        true => ShardCounter::Reauthentications,
+        false => ShardCounter::AuthenticationsSucceeded,
     };
     let principal = format!("User:{user}");
     if !session.begin(&principal, lifetime.map(|time| node.reactor.now() + time)) {

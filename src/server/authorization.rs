@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 use super::dispatch::Call;
 pub use super::session::Session;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::protocol::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
 use crate::security::acl::{AclOperation, CLUSTER_NAME, Requester, ResourceType};
 use crate::types::TopicId;
@@ -163,7 +163,7 @@ impl Call {
     #[cold]
     pub(super) fn report_denial(&self, operation: Operation, resource: Resource<'_>) {
         let metrics = self.node.shard.metrics();
-        metrics.add_extra(ExtraCounter::AuthorizationsDenied, 1);
+        metrics.count(ShardCounter::AuthorizationsDenied, 1);
         self.audit_denial(operation.in_acls(), resource);
     }
 

@@ -37,7 +37,7 @@ use super::node::Node;
 use super::request_memory::{Part, RequestMemory, RequestPermit};
 use super::session::{GREETING_SIZE_MAX, Phase, Session};
 use crate::io::{Accepted, Closer, Notify, Reader, SentBytes, Stream, Writer};
-use crate::metrics::{Counter, Distribution, Gauge, Stage, TrafficCounter};
+use crate::metrics::{Distribution, RequestStage, ShardCounter, ShardGauge, TrafficCounter};
 use crate::profile::Client;
 use crate::protocol::{Api, FRAME_PREFIX_SIZE, OnDisconnect, OrderingClass, request_frame_size};
 use crate::types::{Monotonic, ShardId};
@@ -325,7 +325,7 @@ pub(super) async fn serve_session(
     let state = Rc::new(state);
     let registration = node.connections.register(Rc::clone(&state));
     let metrics = node.shard.metrics();
-    metrics.adjust(Gauge::Connections, 1);
+    metrics.adjust_gauge(ShardGauge::Connections, 1);
     let sending = node
         .reactor
         .spawn(send_replies(Rc::clone(&node), Rc::clone(&state), writer));
@@ -344,7 +344,9 @@ pub(super) async fn serve_session(
         // What was answered before still goes out.
         reason.log(peer);
         if reason.is_malformed() {
-            node.shard.metrics().increment(Counter::RequestsMalformed);
+            node.shard
+                .metrics()
+                .count_one(ShardCounter::RequestsMalformed);
         }
     }
     sending.await;
@@ -353,7 +355,7 @@ pub(super) async fn serve_session(
         node.shard
             .close_share_sessions(&state.session.share_connection);
     }
-    metrics.adjust(Gauge::Connections, -1);
+    metrics.adjust_gauge(ShardGauge::Connections, -1);
     drop(registration);
     end.ok().flatten()
 }
@@ -506,7 +508,10 @@ async fn read_request(
     let complete = node.reactor.now();
     state.last_activity.set(complete);
     let metrics = node.shard.metrics();
-    metrics.add(Counter::ReceivedBytes, (FRAME_PREFIX_SIZE + size) as u64);
+    metrics.count(
+        ShardCounter::ReceivedBytes,
+        (FRAME_PREFIX_SIZE + size) as u64,
+    );
     state.traffic.add_in(FRAME_PREFIX_SIZE + size, 1);
     Ok(Some(Received {
         frame,
@@ -636,7 +641,7 @@ async fn send_one_gather(
         OnDisconnect::Finish => reply.await?,
     };
     charge.answered(answer.size_beside_records());
-    lap(node, &clock, Stage::ReplyQueue);
+    lap(node, &clock, RequestStage::ReplyQueue);
     let mut answered = vec![(clock, charge)];
     let mut failed = None;
     while !answer.has_deferred() && answer.ready_size() < GATHER_SIZE_MAX {
@@ -650,7 +655,7 @@ async fn send_one_gather(
             }
             Some(Ok(more)) => {
                 next.charge.answered(more.size_beside_records());
-                lap(node, &next.clock, Stage::ReplyQueue);
+                lap(node, &next.clock, RequestStage::ReplyQueue);
                 answer.append(more);
                 answered.push((next.clock, next.charge));
             }
@@ -662,7 +667,7 @@ async fn send_one_gather(
     }
     send(node, state, answer, writer).await?;
     for (clock, _) in &answered {
-        lap(node, clock, Stage::Send);
+        lap(node, clock, RequestStage::Send);
         let clock = clock.get();
         node.shard
             .recorder()
@@ -696,7 +701,7 @@ async fn send(
         sent.map_err(CloseReason::Io)?;
         let size = window.size();
         let metrics = node.shard.metrics();
-        metrics.add(Counter::SentBytes, size as u64);
+        metrics.count(ShardCounter::SentBytes, size as u64);
         state.traffic.add_out(size);
         metrics.record(Distribution::SendSize, size as u64);
         reading_since = reading_since.map(|_| node.reactor.now());

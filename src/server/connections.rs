@@ -13,7 +13,7 @@ use super::connection::{ConnectionState, Overdue};
 use super::node::Node;
 use super::request_memory::{RequestMemory, SMALL_REQUEST_SIZE_MAX};
 use crate::io::{Notify, Reactor};
-use crate::metrics::{Baseline, ConnectionActivity, Counter};
+use crate::metrics::{Baseline, ConnectionActivity, ShardCounter};
 use crate::shard::ConnectionSample;
 
 /// How often the reaper looks.
@@ -245,7 +245,7 @@ impl Connections {
                 match why {
                     Overdue::Idle => {
                         let metrics = node.shard.metrics();
-                        metrics.increment(Counter::ConnectionsIdleClosed);
+                        metrics.count_one(ShardCounter::ConnectionsIdleClosed);
                         tracing::debug!(%peer, "connection closed: idle");
                     }
                     // Health checks and the controller's watch never authenticate.

@@ -12,7 +12,7 @@ use super::connections::ConnectionCounts;
 use super::frame_buffer::FrameBuffer;
 use super::node::Node;
 use crate::io::Semaphore;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 use crate::protocol::Api;
 use crate::quorum::KafkaClient;
 use crate::security::listener::ListenerSecurity;
@@ -64,11 +64,15 @@ pub(super) fn serve_clients(node: &Rc<Node>, counts: ConnectionCounts, security:
         let (reactor, counts) = (node.reactor.clone(), counts.clone());
         let serving = async move {
             let frames = FrameBuffer::starting_with(client.received);
-            node.shard.metrics().increment(Counter::ConnectionsAccepted);
+            node.shard
+                .metrics()
+                .count_one(ShardCounter::ConnectionsAccepted);
             let moved =
                 serve_session(Rc::clone(&node), &counts, session, client.halves, frames).await;
             debug_assert!(moved.is_none(), "only producers move to other shards");
-            node.shard.metrics().increment(Counter::ConnectionsClosed);
+            node.shard
+                .metrics()
+                .count_one(ShardCounter::ConnectionsClosed);
             drop(slot);
         };
         reactor.spawn(serving).detach();

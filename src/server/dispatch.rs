@@ -18,7 +18,7 @@ use super::handlers;
 use super::node::Node;
 use super::quotas::Meter;
 use super::session::{Phase, Session};
-use crate::metrics::{ExtraStage, Stage, StageClock};
+use crate::metrics::{RequestStage, StageClock};
 use crate::profile::Client;
 use crate::protocol::{
     Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
@@ -154,16 +154,8 @@ impl Call {
     }
 
     /// A stage of this request has ended.
-    pub(super) fn lap(&self, stage: Stage) {
+    pub(super) fn lap(&self, stage: RequestStage) {
         lap(&self.node, &self.clock, stage);
-    }
-
-    /// As [`Call::lap`], for an [`ExtraStage`].
-    pub(super) fn lap_extra(&self, stage: ExtraStage) {
-        let (mut clock, now) = (self.clock.get(), self.node.reactor.now());
-        clock.lap_extra(self.node.shard.metrics(), stage, now);
-        self.node.shard.recorder().tick(now);
-        self.clock.set(clock);
     }
 
     /// Names what the request is about, in case it turns out to be slow.
@@ -177,10 +169,10 @@ impl Call {
 }
 
 /// A stage of a request has ended on this shard.
-pub(super) fn lap(node: &Node, clock: &SharedClock, stage: Stage) {
+pub(super) fn lap(node: &Node, clock: &SharedClock, stage: RequestStage) {
     let mut running = clock.get();
     let now = node.reactor.now();
-    running.lap(node.shard.metrics(), stage, now);
+    running.end_stage(node.shard.metrics(), stage, now);
     node.shard.recorder().tick(now);
     clock.set(running);
 }
@@ -318,8 +310,8 @@ async fn admit_answer(
 fn start_clock(node: &Node, key: Api, arrival: Arrival) -> SharedClock {
     let metrics = node.shard.metrics();
     let mut clock = StageClock::start(key.code(), arrival.began);
-    clock.lap(metrics, Stage::Admit, arrival.admitted);
-    clock.lap(metrics, Stage::ReadFrame, arrival.complete);
+    clock.end_stage(metrics, RequestStage::Admit, arrival.admitted);
+    clock.end_stage(metrics, RequestStage::ReadFrame, arrival.complete);
     Rc::new(Cell::new(clock))
 }
 

@@ -14,7 +14,7 @@ use crate::http::{Request, Response, Status};
 use crate::io::{Listener, Mailbox, Reactor, SocketBuffers};
 use crate::metadata::Endpoint;
 use crate::metrics::{
-    Broker, CONTENT_TYPE, Counter, Gauge, LogDirSpace, Snapshot, log_dir_space_text,
+    Broker, CONTENT_TYPE, LogDirSpace, ShardCounter, ShardGauge, Snapshot, log_dir_space_text,
     prometheus_text,
 };
 use crate::profile::{Filter, Profile, ProfileError, WindowId};
@@ -227,12 +227,12 @@ struct ShardStatus {
 impl ShardStatus {
     fn new(snapshot: &Snapshot) -> ShardStatus {
         ShardStatus {
-            connections: snapshot.gauge(Gauge::Connections),
-            partitions: snapshot.gauge(Gauge::Partitions),
-            offline_partitions: snapshot.gauge(Gauge::OfflinePartitions),
-            log_size_bytes: snapshot.gauge(Gauge::LogSizeBytes),
-            request_memory_bytes: snapshot.gauge(Gauge::RequestMemoryBytes),
-            disk_errors: snapshot.counter(Counter::DiskErrors),
+            connections: snapshot.gauge_value(ShardGauge::Connections),
+            partitions: snapshot.gauge_value(ShardGauge::Partitions),
+            offline_partitions: snapshot.gauge_value(ShardGauge::OfflinePartitions),
+            log_size_bytes: snapshot.gauge_value(ShardGauge::LogSizeBytes),
+            request_memory_bytes: snapshot.gauge_value(ShardGauge::RequestMemoryBytes),
+            disk_errors: snapshot.counter_value(ShardCounter::DiskErrors),
         }
     }
 }

@@ -13,7 +13,7 @@ use super::request_memory::{RequestMemory, RequestPermit};
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
 use crate::io::{Reactor, Semaphore};
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 use crate::security::acl::StandardAuthorizer;
 use crate::security::stores::ListenerStores;
 use crate::shard::Shard;
@@ -54,7 +54,7 @@ impl Node {
         match memory.try_acquire(size) {
             Some(permit) => permit,
             None => {
-                self.shard.metrics().increment(Counter::AdmissionWaits);
+                self.shard.metrics().count_one(ShardCounter::AdmissionWaits);
                 memory.acquire(size).await
             }
         }

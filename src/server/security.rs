@@ -9,7 +9,7 @@ use super::quotas::QuotaBuckets;
 use crate::client::ClientSecurity;
 use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::io::Reactor;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::quorum::{QuorumSecurity, Refusal};
 use crate::security::SecurityError;
 use crate::security::acl::StandardAuthorizer;
@@ -234,5 +234,5 @@ pub(super) async fn follow_store_settings(
 async fn refresh(reactor: &Reactor, shard: &Shard, stores: &Arc<ListenerStores>) {
     let stores = Arc::clone(stores);
     let count = reactor.beside(move || stores.refresh()).await;
-    (shard.metrics()).add_extra(ExtraCounter::CertificateReloads, count);
+    (shard.metrics()).count(ShardCounter::CertificateReloads, count);
 }

@@ -29,8 +29,8 @@ use crate::config::BrokerConfig;
 use crate::io::{Listener, Reactor, Semaphore, SocketBuffers, StopSignal};
 use crate::log::{BrokenCleaning, BrokenJournal, Landmarks};
 use crate::metadata::Endpoint;
-use crate::metrics::Counter;
-use crate::metrics::Gauge;
+use crate::metrics::ShardCounter;
+use crate::metrics::ShardGauge;
 use crate::security::listener::ListenerSecurity;
 use crate::shard::{
     Broken, BrokenReplication, ImageLog, Incoming, Opened, ServerEvent, ServerStart, Shard,
@@ -388,15 +388,18 @@ fn serve_connections(
         let memory = &probed.request_memory;
         let answers = &probed.response_memory;
         for (gauge, value) in [
-            (Gauge::RequestMemoryBytes, memory.used()),
+            (ShardGauge::RequestMemoryBytes, memory.used()),
             (
-                Gauge::ResponseMemoryBytes,
+                ShardGauge::ResponseMemoryBytes,
                 answers.capacity() - answers.available(),
             ),
-            (Gauge::RequestMemoryLimitBytes, memory.capacity()),
-            (Gauge::RequestMemoryWaiters, probed.waiting_for_memory()),
+            (ShardGauge::RequestMemoryLimitBytes, memory.capacity()),
+            (
+                ShardGauge::RequestMemoryWaiters,
+                probed.waiting_for_memory(),
+            ),
         ] {
-            metrics.set(gauge, i64::try_from(value).unwrap_or(i64::MAX));
+            metrics.set_gauge(gauge, i64::try_from(value).unwrap_or(i64::MAX));
         }
     }));
     let (sampled, shard_index) = (node.connections.clone(), reactor.shard().index());
@@ -434,7 +437,7 @@ fn handle(node: &Rc<Node>, counts: &ConnectionCounts, event: ServerEvent) {
 async fn serve_incoming(node: Rc<Node>, counts: ConnectionCounts, incoming: Incoming) {
     let metrics = node.shard.metrics();
     if !incoming.accepted.has_moved() {
-        metrics.increment(Counter::ConnectionsAccepted);
+        metrics.count_one(ShardCounter::ConnectionsAccepted);
     }
     let moved = match node.reactor.adopt(incoming.accepted) {
         Ok(stream) => serve(Rc::clone(&node), &counts, stream, incoming.listener).await,
@@ -452,7 +455,7 @@ async fn serve_incoming(node: Rc<Node>, counts: ConnectionCounts, incoming: Inco
             },
         );
     } else {
-        metrics.increment(Counter::ConnectionsClosed);
+        metrics.count_one(ShardCounter::ConnectionsClosed);
         counts.remove(incoming.ip, node.reactor.shard().index());
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::config::FetchPath;
 use crate::io::{FileSlice, Semaphore, SendCall, Writer};
-use crate::metrics::{ExtraCounter, ShardMetrics};
+use crate::metrics::{ShardCounter, ShardMetrics};
 use crate::shard::DiskPath;
 
 /// Loads of evicted pages that a shard's connections run at a time. A disk that hangs can therefore
@@ -55,11 +55,11 @@ impl ZeroCopy {
         slice: &FileSlice,
     ) -> Result<()> {
         let (call, counter) = match self.path {
-            FetchPath::Splice => (SendCall::Splice, ExtraCounter::FetchedBytesSplice),
-            _ => (SendCall::Sendfile, ExtraCounter::FetchedBytesSendfile),
+            FetchPath::Splice => (SendCall::Splice, ShardCounter::FetchedBytesSplice),
+            _ => (SendCall::Sendfile, ShardCounter::FetchedBytesSendfile),
         };
         writer.send_file(before, slice, call, &self.reloads).await?;
-        self.metrics.add_extra(counter, slice.size() as u64);
+        self.metrics.count(counter, slice.size() as u64);
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::core::{Core, Shard};
-use crate::metrics::{ExtraCounter, ExtraGauge, Gauge, ShardMetrics};
+use crate::metrics::{ShardCounter, ShardGauge, ShardMetrics};
 
 /// Sets gauges of what the shard's server part owns.
 pub(super) type Probe = Rc<dyn Fn(&ShardMetrics)>;
@@ -35,17 +35,17 @@ impl Core {
         }
         let tail_bytes = self.tail_budget.used();
         let metrics = &self.metrics;
-        metrics.set(Gauge::Partitions, gauge(replicas.len()));
-        metrics.set(
-            Gauge::OfflinePartitions,
+        metrics.set_gauge(ShardGauge::Partitions, gauge(replicas.len()));
+        metrics.set_gauge(
+            ShardGauge::OfflinePartitions,
             gauge(self.replicas.offline_count()),
         );
-        metrics.set(Gauge::LogSizeBytes, gauge(log_size));
-        metrics.set(Gauge::LogOffsets, offsets);
-        metrics.set(Gauge::UnwrittenBytes, gauge(unwritten));
-        metrics.set(Gauge::UnflushedBytes, gauge(unflushed));
-        metrics.set(Gauge::TailCacheBytes, gauge(tail_bytes));
-        metrics.set(Gauge::ParkedProduces, gauge(parked_produces));
+        metrics.set_gauge(ShardGauge::LogSizeBytes, gauge(log_size));
+        metrics.set_gauge(ShardGauge::LogOffsets, offsets);
+        metrics.set_gauge(ShardGauge::UnwrittenBytes, gauge(unwritten));
+        metrics.set_gauge(ShardGauge::UnflushedBytes, gauge(unflushed));
+        metrics.set_gauge(ShardGauge::TailCacheBytes, gauge(tail_bytes));
+        metrics.set_gauge(ShardGauge::ParkedProduces, gauge(parked_produces));
         self.fetches.set_gauges(metrics);
         self.set_share_gauges();
         self.set_group_gauges();
@@ -53,9 +53,9 @@ impl Core {
         self.set_tiering_gauges(&replicas);
         super::replicas::cleaner::set_gauges(self);
         if let Some(load) = self.reactor.load() {
-            metrics.set(Gauge::ReactorTasks, gauge(load.tasks));
-            metrics.set(Gauge::ReactorOperations, gauge(load.operations));
-            metrics.set(Gauge::ReactorTimers, gauge(load.timers));
+            metrics.set_gauge(ShardGauge::ReactorTasks, gauge(load.tasks));
+            metrics.set_gauge(ShardGauge::ReactorOperations, gauge(load.operations));
+            metrics.set_gauge(ShardGauge::ReactorTimers, gauge(load.timers));
         }
         self.read_thread_usage();
         if let Some(probe) = &*self.probe.borrow() {
@@ -68,8 +68,8 @@ impl Core {
         if let Some(usage) = self.reactor.thread_usage() {
             let cpu_time = u64::try_from(usage.cpu_time.as_nanos()).unwrap_or(u64::MAX);
             let metrics = &self.metrics;
-            metrics.raise_extra(ExtraCounter::ShardCpuTime, cpu_time);
-            metrics.raise_extra(ExtraCounter::ShardWakeups, usage.wakeups);
+            metrics.raise(ShardCounter::ShardCpuTime, cpu_time);
+            metrics.raise(ShardCounter::ShardWakeups, usage.wakeups);
         }
     }
 
@@ -83,8 +83,8 @@ impl Core {
             }
         }
         let metrics = &self.metrics;
-        metrics.set_extra(ExtraGauge::OldestTransactionAge, gauge(age_max));
-        metrics.set_extra(ExtraGauge::StableOffsetLag, lag_max);
+        metrics.set_gauge(ShardGauge::OldestTransactionAge, gauge(age_max));
+        metrics.set_gauge(ShardGauge::StableOffsetLag, lag_max);
     }
 }
 

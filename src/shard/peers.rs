@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::message::{Message, Reply, Request};
 use crate::io::{Mesh, OneshotReceiver, OneshotSender, oneshot};
-use crate::metrics::{Counter, ShardMetrics};
+use crate::metrics::{ShardCounter, ShardMetrics};
 use crate::types::ShardId;
 
 /// This shard's view of the others: sends requests, matches answers. Lives on its shard.
@@ -55,7 +55,7 @@ impl Peers {
 
     /// Sends what has no answer.
     pub(super) fn tell(&self, to: ShardId, message: Message) {
-        self.inner.metrics.increment(Counter::MeshMessages);
+        self.inner.metrics.count_one(ShardCounter::MeshMessages);
         self.inner.mesh.push(to, message);
     }
 

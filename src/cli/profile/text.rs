@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::findings::{DATA_APIS, Findings, MainCause, Origin, is_data};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::text::write_table;
-use crate::metrics::Stage;
+use crate::metrics::RequestStage;
 use crate::profile::{Activity, ApiProfile, Cause, Profile, SlowRequest, format_us};
 use crate::types::NodeId;
 
@@ -131,7 +131,7 @@ fn write_stages(out: &mut impl Write, api: &ApiProfile) -> Result<()> {
     let share =
         |part: u64, whole: u64| format!("{:.0}%", 100.0 * part as f64 / whole.max(1) as f64);
     let stages = api.stages.iter();
-    let stages = stages.filter(|it| it.stage != Stage::WaitRecords.name());
+    let stages = stages.filter(|it| it.stage != RequestStage::WaitRecords.name());
     let rows = stages.map(|total| {
         let in_tail = api.tail.stages.iter().find(|it| it.stage == total.stage);
         let tail_us = in_tail.map_or(0, |it| it.us);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::metrics::Stage;
+use crate::metrics::RequestStage;
 use crate::profile::SlowRequest;
 use crate::types::{NodeId, Timestamp};
 
@@ -72,7 +72,7 @@ pub(super) fn encode(slowest: &[(NodeId, &SlowRequest)]) -> Vec<u8> {
             .events
             .push(track.slice(&name, at, request.total_us, &json!(request)));
         // The broker lists `replicate` after the stages that follow it.
-        let last = [Stage::ReplyQueue.name(), Stage::Send.name()];
+        let last = [RequestStage::ReplyQueue.name(), RequestStage::Send.name()];
         let mut stages = Vec::from_iter(&request.stages);
         stages.sort_by_key(|it| last.contains(&it.stage.as_str()));
         for stage in stages {

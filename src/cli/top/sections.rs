@@ -4,7 +4,7 @@ use super::table::Kind::{Bar, Name, Number, Text};
 use super::table::{Cell, Column, Table, age_text, number_text};
 use crate::cli::terminal::escapes::escape_control;
 use crate::metrics::{
-    ACTIVITY_INTERVAL, Activity, ShardActivity, Stage, StageActivity, TOTAL_STAGE, Traffic,
+    ACTIVITY_INTERVAL, Activity, RequestStage, ShardActivity, StageActivity, TOTAL_STAGE, Traffic,
 };
 use crate::protocol::Api;
 
@@ -118,7 +118,7 @@ impl Section {
 
 /// Excludes the wait that a consumer asks for, which would always come first.
 fn is_delay(stage: &StageActivity) -> bool {
-    let includes_wait = [TOTAL_STAGE, Stage::WaitRecords.name()].contains(&&*stage.stage);
+    let includes_wait = [TOTAL_STAGE, RequestStage::WaitRecords.name()].contains(&&*stage.stage);
     stage.api == Api::Produce.name() || (stage.api == Api::Fetch.name() && !includes_wait)
 }
 

@@ -13,7 +13,7 @@ use std::path::Path;
 use super::{Disk, File, FileSide, IoClass};
 use crate::io::reactor::Side;
 use crate::io::{Task, sim, uring};
-use crate::metrics::{Counter, Distribution};
+use crate::metrics::{Distribution, ShardCounter};
 
 /// A file that one shard reads through the page cache. Dropping it revokes its slices.
 pub(crate) struct CachedFile {
@@ -95,9 +95,9 @@ impl CachedFile {
         let measured = (IoClass::Background, size, Distribution::DiskReadTime);
         let loaded = self.disk.measure(measured, loading).await;
         let metrics = &self.disk.metrics;
-        metrics.increment(Counter::DiskReads);
+        metrics.count_one(ShardCounter::DiskReads);
         let (read_size, inspected) = loaded?;
-        metrics.add(Counter::DiskReadBytes, read_size as u64);
+        metrics.count(ShardCounter::DiskReadBytes, read_size as u64);
         Ok(inspected)
     }
 

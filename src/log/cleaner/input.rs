@@ -13,7 +13,7 @@ use crate::log::read::continuity::Continuity;
 use crate::log::read::reader;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log_state::BatchDigest;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 
 /// One read, unless a batch is larger. A flush never waits long behind it.
 const READ_SIZE: usize = 256 << 10;
@@ -123,7 +123,7 @@ impl<'a> Input<'a> {
             return Err(self.corrupt(position, "the file is shorter than expected"));
         }
         self.job
-            .throttle(ExtraCounter::CleanerReadBytes, size)
+            .throttle(ShardCounter::CleanerReadBytes, size)
             .await
     }
 }

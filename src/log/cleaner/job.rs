@@ -8,7 +8,7 @@ use super::resources::{BrokenCleaning, CleanerResources};
 use crate::config::{CleanerConfig, CompactionConfig};
 use crate::log::LogError;
 use crate::log::log::LogInner;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::types::{Monotonic, Offset};
 
 /// A throttled pass notices cancellation and a new rate within this time.
@@ -60,11 +60,11 @@ impl<'a> Job<'a> {
     /// Counts `size` bytes of I/O, and waits until the rate limit allows more.
     pub(super) async fn throttle(
         &self,
-        counter: ExtraCounter,
+        counter: ShardCounter,
         size: usize,
     ) -> Result<(), LogError> {
         let reactor = &self.log.reactor;
-        self.log.directory.metrics().add_extra(counter, size as u64);
+        self.log.directory.metrics().count(counter, size as u64);
         self.debt.update(|debt| debt + size as f64);
         loop {
             let elapsed = reactor.now().since(self.paid_at.replace(reactor.now()));

@@ -15,7 +15,7 @@ use crate::log::aborts::aborted::{ABORTED_PER_SEGMENT_MAX, Entries};
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::{NO_TIMESTAMP, SegmentIndex};
 use crate::log_state::{AbortedTransaction, BatchDigest, SegmentManifest};
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::types::{Offset, Timestamp};
 
 /// One write. A flush never waits long behind it.
@@ -172,7 +172,7 @@ impl<'a> Output<'a> {
         self.written_size += size as u64;
         self.pending.clear();
         self.job
-            .throttle(ExtraCounter::CleanerWrittenBytes, size)
+            .throttle(ShardCounter::CleanerWrittenBytes, size)
             .await
     }
 

@@ -17,7 +17,7 @@ use crate::log::aborts::{aborted, aborted_files};
 use crate::log::recovery::checkpoint;
 use crate::log::segment::Segment;
 use crate::log::{Log, LogError};
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::types::{Offset, Timestamp};
 
 /// What a pass did.
@@ -195,11 +195,11 @@ impl Pass<'_> {
             // An interrupted pass resumes even if it has lowered the dirty ratio.
             log.cleaner.wanted_end.update(|end| end.max(plan.dirty_end));
             let metrics = log.directory.metrics();
-            metrics.add_extra(ExtraCounter::CleanerRemovedRecords, removed_count);
+            metrics.count(ShardCounter::CleanerRemovedRecords, removed_count);
         }
         log.directory
             .metrics()
-            .add_extra(ExtraCounter::CleanerPasses, 1);
+            .count(ShardCounter::CleanerPasses, 1);
         Ok(Some(report))
     }
 

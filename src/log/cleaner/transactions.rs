@@ -12,7 +12,7 @@ use crate::batch::{
 use crate::log::read::reader::{self, Turn};
 use crate::log::segment::{extension, segment_path};
 use crate::log::{COLD_READ_SIZE_MIN, LogError, ReadRequest};
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::types::{Offset, ProducerId};
 
 /// Aborted transactions that one pass tracks. Later ones are left to the next pass.
@@ -64,7 +64,7 @@ impl Transactions {
                 }
             }
             offset = read.next_offset;
-            job.throttle(ExtraCounter::CleanerReadBytes, read.size)
+            job.throttle(ShardCounter::CleanerReadBytes, read.size)
                 .await?;
             job.log.reactor.yield_now().await;
         }

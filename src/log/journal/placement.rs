@@ -9,7 +9,7 @@ use crate::log::LogError;
 use crate::log::log::{Core, LogInner};
 use crate::log::write::tail::CachedBatch;
 use crate::log::write::writer;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::types::Offset;
 
 /// Power-safe batches of this size bypass the journal, so that bulk data reaches the disk once.
@@ -190,11 +190,11 @@ fn record(
         journal.enlist(log, &mut placement.membership, run.to, needs_flush);
     }
     let counter = if is_direct || (is_cached && !is_power_safe) {
-        ExtraCounter::JournalBytes
+        ShardCounter::JournalBytes
     } else {
-        ExtraCounter::JournalOverflowBytes
+        ShardCounter::JournalOverflowBytes
     };
-    directory.metrics().add_extra(counter, batch.size() as u64);
+    directory.metrics().count(counter, batch.size() as u64);
     Ok(Taken {
         is_cached,
         is_direct,

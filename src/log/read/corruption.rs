@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use crate::log::LogError;
-use crate::metrics::{Counter, ShardMetrics};
+use crate::metrics::{ShardCounter, ShardMetrics};
 
 /// Places that are remembered, per directory and shard. A disk that has more of them is lost, and
 /// its log need not grow for it.
@@ -33,7 +33,7 @@ impl Corruptions {
         if places.len() == PLACES_MAX || !places.insert((path.clone(), *position)) {
             return;
         }
-        metrics.increment(Counter::CorruptBatches);
+        metrics.count_one(ShardCounter::CorruptBatches);
         tracing::error!(
             path = %path.display(), position, fault,
             "corrupt log file; reads that need the corrupt data fail, and all other records are \

@@ -20,7 +20,7 @@ use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::{IndexStart, NO_TIMESTAMP};
 use crate::log_state::BatchDigest;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 use crate::types::{Offset, Timestamp};
 
 /// One read, but for a batch that is larger: little enough that no flush waits long behind it.
@@ -177,9 +177,9 @@ async fn read(
 
 fn count(log: &LogInner, walk: &mut Walk, from: u64) {
     let metrics = log.directory.metrics();
-    metrics.add(Counter::VerifiedBytes, walk.position - from);
-    metrics.add(
-        Counter::VerifiedBatches,
+    metrics.count(ShardCounter::VerifiedBytes, walk.position - from);
+    metrics.count(
+        ShardCounter::VerifiedBatches,
         std::mem::take(&mut walk.sound_count),
     );
 }

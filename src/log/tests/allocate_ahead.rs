@@ -2,7 +2,7 @@
 
 use super::space::{MIB, SETTLE, leave_free, open_managed, recovered_end, segments_of};
 use super::*;
-use crate::metrics::{Counter, ExtraCounter};
+use crate::metrics::ShardCounter;
 
 const BATCH_SIZE: usize = 250_000;
 
@@ -28,9 +28,12 @@ fn large_writes_stop_extending_their_file() {
         let before = directory.metrics().snapshot();
         append_large(&reactor, &log, 40).await;
         let after = directory.metrics().snapshot();
-        assert!(after.counter(Counter::DiskWrites) >= before.counter(Counter::DiskWrites) + 40);
+        assert!(
+            after.counter_value(ShardCounter::DiskWrites)
+                >= before.counter_value(ShardCounter::DiskWrites) + 40
+        );
         let [before, after] =
-            [before, after].map(|it| it.extra_counter(ExtraCounter::DiskExtendingWrites));
+            [before, after].map(|it| it.counter_value(ShardCounter::DiskExtendingWrites));
         assert!(before > 0);
         assert_eq!(after, before);
         assert!(ahead(&log) <= 20 * BATCH_SIZE as u64);

@@ -4,7 +4,7 @@
 use super::*;
 use crate::io::sim::Simulation;
 use crate::log::VerifyPace;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -98,7 +98,7 @@ fn check(sim: &Simulation, first: Timestamp, what: &str) -> u64 {
         directory
             .metrics()
             .snapshot()
-            .counter(Counter::CorruptBatches)
+            .counter_value(ShardCounter::CorruptBatches)
     })
 }
 

@@ -1,6 +1,6 @@
 use super::*;
 use crate::batch::Codec;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 
 /// What one read asks for: less than the log has, in many.
 const SIZE_MAX: usize = 128 << 10;
@@ -17,7 +17,12 @@ fn a_reader_that_comes_back_finds_its_next_bytes_read() {
     run(&simulation(41), |reactor| async move {
         let (directory, log) = open(&reactor, one_segment()).await;
         append(&reactor, &log, 8 * SIZE_MAX / VALUE.len()).await;
-        let reads = || directory.metrics().snapshot().counter(Counter::DiskReads);
+        let reads = || {
+            directory
+                .metrics()
+                .snapshot()
+                .counter_value(ShardCounter::DiskReads)
+        };
         let before = reads();
         let mut offset = 0;
         for expected in [1, 3, 4] {

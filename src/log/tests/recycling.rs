@@ -1,7 +1,7 @@
 //! The files of dropped segments, used again.
 
 use super::*;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 
 /// Of 16 units: 51 batches.
 const SEGMENT_SIZE: u64 = 64 << 10;
@@ -23,7 +23,7 @@ fn recycled(directory: &LogDirectory) -> u64 {
     directory
         .metrics()
         .snapshot()
-        .counter(Counter::SegmentsRecycled)
+        .counter_value(ShardCounter::SegmentsRecycled)
 }
 
 /// Drops all segments but the active one, and waits until their files may be used.
@@ -162,13 +162,13 @@ fn records_that_look_like_headers_do_not_hold_up_a_start() {
         let before = directory
             .metrics()
             .snapshot()
-            .counter(Counter::DiskReadBytes);
+            .counter_value(ShardCounter::DiskReadBytes);
         let log = try_open(&directory, config()).await.unwrap();
         assert_eq!(log.state().log_end_offset, 2 * BATCHES as i64 + 1);
         let read = directory
             .metrics()
             .snapshot()
-            .counter(Counter::DiskReadBytes)
+            .counter_value(ShardCounter::DiskReadBytes)
             - before;
         assert!(read < READ_MAX, "{read} bytes");
     });

@@ -4,7 +4,7 @@ use super::*;
 use crate::io::sim::DiskFault;
 use crate::io::{FileSystem, IoClass, OpenOptions};
 use crate::log::space::space_budget::ShardSpace;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 
 pub(super) const MIB: u64 = 1 << 20;
 const RESERVE: u64 = 8 * MIB;
@@ -187,7 +187,10 @@ fn low_space_frees_the_blocks_after_the_active_segments_end() {
                 append(&reactor, &log, 51).await;
             }
             let metrics = directory.metrics().snapshot();
-            assert_eq!(metrics.counter(Counter::SegmentsRecycled), 1 - seed % 2);
+            assert_eq!(
+                metrics.counter_value(ShardCounter::SegmentsRecycled),
+                1 - seed % 2
+            );
             leave_free(&world, &reactor, RESERVE + 4 * MIB).await;
             reactor.sleep(SETTLE).await;
             let file = log.inner.core.borrow().active().open_file().unwrap();

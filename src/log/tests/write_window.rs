@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use super::*;
 use crate::io::sim::DiskFault;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 
 /// A write of the largest size at a time.
 const WINDOW: usize = 1 << 20;
@@ -84,7 +84,12 @@ fn who_needs_a_flush_does_not_wait_for_all_that_others_have_written_without_one(
             ..LogConfig::default()
         };
         let log = open_log(&directory, "t", config).await;
-        let flushes = || directory.metrics().snapshot().counter(Counter::DiskFlushes);
+        let flushes = || {
+            directory
+                .metrics()
+                .snapshot()
+                .counter_value(ShardCounter::DiskFlushes)
+        };
         let before = flushes();
         for _ in 0..64 {
             append_sized(&reactor, &log, (1 << 20) - 100);
@@ -115,7 +120,12 @@ fn a_disk_is_flushed_early_only_while_it_has_time_to_spare() {
                 ..LogConfig::default()
             };
             let log = open_log(&directory, "t", config).await;
-            let flushes = || directory.metrics().snapshot().counter(Counter::DiskFlushes);
+            let flushes = || {
+                directory
+                    .metrics()
+                    .snapshot()
+                    .counter_value(ShardCounter::DiskFlushes)
+            };
             append_sized(&reactor, &log, 100);
             reactor.sleep(Duration::from_secs(1)).await;
             let before = flushes();

@@ -78,7 +78,7 @@ fn file_is_recycled_only_if_no_socket_holds_its_pages() {
             reactor.sleep(Duration::from_secs(1)).await;
             append(&reactor, &log, 60).await;
             let snapshot = directory.metrics().snapshot();
-            let recycled = snapshot.counter(crate::metrics::Counter::SegmentsRecycled);
+            let recycled = snapshot.counter_value(crate::metrics::ShardCounter::SegmentsRecycled);
             assert_eq!(recycled, u64::from(!is_sending));
         });
     }

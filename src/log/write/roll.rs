@@ -14,7 +14,7 @@ use crate::log::retention::removal;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::NO_TIMESTAMP;
 use crate::log::{AppendPlan, Landmark, LogError};
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 use crate::types::Timestamp;
 
 /// Largest last offset less base offset of a segment: index entries hold it in 32 bits.
@@ -73,7 +73,9 @@ pub(in crate::log) fn roll(
         core.segments.insert(base_offset, Rc::clone(&segment));
         core.appended_bytes
     };
-    log.directory.metrics().increment(Counter::SegmentsRolled);
+    log.directory
+        .metrics()
+        .count_one(ShardCounter::SegmentsRolled);
     let phase = log.flush_phase.get();
     if matches!(phase, FlushPhase::Running | FlushPhase::RunningAndWanted) {
         log.directory.reached(Landmark::RollDuringFlush);

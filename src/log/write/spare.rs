@@ -24,7 +24,7 @@ use crate::log::log::LogInner;
 use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
 use crate::log::{Landmark, LogError};
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 
 /// A spare that no roll has taken over by then is removed.
 pub(in crate::log) const KEPT_MAX: Duration = Duration::from_secs(3_600);
@@ -158,7 +158,9 @@ pub(in crate::log) async fn take_over(
         covered.file_synced(spare.size);
         covered.zeros_synced(spare.size, spare.size);
     });
-    log.directory.metrics().increment(Counter::SegmentsRecycled);
+    log.directory
+        .metrics()
+        .count_one(ShardCounter::SegmentsRecycled);
     log.directory.reached(Landmark::SegmentRecycled);
     Ok(Some(file))
 }

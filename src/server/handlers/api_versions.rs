@@ -8,7 +8,7 @@
 //! From v5, a client can name the cluster and node that it expects. It gets REBOOTSTRAP_REQUIRED if
 //! the address now belongs to another one (KIP-1242).
 
-use crate::metrics::Stage;
+use crate::metrics::RequestStage;
 use crate::protocol::latest::ApiVersionsRequest;
 use crate::protocol::messages::ApiVersionsResponse;
 use crate::protocol::{CheckedBody, api_versions_response_at, is_client_software_valid};
@@ -35,7 +35,7 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
         let is_served = |key| CONTROLLER_APIS.iter().any(|api| api.code() == key);
         response.api_keys.retain(|it| is_served(it.api_key));
     }
-    call.lap(Stage::Handle);
+    call.lap(RequestStage::Handle);
     let mut header = call.header.clone();
     header.api_version = version.min(RESPONSE_VERSION_MAX);
     Ok(ready(header.encode_response(&response)?))

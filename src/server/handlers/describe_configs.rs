@@ -28,7 +28,7 @@ use crate::config::{
 use crate::metadata::{
     ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE, MetadataImage, validate_topic_name,
 };
-use crate::metrics::Stage;
+use crate::metrics::RequestStage;
 use crate::protocol::messages::DescribeConfigsRequest;
 use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use crate::protocol::messages::describe_configs_response::{
@@ -56,7 +56,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let request: DescribeConfigsRequest = call.decode(body)?;
     Ok(Box::pin(async move {
         let results = results(&call, &request).await?;
-        call.lap(Stage::Handle);
+        call.lap(RequestStage::Handle);
         let frame = call.header.encode_describe_configs(&results)?;
         Ok(Answer::with_deferred(frame, [], None))
     }))

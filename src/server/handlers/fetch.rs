@@ -42,7 +42,7 @@ use super::topology::LeaderHints;
 use crate::fetch_session::{FetchContext, PartitionAnswer};
 use crate::io::Permit;
 use crate::log::COLD_READ_SIZE;
-use crate::metrics::{Counter, ExtraStage, Stage};
+use crate::metrics::{RequestStage, ShardCounter};
 use crate::partition::Isolation;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -173,13 +173,13 @@ async fn read_enough(call: &Call, request: &FetchRequest) -> Result<Reading, Clo
     let owners: Vec<ShardId> = reading.by_owner.keys().copied().collect();
     let first = reading.by_owner.values().flatten().next();
     call.set_subject(first.map(|(_, it)| it.partition), reading.reads.len());
-    call.lap(Stage::Session);
+    call.lap(RequestStage::Session);
     // A reader that is behind has enough at once: nothing is watched for it.
     reading.read(call, &owners, None).await?;
     call.lap(if reading.is_cold() {
-        Stage::ReadDisk
+        RequestStage::ReadDisk
     } else {
-        Stage::ReadMemory
+        RequestStage::ReadMemory
     });
     let is_over = reactor.now() >= deadline || owners.is_empty() || reading.is_urgent;
     if reading.is_enough(min_bytes) || is_over {
@@ -218,11 +218,11 @@ async fn read_enough(call: &Call, request: &FetchRequest) -> Result<Reading, Clo
                 });
                 match reactor.timeout(left, woken).await.flatten() {
                     Some(owner) => {
-                        metrics.increment(Counter::FetchWakeups);
+                        metrics.count_one(ShardCounter::FetchWakeups);
                         delayed.on_wake(reactor.now(), owner)
                     }
                     None => {
-                        metrics.increment(Counter::FetchesExpired);
+                        metrics.count_one(ShardCounter::FetchesExpired);
                         delayed.on_deadline(reactor.now().max(deadline))
                     }
                 }
@@ -234,9 +234,9 @@ async fn read_enough(call: &Call, request: &FetchRequest) -> Result<Reading, Clo
 /// Records a wait as a delay by the remote store, or as the long poll that the client asked for.
 fn end_wait(call: &Call, was_for_store: bool) {
     if was_for_store {
-        call.lap_extra(ExtraStage::ReadRemote);
+        call.lap(RequestStage::ReadRemote);
     } else {
-        call.lap(Stage::WaitRecords);
+        call.lap(RequestStage::WaitRecords);
     }
 }
 

@@ -35,7 +35,7 @@ use crate::batch::{
     BatchError, Codec, Decompressor, ProduceLimits, ValidatedBatch, faulty_records, validate_within,
 };
 use crate::metadata::is_internal_topic;
-use crate::metrics::Stage;
+use crate::metrics::RequestStage;
 use crate::partition::{Isolation, OffsetSpec};
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::messages::produce_response::{
@@ -149,7 +149,7 @@ fn send(
 ) -> ReplyFuture {
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     call.set_subject(items.0.first().map(|it| it.partition), items.0.len());
-    call.lap(Stage::Validate);
+    call.lap(RequestStage::Validate);
     let (shard, clock) = (&call.node.shard, call.clock.get());
     let produced = shard.produce_in(transaction, items, request.acks, timeout, clock);
     Box::pin(async move {

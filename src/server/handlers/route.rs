@@ -3,7 +3,7 @@
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
 
 use super::{api_versions, describe_cluster, produce};
-use crate::metrics::Stage;
+use crate::metrics::RequestStage;
 use crate::protocol::{Api, CheckedBody};
 use crate::server::answer::Answer;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed, ready};
@@ -104,7 +104,7 @@ impl Call {
     pub(super) fn decode<R: Request>(&self, body: CheckedBody) -> Result<R, CloseReason> {
         let decoded = body.decode_request();
         let decoded = decoded.map_err(|error| malformed(&self.header, error));
-        self.lap(Stage::Decode);
+        self.lap(RequestStage::Decode);
         decoded
     }
 
@@ -121,7 +121,7 @@ impl Call {
         &self,
         response: &T,
     ) -> Result<Answer, CloseReason> {
-        self.lap(Stage::Handle);
+        self.lap(RequestStage::Handle);
         self.encode(response)
     }
 

@@ -12,7 +12,7 @@
 use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgeResults, AcknowledgementBatches, leader_for};
 use super::topology::LeaderHints;
-use crate::metrics::Stage;
+use crate::metrics::RequestStage;
 use crate::protocol::latest::share_acknowledge_response::{
     NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
@@ -51,7 +51,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         }
     }
     call.set_subject(batches.keys().next().copied(), batches.len());
-    call.lap(Stage::Session);
+    call.lap(RequestStage::Session);
     let results = share_requests::acknowledge(&call, &session, batches, request.is_renew_ack);
     let settings = call.node.shard.share_group_settings(session.group_id());
     let timeout_ms = share_requests::lock_timeout_ms(settings);

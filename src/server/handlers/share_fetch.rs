@@ -32,7 +32,7 @@ use super::topology::LeaderHints;
 use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
 use crate::io::Permit;
-use crate::metrics::{Counter, Stage};
+use crate::metrics::{RequestStage, ShardCounter};
 use crate::protocol::latest::share_fetch_response::{
     AcquiredRecords as AcquiredOffsets, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
@@ -79,7 +79,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         Err(failure) => return Ok(Box::pin(fail(call, failure, wait_time(&request)))),
     };
     let acknowledged = share_requests::acknowledge(&call, &session, batches, request.is_renew_ack);
-    call.lap(Stage::Session);
+    call.lap(RequestStage::Session);
     Ok(Box::pin(async move {
         let began = call.node.reactor.now();
         let mut outcomes = Outcomes::new();
@@ -87,7 +87,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         for (key, result) in acknowledged.await? {
             outcomes.entry(key).or_default().acknowledge_failure = result.err();
         }
-        call.lap(Stage::Handle);
+        call.lap(RequestStage::Handle);
         let settings = call.node.shard.share_group_settings(session.group_id());
         let mut fetch = Fetch::new(&call, &request, &session, settings, &mut outcomes);
         fetch.run(&session, began, wait_time(&request)).await?;
@@ -158,7 +158,7 @@ async fn fail(call: Call, failure: Failure, wait_time: Duration) -> Result<Answe
     if failure.error == KafkaErrorCode::SHARE_SESSION_LIMIT_REACHED {
         let reactor = &call.node.reactor;
         reactor.timeout(wait_time, interrupted(&call)).await;
-        call.lap(Stage::WaitRecords);
+        call.lap(RequestStage::WaitRecords);
     }
     let response = ShareFetchResponse::default()
         .with_error_code(call.code_of(&failure))
@@ -259,7 +259,7 @@ impl<'a> Fetch<'a> {
         let call = self.call;
         let (reactor, metrics) = (&call.node.reactor, call.node.shard.metrics());
         let mut wait = session.begin_fetch();
-        let (mut woken, mut stage) = (None, Stage::ReadMemory);
+        let (mut woken, mut stage) = (None, RequestStage::ReadMemory);
         loop {
             if reactor.now() >= began + wait_time {
                 self.terms.min_bytes = 0;
@@ -275,17 +275,17 @@ impl<'a> Fetch<'a> {
                 interrupted(call).await;
                 None
             });
-            stage = Stage::WaitRecords;
+            stage = RequestStage::WaitRecords;
             match reactor.timeout(deadline.since(reactor.now()), next).await {
                 Some(Some(owners)) if reactor.now() < deadline => {
-                    metrics.increment(Counter::FetchWakeups);
+                    metrics.count_one(ShardCounter::FetchWakeups);
                     woken = Some(owners);
                 }
                 Some(None) => break,
                 // At the deadline, any number of bytes is enough.
                 _ if self.terms.min_bytes > 1 => self.terms.min_bytes = 0,
                 _ => {
-                    metrics.increment(Counter::FetchesExpired);
+                    metrics.count_one(ShardCounter::FetchesExpired);
                     break;
                 }
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::buckets::Bucket;
 use crate::io::timed;
 use crate::metadata::{ClientQuotas, QuotaKind};
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::protocol::{Api, CheckedBody, FRAME_PREFIX_SIZE};
 use crate::server::authorization::{Operation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
@@ -140,8 +140,8 @@ impl Meter {
             let paused_until = &session.throttle.paused_until;
             paused_until.update(|until| until.max(now + pause));
             let metrics = node.shard.metrics();
-            metrics.add_extra(ExtraCounter::RequestsThrottled, 1);
-            metrics.add_extra(ExtraCounter::ThrottleTime, pause.as_nanos() as u64);
+            metrics.count(ShardCounter::RequestsThrottled, 1);
+            metrics.count(ShardCounter::ThrottleTime, pause.as_nanos() as u64);
         }
         pause
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::metrics::{ExtraGauge, GroupScrape};
+use crate::metrics::{GroupScrape, ShardGauge};
 use crate::shard::core::{Core, Shard};
 use crate::shard::gauges::gauge;
 use crate::shard::message::{Command, Reply};
@@ -63,8 +63,8 @@ impl Core {
             }
         }
         self.metrics
-            .set_extra(ExtraGauge::GroupMemoryBytes, gauge(memory_size));
+            .set_gauge(ShardGauge::GroupMemoryBytes, gauge(memory_size));
         self.metrics
-            .set_extra(ExtraGauge::UnavailableCoordinators, unavailable_count);
+            .set_gauge(ShardGauge::UnavailableCoordinators, unavailable_count);
     }
 }

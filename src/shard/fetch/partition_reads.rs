@@ -20,7 +20,7 @@ use crate::log::{
     COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, LogError, ReadBatches, ReadOutcome,
     ReadRequest, ReadSource, Rest, Turn,
 };
-use crate::metrics::{Counter, ExtraCounter, TrafficCounter};
+use crate::metrics::{ShardCounter, TrafficCounter};
 use crate::partition::Isolation;
 use crate::shard::broken_promise::{self, BrokenPromise};
 use crate::shard::core::{Core, ReplyTo};
@@ -508,8 +508,8 @@ impl From<ReadSource> for Source {
 pub(in crate::shard) fn count_bytes(core: &Core, source: Source, pieces: &[Bytes]) {
     let size = pieces.iter().map(Bytes::len).sum::<usize>() as u64;
     match source {
-        Source::Memory => core.metrics.add(Counter::FetchedBytesMemory, size),
-        Source::Disk => core.metrics.add(Counter::FetchedBytesDirect, size),
-        Source::Remote => (core.metrics).add_extra(ExtraCounter::FetchedBytesRemote, size),
+        Source::Memory => core.metrics.count(ShardCounter::FetchedBytesMemory, size),
+        Source::Disk => core.metrics.count(ShardCounter::FetchedBytesDirect, size),
+        Source::Remote => (core.metrics).count(ShardCounter::FetchedBytesRemote, size),
     }
 }

@@ -9,7 +9,7 @@ use super::watchers::{Watcher, Watchers};
 use crate::config::BrokerConfig;
 use crate::fetch_session::SessionCache;
 use crate::io::Reactor;
-use crate::metrics::{Counter, Gauge, ShardMetrics};
+use crate::metrics::{ShardCounter, ShardGauge, ShardMetrics};
 use crate::shard::core::Core;
 use crate::shard::gauges::gauge;
 use crate::shard::message::Message;
@@ -58,12 +58,15 @@ impl Fetches {
     }
 
     pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {
-        metrics.set(Gauge::ParkedFetches, gauge(self.waits.borrow().len()));
+        metrics.set_gauge(ShardGauge::ParkedFetches, gauge(self.waits.borrow().len()));
         let mut sessions = self.sessions.borrow_mut();
-        metrics.add(Counter::FetchSessionEvictions, sessions.take_evictions());
-        metrics.set(Gauge::FetchSessions, gauge(sessions.session_count()));
+        metrics.count(
+            ShardCounter::FetchSessionEvictions,
+            sessions.take_evictions(),
+        );
+        metrics.set_gauge(ShardGauge::FetchSessions, gauge(sessions.session_count()));
         let partition_count = gauge(sessions.partition_count());
-        metrics.set(Gauge::FetchSessionPartitions, partition_count);
+        metrics.set_gauge(ShardGauge::FetchSessionPartitions, partition_count);
     }
 }
 

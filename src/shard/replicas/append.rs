@@ -7,7 +7,7 @@ use super::replica::{ProduceResult, Replica};
 use crate::batch::ValidatedBatch;
 use crate::log::Log;
 use crate::log_state::TransactionStatus;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 use crate::partition::Acks;
 use crate::shard::core::Core;
 use crate::shard::hanging_disk::HANGS_AFTER;
@@ -136,7 +136,7 @@ impl Core {
         } else if !has_room(log, batch) && log.takes_batches() {
             Some(DISK_FULL)
         } else if self.has_too_much_unwritten(replica) {
-            self.metrics.increment(Counter::ProducesExpired);
+            self.metrics.count_one(ShardCounter::ProducesExpired);
             Some(BACKLOG)
         } else {
             None

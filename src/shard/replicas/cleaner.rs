@@ -10,7 +10,7 @@ use super::replica::Replica;
 use crate::config::{CleanerConfig, CompactionConfig, Settings};
 use crate::io::Notify;
 use crate::log::{CleanReport, CleanRequest, CleanerResources, LogDirectory, LogError};
-use crate::metrics::{ExtraCounter, ExtraGauge};
+use crate::metrics::{ShardCounter, ShardGauge};
 use crate::partition::Isolation;
 use crate::shard::core::Core;
 use crate::types::{Monotonic, TopicId, TopicIdPartition};
@@ -168,7 +168,7 @@ async fn clean(core: &Core, replica: &Replica) -> Option<CleanReport> {
         Err(_) if !is_wanted() => return None,
         Err(error) => {
             let retry_in_s = cleaner.note_failure(id, core.reactor.now()).as_secs();
-            core.metrics.add_extra(ExtraCounter::CleanerFailures, 1);
+            core.metrics.count(ShardCounter::CleanerFailures, 1);
             tracing::error!(%partition, %error, retry_in_s,
                 "failed to compact the partition; it keeps its records, and other partitions are \
                  still compacted");
@@ -195,7 +195,7 @@ pub(in crate::shard) fn set_gauges(core: &Core) {
     let dirty_size: u64 = replicas.iter().map(|it| it.log().dirty_size()).sum();
     let failed_count = core.cleaner.failures.borrow().len();
     core.metrics
-        .set_extra(ExtraGauge::CleanerDirtyBytes, dirty_size as i64);
+        .set_gauge(ShardGauge::CleanerDirtyBytes, dirty_size as i64);
     core.metrics
-        .set_extra(ExtraGauge::UncleanablePartitions, failed_count as i64);
+        .set_gauge(ShardGauge::UncleanablePartitions, failed_count as i64);
 }

@@ -2,7 +2,7 @@
 
 use super::replica::Replica;
 use crate::config::AckClass;
-use crate::metrics::Stage;
+use crate::metrics::RequestStage;
 use crate::shard::core::Core;
 use crate::types::{LeaderEpoch, Monotonic, Offset};
 
@@ -41,9 +41,9 @@ impl Replica {
             if is_kill_safe || self.log().durable_end() >= write.end {
                 let is_write_longer = written_at.since(write.began) > now.since(written_at);
                 let stage = if is_write_longer {
-                    Stage::Write
+                    RequestStage::Write
                 } else {
-                    Stage::Flush
+                    RequestStage::Flush
                 };
                 return core
                     .recorder

@@ -12,7 +12,7 @@ use super::enlistment::Transaction;
 use super::replica::{ProduceResult, Replica};
 use super::transactional_batch::TransactionalBatch;
 use crate::log::COPIED_BODY_SIZE_MAX;
-use crate::metrics::{Distribution, ExtraStage, Stage, StageClock};
+use crate::metrics::{Distribution, RequestStage, StageClock};
 use crate::partition::{Acks, Event};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{ProduceItem, Reply, Request};
@@ -91,9 +91,9 @@ impl ProduceCall {
         self.complete(core, slot, outcome);
     }
 
-    fn lap(&self, core: &Core, stage: Stage) {
+    fn lap(&self, core: &Core, stage: RequestStage) {
         let mut clock = self.clock.get();
-        clock.lap(&core.metrics, stage, core.reactor.now());
+        clock.end_stage(&core.metrics, stage, core.reactor.now());
         core.recorder.tick(clock.last_lap_at());
         self.clock.set(clock);
     }
@@ -108,7 +108,7 @@ impl Completion for ProduceCall {
     fn written(&self, core: &Core) {
         self.unwritten.set(self.unwritten.get() - 1);
         if self.unwritten.get() == 0 && self.unanswered.get() > 0 {
-            self.lap(core, Stage::Write);
+            self.lap(core, RequestStage::Write);
         }
     }
 
@@ -119,7 +119,7 @@ impl Completion for ProduceCall {
     fn flushed(&self, core: &Core) {
         self.unflushed.set(self.unflushed.get() - 1);
         if self.unflushed.get() == 0 && self.unanswered.get() > 0 {
-            self.lap(core, Stage::Flush);
+            self.lap(core, RequestStage::Flush);
             self.is_replicating.set(true);
         }
     }
@@ -141,14 +141,14 @@ impl Completion for ProduceCall {
         }
         if self.is_replicating.get() {
             let mut clock = self.clock.get();
-            clock.lap_extra(&core.metrics, ExtraStage::Replicate, core.reactor.now());
+            clock.end_stage(&core.metrics, RequestStage::Replicate, core.reactor.now());
             core.recorder.tick(clock.last_lap_at());
             self.clock.set(clock);
         } else if self.unwritten.get() > 0 {
             // The request has failed or timed out before its write completed.
-            self.lap(core, Stage::Write);
+            self.lap(core, RequestStage::Write);
         } else {
-            self.lap(core, Stage::Flush);
+            self.lap(core, RequestStage::Flush);
         }
         let mut clock = self.clock.get();
         clock.set_owner(core.reactor.shard(), self.follower.get());
@@ -268,7 +268,7 @@ pub(in crate::shard) fn start(
         clock,
         waits_for_followers,
     ));
-    call.lap(core, Stage::Enqueue);
+    call.lap(core, RequestStage::Enqueue);
     let deadline = core.reactor.recent() + timeout.max(OWN_DISK_TIME_MIN);
     for (slot, item) in items.into_iter().enumerate() {
         let (replica, acks) = match (core.serving(&item.partition), Acks::decode(acks)) {
@@ -303,7 +303,7 @@ pub(in crate::shard) fn start(
         }
     }
     if call.unanswered.get() > 0 {
-        call.lap(core, Stage::Append);
+        call.lap(core, RequestStage::Append);
     }
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::replica::Replica;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 use crate::shard::core::Core;
 
 /// Looks at this shard's partitions every `producer.id.expiration.check.interval.ms`, until the
@@ -35,7 +35,7 @@ async fn look(core: &Core) {
             state.producers.expire(now, wall_clock, expiration)
         };
         core.metrics
-            .add(Counter::ProducersForgotten, forgotten_count as u64);
+            .count(ShardCounter::ProducersForgotten, forgotten_count as u64);
         core.reactor.yield_now().await;
     }
 }

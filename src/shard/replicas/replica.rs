@@ -15,7 +15,7 @@ use crate::io::Notify;
 use crate::log::{AppendPlan, BatchToAppend, Log, LogError, LogProgress};
 use crate::log_state::{LogState, ProducerBatch};
 use crate::metadata::PartitionImage;
-use crate::metrics::{Counter, TrafficCounter};
+use crate::metrics::{ShardCounter, TrafficCounter};
 use crate::partition::{
     Acks, BatchSummary, Event, Isolation, Leader, LeaderEffect, LeaderPolicy, Progress, Ticket,
 };
@@ -288,7 +288,7 @@ impl Replica {
                 .handle(now, event, &mut state, &mut effects);
         }
         if batch.is_some() && is_duplicate(&effects) {
-            core.metrics.increment(Counter::DuplicateBatches);
+            core.metrics.count_one(ShardCounter::DuplicateBatches);
         }
         for effect in effects.drain(..) {
             self.carry_out(core, effect, batch);
@@ -328,11 +328,12 @@ impl Replica {
                     of, ticket,
                     "the batch that is appended is the one that was stepped"
                 );
-                core.metrics.increment(Counter::ProducedBatches);
+                core.metrics.count_one(ShardCounter::ProducedBatches);
                 core.metrics
-                    .add(Counter::ProducedBytes, batch.size_in_bytes() as u64);
+                    .count(ShardCounter::ProducedBytes, batch.size_in_bytes() as u64);
                 let record_count = batch.offset_count().unsigned_abs();
-                core.metrics.add(Counter::ProducedRecords, record_count);
+                core.metrics
+                    .count(ShardCounter::ProducedRecords, record_count);
                 self.traffic.add_in(batch.size_in_bytes(), record_count);
                 if let Some((call, _)) = self.waiting.borrow().get(&ticket) {
                     call.appended();
@@ -355,7 +356,7 @@ impl Replica {
                 let waiting = self.waiting.borrow_mut().remove(&ticket);
                 let (call, slot) = waiting.expect("each ticket is answered once");
                 if outcome.error == KafkaErrorCode::REQUEST_TIMED_OUT {
-                    core.metrics.increment(Counter::ProducesExpired);
+                    core.metrics.count_one(ShardCounter::ProducesExpired);
                 }
                 if call.waits_for_followers() {
                     call.waited_for(self.awaited_follower(&outcome));

@@ -11,7 +11,7 @@ use super::replica::{Replica, ends};
 use crate::config::{AckClass, Throttled, TopicSettings};
 use crate::log::Log;
 use crate::metadata::{MetadataImage, PartitionImage};
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::partition::{Assignment, Event, Follower, FollowerFetch, Leader, LeaderPolicy};
 use crate::shard::core::Core;
 use crate::shard::replication::BrokenReplication;
@@ -198,9 +198,9 @@ impl Replica {
         if follower.is_none() {
             let (before, after) = (self.leader().isr_count(), state.isr.len());
             core.metrics
-                .add_extra(ExtraCounter::IsrShrinks, (after < before).into());
+                .count(ShardCounter::IsrShrinks, (after < before).into());
             core.metrics
-                .add_extra(ExtraCounter::IsrExpansions, (after > before).into());
+                .count(ShardCounter::IsrExpansions, (after > before).into());
         }
         let is_new_epoch = state.leader_epoch != self.leader().leader_epoch();
         self.with_leader(core, |leader, now, log, effects| {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::fetcher::Followed;
 use super::session::Position;
 use crate::log_state::ProducerState;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::partition::truncation_point;
 use crate::protocol::messages::fetch_response::PartitionData;
 use crate::shard::core::Core;
@@ -147,7 +147,7 @@ async fn append(
         0 if is_wanted() => Err("the leader's response has no new batch".to_owned()),
         size => {
             core.metrics
-                .add_extra(ExtraCounter::ReplicatedBytes, size as u64);
+                .count(ShardCounter::ReplicatedBytes, size as u64);
             let offset_count = (log.state().log_end_offset - position.offset).max(0);
             replica.traffic.add_in(size, offset_count.unsigned_abs());
             if size > 0 {

@@ -13,7 +13,7 @@ use super::registry::{self, Hosted, HostedState, limits_of};
 use crate::config::ShareOffsetReset;
 use crate::coordinator::Failure;
 use crate::coordinator::share::{ShareState, StateBatch};
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::partition::{Isolation, OffsetSpec};
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::message::{ListOffsetsItem, Reply};
@@ -167,9 +167,9 @@ async fn write(shard: &Shard, hosted: &Hosted) {
     };
     let core = &shard.core;
     let result = shard.write_share_state(hosted.key.clone(), changes).await;
-    core.metrics.add_extra(ExtraCounter::ShareStateWrites, 1);
+    core.metrics.count(ShardCounter::ShareStateWrites, 1);
     if let Err(failure) = &result {
-        core.metrics.add_extra(ExtraCounter::ShareStateFailures, 1);
+        core.metrics.count(ShardCounter::ShareStateFailures, 1);
         tracing::debug!(key = ?hosted.key, ?failure, "failed to write share partition state");
     }
     hosted.with(|state| {
@@ -204,7 +204,7 @@ async fn read(shard: &Shard, hosted: &Hosted) {
         }
         // The timer repeats the read while fetches ask for the partition.
         Err(failure) if is_transient(&failure) => {
-            core.metrics.add_extra(ExtraCounter::ShareStateFailures, 1);
+            core.metrics.count(ShardCounter::ShareStateFailures, 1);
             tracing::debug!(key = ?hosted.key, ?failure, "failed to read share partition state");
         }
         Err(failure) => {

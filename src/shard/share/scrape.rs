@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::message::{ShareReply, ShareRequest};
 use super::persist;
 use super::registry::{Hosted, lead};
-use crate::metrics::{ExtraCounter, ExtraGauge, SharePartitionMetrics, ShareScrape};
+use crate::metrics::{ShardCounter, ShardGauge, SharePartitionMetrics, ShareScrape};
 use crate::shard::core::{Core, Shard};
 use crate::shard::gauges::gauge;
 use crate::shard::message::{Reply, Request};
@@ -89,29 +89,29 @@ impl Core {
             pending += figures.dead_letters_pending;
         }
         let metrics = &self.metrics;
-        metrics.set_extra(ExtraGauge::SharePartitions, gauge(all.len()));
-        metrics.set_extra(ExtraGauge::ShareBacklog, gauge(backlog));
-        metrics.set_extra(ExtraGauge::ShareInFlight, gauge(in_flight));
-        metrics.set_extra(ExtraGauge::ShareDeadLettersPending, gauge(pending));
+        metrics.set_gauge(ShardGauge::SharePartitions, gauge(all.len()));
+        metrics.set_gauge(ShardGauge::ShareBacklog, gauge(backlog));
+        metrics.set_gauge(ShardGauge::ShareInFlight, gauge(in_flight));
+        metrics.set_gauge(ShardGauge::ShareDeadLettersPending, gauge(pending));
         if self.reactor.shard().index() == 0 {
             let session_count = self.shares.sessions.lock().count();
-            metrics.set_extra(ExtraGauge::ShareSessions, gauge(session_count));
+            metrics.set_gauge(ShardGauge::ShareSessions, gauge(session_count));
         }
         for (counter, total) in [
-            (ExtraCounter::ShareDelivered, counts.delivered),
-            (ExtraCounter::ShareRedelivered, counts.redelivered),
-            (ExtraCounter::ShareAccepted, counts.accepted),
-            (ExtraCounter::ShareReleased, counts.released),
-            (ExtraCounter::ShareRejected, counts.rejected),
-            (ExtraCounter::ShareGaps, counts.gaps),
-            (ExtraCounter::ShareDeadLettered, counts.dead_lettered),
-            (ExtraCounter::ShareLockExpired, counts.lock_expired),
+            (ShardCounter::ShareDelivered, counts.delivered),
+            (ShardCounter::ShareRedelivered, counts.redelivered),
+            (ShardCounter::ShareAccepted, counts.accepted),
+            (ShardCounter::ShareReleased, counts.released),
+            (ShardCounter::ShareRejected, counts.rejected),
+            (ShardCounter::ShareGaps, counts.gaps),
+            (ShardCounter::ShareDeadLettered, counts.dead_lettered),
+            (ShardCounter::ShareLockExpired, counts.lock_expired),
             (
-                ExtraCounter::ShareLimitReached,
+                ShardCounter::ShareLimitReached,
                 counts.delivery_limit_reached,
             ),
         ] {
-            metrics.raise_extra(counter, total);
+            metrics.raise(counter, total);
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
 use crate::io::Permit;
 use crate::io::store::{Lane, StoreErrorKind};
 use crate::log_state::AbortedTransaction;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::remote::{Chunk, INDEX_SIZE_MAX, RemoteError, RemoteSegment, SegmentIndex};
 use crate::types::{KafkaErrorCode, Offset};
 
@@ -106,7 +106,7 @@ impl Leadership {
     ) -> Result<T, RemoteError> {
         match get().await {
             Err(error) if error.kind() == Some(StoreErrorKind::Corrupt) => {
-                (self.core.metrics).add_extra(ExtraCounter::RemoteErrors, 1);
+                (self.core.metrics).count(ShardCounter::RemoteErrors, 1);
                 if (self.core.tiering).may_log(Activity::Read, self.core.reactor.now()) {
                     tracing::warn!(%error, "repeating a corrupt download");
                 }
@@ -127,7 +127,7 @@ impl Leadership {
         );
         let range = u64::from(start)..u64::from(start) + size as u64;
         let bytes = self.store.get_range(&key, range).await?;
-        (core.metrics).add_extra(ExtraCounter::RemoteDownloadedBytes, size as u64);
+        (core.metrics).count(ShardCounter::RemoteDownloadedBytes, size as u64);
         for chunk in chunks {
             let from = (chunk.position - start) as usize;
             let to = from + chunk.size as usize;
@@ -160,15 +160,15 @@ impl Leadership {
         let (code, counter) = match error.kind() {
             Some(StoreErrorKind::NotFound | StoreErrorKind::Corrupt) if !is_stale => (
                 Some(KafkaErrorCode::CORRUPT_MESSAGE),
-                ExtraCounter::RemoteCorruptions,
+                ShardCounter::RemoteCorruptions,
             ),
-            Some(StoreErrorKind::Unavailable) => (None, ExtraCounter::RemoteErrors),
+            Some(StoreErrorKind::Unavailable) => (None, ShardCounter::RemoteErrors),
             _ => (
                 Some(KafkaErrorCode::KAFKA_STORAGE_ERROR),
-                ExtraCounter::RemoteErrors,
+                ShardCounter::RemoteErrors,
             ),
         };
-        core.metrics.add_extra(counter, 1);
+        core.metrics.count(counter, 1);
         let is_damaged = code == Some(KafkaErrorCode::CORRUPT_MESSAGE);
         let activity = if is_damaged {
             Activity::Corruption

@@ -11,7 +11,7 @@ use super::state::Activity;
 use super::{mark, sweep};
 use crate::config::RemoteSettings;
 use crate::log::LogError;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::remote::{Manifest, Scan};
 use crate::shard::core::Core;
 use crate::types::{Monotonic, Offset, ShardId};
@@ -285,7 +285,7 @@ impl Leadership {
             schedule.failure_count.get(),
         );
         schedule.retry_at.set(now + pause);
-        core.metrics.add_extra(ExtraCounter::RemoteErrors, 1);
+        core.metrics.count(ShardCounter::RemoteErrors, 1);
         if core.tiering.may_log(Activity::Maintenance, now) {
             tracing::warn!(%partition, store, %error,
                 "tiered storage has failed; local segments are kept until the store confirms them");

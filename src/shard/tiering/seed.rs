@@ -4,7 +4,7 @@
 use super::state::Activity;
 use crate::io::store::{Lane, StoreErrorKind};
 use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::remote::{PartitionKeys, RemoteError, Store, read_newest};
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
@@ -23,7 +23,7 @@ pub(in crate::shard) async fn producers_at(
     let keys = PartitionKeys::new(&descriptor.directory, replica.partition().partition);
     let read = read(store, &keys, descriptor.generation, offset).await;
     read.map_err(|error| {
-        core.metrics.add_extra(ExtraCounter::RemoteErrors, 1);
+        core.metrics.count(ShardCounter::RemoteErrors, 1);
         if core.tiering.may_log(Activity::Read, core.reactor.now()) {
             tracing::warn!(partition = %replica.log().partition(), %error,
                 "the replica cannot start until it has read its producer state from the store");

@@ -10,7 +10,7 @@ use crate::config::RESTORED_FROM;
 use crate::io::{Notify, Semaphore};
 use crate::log::LogError;
 use crate::metadata::ConfigResource;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::remote::catalog::Descriptor;
 use crate::remote::{
     Claim, Manifest, PartitionKeys, RemoteError, Store, Term, TopicDescription, read_newest,
@@ -262,7 +262,7 @@ impl Leadership {
         };
         self.commit(raise).await?;
         let metrics = &self.core.metrics;
-        metrics.add_extra(ExtraCounter::RemoteExpiredSegments, expired_count as u64);
+        metrics.count(ShardCounter::RemoteExpiredSegments, expired_count as u64);
         (self.session.schedule.has_expired).update(|has| has || expired_count > 0);
         Ok(())
     }

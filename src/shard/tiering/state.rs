@@ -10,7 +10,7 @@ use crate::config::{BrokerConfig, RemoteSettings, TieringConfig, TopicSettings};
 use crate::io::store::ObjectStore;
 use crate::io::{Reactor, Semaphore};
 use crate::log_state::{LeaderEpochCache, LogState};
-use crate::metrics::ExtraGauge;
+use crate::metrics::ShardGauge;
 use crate::remote::catalog::Descriptor;
 use crate::remote::{Limits, Store, topic_directory};
 use crate::shard::core::Core;
@@ -160,13 +160,13 @@ impl Core {
         }
         let memory_size = self.tiering.cache.memory_size();
         for (name, value) in [
-            (ExtraGauge::RemoteSizeBytes, gauge(size)),
-            (ExtraGauge::RemoteSegments, gauge(segment_count)),
-            (ExtraGauge::RemoteCopyLagBytes, gauge(lag)),
-            (ExtraGauge::RemoteFailingPartitions, failing_count),
-            (ExtraGauge::RemoteReadMemoryBytes, gauge(memory_size)),
+            (ShardGauge::RemoteSizeBytes, gauge(size)),
+            (ShardGauge::RemoteSegments, gauge(segment_count)),
+            (ShardGauge::RemoteCopyLagBytes, gauge(lag)),
+            (ShardGauge::RemoteFailingPartitions, failing_count),
+            (ShardGauge::RemoteReadMemoryBytes, gauge(memory_size)),
         ] {
-            self.metrics.set_extra(name, value);
+            self.metrics.set_gauge(name, value);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::rounds::backoff;
 use super::state::Activity;
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::remote::catalog::{self, Deletion};
 use crate::remote::{RemoteError, Store};
 use crate::shard::core::Core;
@@ -45,7 +45,7 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
                 }
             }
             Err(error) => {
-                core.metrics.add_extra(ExtraCounter::RemoteErrors, 1);
+                core.metrics.count(ShardCounter::RemoteErrors, 1);
                 if core.tiering.may_log(Activity::Deletion, now) {
                     tracing::warn!(%error, "failed to delete a deleted topic's objects; retrying");
                 }

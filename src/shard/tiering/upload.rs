@@ -9,7 +9,7 @@ use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum,
 use crate::io::Task;
 use crate::io::store::Lane;
 use crate::log::{LogError, ReadRequest};
-use crate::metrics::ExtraCounter;
+use crate::metrics::ShardCounter;
 use crate::partition::Isolation;
 use crate::remote::{
     Chunk, Claim, INDEX_SIZE_MAX, RemoteError, RemoteSegment, SEGMENTS_MAX, SegmentId, SegmentIndex,
@@ -54,7 +54,7 @@ impl Leadership {
         committed.await?;
         (self.session.schedule.has_expired).update(|has| has || is_passed);
         let count = uploaded.len() as u64;
-        (self.core.metrics).add_extra(ExtraCounter::RemoteCopiedSegments, count);
+        (self.core.metrics).count(ShardCounter::RemoteCopiedSegments, count);
         tracing::debug!(partition = %self.replica.log().partition(), count, end = from,
             "uploaded segments");
         outcome.map(|()| true)
@@ -185,7 +185,7 @@ impl Leadership {
         let (this, key) = (self.clone(), self.session.keys.part(id, part));
         Ok(core.reactor.spawn(async move {
             this.store.put(Lane::Copy, key, chunks).await?;
-            (this.core.metrics).add_extra(ExtraCounter::RemoteCopiedBytes, size as u64);
+            (this.core.metrics).count(ShardCounter::RemoteCopiedBytes, size as u64);
             drop(memory);
             Ok(())
         }))

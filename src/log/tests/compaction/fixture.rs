@@ -222,7 +222,7 @@ pub(super) fn file_path(base_offset: Offset, extension: &str) -> PathBuf {
 
 pub(super) fn corruption_count(directory: &LogDirectory) -> u64 {
     let snapshot = directory.metrics().snapshot();
-    snapshot.counter(crate::metrics::Counter::CorruptBatches)
+    snapshot.counter_value(crate::metrics::ShardCounter::CorruptBatches)
 }
 
 pub(super) const FAST: VerifyPace = VerifyPace {

@@ -3,7 +3,7 @@
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, load, start, timestamps};
 use crate::io::sim::DiskFault;
-use crate::metrics::Counter;
+use crate::metrics::ShardCounter;
 
 /// Runs a process until its future ends, and kills it with whatever it has in flight.
 fn run_and_kill<F: Future<Output = ()> + 'static>(sim: &Simulation, body: impl Fn(Reactor) -> F) {
@@ -34,7 +34,7 @@ fn crash_with_journaled_batches(sim: &Simulation) {
 
 fn disk_operations(directory: &LogDirectory) -> [u64; 2] {
     let snapshot = directory.metrics().snapshot();
-    [Counter::DiskWrites, Counter::DiskFlushes].map(|it| snapshot.counter(it))
+    [ShardCounter::DiskWrites, ShardCounter::DiskFlushes].map(|it| snapshot.counter_value(it))
 }
 
 #[test]
