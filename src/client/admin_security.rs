@@ -5,6 +5,7 @@
 mod acl_types;
 mod acls;
 mod quotas;
+mod released;
 mod scram;
 
 pub use self::acl_types::{

@@ -2,25 +2,9 @@
 //!
 //! The constants hold every operation that applies to a type of resource.
 
-/// An operation that may be allowed or denied; the numbers are those of Kafka's `AclOperation`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[repr(u8)]
-enum AclOperation {
-    Read = 3,
-    Write = 4,
-    Create = 5,
-    Delete = 6,
-    Alter = 7,
-    Describe = 8,
-    ClusterAction = 9,
-    DescribeConfigs = 10,
-    AlterConfigs = 11,
-    IdempotentWrite = 12,
-}
-
-use AclOperation::{
-    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
-    Read, Write,
+use crate::types::AclOperation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+    IdempotentWrite, Read, Write,
 };
 
 /// What an answer says when nobody asked.
@@ -53,7 +37,7 @@ const fn bits(operations: &[AclOperation]) -> i32 {
     let mut bits = 0;
     let mut index = 0;
     while index < operations.len() {
-        bits |= 1 << operations[index] as u8;
+        bits |= operations[index].bit();
         index += 1;
     }
     bits

@@ -31,6 +31,7 @@ mod node;
 mod pages;
 mod profiling;
 mod quotas;
+mod released;
 mod request_memory;
 mod security;
 mod session;

@@ -1,5 +1,6 @@
 //! Basic types of the domain, and their text forms. No IO.
 
+mod acl;
 mod ids;
 mod kafka_error_code;
 mod released;
@@ -7,6 +8,7 @@ mod serialization;
 mod time;
 mod time_text;
 
+pub(crate) use acl::{AclOperation, PatternType, Permission, ResourceType};
 pub use ids::{
     DirectoryId, FILE_NAME_SIZE_MAX, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, ShardId, TOPIC_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition,

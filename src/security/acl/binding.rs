@@ -1,8 +1,10 @@
-//! One ACL, and Kafka's codes for its parts.
+//! One ACL, and the operations that it covers.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+use crate::types::{AclOperation, PatternType, Permission, ResourceType};
 
 /// The name of the only resource of type [`ResourceType::Cluster`].
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
@@ -10,84 +12,6 @@ pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
 /// Stands for every resource in a literal pattern, and for every host.
 pub(super) const WILDCARD: &str = "*";
 pub(super) const WILDCARD_PRINCIPAL: &str = "User:*";
-
-macro_rules! coded {
-    ($(#[$doc:meta])* $name:ident { $($variant:ident = $code:literal $text:literal,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-        pub(crate) enum $name {
-            $($variant = $code,)*
-        }
-
-        impl $name {
-            pub(crate) const VALUES: &[$name] = &[$($name::$variant,)*];
-
-            /// Returns the code in requests and metadata records.
-            pub(crate) fn code(self) -> i8 {
-                self as i8
-            }
-
-            pub(crate) fn from_code(code: i8) -> Option<$name> {
-                Self::VALUES.iter().copied().find(|it| it.code() == code)
-            }
-
-            /// Returns Kafka's name.
-            pub(crate) fn name(self) -> &'static str {
-                match self {
-                    $($name::$variant => $text,)*
-                }
-            }
-        }
-    };
-}
-
-coded! {
-    /// ACLs on delegation tokens and users are stored, but no request checks them.
-    ResourceType {
-        Topic = 2 "TOPIC",
-        Group = 3 "GROUP",
-        Cluster = 4 "CLUSTER",
-        TransactionalId = 5 "TRANSACTIONAL_ID",
-        DelegationToken = 6 "DELEGATION_TOKEN",
-        User = 7 "USER",
-    }
-}
-
-coded! {
-    /// How an ACL's name is compared with a resource's.
-    PatternType {
-        Literal = 3 "LITERAL",
-        Prefixed = 4 "PREFIXED",
-    }
-}
-
-coded! {
-    /// What an ACL allows or denies.
-    AclOperation {
-        All = 2 "ALL",
-        Read = 3 "READ",
-        Write = 4 "WRITE",
-        Create = 5 "CREATE",
-        Delete = 6 "DELETE",
-        Alter = 7 "ALTER",
-        Describe = 8 "DESCRIBE",
-        ClusterAction = 9 "CLUSTER_ACTION",
-        DescribeConfigs = 10 "DESCRIBE_CONFIGS",
-        AlterConfigs = 11 "ALTER_CONFIGS",
-        IdempotentWrite = 12 "IDEMPOTENT_WRITE",
-        CreateTokens = 13 "CREATE_TOKENS",
-        DescribeTokens = 14 "DESCRIBE_TOKENS",
-        TwoPhaseCommit = 15 "TWO_PHASE_COMMIT",
-    }
-}
-
-coded! {
-    /// Kafka's `AclPermissionType`.
-    Permission {
-        Deny = 2 "DENY",
-        Allow = 3 "ALLOW",
-    }
-}
 
 impl AclOperation {
     /// Returns whether an ACL for this operation names `requested`.

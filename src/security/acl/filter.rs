@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::binding::{Acl, AclOperation, PatternType, Permission, ResourceType, WILDCARD};
+use super::binding::{Acl, WILDCARD};
+use crate::types::{AclOperation, PatternType, Permission, ResourceType};
 
 /// How a filter selects patterns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

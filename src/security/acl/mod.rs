@@ -11,8 +11,9 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use crate::types::{AclOperation, PatternType, Permission, ResourceType};
 pub(crate) use address_range::AddressRange;
 pub(crate) use authorizer::{Requester, StandardAuthorizer};
-pub(crate) use binding::{Acl, AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType};
+pub(crate) use binding::{Acl, CLUSTER_NAME};
 pub(crate) use filter::{AclFilter, PatternFilter};
 pub(crate) use store::Acls;

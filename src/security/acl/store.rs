@@ -6,8 +6,9 @@ use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use super::address_range::AddressRange;
-use super::binding::{Acl, AclOperation, PatternType, Permission, ResourceType, WILDCARD};
+use super::binding::{Acl, WILDCARD};
 use super::filter::{AclFilter, PatternFilter};
+use crate::types::{AclOperation, PatternType, Permission, ResourceType};
 
 /// The part of an ACL that follows its pattern and principal.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

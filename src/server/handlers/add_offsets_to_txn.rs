@@ -7,7 +7,7 @@ use crate::coordinator::transactions::{Partitions, Producer, TransactionCall};
 use crate::metadata::GROUP_METADATA_TOPIC;
 use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -23,8 +23,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 async fn add(call: &Call, request: AddOffsetsToTxnRequest) -> Result<Producer, KafkaErrorCode> {
-    call.authorize_transaction(Operation::Write, &request.transactional_id)?;
-    if !call.is_authorized(Operation::Read, Resource::Group(&request.group_id)) {
+    call.authorize_transaction(AclOperation::Write, &request.transactional_id)?;
+    if !call.is_authorized(AclOperation::Read, Resource::Group(&request.group_id)) {
         return Err(KafkaErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
     let shard = &call.node.shard;

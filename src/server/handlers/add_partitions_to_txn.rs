@@ -14,7 +14,7 @@ use crate::protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -31,11 +31,11 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 
 fn for_producer(call: Call, request: AddPartitionsToTxnRequest) -> ReplyFuture {
     let id = request.v3_and_below_transactional_id;
-    let id_denial = call.authorize_transaction(Operation::Write, &id).err();
+    let id_denial = call.authorize_transaction(AclOperation::Write, &id).err();
     let denial = |topic: &str| {
         id_denial.or_else(|| {
             let is_allowed = !is_internal_topic(topic)
-                && call.is_authorized(Operation::Write, Resource::Topic(topic));
+                && call.is_authorized(AclOperation::Write, Resource::Topic(topic));
             (!is_allowed).then_some(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED)
         })
     };
@@ -59,7 +59,7 @@ fn for_producer(call: Call, request: AddPartitionsToTxnRequest) -> ReplyFuture {
 
 fn for_broker(call: Call, request: AddPartitionsToTxnRequest) -> Result<ReplyFuture, CloseReason> {
     let mut response = AddPartitionsToTxnResponse::default();
-    if !call.is_authorized(Operation::ClusterAction, Resource::Cluster) {
+    if !call.is_authorized(AclOperation::ClusterAction, Resource::Cluster) {
         let code = call.counted(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED.code());
         return call.reply_now(&response.with_error_code(code));
     }

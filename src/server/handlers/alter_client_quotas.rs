@@ -22,7 +22,7 @@ use crate::protocol::messages::alter_client_quotas_request::OpData;
 use crate::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -38,7 +38,7 @@ type Parts<'a> = BTreeMap<&'a StrBytes, Option<&'a StrBytes>>;
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterClientQuotasRequest = call.decode(body)?;
     Ok(Box::pin(async move {
-        let authorized = call.authorize_on_cluster(Operation::AlterConfigs);
+        let authorized = call.authorize_on_cluster(AclOperation::AlterConfigs);
         let mut listings: BTreeMap<Parts<'_>, Vec<&[OpData]>> = BTreeMap::new();
         for entry in &request.entries {
             let parts = (entry.entity.iter()).map(|it| (&it.entity_type, it.entity_name.as_ref()));

@@ -21,7 +21,7 @@ use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
 use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::security::follow_store_settings;
 
@@ -147,7 +147,7 @@ impl Call {
     /// Checks what the controller cannot.
     async fn check_alteration(&self, resource: &AlterResource) -> Result<StoreChange, Rejection> {
         let (resource_type, name) = (resource.resource_type, &resource.name);
-        config_access::authorize(self, Operation::AlterConfigs, resource_type, name)
+        config_access::authorize(self, AclOperation::AlterConfigs, resource_type, name)
             .and_then(|()| config_access::authorize_dead_letters(self, resource))
             .map_err(|(error, message)| Rejection::new(error.code(), message))?;
         if resource_type == CLIENT_METRICS {

@@ -23,7 +23,7 @@ use crate::protocol::messages::alter_replica_log_dirs_response::{
 use crate::protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
 };
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 
@@ -32,7 +32,7 @@ type Wanted<'a> = BTreeMap<&'a TopicName, BTreeMap<PartitionIndex, Option<usize>
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterReplicaLogDirsRequest = call.decode(body)?;
-    let is_authorized = call.is_authorized(Operation::Alter, Resource::Cluster);
+    let is_authorized = call.is_authorized(AclOperation::Alter, Resource::Cluster);
     Ok(Box::pin(async move {
         let (mut results, mut items, mut slots) = (Vec::new(), Vec::new(), Vec::new());
         let wanted = wanted(&call, &request);

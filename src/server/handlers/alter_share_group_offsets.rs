@@ -15,7 +15,7 @@ use crate::protocol::messages::alter_share_group_offsets_response::{
 };
 use crate::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 use crate::protocol::{CheckedBody, to_uuid};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
@@ -37,7 +37,7 @@ async fn alter(
     call: &Call,
     request: &AlterShareGroupOffsetsRequest,
 ) -> Result<AlterShareGroupOffsetsResponse, Failure> {
-    call.check_share_group(Operation::Read, &request.group_id)?;
+    call.check_share_group(AclOperation::Read, &request.group_id)?;
     let ids: Vec<_> = request
         .topics
         .iter()
@@ -61,7 +61,7 @@ async fn alter(
     if !offsets.is_empty() {
         let altering = GroupCall::AlterShareOffsets(offsets);
         failures = call
-            .ask_group(Operation::Read, request.group_id.0.clone(), altering)
+            .ask_group(AclOperation::Read, request.group_id.0.clone(), altering)
             .await?;
     }
     // Clients retry only the errors of the whole request, which is safe to repeat.

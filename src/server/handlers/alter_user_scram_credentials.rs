@@ -19,7 +19,7 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -34,7 +34,7 @@ struct Change<'a> {
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterUserScramCredentialsRequest = call.decode(body)?;
     Ok(Box::pin(async move {
-        let authorized = call.authorize_on_cluster(Operation::Alter);
+        let authorized = call.authorize_on_cluster(AclOperation::Alter);
         let changes = by_user(&request);
         let records = changes.iter().map(|(user, change)| {
             authorized.clone()?;

@@ -10,7 +10,7 @@ use crate::controller::{ClusterReply, ClusterRequest, PartitionResult};
 use crate::protocol::StrBytes;
 use crate::protocol::messages::TopicName;
 use crate::quorum::{QuorumReply, QuorumRequest};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::types::{DirectoryId, KafkaErrorCode, NodeId};
 
@@ -87,7 +87,7 @@ pub(super) fn by_topic<'a>(
 }
 
 impl Call {
-    pub(super) fn authorize_on_cluster(&self, operation: Operation) -> Result<(), Rejection> {
+    pub(super) fn authorize_on_cluster(&self, operation: AclOperation) -> Result<(), Rejection> {
         match self.is_authorized(operation, Resource::Cluster) {
             true => Ok(()),
             false => Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED.into()),
@@ -107,7 +107,7 @@ impl Call {
         timeout_ms: i32,
         topics: impl Iterator<Item = (&'a TopicName, usize)>,
     ) -> Result<(), Rejection> {
-        self.authorize_on_cluster(Operation::Alter)?;
+        self.authorize_on_cluster(AclOperation::Alter)?;
         if timeout_ms <= 0 {
             return Err(KafkaErrorCode::REQUEST_TIMED_OUT.into());
         }
@@ -142,7 +142,7 @@ impl Call {
         voter_id: NodeId,
         directory_id: Uuid,
     ) -> Result<DirectoryId, Rejection> {
-        self.authorize_on_cluster(Operation::Alter)?;
+        self.authorize_on_cluster(AclOperation::Alter)?;
         let own = &*self.node.cluster_id;
         if let Some(other) = cluster_id.filter(|id| *id != own) {
             let message = format!("This is cluster {own}, but the request is for \"{other}\".");

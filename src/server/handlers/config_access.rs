@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::config::{DeadLetterTopic, StoreKey};
 use crate::controller::{AlterResource, ConfigChange};
 use crate::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
 use crate::types::KafkaErrorCode;
 
@@ -44,7 +44,7 @@ pub(super) fn audited_setting(key: &str, value: Option<&str>, error_code: i16) -
 
 pub(super) fn authorize(
     call: &Call,
-    operation: Operation,
+    operation: AclOperation,
     resource_type: i8,
     name: &str,
 ) -> Result<(), Denial> {
@@ -78,7 +78,7 @@ pub(super) fn authorize_dead_letters(call: &Call, resource: &AlterResource) -> R
         resource.resource_type == GROUP_RESOURCE_TYPE
             && key == DeadLetterTopic::KEY
             && !topic.is_empty()
-            && !call.is_authorized(Operation::Write, Resource::Topic(topic))
+            && !call.is_authorized(AclOperation::Write, Resource::Topic(topic))
     };
     let has_denial = match &resource.change {
         ConfigChange::Replace(all) => all

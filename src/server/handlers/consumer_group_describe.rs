@@ -9,7 +9,7 @@ use crate::protocol::messages::consumer_group_describe_response::{
 };
 use crate::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -34,13 +34,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 
 async fn describe(call: &Call, group_id: &StrBytes) -> Result<DescribedGroup, Failure> {
     let asked = call.ask_group(
-        Operation::Describe,
+        AclOperation::Describe,
         group_id.clone(),
         GroupCall::DescribeConsumer,
     );
     let group: DescribedGroup = asked.await?;
     let is_denied = |topic: &TopicPartitions| {
-        !call.is_authorized(Operation::Describe, Resource::Topic(&topic.topic_name))
+        !call.is_authorized(AclOperation::Describe, Resource::Topic(&topic.topic_name))
     };
     let has_denied = |assignment: &Assignment| assignment.topic_partitions.iter().any(is_denied);
     if group

@@ -11,7 +11,7 @@ use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -19,8 +19,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let request: ConsumerGroupHeartbeatRequest = call.decode(body)?;
     let group_id = request.group_id.0.clone();
     let mut topics = request.subscribed_topic_names.iter().flatten();
-    if call.is_permitted(Operation::Read, Resource::Group(&group_id))
-        && !topics.all(|topic| call.is_authorized(Operation::Describe, Resource::Topic(topic)))
+    if call.is_permitted(AclOperation::Read, Resource::Group(&group_id))
+        && !topics.all(|topic| call.is_authorized(AclOperation::Describe, Resource::Topic(topic)))
     {
         return call.reply_now(&failed(
             &call,
@@ -28,7 +28,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         ));
     }
     let asked = call.ask_group(
-        Operation::Read,
+        AclOperation::Read,
         group_id,
         GroupCall::ConsumerHeartbeat(request),
     );

@@ -16,16 +16,16 @@ use crate::protocol::messages::create_acls_request::AclCreation;
 use crate::protocol::messages::create_acls_response::AclCreationResult;
 use crate::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use crate::security::acl::{
-    Acl, AclOperation, AddressRange, CLUSTER_NAME, PatternType, Permission, ResourceType,
+    Acl, AddressRange, CLUSTER_NAME, PatternType, Permission, ResourceType,
 };
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreateAclsRequest = call.decode(body)?;
     Ok(Box::pin(async move {
-        let authorized = call.authorize_acl_access(Operation::Alter);
+        let authorized = call.authorize_acl_access(AclOperation::Alter);
         let changes = request.creations.iter().map(|creation| {
             authorized.clone()?;
             let acl = validate(creation)?;

@@ -19,17 +19,16 @@ use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreatePartitionsRequest = call.decode(body)?;
     Ok(Box::pin(async move {
-        let (allowed, denied): (Vec<_>, Vec<_>) = request
-            .topics
-            .into_iter()
-            .partition(|topic| call.is_authorized(Operation::Alter, Resource::Topic(&topic.name)));
+        let (allowed, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(|topic| {
+            call.is_authorized(AclOperation::Alter, Resource::Topic(&topic.name))
+        });
         let asked = CreatePartitions {
             topics: allowed.iter().map(grown_topic).collect(),
             validate_only: request.validate_only,

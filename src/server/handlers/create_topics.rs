@@ -22,7 +22,7 @@ use crate::protocol::messages::create_topics_response::{
 };
 use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes, to_uuid};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -83,7 +83,7 @@ fn denial(call: &Call, topic: &CreatableTopic) -> Option<CreatableTopicResult> {
             KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED,
             "Authorization failed.",
         )
-    } else if is_restore && !call.is_authorized(Operation::Alter, Resource::Cluster) {
+    } else if is_restore && !call.is_authorized(AclOperation::Alter, Resource::Cluster) {
         let message = "Restoring a topic requires ALTER on the cluster.";
         (KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED, message)
     } else {
@@ -155,7 +155,7 @@ fn response(
     result: TopicCreation,
 ) -> CreatableTopicResult {
     let resource = Resource::Topic(&result.name);
-    if !result.error.is_error() && !call.is_permitted(Operation::DescribeConfigs, resource) {
+    if !result.error.is_error() && !call.is_permitted(AclOperation::DescribeConfigs, resource) {
         let name = TopicName(StrBytes::from_string(result.name));
         return failed(&name, KafkaErrorCode::NONE)
             .with_topic_id(to_uuid(result.topic_id))

@@ -13,13 +13,13 @@ use crate::protocol::messages::delete_acls_response::{
 };
 use crate::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use crate::security::acl::Acl;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DeleteAclsRequest = call.decode(body)?;
     Ok(Box::pin(async move {
-        let authorized = call.authorize_acl_access(Operation::Alter);
+        let authorized = call.authorize_acl_access(AclOperation::Alter);
         let filters = request.filters.iter().map(|it| {
             authorized.clone()?;
             let codes = [

@@ -11,7 +11,7 @@ use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::latest::delete_groups_response::DeletableGroupResult;
 use crate::protocol::latest::{DeleteGroupsRequest, DeleteGroupsResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 /// The deletions of one request that share a commit.
@@ -25,9 +25,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move {
         let mut results = Vec::with_capacity(ids.len());
         for ids in ids.chunks(DELETIONS_AT_ONCE_MAX) {
-            let asked = ids
-                .iter()
-                .map(|id| call.ask_group::<()>(Operation::Delete, id.0.clone(), GroupCall::Delete));
+            let asked = ids.iter().map(|id| {
+                call.ask_group::<()>(AclOperation::Delete, id.0.clone(), GroupCall::Delete)
+            });
             for (id, deleted) in ids.iter().zip(asked.collect::<Vec<_>>()) {
                 let failure = deleted.await.err();
                 let code = failure.as_ref().map_or(0, |failure| call.code_of(failure));

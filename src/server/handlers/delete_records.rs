@@ -19,7 +19,7 @@ use crate::protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::DeleteRecordsItem;
 use crate::types::{KafkaErrorCode, Offset, TopicIdPartition};
@@ -82,7 +82,7 @@ fn item(
     partition: i32,
     before_offset: Offset,
 ) -> Result<DeleteRecordsItem, KafkaErrorCode> {
-    if !call.is_authorized(Operation::Delete, Resource::Topic(name)) {
+    if !call.is_authorized(AclOperation::Delete, Resource::Topic(name)) {
         return Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED);
     }
     let view = call.node.shard.topic_by_name(name);

@@ -12,7 +12,7 @@ use crate::protocol::messages::{
     delete_share_group_offsets_response,
 };
 use crate::protocol::{CheckedBody, to_uuid};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{TopicId, TopicIdPartition};
 
@@ -48,7 +48,7 @@ async fn delete(
     call: &Call,
     request: &DeleteShareGroupOffsetsRequest,
 ) -> Result<DeleteShareGroupOffsetsResponse, Failure> {
-    call.check_share_group(Operation::Delete, &request.group_id)?;
+    call.check_share_group(AclOperation::Delete, &request.group_id)?;
     let ids: Vec<_> = request
         .topics
         .iter()
@@ -60,7 +60,7 @@ async fn delete(
         let known: BTreeSet<_> = ids.iter().flatten().copied().collect();
         let deletion = GroupCall::DeleteShareOffsets(known);
         failures = call
-            .ask_group(Operation::Delete, request.group_id.0.clone(), deletion)
+            .ask_group(AclOperation::Delete, request.group_id.0.clone(), deletion)
             .await?;
     }
     let topics = request.topics.iter().zip(ids).map(|(topic, id)| {

@@ -10,7 +10,7 @@ use crate::controller::{DeleteTopics, TopicDeletion, TopicReference};
 use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, TopicId};
 
@@ -83,7 +83,7 @@ fn references(call: &Call, request: &DeleteTopicsRequest) -> Vec<TopicReference>
 /// Deleting needs DELETE on the cluster, or DESCRIBE and DELETE on the topic. The name behind an
 /// ID is revealed only to a client that may describe the topic.
 fn denial(call: &Call, topic: &TopicReference) -> Option<TopicDeletion> {
-    if call.is_permitted(Operation::Delete, Resource::Cluster) {
+    if call.is_permitted(AclOperation::Delete, Resource::Cluster) {
         return None;
     }
     let by_id = || {
@@ -101,10 +101,10 @@ fn denial(call: &Call, topic: &TopicReference) -> Option<TopicDeletion> {
         });
     };
     let resource = Resource::Topic(&name);
-    let may_delete = call.is_authorized(Operation::Delete, resource);
+    let may_delete = call.is_authorized(AclOperation::Delete, resource);
     let may_describe = match may_delete {
-        true => call.is_authorized(Operation::Describe, resource),
-        false => call.is_permitted(Operation::Describe, resource),
+        true => call.is_authorized(AclOperation::Describe, resource),
+        false => call.is_permitted(AclOperation::Describe, resource),
     };
     let is_unknown = || call.node.shard.topic_by_name(&name).is_none();
     let error = match (may_describe, may_delete) {

@@ -8,7 +8,7 @@ use crate::protocol::CheckedBody;
 use crate::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use crate::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use crate::security::acl::Acl;
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
@@ -24,7 +24,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 fn describe(call: &Call, request: &DescribeAclsRequest) -> Checked<DescribeAclsResponse> {
-    call.authorize_acl_access(Operation::Describe)?;
+    call.authorize_acl_access(AclOperation::Describe)?;
     let codes = [
         request.resource_type_filter,
         request.pattern_type_filter,

@@ -14,7 +14,7 @@ use crate::protocol::messages::describe_client_quotas_response::{
 };
 use crate::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -49,7 +49,7 @@ fn describe(
     call: &Call,
     request: &DescribeClientQuotasRequest,
 ) -> Checked<DescribeClientQuotasResponse> {
-    call.authorize_on_cluster(Operation::DescribeConfigs)?;
+    call.authorize_on_cluster(AclOperation::DescribeConfigs)?;
     let filter = filter(&request.components)?;
     let image = call.node.shard.image();
     let quotas = image.client_quotas().iter();

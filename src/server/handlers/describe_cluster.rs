@@ -13,7 +13,7 @@ use crate::client::IMPAIRED_TAG;
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -53,7 +53,7 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
 fn check(call: &Call, endpoint_type: i8) -> Result<(), Rejection> {
     let is_on_controller = call.session.is_on_controller;
     if is_on_controller {
-        call.authorize_on_cluster(Operation::Alter)?;
+        call.authorize_on_cluster(AclOperation::Alter)?;
     }
     let (own, wanted) = match (endpoint_type, is_on_controller) {
         (BROKERS, false) | (CONTROLLERS, true) => return Ok(()),

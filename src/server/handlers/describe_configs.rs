@@ -36,7 +36,7 @@ use crate::protocol::messages::describe_configs_response::{
 };
 use crate::protocol::{CheckedBody, StrBytes, encode_described_configs};
 use crate::server::answer::Answer;
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -118,7 +118,7 @@ async fn results(call: &Call, request: &DescribeConfigsRequest) -> Result<Vec<By
 
 fn authorize(call: &Call, resource: &DescribeConfigsResource) -> Result<(), Failure> {
     let (resource_type, name) = (resource.resource_type, &resource.resource_name);
-    config_access::authorize(call, Operation::DescribeConfigs, resource_type, name)
+    config_access::authorize(call, AclOperation::DescribeConfigs, resource_type, name)
         .map_err(|(error, message)| (error, Some(message.to_owned())))
 }
 

@@ -8,7 +8,7 @@ use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::describe_groups_response::DescribedGroup;
 use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -21,7 +21,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let mut groups = Vec::with_capacity(request.groups.len());
         for id in request.groups {
             let asked = call.ask_group(
-                Operation::Describe,
+                AclOperation::Describe,
                 id.0.clone(),
                 GroupCall::DescribeClassic,
             );

@@ -21,7 +21,7 @@ use crate::protocol::latest::describe_log_dirs_response::{
 use crate::protocol::latest::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use crate::protocol::messages::TopicName;
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{DescribedLogDir, LogSize, MoveProgress, RemoteLogs};
 use crate::types::{KafkaErrorCode, TopicIdPartition};
@@ -31,7 +31,7 @@ const UNKNOWN_BYTES: i64 = -1;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeLogDirsRequest = call.decode(body)?;
-    if !call.is_authorized(Operation::Describe, Resource::Cluster) {
+    if !call.is_authorized(AclOperation::Describe, Resource::Cluster) {
         let error = KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         call.count_error(error);
         return call.reply_now(&DescribeLogDirsResponse::default().with_error_code(error.code()));

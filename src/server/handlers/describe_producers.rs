@@ -16,7 +16,7 @@ use crate::protocol::messages::describe_producers_response::{
 };
 use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
@@ -71,7 +71,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 fn find(call: &Call, topic: &TopicRequest, number: i32) -> Result<TopicIdPartition, Refused> {
     validate_topic_name(&topic.name)
         .map_err(|message| (KafkaErrorCode::INVALID_TOPIC_EXCEPTION, Some(message)))?;
-    if !call.is_authorized(Operation::Read, Resource::Topic(&topic.name)) {
+    if !call.is_authorized(AclOperation::Read, Resource::Topic(&topic.name)) {
         let message = Some("Topic authorization failed.".to_owned());
         return Err((KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED, message));
     }

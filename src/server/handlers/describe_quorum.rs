@@ -16,7 +16,7 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::quorum::{self, QuorumDescription, QuorumReply, QuorumRequest};
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -26,7 +26,7 @@ const NODES_VERSION_MIN: i16 = 2;
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeQuorumRequest = call.decode(body)?;
     Ok(Box::pin(async move {
-        let authorized = call.authorize_on_cluster(Operation::Describe);
+        let authorized = call.authorize_on_cluster(AclOperation::Describe);
         if authorized.is_ok() && !is_for_metadata_log(&request) {
             return call.finish(&unknown_partitions(&call, &request));
         }

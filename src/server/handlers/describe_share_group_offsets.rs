@@ -22,7 +22,7 @@ use crate::protocol::latest::{
 };
 use crate::protocol::messages::TopicName;
 use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
@@ -62,7 +62,7 @@ fn topic(name: TopicName, topic_id: TopicId, indexes: &[i32]) -> Topic {
 }
 
 fn named_topic(call: &Call, asked: RequestTopic) -> Topic {
-    if call.is_authorized(Operation::Describe, Resource::Topic(&asked.topic_name)) {
+    if call.is_authorized(AclOperation::Describe, Resource::Topic(&asked.topic_name)) {
         let found = call.node.shard.topic_by_name(&asked.topic_name);
         let topic_id = found.map_or(TopicId::ZERO, |it| it.topic_id);
         return topic(asked.topic_name, topic_id, &asked.partitions);
@@ -86,7 +86,7 @@ async fn initialized_topics(call: &Call, group_id: &StrBytes) -> Result<Vec<Topi
     let topics = initialized.into_iter().filter_map(|(topic_id, indexes)| {
         let name = shard.with_topic_name(topic_id, str::to_owned)?;
         let name = TopicName(StrBytes::from_string(name));
-        let is_visible = call.is_permitted(Operation::Describe, Resource::Topic(&name));
+        let is_visible = call.is_permitted(AclOperation::Describe, Resource::Topic(&name));
         is_visible.then(|| topic(name, topic_id, &indexes))
     });
     Ok(topics.collect())
@@ -97,7 +97,7 @@ async fn describe(
     group_id: &StrBytes,
     asked: Option<Vec<RequestTopic>>,
 ) -> Result<Vec<Topic>, Failure> {
-    if !call.is_authorized(Operation::Describe, Resource::Group(group_id)) {
+    if !call.is_authorized(AclOperation::Describe, Resource::Group(group_id)) {
         return Err(KafkaErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
     let mut topics: Vec<Topic> = match asked {

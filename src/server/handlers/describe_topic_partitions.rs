@@ -23,7 +23,7 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, to_uuid};
 use crate::server::answer::Answer;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
@@ -43,7 +43,7 @@ fn answer(call: &Call, request: &DescribeTopicPartitionsRequest) -> Result<Answe
     let limit = asked_limit.min(call.node.config.max_request_partition_size_limit);
     let topology = Topology::new(call);
     let image = &topology.image;
-    let is_visible = |name: &str| call.is_permitted(Operation::Describe, Resource::Topic(name));
+    let is_visible = |name: &str| call.is_permitted(AclOperation::Describe, Resource::Topic(name));
     let response = match image.visible_topic_page(&names, cursor.as_ref(), limit, is_visible) {
         Ok(page) => {
             let from = cursor.as_ref().map_or("", |cursor| cursor.topic.as_str());
@@ -63,7 +63,7 @@ fn answer(call: &Call, request: &DescribeTopicPartitionsRequest) -> Result<Answe
 }
 
 fn denial(call: &Call, name: &str) -> DescribeTopicPartitionsResponseTopic {
-    call.report_denial(Operation::Describe, Resource::Topic(name));
+    call.report_denial(AclOperation::Describe, Resource::Topic(name));
     call.count_error(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED);
     DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(name.to_owned()))))

@@ -7,7 +7,7 @@ use crate::coordinator::transactions::{TransactionCall, TransactionResponse};
 use crate::protocol::messages::describe_transactions_response::TransactionState;
 use crate::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -26,13 +26,14 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 async fn describe(call: &Call, id: StrBytes) -> Result<TransactionState, KafkaErrorCode> {
-    call.authorize_transaction(Operation::Describe, &id)?;
+    call.authorize_transaction(AclOperation::Describe, &id)?;
     let shard = &call.node.shard;
     let asked = shard.ask_transaction_coordinator(id, TransactionCall::Describe);
     let TransactionResponse::Described(mut state) = asked.await? else {
         panic!("the response has the type of its call");
     };
-    let is_visible = |topic: &str| call.is_permitted(Operation::Describe, Resource::Topic(topic));
+    let is_visible =
+        |topic: &str| call.is_permitted(AclOperation::Describe, Resource::Topic(topic));
     state.topics.retain(|it| is_visible(&it.topic));
     call.admit(*state).map_err(|failure| failure.error)
 }

@@ -16,7 +16,7 @@ use crate::protocol::messages::{
     DescribeUserScramCredentialsRequest as Request,
     DescribeUserScramCredentialsResponse as Response,
 };
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -39,7 +39,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 fn describe(call: &Call, request: &Request) -> Checked<Response> {
-    call.authorize_on_cluster(Operation::Describe)?;
+    call.authorize_on_cluster(AclOperation::Describe)?;
     let image = call.node.shard.image();
     let state = image.security();
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();

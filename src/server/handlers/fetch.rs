@@ -54,7 +54,7 @@ use crate::protocol::{
 };
 use crate::purgatory::{DelayedFetch, FetchStep};
 use crate::server::answer::{Answer, WINDOW_SIZE_MAX, grant};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::quotas::throttle_time_ms;
 use crate::shard::{
@@ -413,16 +413,17 @@ fn find_topic(
 ) -> Result<TopicView, KafkaErrorCode> {
     let shard = &call.node.shard;
     let denied = Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED);
-    if is_follower && !call.is_authorized(Operation::ClusterAction, Resource::Cluster) {
+    if is_follower && !call.is_authorized(AclOperation::ClusterAction, Resource::Cluster) {
         denied
     } else if by_id {
         let view = shard.topic(from_uuid(topic.topic_id));
         let view = view.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_ID)?;
-        match is_follower || call.is_authorized_on_topic_id(Operation::Read, view.topic_id) {
+        match is_follower || call.is_authorized_on_topic_id(AclOperation::Read, view.topic_id) {
             true => Ok(view),
             false => denied,
         }
-    } else if !is_follower && !call.is_authorized(Operation::Read, Resource::Topic(&topic.topic)) {
+    } else if !is_follower && !call.is_authorized(AclOperation::Read, Resource::Topic(&topic.topic))
+    {
         denied
     } else {
         shard

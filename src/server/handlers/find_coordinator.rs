@@ -15,7 +15,7 @@ use crate::protocol::messages::find_coordinator_response::Coordinator;
 use crate::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use crate::protocol::{CheckedBody, StrBytes, coordinator_partition};
 use crate::server::answer::Answer;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
@@ -59,7 +59,7 @@ fn authorize(call: &Call, key_type: i8, key: &str) -> Result<(), KafkaErrorCode>
             KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         ),
         SHARE if call.header.api_version >= SHARE_VERSION_MIN => {
-            if !call.is_authorized(Operation::ClusterAction, Resource::Cluster) {
+            if !call.is_authorized(AclOperation::ClusterAction, Resource::Cluster) {
                 return Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED);
             }
             return SharePartitionKey::parse(key)
@@ -68,7 +68,7 @@ fn authorize(call: &Call, key_type: i8, key: &str) -> Result<(), KafkaErrorCode>
         }
         _ => return Err(KafkaErrorCode::INVALID_REQUEST),
     };
-    match call.is_authorized(Operation::Describe, resource) {
+    match call.is_authorized(AclOperation::Describe, resource) {
         true => Ok(()),
         false => Err(denied),
     }

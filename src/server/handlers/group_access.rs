@@ -10,7 +10,7 @@ use crate::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse,
 use crate::coordinator::share::unknown_partition;
 use crate::protocol::messages::TopicName;
 use crate::protocol::{Api, StrBytes, from_uuid};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
 use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
@@ -35,7 +35,11 @@ pub(super) fn topic_denied() -> Failure {
 
 impl Call {
     /// Checks the group of a request that changes share offsets, with Kafka's messages.
-    pub(super) fn check_share_group(&self, operation: Operation, id: &str) -> Result<(), Failure> {
+    pub(super) fn check_share_group(
+        &self,
+        operation: AclOperation,
+        id: &str,
+    ) -> Result<(), Failure> {
         if !self.is_authorized(operation, Resource::Group(id)) {
             let message = "Group authorization failed.";
             Err(Failure::new(
@@ -54,7 +58,7 @@ impl Call {
 
     /// Returns the ID of a topic, if it exists and the client may read it.
     pub(super) fn readable_topic(&self, name: &str) -> Result<TopicId, Failure> {
-        if !self.is_authorized(Operation::Read, Resource::Topic(name)) {
+        if !self.is_authorized(AclOperation::Read, Resource::Topic(name)) {
             return Err(topic_denied());
         }
         let topic = self.node.shard.topic_by_name(name);
@@ -71,7 +75,7 @@ impl Call {
     /// in order, when this returns. `T` is the body of the call's response.
     pub(super) fn ask_group<T: TryFrom<GroupResponse>>(
         &self,
-        operation: Operation,
+        operation: AclOperation,
         group_id: StrBytes,
         call: GroupCall,
     ) -> impl Future<Output = Result<T, Failure>> + use<T> {

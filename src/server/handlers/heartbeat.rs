@@ -5,14 +5,14 @@
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: HeartbeatRequest = call.decode(body)?;
     let group_id = request.group_id.0.clone();
-    let asked = call.ask_group::<()>(Operation::Read, group_id, GroupCall::Heartbeat(request));
+    let asked = call.ask_group::<()>(AclOperation::Read, group_id, GroupCall::Heartbeat(request));
     Ok(Box::pin(async move {
         let failure = asked.await.err();
         let failure = failure.filter(|it| it.error != KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS);

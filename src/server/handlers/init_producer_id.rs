@@ -15,7 +15,7 @@
 use crate::coordinator::transactions::{Producer, TransactionCall};
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -65,14 +65,14 @@ async fn init(call: &Call, request: InitProducerIdRequest) -> Result<Producer, i
 /// An idempotent producer needs IDEMPOTENT_WRITE, or WRITE on any topic (KIP-679).
 fn authorize(call: &Call, request: &InitProducerIdRequest) -> Result<(), KafkaErrorCode> {
     if let Some(id) = &request.transactional_id {
-        return call.authorize_transaction(Operation::Write, id);
+        return call.authorize_transaction(AclOperation::Write, id);
     }
-    let is_allowed = call.is_permitted(Operation::IdempotentWrite, Resource::Cluster)
-        || call.is_permitted_on_any_topic(Operation::Write);
+    let is_allowed = call.is_permitted(AclOperation::IdempotentWrite, Resource::Cluster)
+        || call.is_permitted_on_any_topic(AclOperation::Write);
     match is_allowed {
         true => Ok(()),
         false => {
-            call.report_denial(Operation::IdempotentWrite, Resource::Cluster);
+            call.report_denial(AclOperation::IdempotentWrite, Resource::Cluster);
             Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED)
         }
     }

@@ -8,7 +8,7 @@
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 /// The first version in which an absent protocol name is null instead of empty.
@@ -21,7 +21,7 @@ pub(super) fn handle(mut call: Call, body: CheckedBody) -> Result<ReplyFuture, C
     }
     let member_id = StrBytes::from_string(request.member_id.to_string());
     let group_id = request.group_id.0.clone();
-    let joined = call.ask_group(Operation::Read, group_id, GroupCall::Join(request));
+    let joined = call.ask_group(AclOperation::Read, group_id, GroupCall::Join(request));
     call.release_frame();
     Ok(Box::pin(async move {
         let mut response = match joined.await.and_then(|joined| call.admit(joined)) {

@@ -6,7 +6,7 @@ use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::leave_group_request::MemberIdentity;
 use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 const MEMBER_LIST_VERSION_MIN: i16 = 3;
@@ -18,7 +18,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         request.members = vec![MemberIdentity::default().with_member_id(request.member_id.clone())];
     }
     let group_id = request.group_id.0.clone();
-    let left = call.ask_group(Operation::Read, group_id, GroupCall::Leave(request));
+    let left = call.ask_group(AclOperation::Read, group_id, GroupCall::Leave(request));
     Ok(Box::pin(async move {
         let mut response = left.await.unwrap_or_else(|failure| {
             LeaveGroupResponse::default().with_error_code(call.code_of(&failure))

@@ -11,7 +11,7 @@ use crate::protocol::messages::list_config_resources_response::ConfigResource;
 use crate::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::answer::Answer;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -36,7 +36,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<Answer, CloseReason> {
-    if !call.is_authorized(Operation::DescribeConfigs, Resource::Cluster) {
+    if !call.is_authorized(AclOperation::DescribeConfigs, Resource::Cluster) {
         let error = KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         call.count_error(error);
         return call.finish(&ListConfigResourcesResponse::default().with_error_code(error.code()));

@@ -10,7 +10,7 @@ use crate::coordinator::groups::GroupCall;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -38,12 +38,12 @@ async fn list(call: &Call, request: &ListGroupsRequest) -> Result<ListGroupsResp
         filter(&request.states_filter),
         filter(&request.types_filter),
     );
-    let sees_all = call.is_permitted(Operation::Describe, Resource::Cluster);
+    let sees_all = call.is_permitted(AclOperation::Describe, Resource::Cluster);
     let is_listed = |group: &ListedGroup| {
         has_state(&group.group_state)
             && has_type(&group.group_type)
             && (sees_all
-                || call.is_permitted(Operation::Describe, Resource::Group(&group.group_id)))
+                || call.is_permitted(AclOperation::Describe, Resource::Group(&group.group_id)))
     };
     let mut groups = Vec::new();
     for partition in call.node.shard.group_partitions() {

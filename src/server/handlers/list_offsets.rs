@@ -33,7 +33,7 @@ use crate::protocol::latest::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use crate::protocol::latest::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{ListOffsetsItem, OffsetQuery, OffsetResult, TopicView};
 use crate::types::{KafkaErrorCode, TopicIdPartition};
@@ -65,7 +65,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let timeout = timeout_ms.map(Duration::from_millis);
         for topic in &request.topics {
             let view = call.node.shard.topic_by_name(&topic.name);
-            let is_allowed = call.is_authorized(Operation::Describe, Resource::Topic(&topic.name));
+            let is_allowed =
+                call.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));
             for partition in &topic.partitions {
                 let key = (topic.name.as_str(), partition.partition_index);
                 let count = counts.get_mut(&key).expect("all are counted");

@@ -15,14 +15,14 @@ use crate::protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{PartitionIndex, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListPartitionReassignmentsRequest = call.decode(body)?;
     let response = ListPartitionReassignmentsResponse::default().with_error_message(None);
-    if let Err(rejection) = call.authorize_on_cluster(Operation::Describe) {
+    if let Err(rejection) = call.authorize_on_cluster(AclOperation::Describe) {
         return call.reply_now(&response.with_error_code(call.counted(rejection.code)));
     }
     Ok(Box::pin(async move {

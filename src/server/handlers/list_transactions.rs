@@ -13,7 +13,7 @@ use crate::metadata::TRANSACTION_STATE_TOPIC;
 use crate::protocol::messages::list_transactions_response::TransactionState;
 use crate::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -44,7 +44,7 @@ async fn list(
             && (producers.is_empty() || producers.contains(&it.producer_id))
             && (duration_ms < 0 || now.saturating_sub(it.started_at) > duration_ms)
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
-            && call.is_permitted(Operation::Describe, Resource::TransactionalId(id))
+            && call.is_permitted(AclOperation::Describe, Resource::TransactionalId(id))
     };
     let unknown = states.iter().filter(|it| !STATE_NAMES.contains(it));
     let unknown = unknown.map(|it| StrBytes::from_string((*it).to_owned()));

@@ -25,7 +25,7 @@ use crate::protocol::messages::metadata_response::{
 };
 use crate::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
@@ -57,8 +57,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let mut topics = match asked {
             Asked::All => {
                 let topics = topology.image.topics();
-                let topics = topics
-                    .filter(|it| call.is_permitted(Operation::Describe, Resource::Topic(&it.name)));
+                let topics = topics.filter(|it| {
+                    call.is_permitted(AclOperation::Describe, Resource::Topic(&it.name))
+                });
                 let topics = topics.map(|topic| topic_response(&call, &topology, topic));
                 topics.collect()
             }
@@ -109,7 +110,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 }
 
 fn may_describe(call: &Call, name: &str) -> bool {
-    call.is_authorized(Operation::Describe, Resource::Topic(name))
+    call.is_authorized(AclOperation::Describe, Resource::Topic(name))
 }
 
 fn asked(version: i16, topics: Option<&[MetadataRequestTopic]>) -> Asked {

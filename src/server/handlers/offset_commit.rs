@@ -11,7 +11,7 @@ use crate::protocol::latest::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -22,7 +22,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let group_id = request.group_id.0.clone();
     let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
     let mut rejected = Vec::new();
-    if call.is_authorized(Operation::Read, Resource::Group(&group_id)) {
+    if call.is_authorized(AclOperation::Read, Resource::Group(&group_id)) {
         request
             .topics
             .retain_mut(|topic| keep_known(&call, by_id, topic, &mut rejected));
@@ -35,7 +35,11 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         .iter()
         .map(|topic| with_error(topic, 0, |_| true));
     let mut accepted: Vec<_> = accepted.collect();
-    let asked = call.ask_group(Operation::Read, group_id, GroupCall::CommitOffsets(request));
+    let asked = call.ask_group(
+        AclOperation::Read,
+        group_id,
+        GroupCall::CommitOffsets(request),
+    );
     Ok(Box::pin(async move {
         match asked.await {
             Ok(OffsetCommitResponse { topics, .. }) => accepted = topics,
@@ -67,7 +71,8 @@ pub(super) fn keep_known(
         };
         topic.name = name;
     }
-    let (error, count) = match call.is_authorized(Operation::Read, Resource::Topic(&topic.name)) {
+    let (error, count) = match call.is_authorized(AclOperation::Read, Resource::Topic(&topic.name))
+    {
         false => (KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED, 0),
         true => {
             let view = call.node.shard.topic_by_name(&topic.name);

@@ -10,20 +10,20 @@ use crate::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let mut request: OffsetDeleteRequest = call.decode(body)?;
-    let is_allowed = |name: &str| call.is_authorized(Operation::Read, Resource::Topic(name));
+    let is_allowed = |name: &str| call.is_authorized(AclOperation::Read, Resource::Topic(name));
     let topics = request
         .topics
         .extract_if(.., |topic| !is_allowed(&topic.name));
     let denied: Vec<_> = topics.map(deny).collect();
     let group_id = request.group_id.0.clone();
     let asked = call.ask_group(
-        Operation::Delete,
+        AclOperation::Delete,
         group_id.clone(),
         GroupCall::DeleteOffsets(request),
     );

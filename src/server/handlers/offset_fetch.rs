@@ -15,7 +15,7 @@ use crate::protocol::latest::offset_fetch_response::{
 };
 use crate::protocol::latest::{OffsetFetchRequest, OffsetFetchResponse};
 use crate::protocol::{CheckedBody, to_uuid};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -49,7 +49,7 @@ async fn fetch(
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopics>, Failure> {
-    let is_allowed = |name: &str| call.is_authorized(Operation::Describe, Resource::Topic(name));
+    let is_allowed = |name: &str| call.is_authorized(AclOperation::Describe, Resource::Topic(name));
     let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
     let (mut unknown, mut denied) = (Vec::new(), Vec::new());
     if let Some(topics) = &mut group.topics {
@@ -63,12 +63,12 @@ async fn fetch(
     }
     let group_id = group.group_id.0.clone();
     let asked = call.ask_group(
-        Operation::Describe,
+        AclOperation::Describe,
         group_id,
         GroupCall::FetchOffsets(group, require_stable),
     );
     let mut topics: Vec<OffsetFetchResponseTopics> = asked.await?;
-    topics.retain(|topic| call.is_permitted(Operation::Describe, Resource::Topic(&topic.name)));
+    topics.retain(|topic| call.is_permitted(AclOperation::Describe, Resource::Topic(&topic.name)));
     if by_id {
         topics.retain_mut(|topic| identify(call, topic));
     }

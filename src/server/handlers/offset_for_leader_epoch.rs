@@ -10,7 +10,7 @@ use crate::protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{EpochEnd, EpochEndItem, TopicView};
 use crate::types::{KafkaErrorCode, TopicIdPartition};
@@ -23,10 +23,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move {
         let mut items = Vec::new();
         let mut slots = Vec::new();
-        let is_broker = call.is_permitted(Operation::ClusterAction, Resource::Cluster);
+        let is_broker = call.is_permitted(AclOperation::ClusterAction, Resource::Cluster);
         for topic in &request.topics {
-            let is_allowed =
-                is_broker || call.is_authorized(Operation::Describe, Resource::Topic(&topic.topic));
+            let is_allowed = is_broker
+                || call.is_authorized(AclOperation::Describe, Resource::Topic(&topic.topic));
             let view = call.node.shard.topic_by_name(&topic.topic);
             for partition in &topic.partitions {
                 let item = match is_allowed {

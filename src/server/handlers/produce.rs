@@ -45,7 +45,7 @@ use crate::protocol::messages::produce_response::{
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
 use crate::protocol::{CheckedBody, StrBytes, from_uuid};
 use crate::server::answer::Answer;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::quotas::throttle_time_ms;
 use crate::shard::{ListOffsetsItem, ProduceItem, ProduceResult, TopicView, Transaction};
@@ -198,7 +198,7 @@ fn find_topic(
 }
 
 fn check_writable(call: &Call, name: &str) -> Result<(), KafkaErrorCode> {
-    if !call.is_authorized(Operation::Write, Resource::Topic(name)) {
+    if !call.is_authorized(AclOperation::Write, Resource::Topic(name)) {
         Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED)
     } else if is_internal_topic(name) {
         Err(KafkaErrorCode::INVALID_TOPIC_EXCEPTION)

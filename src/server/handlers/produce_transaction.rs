@@ -2,7 +2,7 @@
 
 use crate::batch::BatchHeader;
 use crate::protocol::messages::ProduceRequest;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
 use crate::shard::{ProduceItem, ProduceResult, Transaction};
 use crate::types::{KafkaErrorCode, error_name};
@@ -25,7 +25,8 @@ pub(super) fn transaction_of(
     if first.is_none() && !has_refused_transactional_batch(request) {
         return Ok(None);
     }
-    let is_allowed = |id: &str| call.is_authorized(Operation::Write, Resource::TransactionalId(id));
+    let is_allowed =
+        |id: &str| call.is_authorized(AclOperation::Write, Resource::TransactionalId(id));
     let id = request.transactional_id.as_ref();
     let id = id.filter(|id| is_allowed(id)).ok_or((
         KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,

@@ -11,10 +11,8 @@ use crate::controller::{
 };
 use crate::metadata::{AnyRecord, SecurityRecord};
 use crate::protocol::StrBytes;
-use crate::security::acl::{
-    Acl, AclFilter, AclOperation, PatternFilter, PatternType, Permission, ResourceType,
-};
-use crate::server::authorization::Operation;
+use crate::security::acl::{Acl, AclFilter, PatternFilter, PatternType, Permission, ResourceType};
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason};
 use crate::types::KafkaErrorCode;
 
@@ -91,11 +89,11 @@ pub(super) fn acl_details(acl: &Acl) -> Value {
 
 impl Call {
     /// Authorizes a request about ACLs, which also needs an authorizer.
-    pub(super) fn authorize_acl_access(&self, operation: Operation) -> Checked<()> {
+    pub(super) fn authorize_acl_access(&self, operation: AclOperation) -> Checked<()> {
         self.authorize_on_cluster(operation)?;
         let message = match (&self.node.acl_authorizer, operation) {
             (Some(_), _) => return Ok(()),
-            (None, Operation::Describe) => "No Authorizer is configured on the broker",
+            (None, AclOperation::Describe) => "No Authorizer is configured on the broker",
             (None, _) => "No Authorizer is configured.",
         };
         let error = KafkaErrorCode::SECURITY_DISABLED;

@@ -3,7 +3,7 @@
 use crate::coordinator::Failure;
 use crate::coordinator::share::{SharePartitionKey, ShareStateRequest, StateApi, StateBatch};
 use crate::protocol::CheckedBody;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
@@ -15,7 +15,7 @@ pub(super) fn serve<R: StateApi>(
     body: CheckedBody,
 ) -> Result<ReplyFuture, CloseReason> {
     let (group_id, mut topics) = call.decode::<R>(body)?.into_calls();
-    let is_authorized = call.is_authorized(Operation::ClusterAction, Resource::Cluster);
+    let is_authorized = call.is_authorized(AclOperation::ClusterAction, Resource::Cluster);
     if is_authorized && (group_id.is_empty() || topics.iter().any(|(_, it)| it.is_empty())) {
         topics.clear();
     }

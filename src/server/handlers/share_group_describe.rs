@@ -7,7 +7,7 @@ use crate::coordinator::groups::GroupCall;
 use crate::protocol::messages::share_group_describe_response::DescribedGroup;
 use crate::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -32,7 +32,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 
 async fn describe(call: &Call, group_id: &StrBytes) -> Result<DescribedGroup, Failure> {
     let asked = call.ask_group(
-        Operation::Describe,
+        AclOperation::Describe,
         group_id.clone(),
         GroupCall::DescribeShare,
     );
@@ -41,7 +41,8 @@ async fn describe(call: &Call, group_id: &StrBytes) -> Result<DescribedGroup, Fa
         .members
         .iter()
         .flat_map(|it| &it.assignment.topic_partitions);
-    if !topics.all(|it| call.is_authorized(Operation::Describe, Resource::Topic(&it.topic_name))) {
+    if !topics.all(|it| call.is_authorized(AclOperation::Describe, Resource::Topic(&it.topic_name)))
+    {
         let message =
             "The group has described topic(s) that the client is not authorized to describe.";
         return Err(Failure::new(

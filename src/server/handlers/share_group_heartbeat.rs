@@ -9,7 +9,7 @@ use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -17,8 +17,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let request: ShareGroupHeartbeatRequest = call.decode(body)?;
     let group_id = request.group_id.0.clone();
     let mut topics = request.subscribed_topic_names.iter().flatten();
-    if call.is_permitted(Operation::Read, Resource::Group(&group_id))
-        && !topics.all(|topic| call.is_authorized(Operation::Describe, Resource::Topic(topic)))
+    if call.is_permitted(AclOperation::Read, Resource::Group(&group_id))
+        && !topics.all(|topic| call.is_authorized(AclOperation::Describe, Resource::Topic(topic)))
     {
         return call.reply_now(&failed(
             &call,
@@ -26,7 +26,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         ));
     }
     let asked = call.ask_group(
-        Operation::Read,
+        AclOperation::Read,
         group_id,
         GroupCall::ShareHeartbeat(request),
     );

@@ -8,7 +8,7 @@ use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
 use crate::protocol::StrBytes;
 use crate::protocol::messages::GroupId;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::shard::ShareSession;
 use crate::share_partition::{Acknowledgement, SessionKey, SessionRequest, parse_acknowledgements};
@@ -31,7 +31,7 @@ pub(super) fn begin(
 ) -> Result<ShareSession, Failure> {
     let group_id = group_id.map_or("", |id| id.0.as_str());
     let member_id = member_id.map_or("", StrBytes::as_str);
-    if !call.is_authorized(Operation::Read, Resource::Group(group_id)) {
+    if !call.is_authorized(AclOperation::Read, Resource::Group(group_id)) {
         return Err(KafkaErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
     if group_id.is_empty() || !(1..=MEMBER_ID_SIZE_MAX).contains(&member_id.len()) {
@@ -61,7 +61,7 @@ pub(super) fn check_partition(call: &Call, partition: TopicIdPartition) -> Resul
     let (shard, topic_id) = (&call.node.shard, partition.topic_id);
     let error = if shard.with_topic_name(topic_id, |_| ()).is_none() {
         KafkaErrorCode::UNKNOWN_TOPIC_ID
-    } else if !call.is_authorized_on_topic_id(Operation::Read, topic_id) {
+    } else if !call.is_authorized_on_topic_id(AclOperation::Read, topic_id) {
         KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED
     } else if !shard.has_partition(partition) {
         KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION

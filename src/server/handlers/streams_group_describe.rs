@@ -10,7 +10,7 @@ use crate::coordinator::groups::GroupCall;
 use crate::protocol::latest::streams_group_describe_response::DescribedGroup;
 use crate::protocol::latest::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use crate::protocol::{CheckedBody, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -40,7 +40,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 
 async fn describe(call: &Call, group_id: &StrBytes) -> Result<DescribedGroup, Failure> {
     let asked = call.ask_group(
-        Operation::Describe,
+        AclOperation::Describe,
         group_id.clone(),
         GroupCall::DescribeStreams,
     );
@@ -59,7 +59,7 @@ async fn describe(call: &Call, group_id: &StrBytes) -> Result<DescribedGroup, Fa
             .map(|topic| &topic.name)
             .chain(&it.source_topics)
             .chain(&it.repartition_sink_topics);
-        if !names.all(|name| call.is_authorized(Operation::Describe, Resource::Topic(name))) {
+        if !names.all(|name| call.is_authorized(AclOperation::Describe, Resource::Topic(name))) {
             let message =
                 "The described group uses topics that the client is not authorized to describe.";
             return Err(Failure::new(

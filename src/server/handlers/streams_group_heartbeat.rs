@@ -15,7 +15,7 @@ use crate::metadata::{is_internal_topic, validate_topic_name};
 use crate::protocol::CheckedBody;
 use crate::protocol::latest::streams_group_heartbeat_request::{TopicInfo, Topology};
 use crate::protocol::latest::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -26,13 +26,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let request: StreamsGroupHeartbeatRequest = call.decode(body)?;
     let group_id = request.group_id.0.clone();
     if let Some(topology) = &request.topology
-        && call.is_permitted(Operation::Read, Resource::Group(&group_id))
+        && call.is_permitted(AclOperation::Read, Resource::Group(&group_id))
         && let Err(failure) = check_topics(&call, topology)
     {
         return call.reply_now(&failed(&call, failure));
     }
     let heartbeat = GroupCall::StreamsHeartbeat(Box::new(request));
-    let asked = call.ask_group::<StreamsHeartbeat>(Operation::Read, group_id, heartbeat);
+    let asked = call.ask_group::<StreamsHeartbeat>(AclOperation::Read, group_id, heartbeat);
     Ok(Box::pin(async move {
         let mut heartbeat = match asked.await {
             Ok(heartbeat) => heartbeat,
@@ -58,7 +58,7 @@ fn check_topics(call: &Call, topology: &Topology) -> Result<(), Failure> {
         format!("Topic names {names} are not valid topic names.")
     } else if topics
         .iter()
-        .all(|it| call.is_authorized(Operation::Describe, Resource::Topic(it)))
+        .all(|it| call.is_authorized(AclOperation::Describe, Resource::Topic(it)))
     {
         return Ok(());
     } else {

@@ -9,13 +9,13 @@ use crate::protocol::latest::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,
     StreamsGroupTopologyDescriptionUpdateResponse as Response,
 };
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: Request = call.decode(body)?;
-    let failure = if call.is_authorized(Operation::Read, Resource::Group(&request.group_id)) {
+    let failure = if call.is_authorized(AclOperation::Read, Resource::Group(&request.group_id)) {
         let message = "The broker has no streams group topology description plugin configured.";
         Failure::new(KafkaErrorCode::UNSUPPORTED_VERSION, message)
     } else {

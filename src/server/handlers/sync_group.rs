@@ -5,7 +5,7 @@ use crate::coordinator::Failure;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
-use crate::server::authorization::Operation;
+use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -22,7 +22,7 @@ pub(super) fn handle(mut call: Call, body: CheckedBody) -> Result<ReplyFuture, C
         ));
     }
     let group_id = request.group_id.0.clone();
-    let synced = call.ask_group(Operation::Read, group_id, GroupCall::Sync(request));
+    let synced = call.ask_group(AclOperation::Read, group_id, GroupCall::Sync(request));
     call.release_frame();
     Ok(Box::pin(async move {
         let response = synced.await.and_then(|synced| call.admit(synced));

@@ -4,14 +4,14 @@ use std::future::Future;
 
 use crate::coordinator::transactions::{Producer, TransactionCall, TransactionResponse};
 use crate::protocol::StrBytes;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
 use crate::types::KafkaErrorCode;
 
 impl Call {
     pub(super) fn authorize_transaction(
         &self,
-        operation: Operation,
+        operation: AclOperation,
         transactional_id: &str,
     ) -> Result<(), KafkaErrorCode> {
         match self.is_authorized(operation, Resource::TransactionalId(transactional_id)) {
@@ -29,7 +29,7 @@ impl Call {
     ) -> impl Future<Output = Result<Producer, KafkaErrorCode>> + use<> {
         let shard = &self.node.shard;
         let asked = self
-            .authorize_transaction(Operation::Write, &transactional_id)
+            .authorize_transaction(AclOperation::Write, &transactional_id)
             .map(|()| shard.ask_transaction_coordinator(transactional_id, call));
         async move {
             match asked?.await? {

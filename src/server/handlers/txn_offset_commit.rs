@@ -21,7 +21,7 @@ use crate::protocol::latest::txn_offset_commit_response::{
 use crate::protocol::latest::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::Transaction;
 use crate::types::KafkaErrorCode;
@@ -83,9 +83,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
 
 fn authorize(call: &Call, transactional_id: &str, group_id: &str) -> Result<(), KafkaErrorCode> {
     let transaction = Resource::TransactionalId(transactional_id);
-    if !call.is_authorized(Operation::Write, transaction) {
+    if !call.is_authorized(AclOperation::Write, transaction) {
         Err(KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-    } else if !call.is_authorized(Operation::Read, Resource::Group(group_id)) {
+    } else if !call.is_authorized(AclOperation::Read, Resource::Group(group_id)) {
         Err(KafkaErrorCode::GROUP_AUTHORIZATION_FAILED)
     } else {
         Ok(())

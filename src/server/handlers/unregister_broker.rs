@@ -10,14 +10,14 @@ use super::cluster_access::code_of;
 use crate::controller::ClusterRequest;
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: UnregisterBrokerRequest = call.decode(body)?;
     Ok(Box::pin(async move {
         let node_id = request.broker_id.0;
-        let authorized = call.authorize_on_cluster(Operation::Alter);
+        let authorized = call.authorize_on_cluster(AclOperation::Alter);
         let removal = authorized.map(|()| ClusterRequest::UnregisterBroker { node_id });
         let mut response = UnregisterBrokerResponse::default().with_error_message(None);
         let outcome = call.ask_controller(removal).await?;

@@ -13,7 +13,7 @@ use super::cluster_access::code_of;
 use crate::protocol::CheckedBody;
 use crate::protocol::latest::{UnregisterControllerRequest, UnregisterControllerResponse};
 use crate::quorum::QuorumRequest;
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
@@ -21,7 +21,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     Ok(Box::pin(async move {
         let node_id = request.controller_id;
         let removal = call
-            .authorize_on_cluster(Operation::Alter)
+            .authorize_on_cluster(AclOperation::Alter)
             .and_then(|()| call.require_finalized("UnregisterController"))
             .map(|()| QuorumRequest::Unregister { node_id });
         let outcome = call.ask_quorum(removal).await?;

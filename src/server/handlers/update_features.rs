@@ -16,7 +16,7 @@ use crate::protocol::messages::update_features_request::FeatureUpdateKey;
 use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
 use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use crate::protocol::{CheckedBody, Feature, METADATA_LEVEL, METADATA_VERSION, StrBytes};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -72,13 +72,15 @@ async fn update(
     let is_finalized = call.node.shard.image().is_upgrade_finalized();
     let level = updates.get(METADATA_VERSION).map(|it| it.max_version_level);
     let finalizes = !is_finalized && level == Some(METADATA_LEVEL);
-    let checked = call.authorize_on_cluster(Operation::Alter).and_then(|()| {
-        if request.feature_updates.len() > UPDATE_COUNT_MAX {
-            let message = format!("A request can have at most {UPDATE_COUNT_MAX} updates.");
-            return Err(Rejection::invalid(message));
-        }
-        updates.values().try_for_each(|update| {
-            check(update, is_finalized, finalizes).map_err(|reason| {
+    let checked = call
+        .authorize_on_cluster(AclOperation::Alter)
+        .and_then(|()| {
+            if request.feature_updates.len() > UPDATE_COUNT_MAX {
+                let message = format!("A request can have at most {UPDATE_COUNT_MAX} updates.");
+                return Err(Rejection::invalid(message));
+            }
+            updates.values().try_for_each(|update| {
+                check(update, is_finalized, finalizes).map_err(|reason| {
                 invalid_version(format!(
                     "The update failed for all features since the following feature had an error: \
                      Invalid update version {} for feature {}. {reason}",
@@ -86,8 +88,8 @@ async fn update(
                     update.feature.as_str()
                 ))
             })
-        })
-    });
+            })
+        });
     if checked.is_ok() && !finalizes {
         return Ok(Ok(()));
     }

@@ -21,7 +21,7 @@ use crate::protocol::latest::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 use crate::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
@@ -30,8 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: WriteTxnMarkersRequest = call.decode(body)?;
-    let is_authorized = call.is_permitted(Operation::Alter, Resource::Cluster)
-        || call.is_authorized(Operation::ClusterAction, Resource::Cluster);
+    let is_authorized = call.is_permitted(AclOperation::Alter, Resource::Cluster)
+        || call.is_authorized(AclOperation::ClusterAction, Resource::Cluster);
     let mut writes = Vec::new();
     for entry in &request.markers {
         let marker = TransactionMarker::from_wire(entry);

@@ -10,7 +10,7 @@ use crate::io::timed;
 use crate::metadata::{ClientQuotas, QuotaKind};
 use crate::metrics::ShardCounter;
 use crate::protocol::{Api, CheckedBody, FRAME_PREFIX_SIZE};
-use crate::server::authorization::{Operation, Resource};
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::handlers;
 use crate::server::node::Node;
@@ -60,7 +60,7 @@ impl Meter {
         let is_exempt = buckets.iter().all(|it| it.is_none())
             || meter.client_id == REPLICA_CLIENT_ID
                 && call.header.api_key != Api::Produce
-                && call.is_permitted(Operation::ClusterAction, Resource::Cluster);
+                && call.is_permitted(AclOperation::ClusterAction, Resource::Cluster);
         (!is_exempt).then_some(meter)
     }
 
