@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::connection::{Incoming, WHOLE, frame};
+use super::link_error::{AuthenticationError, LinkError};
 use crate::io::{Reactor, Stream, Writer};
 use crate::security::listener::{ANONYMOUS, ListenerSecurity, PeerCredentials};
 use crate::security::sasl::{SaslClient, SaslServer, Step};
@@ -55,12 +56,15 @@ impl QuorumSecurity {
         }
     }
 
-    pub(super) async fn connect_tls(&self, stream: Stream, host: &str) -> Result<Stream, String> {
+    pub(super) async fn connect_tls(
+        &self,
+        stream: Stream,
+        host: &str,
+    ) -> Result<Stream, LinkError> {
         let Some(tls) = &self.credentials.tls else {
             return Ok(stream);
         };
-        let secured = stream.connect_tls(tls.config(), host).await;
-        secured.map_err(|error| error.to_string())
+        Ok(stream.connect_tls(tls.config(), host).await?)
     }
 
     /// Also returns the principal of the peer's certificate.
@@ -68,32 +72,31 @@ impl QuorumSecurity {
         &self,
         reactor: &Reactor,
         stream: Stream,
-    ) -> Result<(Stream, String), String> {
+    ) -> Result<(Stream, String), LinkError> {
         let Some(tls) = &self.listener.tls else {
             return Ok((stream, ANONYMOUS.to_owned()));
         };
         let peer = stream.peer_address();
-        let refuse = |reason: String| {
-            self.report(reactor, peer, Refusal::Unauthenticated { reason: &reason });
-            reason
+        let refuse = |error: LinkError| {
+            let reason = &error.to_string();
+            self.report(reactor, peer, Refusal::Unauthenticated { reason });
+            error
         };
         let stream = match stream.accept_tls(tls.config()).await {
             Ok(stream) => stream,
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                return Err(refuse(error.to_string()));
+                return Err(refuse(error.into()));
             }
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         };
         if self.listener.sasl.is_some() {
             return Ok((stream, ANONYMOUS.to_owned()));
         }
         let principal = tls.principal(stream.peer_certificate().as_deref());
-        Ok((stream, principal.map_err(|it| refuse(it.to_string()))?))
+        let principal =
+            principal.map_err(|it| refuse(AuthenticationError::Credentials(it).into()))?;
+        Ok((stream, principal))
     }
-}
-
-async fn send(writer: &mut Writer, pieces: &[Bytes]) -> Result<(), String> {
-    writer.send(pieces).await.map_err(|error| error.to_string())
 }
 
 /// The connecting side of the exchange.
@@ -102,32 +105,32 @@ pub(super) async fn log_in(
     client: &SaslClient,
     incoming: &mut Incoming,
     writer: &mut Writer,
-) -> Result<(), String> {
+) -> Result<(), LinkError> {
     let (own, now_ms) = (client.clone(), reactor.wall_clock());
     let started = reactor.beside(move || own.start(now_ms)).await;
-    let (mut exchange, token) = started.map_err(|error| error.to_string())?;
+    let (mut exchange, token) =
+        started.map_err(|it| AuthenticationError::Credentials(it.into()))?;
     let mut pieces = vec![Bytes::from_static(SASL_PREAMBLE)];
     pieces.extend(frame(WHOLE, client.mechanism().to_owned().into()));
     pieces.extend(frame(WHOLE, token.into()));
-    send(writer, &pieces).await?;
+    writer.send(&pieces).await?;
     for _ in 0..TOKEN_COUNT_MAX {
         let (_, reply) = incoming.frame().await?;
         let (&status, message) = reply.split_first().unwrap_or((&REJECTED, &[]));
         if status == REJECTED {
-            let message = String::from_utf8_lossy(message);
-            return Err(format!(
-                "the peer rejected this node: {}",
-                message.escape_debug()
-            ));
+            let message = String::from_utf8_lossy(message).into_owned();
+            return Err(AuthenticationError::RejectedByPeer { message }.into());
         }
-        let next = exchange.step(message).map_err(|error| error.to_string())?;
+        let next = exchange
+            .step(message)
+            .map_err(AuthenticationError::Credentials)?;
         match (status, next) {
             (COMPLETE, None) => return Ok(()),
-            (CHALLENGE, Some(token)) => send(writer, &frame(WHOLE, token.into())).await?,
+            (CHALLENGE, Some(token)) => writer.send(&frame(WHOLE, token.into())).await?,
             _ => break,
         }
     }
-    Err("the peer did not complete the SASL exchange".to_owned())
+    Err(AuthenticationError::Incomplete.into())
 }
 
 /// The accepting side of the exchange. Returns the peer's principal.
@@ -136,36 +139,37 @@ pub(super) async fn authenticate(
     server: &SaslServer,
     incoming: &mut Incoming,
     writer: &mut Writer,
-) -> Result<String, String> {
+) -> Result<String, LinkError> {
     if !incoming.starts_with(SASL_PREAMBLE).await? {
-        return Err(
-            "the peer did not authenticate; give every node the same security protocol \
-                    for the controller listener"
-                .to_owned(),
-        );
+        return Err(AuthenticationError::Missing.into());
     }
     let reply = |status: u8, message: &[u8]| frame(WHOLE, [&[status], message].concat().into());
     let (_, mechanism) = incoming.frame().await?;
     let (_, mut token) = incoming.frame().await?;
     let Some(mut exchange) = server.start(&String::from_utf8_lossy(&mechanism)) else {
-        let reason = "the mechanism in sasl.mechanism.controller.protocol is not enabled";
-        send(writer, &reply(REJECTED, reason.as_bytes())).await?;
-        return Err(reason.to_owned());
+        let error = AuthenticationError::MechanismDisabled;
+        writer
+            .send(&reply(REJECTED, error.to_string().as_bytes()))
+            .await?;
+        return Err(error.into());
     };
     for _ in 0..TOKEN_COUNT_MAX {
         // SCRAM credentials are part of the metadata, which these connections carry.
         match exchange.step(&token, reactor.wall_clock(), &|_, _| None) {
-            Ok(Step::Challenge(challenge)) => send(writer, &reply(CHALLENGE, &challenge)).await?,
+            Ok(Step::Challenge(challenge)) => writer.send(&reply(CHALLENGE, &challenge)).await?,
             Ok(Step::Done { response, user, .. }) => {
-                send(writer, &reply(COMPLETE, &response)).await?;
+                writer.send(&reply(COMPLETE, &response)).await?;
                 return Ok(format!("User:{user}"));
             }
             Err(rejection) => {
-                send(writer, &reply(REJECTED, rejection.message.as_bytes())).await?;
-                return Err(rejection.reason);
+                writer
+                    .send(&reply(REJECTED, rejection.message.as_bytes()))
+                    .await?;
+                return Err(AuthenticationError::Rejected(rejection).into());
             }
         }
         (_, token) = incoming.frame().await?;
     }
-    Err(format!("the peer sent more than {TOKEN_COUNT_MAX} tokens"))
+    let count_max = TOKEN_COUNT_MAX;
+    Err(AuthenticationError::TooManyTokens { count_max }.into())
 }

@@ -15,6 +15,7 @@ use futures_lite::future::or;
 use super::authentication::{self, QuorumSecurity, Refusal};
 use super::codec;
 use super::interface::KafkaClient;
+use super::link_error::{AcceptError, LinkError, PeerError, ProtocolError};
 use super::membership::Address;
 use super::wire::{Hello, MESSAGE_SIZE_MAX, Response};
 use crate::io::{Closer, Notify, OneshotSender, Reactor, Reader, Stream, Writer, oneshot};
@@ -56,25 +57,26 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    async fn fill(&mut self, size: usize) -> Result<(), String> {
+    async fn fill(&mut self, size: usize) -> Result<(), LinkError> {
         while self.buffer.len() < size {
             let read = self.reader.read(&mut self.buffer, FRAME_SIZE_MAX);
             match self.reactor.timeout(self.silence_max, read).await {
-                None => return Err(format!("no response for {:?}", self.silence_max)),
-                Some(Err(error)) => return Err(error.to_string()),
-                Some(Ok(0)) => return Err("the peer closed the connection".to_owned()),
+                None => return Err(LinkError::Silent(self.silence_max)),
+                Some(Err(error)) => return Err(error.into()),
+                Some(Ok(0)) => return Err(LinkError::Closed),
                 Some(Ok(_)) => {}
             }
         }
         Ok(())
     }
 
-    pub(super) async fn frame(&mut self) -> Result<(u8, Bytes), String> {
+    pub(super) async fn frame(&mut self) -> Result<(u8, Bytes), LinkError> {
         self.fill(HEADER_SIZE).await?;
         let size = self.buffer.get_u32() as usize;
         let (kind, checksum) = (self.buffer.get_u8(), self.buffer.get_u32());
         if size > FRAME_SIZE_MAX {
-            return Err(format!("a frame of {size} bytes exceeds {FRAME_SIZE_MAX}"));
+            let size_max = FRAME_SIZE_MAX;
+            return Err(ProtocolError::FrameTooLarge { size, size_max }.into());
         }
         self.fill(size).await?;
         // The copy keeps an entry in the log from holding on to the whole read buffer.
@@ -82,29 +84,28 @@ impl Incoming {
         self.buffer.advance(size);
         match crc32c::crc32c_append(u32::from(kind), &body) == checksum {
             true => Ok((kind, body)),
-            false => Err("a frame has an invalid checksum".to_owned()),
+            false => Err(ProtocolError::Checksum.into()),
         }
     }
 
     /// Takes the next bytes, and returns whether they are `preamble`.
-    pub(super) async fn starts_with(&mut self, preamble: &[u8]) -> Result<bool, String> {
+    pub(super) async fn starts_with(&mut self, preamble: &[u8]) -> Result<bool, LinkError> {
         self.fill(preamble.len()).await?;
         Ok(self.buffer.split_to(preamble.len())[..] == *preamble)
     }
 
-    async fn hello(&mut self) -> Result<Hello, String> {
-        let foreign = || "the peer does not speak Ringlog's quorum protocol".to_owned();
+    async fn hello(&mut self) -> Result<Hello, LinkError> {
         if !self.starts_with(PREAMBLE).await? {
-            return Err(foreign());
+            return Err(ProtocolError::Foreign.into());
         }
         let (_, body) = self.frame().await?;
-        serde_json::from_slice(&body).map_err(|_| foreign())
+        serde_json::from_slice(&body).map_err(|_| ProtocolError::Foreign.into())
     }
 
     async fn receive(
         &mut self,
-        handle: impl Fn(Bytes) -> Result<(), String>,
-    ) -> Result<(), String> {
+        handle: impl Fn(Bytes) -> Result<(), LinkError>,
+    ) -> Result<(), LinkError> {
         let mut parts = Vec::new();
         loop {
             match self.frame().await? {
@@ -112,7 +113,8 @@ impl Incoming {
                 (WHOLE, body) => handle(body)?,
                 (kind @ (PART | LAST_PART), body) => {
                     if parts.len() + body.len() > MESSAGE_SIZE_MAX {
-                        return Err(format!("a message exceeds {MESSAGE_SIZE_MAX} bytes"));
+                        let size_max = MESSAGE_SIZE_MAX;
+                        return Err(ProtocolError::MessageTooLarge { size_max }.into());
                     }
                     parts.extend_from_slice(&body);
                     if kind == LAST_PART {
@@ -120,24 +122,8 @@ impl Incoming {
                     }
                     self.reactor.yield_now().await;
                 }
-                (kind, _) => return Err(format!("a frame has the unknown kind {kind}")),
+                (kind, _) => return Err(ProtocolError::UnknownKind(kind).into()),
             }
-        }
-    }
-}
-
-/// Why there is no connection to a peer.
-pub(super) struct DialError {
-    /// Whether the host is up, but no process listens at the address.
-    pub(super) is_refused: bool,
-    pub(super) reason: String,
-}
-
-impl From<String> for DialError {
-    fn from(reason: String) -> DialError {
-        DialError {
-            is_refused: false,
-            reason,
         }
     }
 }
@@ -166,37 +152,37 @@ impl Socket {
         hello: &Hello,
         security: &QuorumSecurity,
         timeout: Duration,
-        admit: impl Fn(&Hello) -> Result<(), String>,
-    ) -> Result<Socket, DialError> {
+        admit: impl Fn(&Hello) -> Result<(), PeerError>,
+    ) -> Result<Socket, LinkError> {
         let resolved = reactor.timeout(timeout * 5, reactor.resolve(host, *port));
         let resolved = resolved.await.unwrap_or(Err(ErrorKind::TimedOut.into()));
-        let mut addresses =
-            resolved.map_err(|error| format!("cannot resolve the host: {error}"))?;
+        let mut addresses = resolved.map_err(LinkError::Unresolved)?;
         if addresses.len() > 1 {
             // Repeated attempts must reach every controller that shares the name.
             let first = reactor.random() as usize % addresses.len();
             addresses.rotate_left(first);
         }
         let mut rejection = None;
-        let mut failure = DialError::from("the host has no address".to_owned());
+        let mut failure = LinkError::NoAddress;
         for address in addresses {
             match reactor.connect(address, timeout).await {
                 Ok(stream) => {
                     let greeted = Socket::greet(reactor, (stream, host), hello, security, timeout);
                     let greeted = within(reactor, timeout, greeted).await;
-                    match greeted.and_then(|socket| admit(&socket.peer).map(|()| socket)) {
+                    let admitted = greeted.and_then(|socket| {
+                        admit(&socket.peer)?;
+                        Ok(socket)
+                    });
+                    match admitted {
                         Ok(socket) => return Ok(socket),
-                        Err(reason) => rejection = Some(reason),
+                        Err(error) => rejection = Some(error),
                     }
                 }
-                Err(error) if !failure.is_refused => {
-                    failure.is_refused = error.kind() == ErrorKind::ConnectionRefused;
-                    failure.reason = error.to_string();
-                }
+                Err(error) if !failure.is_refused() => failure = LinkError::Connect(error),
                 Err(_) => {}
             }
         }
-        Err(rejection.map_or(failure, DialError::from))
+        Err(rejection.unwrap_or(failure))
     }
 
     /// Authenticates this node, and exchanges handshakes.
@@ -206,7 +192,7 @@ impl Socket {
         hello: &Hello,
         security: &QuorumSecurity,
         timeout: Duration,
-    ) -> Result<Socket, String> {
+    ) -> Result<Socket, LinkError> {
         let stream = security.connect_tls(stream, host).await?;
         let (mut incoming, mut writer, closer) = split(reactor, stream, timeout)?;
         if let Some(client) = &security.credentials.sasl {
@@ -227,9 +213,9 @@ impl Socket {
         reactor: &Reactor,
         stream: Stream,
         (hello, security): (&Hello, &QuorumSecurity),
-        authorize: impl Fn(&str) -> Result<(), String>,
+        authorize: impl Fn(&str) -> Result<(), AcceptError>,
         timeout: Duration,
-    ) -> Result<Caller, String> {
+    ) -> Result<Caller, LinkError> {
         let from = stream.peer_address();
         let accepting = async {
             let (stream, mut principal) = security.accept_tls(reactor, stream).await?;
@@ -246,7 +232,8 @@ impl Socket {
             if let Some(server) = &security.listener.sasl {
                 let exchange =
                     authentication::authenticate(reactor, server, &mut incoming, &mut writer);
-                principal = exchange.await.inspect_err(|reason| {
+                principal = exchange.await.inspect_err(|error| {
+                    let reason = &error.to_string();
                     security.report(reactor, from, Refusal::Unauthenticated { reason });
                 })?;
             }
@@ -270,8 +257,8 @@ impl Socket {
         mut self,
         channel: &Channel,
         silence_max: Duration,
-        handle: impl Fn(Bytes) -> Result<(), String>,
-    ) -> Result<(), String> {
+        handle: impl Fn(Bytes) -> Result<(), LinkError>,
+    ) -> Result<(), LinkError> {
         let reactor = self.incoming.reactor.clone();
         self.incoming.silence_max = silence_max;
         channel.open();
@@ -291,8 +278,8 @@ fn split(
     reactor: &Reactor,
     stream: Stream,
     silence_max: Duration,
-) -> Result<(Incoming, Writer, Closer), String> {
-    let (reader, writer, closer) = stream.split().map_err(|error| error.to_string())?;
+) -> Result<(Incoming, Writer, Closer), LinkError> {
+    let (reader, writer, closer) = stream.split()?;
     let incoming = Incoming {
         reactor: reactor.clone(),
         reader,
@@ -302,19 +289,19 @@ fn split(
     Ok((incoming, writer, closer))
 }
 
-async fn send_hello(writer: &mut Writer, hello: &Hello) -> Result<(), String> {
+async fn send_hello(writer: &mut Writer, hello: &Hello) -> Result<(), LinkError> {
     let [header, body] = frame(WHOLE, codec::json(hello).into());
     let pieces = [Bytes::from_static(PREAMBLE), header, body];
-    writer.send(&pieces).await.map_err(|it| it.to_string())
+    Ok(writer.send(&pieces).await?)
 }
 
 async fn within<T>(
     reactor: &Reactor,
     timeout: Duration,
-    handshake: impl Future<Output = Result<T, String>>,
-) -> Result<T, String> {
+    handshake: impl Future<Output = Result<T, LinkError>>,
+) -> Result<T, LinkError> {
     let outcome = reactor.timeout(timeout, handshake).await;
-    outcome.unwrap_or_else(|| Err(format!("no handshake within {timeout:?}")))
+    outcome.unwrap_or(Err(LinkError::NoHandshake(timeout)))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
@@ -460,7 +447,7 @@ impl Channel {
         reactor: &Reactor,
         writer: &mut Writer,
         ping_interval: Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), LinkError> {
         loop {
             let mut pieces = self.take_frames();
             if pieces.is_empty() {
@@ -471,10 +458,7 @@ impl Channel {
                 let [header, _] = frame(PING, Bytes::new());
                 pieces.push(header);
             }
-            writer
-                .send(&pieces)
-                .await
-                .map_err(|error| error.to_string())?;
+            writer.send(&pieces).await?;
             if self.backlog() > 0 {
                 reactor.yield_now().await;
             }

@@ -7,6 +7,7 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{ProgressState, SnapshotStatus};
 
 use super::codec;
+use super::error::{EntryError, NodeError};
 use super::file::QuorumFile;
 use super::interface::{Application, QuorumError};
 use super::membership::{Membership, node_id_of};
@@ -53,7 +54,7 @@ impl Node {
         self: &Rc<Self>,
         application: &dyn Application,
         untrimmed: &mut Untrimmed,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, NodeError> {
         let before = self.status.get();
         let work = self.replica.borrow_mut().next_work();
         if let Some(work) = work {
@@ -87,27 +88,28 @@ impl Node {
         self.status.set(Status { applied, ..status });
     }
 
-    fn restore(&self, application: &dyn Application, snapshot: &Snapshot) -> Result<(), String> {
+    fn restore(&self, application: &dyn Application, snapshot: &Snapshot) -> Result<(), NodeError> {
         let index = snapshot.get_metadata().index;
         let parts = codec::split_snapshot(&snapshot.data);
         let (membership, state) = parts.expect("snapshots are validated when they are decoded");
         self.replica.borrow_mut().membership = membership;
-        application.restore(index, &state).map_err(|reason| {
-            format!("cannot load the metadata snapshot at offset {index}: {reason}")
-        })?;
+        application
+            .restore(index, &state)
+            .map_err(|error| NodeError::Restore { index, error })?;
         self.set_applied(index);
         Ok(())
     }
 
-    fn apply(&self, application: &dyn Application, entry: &Entry) -> Result<(), String> {
+    fn apply(&self, application: &dyn Application, entry: &Entry) -> Result<(), NodeError> {
         let index = entry.index;
         let result = match (codec::is_membership(entry), entry.data.is_empty()) {
             (true, _) => self.apply_membership(entry),
             (false, true) => Ok(()),
-            (false, false) => application.apply(index, &entry.data),
+            (false, false) => application
+                .apply(index, &entry.data)
+                .map_err(EntryError::Application),
         };
-        result
-            .map_err(|reason| format!("cannot apply the metadata at offset {index}: {reason}"))?;
+        result.map_err(|error| NodeError::Apply { index, error })?;
         self.set_applied(index);
         let proposal = self.proposals.borrow_mut().remove(&index);
         if let Some(proposal) = proposal {
@@ -119,8 +121,8 @@ impl Node {
         Ok(())
     }
 
-    fn apply_membership(&self, entry: &Entry) -> Result<(), String> {
-        let next = Membership::decode(&entry.context).ok_or("the voter set is invalid")?;
+    fn apply_membership(&self, entry: &Entry) -> Result<(), EntryError> {
+        let next = Membership::decode(&entry.context).ok_or(EntryError::InvalidVoters)?;
         let mut links = self.links.borrow_mut();
         let mut replica = self.replica.borrow_mut();
         for voter in &next.voters {
@@ -128,7 +130,7 @@ impl Node {
                 links.announced.remove(&voter.node_id());
             }
         }
-        replica.apply_membership(next)
+        Ok(replica.apply_membership(next)?)
     }
 
     /// Publishes the role and the applied index, and fails the proposals of a lost leadership.
@@ -163,7 +165,7 @@ impl Node {
         &self,
         application: &dyn Application,
         untrimmed: &mut Untrimmed,
-    ) -> Result<(), String> {
+    ) -> Result<(), NodeError> {
         let config = &self.options.config;
         let weight_max = config.snapshot_bytes.min(LOG_WEIGHT_MAX);
         let is_due = untrimmed.since.is_some_and(|since| {
@@ -181,7 +183,7 @@ impl Node {
             false => (bytes::Bytes::new(), 0),
         };
         if state.len() > SNAPSHOT_SIZE_MAX {
-            return Err(format!("the metadata exceeds {SNAPSHOT_SIZE_MAX} bytes"));
+            return Err(NodeError::SnapshotTooLarge);
         }
         self.replica.borrow_mut().trim(&state, kept_weight);
         *untrimmed = Untrimmed::default();

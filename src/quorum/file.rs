@@ -11,6 +11,7 @@ use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 
 use super::codec::{self, directory_text};
+use super::error::{FileError, NodeIdentity};
 use super::interface::QuorumOptions;
 use super::membership::node_id_of;
 use super::store::Store;
@@ -28,11 +29,6 @@ const FILE_SIZE_MAX: usize = 16 << 30;
 
 /// The largest single write.
 const WRITE_SIZE_MAX: usize = 1 << 20;
-
-/// What to do about a quorum file that is corrupt.
-const REMEDY: &str = "If a majority of the voters is intact, move the file away and \
-    restart this node; it then copies the metadata from the leader. Otherwise restore the file \
-    from a backup";
 
 /// The node that wrote the file.
 #[derive(Serialize, Deserialize)]
@@ -141,34 +137,38 @@ fn frame_at(contents: &Bytes, position: usize) -> Option<Verified> {
 pub(super) async fn load(
     disk: &Disk,
     options: &QuorumOptions,
-) -> Result<Option<(u64, Store)>, String> {
-    let path = options.path.display();
+) -> Result<Option<(u64, Store)>, FileError> {
     match disk.read_file(&options.path, FILE_SIZE_MAX).await {
         Ok(contents) => parse(&contents.into(), options).map(Some),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("cannot read the quorum file {path}: {error}")),
+        Err(error) => Err(FileError::Read {
+            path: options.path.clone(),
+            error,
+        }),
     }
 }
 
-fn parse(contents: &Bytes, options: &QuorumOptions) -> Result<(u64, Store), String> {
+fn parse(contents: &Bytes, options: &QuorumOptions) -> Result<(u64, Store), FileError> {
     let (owner, store, torn_at) = decode(contents, &options.path)?;
-    let path = options.path.display();
-    let node_id = node_id_of(owner.raft_id);
-    if (&owner.cluster_id, node_id, owner.directory_id)
-        != (&options.cluster_id, options.node_id, options.directory_id)
-    {
-        return Err(format!(
-            "the quorum file {path} belongs to node {node_id} of cluster {} with directory ID {}, \
-             but this is node {} of cluster {} with directory ID {}. Check node.id and \
-             meta.properties",
-            owner.cluster_id,
-            owner.directory_id,
-            options.node_id,
-            options.cluster_id,
-            options.directory_id
-        ));
+    let found = NodeIdentity {
+        node_id: node_id_of(owner.raft_id),
+        cluster_id: owner.cluster_id,
+        directory_id: owner.directory_id,
+    };
+    let own = NodeIdentity {
+        node_id: options.node_id,
+        cluster_id: options.cluster_id.clone(),
+        directory_id: options.directory_id,
+    };
+    if found != own {
+        return Err(FileError::Foreign {
+            path: options.path.clone(),
+            owner: Box::new(found),
+            own: Box::new(own),
+        });
     }
     if let Some(position) = torn_at {
+        let path = options.path.display();
         tracing::warn!("ignoring an incomplete write at byte {position} of {path}");
     }
     Ok((owner.raft_id, store))
@@ -187,7 +187,7 @@ pub(crate) struct FileSummary {
 }
 
 /// Validates the contents of a quorum file as startup does, whichever node it belongs to.
-pub(crate) fn summarize_file(contents: &Bytes, path: &Path) -> Result<FileSummary, String> {
+pub(crate) fn summarize_file(contents: &Bytes, path: &Path) -> Result<FileSummary, FileError> {
     let (owner, store, torn_at) = decode(contents, path)?;
     Ok(FileSummary {
         cluster_id: owner.cluster_id,
@@ -201,18 +201,18 @@ pub(crate) fn summarize_file(contents: &Bytes, path: &Path) -> Result<FileSummar
 }
 
 /// Also returns the position of an incomplete last write.
-fn decode(contents: &Bytes, path: &Path) -> Result<(Owner, Store, Option<usize>), String> {
-    let path = path.display();
-    let corrupt = |position: usize| {
-        format!("the quorum file {path} is corrupt in the frame at byte {position}. {REMEDY}")
+fn decode(contents: &Bytes, path: &Path) -> Result<(Owner, Store, Option<usize>), FileError> {
+    let corrupt = |position: usize| FileError::Corrupt {
+        path: path.to_owned(),
+        position,
     };
     let mut first = frame_at(contents, 0).ok_or_else(|| corrupt(0))?;
     if first.version != VERSION {
-        return Err(format!(
-            "the quorum file {path} has version {}, but this release reads version {VERSION}. \
-             Start the release that wrote it",
-            first.version
-        ));
+        return Err(FileError::Version {
+            path: path.to_owned(),
+            found: first.version,
+            supported: VERSION,
+        });
     }
     let (owner, mut store) = parse_first(&mut first.payload).ok_or_else(|| corrupt(0))?;
     let own_frame = |at: usize| frame_at(contents, at).filter(|frame| frame.salt == first.salt);
@@ -260,13 +260,15 @@ impl QuorumFile {
     }
 
     /// Makes a frame durable. A first frame replaces the file and takes `random` as its salt.
-    pub(super) async fn write(&mut self, frame: Frame, random: u64) -> Result<(), String> {
+    pub(super) async fn write(&mut self, frame: Frame, random: u64) -> Result<(), FileError> {
         let result = match frame.is_first {
             true => self.replace(frame, random).await,
             false => self.append(frame).await,
         };
-        let path = self.path.display();
-        result.map_err(|error| format!("cannot write the quorum file {path}: {error}"))
+        result.map_err(|error| FileError::Write {
+            path: self.path.clone(),
+            error,
+        })
     }
 
     async fn replace(&mut self, frame: Frame, salt: u64) -> std::io::Result<()> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::codec;
 use super::connection::Socket;
+use super::error::NodeError;
 use super::file::{Frame, QuorumFile};
 use super::interface::QuorumOptions;
 use super::membership::{
@@ -67,21 +68,21 @@ pub(super) async fn found(
     options: &QuorumOptions,
     index: u64,
     state: &[u8],
-) -> Result<(), String> {
+) -> Result<(), NodeError> {
     assert!(index >= 1, "Raft treats a snapshot at index 0 as absent");
     if state.len() > SNAPSHOT_SIZE_MAX {
-        return Err(format!("the metadata exceeds {SNAPSHOT_SIZE_MAX} bytes"));
+        return Err(NodeError::SnapshotTooLarge);
     }
     let (raft_id, store) = founding_state(reactor, options, index, state);
     let frame = Frame::first(options, raft_id, &store);
     let mut file = QuorumFile::new(reactor.disk(), &options.path);
-    file.write(frame, reactor.random()).await
+    Ok(file.write(frame, reactor.random()).await?)
 }
 
 pub(super) async fn check_founding(
     reactor: &Reactor,
     options: &QuorumOptions,
-) -> Result<(), String> {
+) -> Result<(), NodeError> {
     let hello = Hello::new(options);
     let timeout = options.config.election_timeout.max(Duration::from_secs(1));
     let probe = |address| {
@@ -98,16 +99,11 @@ pub(super) async fn check_founding(
         let Some((address, peer)) = probe.await else {
             continue;
         };
-        let refuse = |reason: &str| {
-            format!("cannot form a cluster with the controller at {address}: {reason}")
-        };
-        hello.admit(&peer).map_err(|reason| refuse(&reason))?;
+        if let Err(error) = hello.admit(&peer) {
+            return Err(NodeError::IncompatiblePeer { address, error });
+        }
         if peer.has_log {
-            return Err(refuse(
-                "it already belongs to a metadata quorum, which does not contain this node's \
-                 topics. To keep them, start this node first, and the others with newly formatted \
-                 directories",
-            ));
+            return Err(NodeError::PeerHasQuorum { address });
         }
     }
     Ok(())
@@ -213,7 +209,7 @@ impl Node {
     }
 
     /// Fails if the handshakes show that this node, and not a peer, has the wrong cluster ID.
-    pub(super) fn check_cluster_id(&self) -> Result<(), String> {
+    pub(super) fn check_cluster_id(&self) -> Result<(), NodeError> {
         if self.has_seen_leader.get() {
             return Ok(());
         }
@@ -229,14 +225,12 @@ impl Node {
             });
             let is_majority = agreeing.count() > voters.len() / 2;
             if peer.cluster_id != *own_id && (is_majority || (peer.has_log && !is_established)) {
-                return Err(format!(
-                    "this node has cluster ID {own_id}, but the quorum of node {} at {} has \
-                     cluster ID {}. Correct the list of controllers, or format an empty directory \
-                     with that cluster ID",
-                    peer.node_id,
-                    address_text(address),
-                    peer.cluster_id.escape_debug()
-                ));
+                return Err(NodeError::WrongClusterId {
+                    own: own_id.clone(),
+                    node_id: peer.node_id,
+                    address: address_text(address),
+                    peer: peer.cluster_id.clone(),
+                });
             }
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_lite::future::or;
 
+use super::error::NodeError;
 use super::interface::{Application, QuorumError, QuorumOptions, QuorumReply, QuorumRequest};
 use super::membership::new_raft_id;
 use super::node::Node;
@@ -36,7 +37,7 @@ impl Quorum {
     pub(crate) async fn check_founding(
         reactor: &Reactor,
         options: &QuorumOptions,
-    ) -> Result<(), String> {
+    ) -> Result<(), NodeError> {
         formation::check_founding(reactor, options).await
     }
 
@@ -47,7 +48,7 @@ impl Quorum {
         options: &QuorumOptions,
         index: u64,
         snapshot: Bytes,
-    ) -> Result<(), String> {
+    ) -> Result<(), NodeError> {
         formation::found(reactor, options, index, &snapshot).await
     }
 
@@ -57,15 +58,11 @@ impl Quorum {
         options: QuorumOptions,
         listener: Option<Listener>,
         application: Rc<dyn Application>,
-    ) -> Result<Quorum, String> {
+    ) -> Result<Quorum, NodeError> {
         let stored = file::load(&reactor.disk(), &options).await?;
         let is_stored = stored.is_some();
         if is_stored && !options.config.is_controller {
-            return Err(format!(
-                "this node has been a voter, but process.roles does not include controller. Add \
-                 the role, or remove the node from the voters and then delete {}",
-                options.path.display()
-            ));
+            return Err(NodeError::FormerVoter { path: options.path });
         }
         let fresh = || {
             (

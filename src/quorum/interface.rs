@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::authentication::QuorumSecurity;
 use super::codec::directory_text;
+use super::error::ApplicationError;
+use super::link_error::AcceptError;
 use crate::config::{ClusterConfig, InitialVoter};
 use crate::io::{Closer, Reader, Writer};
 use crate::log_state::FirstQuorum;
@@ -60,10 +62,10 @@ pub(crate) struct KafkaClient {
 /// The replicated state machine. Only the quorum's own tasks call it.
 pub(crate) trait Application {
     /// Applies a committed entry. Entries arrive in order. An error stops the node.
-    fn apply(&self, index: u64, entry: &Bytes) -> Result<(), String>;
+    fn apply(&self, index: u64, entry: &Bytes) -> Result<(), ApplicationError>;
 
     /// Replaces the state. An empty snapshot means that there is no metadata yet.
-    fn restore(&self, index: u64, snapshot: &Bytes) -> Result<(), String>;
+    fn restore(&self, index: u64, snapshot: &Bytes) -> Result<(), ApplicationError>;
 
     /// Encodes the state as of the last applied entry.
     fn snapshot(&self) -> Bytes;
@@ -81,8 +83,8 @@ pub(crate) trait Application {
     }
 
     /// Takes over a client's connection. The error says why it was closed instead.
-    fn accept_client(&self, _client: KafkaClient) -> Result<(), String> {
-        Err("this node serves no Kafka clients".to_owned())
+    fn accept_client(&self, _client: KafkaClient) -> Result<(), AcceptError> {
+        Err(AcceptError::NoClients)
     }
 
     /// Reports that the quorum has stopped on this node, and that the node must stop too.

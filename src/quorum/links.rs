@@ -14,11 +14,12 @@ use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
 
 use super::authentication::Refusal;
-use super::connection::{Caller, Channel, DialError, Socket};
+use super::connection::{Caller, Channel, Socket};
+use super::link_error::{AcceptError, LinkError, PeerError, ProtocolError};
 use super::membership::{Address, address_text, node_id_of};
 use super::node::Node;
 use super::replica::Replica;
-use super::wire::{ANOTHER_QUORUM, Hello, Packet, Request, Response};
+use super::wire::{Hello, Packet, Request, Response};
 use crate::io::{CpuShare, Listener, Semaphore, Stream};
 use crate::types::{Monotonic, NodeId};
 
@@ -45,8 +46,6 @@ const FAILOVER_DELAY: Duration = Duration::from_millis(20);
 
 /// How long a connection to an unspecified node is kept if that node does not serve requests.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
-
-const MALFORMED: &str = "the peer sent a malformed message";
 
 /// Where to connect, and which node must respond there. Names can be stale or shared.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,7 +123,7 @@ impl Node {
     }
 
     /// Connects to a peer of this quorum, and records the outcome for diagnostics.
-    pub(super) async fn dial(&self, target: &Target) -> Result<Socket, DialError> {
+    pub(super) async fn dial(&self, target: &Target) -> Result<Socket, LinkError> {
         let (hello, address) = (self.hello(), &target.address);
         let (security, timeout) = (&self.options.security, self.connect_timeout());
         let responder = Cell::new(None);
@@ -133,10 +132,10 @@ impl Node {
             responder.set(Some(peer.clone()));
             hello.admit(peer)?;
             match target.node_id.filter(|id| *id != peer.node_id) {
-                Some(id) => Err(format!(
-                    "node {} responded instead of node {id}",
-                    peer.node_id
-                )),
+                Some(expected) => Err(PeerError::WrongNode {
+                    found: peer.node_id,
+                    expected,
+                }),
                 None => Ok(()),
             }
         };
@@ -148,7 +147,7 @@ impl Node {
         };
         match &dialed {
             Ok(_) => links.problems.remove(address),
-            Err(error) => links.problems.insert(address.clone(), error.reason.clone()),
+            Err(error) => links.problems.insert(address.clone(), error.to_string()),
         };
         dialed
     }
@@ -189,7 +188,7 @@ impl Node {
             Ok(socket) => socket,
             Err(error) => {
                 channel.close();
-                if error.is_refused && self.leader_target() == Some(target) {
+                if error.is_refused() && self.leader_target() == Some(target) {
                     self.replace_leader();
                 }
                 return;
@@ -197,17 +196,19 @@ impl Node {
         };
         let receive = |bytes: Bytes| match Packet::decode(bytes) {
             Some((identity, _)) if identity.conflicts_with(self.identity()) => {
-                Err(ANOTHER_QUORUM.to_owned())
+                Err(PeerError::AnotherQuorum.into())
             }
             Some((_, Packet::Response(number, response, payload))) => {
                 channel.complete(number, response, payload);
                 Ok(())
             }
-            _ => Err(MALFORMED.to_owned()),
+            _ => Err(ProtocolError::Malformed.into()),
         };
         if let Err(reason) = socket.run(&channel, self.silence_max(), receive).await {
             let mut links = self.links.borrow_mut();
-            links.problems.insert(target.address.clone(), reason);
+            links
+                .problems
+                .insert(target.address.clone(), reason.to_string());
         }
         if self.leader_target().as_ref() == Some(&target) {
             // Reconnecting tells whether the leader's process has ended.
@@ -334,22 +335,20 @@ impl Node {
         }
     }
 
-    fn authorize(&self, principal: &str, from: SocketAddr) -> Result<(), String> {
-        let application = self.application().ok_or("this node has stopped")?;
+    fn authorize(&self, principal: &str, from: SocketAddr) -> Result<(), AcceptError> {
+        let application = self.application().ok_or(AcceptError::Stopped)?;
         if application.allows_peer(principal, from.ip().to_canonical()) {
             return Ok(());
         }
         let refusal = Refusal::Unauthorized { principal };
         self.options.security.report(&self.reactor, from, refusal);
-        Err(format!(
-            "{} lacks the ClusterAction permission; add the principal of every node to super.users",
-            principal.escape_debug()
-        ))
+        let principal = principal.to_owned();
+        Err(AcceptError::Unauthorized { principal })
     }
 
     /// Returns a node's connection and principal, or `None` after handing a client's connection to
     /// the application.
-    async fn accept(&self, stream: Stream) -> Result<Option<(Socket, String)>, String> {
+    async fn accept(&self, stream: Stream) -> Result<Option<(Socket, String)>, LinkError> {
         let (from, hello) = (stream.peer_address(), self.hello());
         let authorize = |principal: &str| self.authorize(principal, from);
         let own = (&hello, &self.options.security);
@@ -359,23 +358,24 @@ impl Node {
                 Ok(Some((*socket, principal)))
             }
             Caller::Client(client) => {
-                let application = self.application().ok_or("this node has stopped")?;
-                application.accept_client(*client).map(|()| None)
+                let application = self.application().ok_or(AcceptError::Stopped)?;
+                application.accept_client(*client)?;
+                Ok(None)
             }
         }
     }
 
     async fn serve_connection(self: &Rc<Self>, stream: Stream, handshakes: &CpuShare) {
         let from = stream.peer_address();
-        let reject = |reason: &str| {
+        let reject = |reason: LinkError| {
             self.warn(format_args!(
                 "the controller listener closed a connection from {from}: {reason}"
             ));
-            reason.to_owned()
+            reason
         };
         let authorize = |principal: &str| self.authorize(principal, from);
         let accepted = Box::pin(handshakes.run(&self.reactor, self.accept(stream))).await;
-        let Ok(Some((socket, principal))) = accepted.map_err(|reason| reject(&reason)) else {
+        let Ok(Some((socket, principal))) = accepted.map_err(reject) else {
             return;
         };
         let peer = Rc::new(socket.peer.clone());
@@ -383,7 +383,7 @@ impl Node {
         let slots = Semaphore::new(REQUEST_COUNT_MAX);
         let receive = |bytes: Bytes| match Packet::decode(bytes) {
             Some((identity, _)) if identity.conflicts_with(self.identity()) => {
-                Err(reject(ANOTHER_QUORUM))
+                Err(reject(PeerError::AnotherQuorum.into()))
             }
             Some((_, Packet::Raft(message))) if node_id_of(message.from) == peer.node_id => {
                 self.receive_raft(&peer, *message);
@@ -402,11 +402,11 @@ impl Node {
                 });
                 Ok(())
             }
-            _ => Err(reject(MALFORMED)),
+            _ => Err(reject(ProtocolError::Malformed.into())),
         };
         // Checked for each message, so that a deleted ACL also ends open connections.
         let receive = |bytes| {
-            authorize(&principal).map_err(|reason| reject(&reason))?;
+            authorize(&principal).map_err(|reason| reject(reason.into()))?;
             receive(bytes)
         };
         // Peers close connections routinely, and `reject` has logged protocol errors.

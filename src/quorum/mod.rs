@@ -7,6 +7,7 @@
 //! | File | Contents |
 //! |---|---|
 //! | `interface`, `handle` | The types and methods that the rest of the broker uses |
+//! | `error`, `link_error` | Failures of the node, and of one connection |
 //! | `node` | State shared by the tasks of one node |
 //! | `replica`, `store` | The Raft state machine and its log in memory |
 //! | `driver` | Tasks that tick, write and apply |
@@ -26,10 +27,12 @@ mod authentication;
 mod codec;
 mod connection;
 mod driver;
+mod error;
 mod file;
 mod formation;
 mod handle;
 mod interface;
+mod link_error;
 mod links;
 mod membership;
 mod node;
@@ -45,10 +48,12 @@ mod voters;
 mod wire;
 
 pub(crate) use authentication::{QuorumSecurity, Refusal};
+pub(crate) use error::ApplicationError;
 pub(crate) use file::{FileSummary, summarize_file};
 pub(crate) use handle::Quorum;
 pub(crate) use interface::{
     Application, KafkaClient, QuorumDescription, QuorumError, QuorumOptions, QuorumReply,
     QuorumRequest, ReplicaState,
 };
+pub(crate) use link_error::AcceptError;
 pub(crate) use salvage::salvage;

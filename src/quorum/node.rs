@@ -156,10 +156,10 @@ impl Node {
     }
 
     /// Halts the node and tells the application why. Only the quorum's tasks may call it.
-    pub(super) fn fail(&self, reason: String) {
+    pub(super) fn fail(&self, reason: impl ToString) {
         if let Some(application) = self.application() {
             self.halt();
-            application.failed(reason);
+            application.failed(reason.to_string());
         }
     }
 

@@ -293,7 +293,7 @@ impl Replica {
         Ok(self.last_index())
     }
 
-    pub(super) fn apply_membership(&mut self, next: Membership) -> Result<(), String> {
+    pub(super) fn apply_membership(&mut self, next: Membership) -> Result<(), raft::Error> {
         let only_in = |a: &Membership, b: &Membership, kind: ConfChangeType| -> Vec<_> {
             let ids = a.voters.iter().map(|voter| (voter.raft_id, kind));
             ids.filter(|(id, _)| !b.contains(*id)).collect()
@@ -304,8 +304,7 @@ impl Replica {
             let mut change = ConfChange::default();
             change.set_change_type(kind);
             change.node_id = id;
-            let result = self.raw.apply_conf_change(&change);
-            result.map_err(|error| error.to_string())?;
+            self.raw.apply_conf_change(&change)?;
         }
         self.membership = next;
         if !self.is_voter() && self.raw.raft.state != StateRole::Follower {

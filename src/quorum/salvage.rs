@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::error::FileError;
 use super::interface::QuorumOptions;
 use super::membership::{Membership, Voter};
 use super::{codec, file};
@@ -20,14 +21,12 @@ pub(crate) struct Salvaged {
 }
 
 /// Reads the quorum file, and changes nothing.
-pub(crate) async fn salvage(disk: &Disk, options: &QuorumOptions) -> Result<Salvaged, String> {
-    let path = options.path.display();
+pub(crate) async fn salvage(disk: &Disk, options: &QuorumOptions) -> Result<Salvaged, FileError> {
+    let path = || options.path.clone();
     let Some((_, store)) = file::load(disk, options).await? else {
-        return Err(format!(
-            "{path} does not exist; only a voter of a cluster has the metadata"
-        ));
+        return Err(FileError::Missing { path: path() });
     };
-    let invalid = || format!("the quorum file {path} has an invalid voter set");
+    let invalid = || FileError::InvalidVoters { path: path() };
     let (mut membership, snapshot) =
         codec::split_snapshot(&store.snapshot.data).ok_or_else(invalid)?;
     let (mut entries, mut last_term) = (Vec::new(), store.snapshot.get_metadata().term);

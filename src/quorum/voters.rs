@@ -20,6 +20,29 @@ const LAG_MAX: u64 = 100;
 /// How long a future voter may take to store its log.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Why an observer cannot become a voter.
+#[derive(Debug, thiserror::Error)]
+enum EnlistError {
+    #[error("the quorum already has {VOTER_COUNT_MAX} voters")]
+    Full,
+    #[error("cannot add node {node_id} at {}: {error}", address_text(.target))]
+    Rejected {
+        node_id: NodeId,
+        target: Address,
+        error: QuorumError,
+    },
+    #[error(
+        "cannot add node {node_id} at {}: {}",
+        address_text(.target),
+        .last_problem.as_deref().unwrap_or("no response")
+    )]
+    Unreachable {
+        node_id: NodeId,
+        target: Address,
+        last_problem: Option<String>,
+    },
+}
+
 fn rejected(error: KafkaErrorCode, message: String) -> Result<QuorumReply, QuorumError> {
     let code = error.code();
     Ok(QuorumReply::Rejected { code, message })
@@ -111,31 +134,39 @@ impl Node {
     }
 
     /// Has the observer at `address` store its log. This also shows that the leader can reach it.
-    async fn enlist(self: &Rc<Self>, key: ReplicaKey, address: Address) -> Result<Voter, String> {
+    async fn enlist(
+        self: &Rc<Self>,
+        key: ReplicaKey,
+        address: Address,
+    ) -> Result<Voter, EnlistError> {
         let membership = self.membership();
         if membership.voters.len() >= VOTER_COUNT_MAX && membership.voter(key.node_id).is_none() {
-            return Err(format!("the quorum already has {VOTER_COUNT_MAX} voters"));
+            return Err(EnlistError::Full);
         }
         let index_min = self.status.get().applied.saturating_sub(LAG_MAX);
         // The other nodes will use the configured address if there is one.
         let target = self.listed_address(key.node_id).unwrap_or(address.clone());
         let asked = self.ask(&target, Request::Prepare { key, index_min });
-        let reason = match self.reactor.timeout(PREPARE_TIMEOUT, asked).await.flatten() {
-            Some((Response::Prepared { raft_id }, _)) if node_id_of(raft_id) == key.node_id => {
-                return Ok(Voter {
+        let node_id = key.node_id;
+        match self.reactor.timeout(PREPARE_TIMEOUT, asked).await.flatten() {
+            Some((Response::Prepared { raft_id }, _)) if node_id_of(raft_id) == node_id => {
+                Ok(Voter {
                     raft_id,
                     directory_id: key.directory_id,
                     address: Some(address),
-                });
+                })
             }
-            Some((Response::Failed(error), _)) => error.to_string(),
-            _ => {
-                let problem = self.links.borrow().problems.get(&target).cloned();
-                problem.unwrap_or_else(|| "no response".to_owned())
-            }
-        };
-        let (node_id, target) = (key.node_id, address_text(&target));
-        Err(format!("cannot add node {node_id} at {target}: {reason}"))
+            Some((Response::Failed(error), _)) => Err(EnlistError::Rejected {
+                node_id,
+                target,
+                error,
+            }),
+            _ => Err(EnlistError::Unreachable {
+                node_id,
+                last_problem: self.links.borrow().problems.get(&target).cloned(),
+                target,
+            }),
+        }
     }
 
     /// Returns the address at which a voter is running, if it responds there.
@@ -177,7 +208,7 @@ impl Node {
         let address = peer.address.clone().or(self.listed_address(key.node_id));
         let address = address.ok_or(QuorumError::Refused("it has no address".to_owned()))?;
         let voter = self.enlist(key, address).await;
-        let voter = voter.map_err(QuorumError::Refused)?;
+        let voter = voter.map_err(|error| QuorumError::Refused(error.to_string()))?;
         let _turn = self.voter_change.acquire(1).await;
         let current = self.membership();
         if current.voter(key.node_id) != previous || current.removed.contains(&key) {
@@ -212,7 +243,7 @@ impl Node {
         }
         match self.enlist(key, address).await {
             Ok(voter) => self.change_voters(term, |next| next.add(voter)).await?,
-            Err(message) => return rejected(KafkaErrorCode::REQUEST_TIMED_OUT, message),
+            Err(error) => return rejected(KafkaErrorCode::REQUEST_TIMED_OUT, error.to_string()),
         }
         Ok(QuorumReply::Changed)
     }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{self, directory_text};
 use super::interface::{QuorumError, QuorumOptions, QuorumReply, QuorumRequest};
+use super::link_error::PeerError;
 use super::membership::{Address, Identity, ReplicaKey};
 use super::rollback::LogEnd;
 use crate::protocol::{METADATA_LEVEL, PREVIOUS_METADATA_LEVEL};
@@ -24,9 +25,6 @@ pub(super) const ENTRY_SIZE_MAX: usize = 64 << 20;
 pub(super) const SNAPSHOT_SIZE_MAX: usize = 1 << 30;
 
 pub(super) const MESSAGE_SIZE_MAX: usize = SNAPSHOT_SIZE_MAX + (1 << 20);
-
-pub(super) const ANOTHER_QUORUM: &str = "the nodes belong to different quorums with the same \
-    cluster ID, because their metadata was created separately";
 
 /// The handshake. Each side of a connection sends one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -81,31 +79,32 @@ impl Hello {
     }
 
     /// Checks that a connection has not led back to this node.
-    pub(super) fn check_is_other(&self, peer: &Hello) -> Result<(), String> {
+    pub(super) fn check_is_other(&self, peer: &Hello) -> Result<(), PeerError> {
         if peer.key() == self.key() {
-            return Err("the address leads to this node itself".to_owned());
+            return Err(PeerError::OwnAddress);
         }
         Ok(())
     }
 
     /// Checks that this node may exchange messages with `peer`.
-    pub(super) fn admit(&self, peer: &Hello) -> Result<(), String> {
+    pub(super) fn admit(&self, peer: &Hello) -> Result<(), PeerError> {
         let node_id = peer.node_id;
         if self.version_min.max(peer.version_min) > self.version_max.min(peer.version_max) {
-            return Err(format!(
-                "node {node_id} supports quorum protocol versions {} to {}, but this node \
-                 supports {} to {}",
-                peer.version_min, peer.version_max, self.version_min, self.version_max
-            ));
+            return Err(PeerError::Versions {
+                node_id,
+                peer: peer.version_min..=peer.version_max,
+                own: self.version_min..=self.version_max,
+            });
         }
         if peer.cluster_id != self.cluster_id {
-            return Err(format!(
-                "node {node_id} has cluster ID {:?}, but this node has {:?}",
-                peer.cluster_id, self.cluster_id
-            ));
+            return Err(PeerError::ClusterId {
+                node_id,
+                peer: peer.cluster_id.clone(),
+                own: self.cluster_id.clone(),
+            });
         }
         match self.identity.conflicts_with(peer.identity) {
-            true => Err(ANOTHER_QUORUM.to_owned()),
+            true => Err(PeerError::AnotherQuorum),
             false => Ok(()),
         }
     }

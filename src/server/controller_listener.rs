@@ -14,7 +14,7 @@ use super::node::Node;
 use crate::io::Semaphore;
 use crate::metrics::ShardCounter;
 use crate::protocol::Api;
-use crate::quorum::KafkaClient;
+use crate::quorum::{AcceptError, KafkaClient};
 use crate::security::listener::ListenerSecurity;
 
 /// Clients have a limit of their own, so that they cannot keep nodes from connecting.
@@ -53,12 +53,11 @@ pub(super) const CONTROLLER_APIS: &[Api] = &[
 pub(super) fn serve_clients(node: &Rc<Node>, counts: ConnectionCounts, security: ListenerSecurity) {
     let (weak, security) = (Rc::downgrade(node), Arc::new(security));
     let slots = Semaphore::new(CLIENT_COUNT_MAX);
-    let accept = move |client: KafkaClient| -> Result<(), String> {
-        let node = weak.upgrade().ok_or("this node has stopped")?;
+    let accept = move |client: KafkaClient| -> Result<(), AcceptError> {
+        let node = weak.upgrade().ok_or(AcceptError::Stopped)?;
         let Some(slot) = slots.try_acquire(1) else {
-            return Err(format!(
-                "it already serves {CLIENT_COUNT_MAX} Kafka clients"
-            ));
+            let count_max = CLIENT_COUNT_MAX;
+            return Err(AcceptError::TooManyClients { count_max });
         };
         let session = controller_session(&node, Arc::clone(&security), &client);
         let (reactor, counts) = (node.reactor.clone(), counts.clone());

@@ -44,8 +44,8 @@ const INTERRUPTED: &str = "the node was stopped while it waited for its cluster"
 impl ShardError {
     /// The node cannot join or stay in its cluster. This enum is public and cannot grow, so it uses
     /// the variant that shows its text unchanged.
-    pub(super) fn cluster(reason: String) -> ShardError {
-        ShardError::Directory(reason)
+    pub(super) fn cluster(reason: impl std::fmt::Display) -> ShardError {
+        ShardError::Directory(reason.to_string())
     }
 
     pub(super) fn interrupted() -> ShardError {

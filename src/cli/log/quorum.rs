@@ -11,7 +11,7 @@ const DIRECTORY_NAME: &str = "__cluster_metadata-0";
 
 fn read(path: &Path) -> Result<FileSummary, String> {
     let contents = std::fs::read(path).map_err(|error| error.to_string())?;
-    summarize_file(&contents.into(), path)
+    summarize_file(&contents.into(), path).map_err(|error| error.to_string())
 }
 
 /// Checks the quorum file of a log directory or of its metadata directory. Returns whether

@@ -14,6 +14,7 @@ use bytes::{Buf, BufMut, Bytes};
 use crate::config::{BrokerConfig, QuorumVoter};
 use crate::io::Reactor;
 use crate::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
+use crate::quorum::error::ApplicationError;
 use crate::quorum::{
     Application, Quorum, QuorumDescription, QuorumError, QuorumOptions, QuorumReply, QuorumRequest,
 };
@@ -46,7 +47,7 @@ pub(super) struct Recorder {
 }
 
 impl Application for Recorder {
-    fn apply(&self, index: u64, entry: &Bytes) -> Result<(), String> {
+    fn apply(&self, index: u64, entry: &Bytes) -> Result<(), ApplicationError> {
         assert!(self.restored_index.get().is_some());
         let mut entries = self.entries.borrow_mut();
         assert!(entries.last().is_none_or(|(last, _)| *last < index));
@@ -62,7 +63,7 @@ impl Application for Recorder {
         Ok(())
     }
 
-    fn restore(&self, index: u64, snapshot: &Bytes) -> Result<(), String> {
+    fn restore(&self, index: u64, snapshot: &Bytes) -> Result<(), ApplicationError> {
         let previous = self.entries.take();
         assert!(previous.last().is_none_or(|(last, _)| *last <= index));
         self.checksum.set(0);
@@ -115,7 +116,7 @@ async fn run_node(reactor: Reactor, options: QuorumOptions, recorder: Rc<Recorde
     }
     let quorum = match Quorum::start(&reactor, options, listener, recorder.clone()).await {
         Ok(quorum) => quorum,
-        Err(reason) => return recorder.failed(reason),
+        Err(reason) => return recorder.failed(reason.to_string()),
     };
     recorder.handle.replace(Some((reactor, quorum.clone())));
     while recorder.failure.borrow().is_none() {

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use super::cluster::{Cluster, PORT, SECOND, encode};
 use crate::config::InitialVoters;
 use crate::log_state::FirstQuorum;
+use crate::quorum::error::NodeError;
 use crate::quorum::{Quorum, QuorumReply, QuorumRequest};
 use crate::types::DirectoryId;
 
-fn check_founding(cluster: &Cluster, node: usize) -> Result<(), String> {
+fn check_founding(cluster: &Cluster, node: usize) -> Result<(), NodeError> {
     let (member, options) = (
         &cluster.members[node],
         cluster.members[node].options.clone(),
@@ -100,7 +101,7 @@ fn a_converted_node_grows_to_three_voters_despite_power_loss() {
         cluster.start(0);
         cluster.start(2);
         cluster.sim.run_for(SECOND);
-        assert_eq!(check_founding(&cluster, 1), Ok(()));
+        check_founding(&cluster, 1).unwrap();
         found(&cluster, 1);
         for _ in 0..seed % 5 {
             cluster.start_all();
@@ -122,7 +123,7 @@ fn a_converted_node_grows_to_three_voters_despite_power_loss() {
 fn a_node_may_not_found_a_quorum_beside_another() {
     let mut cluster = Cluster::started(1, 3);
     cluster.replace_disk(0);
-    let reason = check_founding(&cluster, 0).unwrap_err();
+    let reason = check_founding(&cluster, 0).unwrap_err().to_string();
     assert!(
         reason.contains("already belongs to a metadata quorum"),
         "{reason}"
@@ -131,6 +132,7 @@ fn a_node_may_not_found_a_quorum_beside_another() {
     assert!(
         check_founding(&cluster, 0)
             .unwrap_err()
+            .to_string()
             .contains("has cluster ID")
     );
     cluster.members[0].options.cluster_id = "first".to_owned();

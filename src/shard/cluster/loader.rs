@@ -15,7 +15,7 @@ use super::forward::{NodeReply, NodeRequest};
 use crate::controller::{ClusterRequest, Controller};
 use crate::io::{Notify, OneshotSender, oneshot};
 use crate::metadata::MetadataImage;
-use crate::quorum::{Application, KafkaClient, QuorumError};
+use crate::quorum::{AcceptError, Application, ApplicationError, KafkaClient, QuorumError};
 use crate::security::acl::StandardAuthorizer;
 use crate::shard::core::Core;
 use crate::shard::error::ShardError;
@@ -24,7 +24,7 @@ use crate::shard::error::ShardError;
 const QUEUED_MAX: usize = 4096;
 
 /// Starts to serve a client of the controller listener, or says why not.
-pub(super) type AcceptClient = Box<dyn Fn(KafkaClient) -> Result<(), String>>;
+pub(super) type AcceptClient = Box<dyn Fn(KafkaClient) -> Result<(), AcceptError>>;
 
 pub(super) struct Queued {
     pub(super) request: NodeRequest,
@@ -93,7 +93,7 @@ impl Loader {
 }
 
 impl Application for Loader {
-    fn apply(&self, _index: u64, entry: &Bytes) -> Result<(), String> {
+    fn apply(&self, _index: u64, entry: &Bytes) -> Result<(), ApplicationError> {
         let mut controller = self.controller.borrow_mut();
         let is_simulated = self
             .core
@@ -107,8 +107,8 @@ impl Application for Loader {
         Ok(())
     }
 
-    fn restore(&self, _index: u64, snapshot: &Bytes) -> Result<(), String> {
-        self.controller.borrow_mut().restore(snapshot)
+    fn restore(&self, _index: u64, snapshot: &Bytes) -> Result<(), ApplicationError> {
+        Ok(self.controller.borrow_mut().restore(snapshot)?)
     }
 
     fn snapshot(&self) -> Bytes {
@@ -133,9 +133,9 @@ impl Application for Loader {
             }
     }
 
-    fn accept_client(&self, client: KafkaClient) -> Result<(), String> {
+    fn accept_client(&self, client: KafkaClient) -> Result<(), AcceptError> {
         let accept = self.on_client.get();
-        accept.ok_or("this node serves Kafka clients only after it has started")?(client)
+        accept.ok_or(AcceptError::Starting)?(client)
     }
 
     fn failed(&self, reason: String) {
