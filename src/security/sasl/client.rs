@@ -32,7 +32,8 @@ impl SaslClient {
         properties: &SecurityProperties,
         mechanism: &str,
     ) -> Result<SaslClient, SecurityError> {
-        let mechanism = Mechanism::parse(mechanism).map_err(SecurityError::new)?;
+        let mechanism =
+            Mechanism::parse(mechanism).map_err(|it| SecurityError::new(it.to_string()))?;
         let settings = Settings {
             properties,
             mechanism,

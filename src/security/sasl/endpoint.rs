@@ -20,6 +20,38 @@ const DOCUMENT_SIZE_MAX: usize = 1 << 20;
 /// The longest request, from resolving the host name to the end of the body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Why a [`Location`] gave no document.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum EndpointError {
+    #[error(transparent)]
+    File(#[from] SecurityError),
+    /// The message of [`decode_properties`].
+    #[error("{0}")]
+    Encoding(String),
+    #[error("the request to {url} failed: {error}{}", request_advice(.error))]
+    Request {
+        url: String,
+        error: Box<ureq::Error>,
+    },
+    #[error("{url} responded with HTTP status {status}{}", status_advice(*.status))]
+    Status { url: String, status: u16 },
+}
+
+fn request_advice(error: &ureq::Error) -> &'static str {
+    if error.to_string().contains("UnknownIssuer") {
+        "; add an ssl.truststore.location option to sasl.jaas.config"
+    } else {
+        ""
+    }
+}
+
+fn status_advice(status: u16) -> &'static str {
+    match status {
+        300..400 => "; redirects are not followed, so configure the final URL",
+        _ => "",
+    }
+}
+
 pub(super) enum Location {
     File(PathBuf),
     Http(HttpEndpoint),
@@ -77,11 +109,13 @@ impl Location {
     }
 
     /// Returns the file's text as UTF-8, or the body of a successful GET request.
-    pub(super) fn read(&self) -> Result<Vec<u8>, String> {
+    pub(super) fn read(&self) -> Result<Vec<u8>, EndpointError> {
         match self {
             Location::File(path) => {
-                let bytes = files::read(path, DOCUMENT_SIZE_MAX).map_err(|it| it.to_string())?;
-                decode_properties(&bytes).map(String::into_bytes)
+                let bytes = files::read(path, DOCUMENT_SIZE_MAX)?;
+                decode_properties(&bytes)
+                    .map(String::into_bytes)
+                    .map_err(EndpointError::Encoding)
             }
             Location::Http(endpoint) => {
                 match endpoint.finish(endpoint.agent.get(&endpoint.uri).call())? {
@@ -95,7 +129,11 @@ impl Location {
 
 impl HttpEndpoint {
     /// Posts a form and returns the status and the body of the response.
-    pub(super) fn post(&self, authorization: &str, form: &str) -> Result<(u16, Vec<u8>), String> {
+    pub(super) fn post(
+        &self,
+        authorization: &str,
+        form: &str,
+    ) -> Result<(u16, Vec<u8>), EndpointError> {
         let request = self.agent.post(&self.uri);
         let request = request
             .header("Authorization", authorization)
@@ -103,30 +141,24 @@ impl HttpEndpoint {
         self.finish(request.send(form))
     }
 
-    fn finish(&self, sent: Result<Response<Body>, ureq::Error>) -> Result<(u16, Vec<u8>), String> {
+    fn finish(
+        &self,
+        sent: Result<Response<Body>, ureq::Error>,
+    ) -> Result<(u16, Vec<u8>), EndpointError> {
         let received = sent.and_then(|mut response| {
             let body = response.body_mut().with_config();
             let body = body.limit(DOCUMENT_SIZE_MAX as u64).read_to_vec()?;
             Ok((response.status().as_u16(), body))
         });
-        received.map_err(|error| {
-            let mut reason = error.to_string();
-            if reason.contains("UnknownIssuer") {
-                reason.push_str("; add an ssl.truststore.location option to sasl.jaas.config");
-            }
-            format!("the request to {} failed: {reason}", self.name())
+        received.map_err(|error| EndpointError::Request {
+            url: self.name(),
+            error: Box::new(error),
         })
     }
 
-    pub(super) fn unexpected_status(&self, status: u16) -> String {
-        let advice = match status {
-            300..400 => "; redirects are not followed, so configure the final URL",
-            _ => "",
-        };
-        format!(
-            "{} responded with HTTP status {status}{advice}",
-            self.name()
-        )
+    pub(super) fn unexpected_status(&self, status: u16) -> EndpointError {
+        let url = self.name();
+        EndpointError::Status { url, status }
     }
 
     /// Returns the URL without its query, which can hold a secret.

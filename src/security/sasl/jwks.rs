@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use jsonwebtoken::{Algorithm, DecodingKey};
 use serde_json::Value;
 
-use super::endpoint::Location;
-use super::jwt::{Jwt, Object, decode_base64, text};
+use super::endpoint::{EndpointError, Location};
+use super::jwt::{Jwt, Object, TokenError, decode_base64, text};
 use super::mechanism::Settings;
 use super::outcome::excerpt;
 use crate::security::SecurityError;
@@ -23,9 +23,6 @@ const HTTP_RETRY_INTERVAL_MS: u64 = 10_000;
 /// A file is cheap to read, so it is read at least this often.
 const FILE_INTERVAL_MS: u64 = 1000;
 
-const NO_KEYS: &str = "the key set has no usable signing key; it needs an RSA key of 2048 to 8192 \
-                       bits, or a P-256, P-384 or Ed25519 key";
-
 const RSA_ALGORITHMS: &[Algorithm] = &[
     Algorithm::RS256,
     Algorithm::RS384,
@@ -34,6 +31,20 @@ const RSA_ALGORITHMS: &[Algorithm] = &[
     Algorithm::PS384,
     Algorithm::PS512,
 ];
+
+/// Why the provider's keys cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KeySetError {
+    #[error(transparent)]
+    Unavailable(#[from] EndpointError),
+    #[error("expected a JSON Web Key Set: a JSON object with a `keys` array")]
+    Malformed,
+    #[error(
+        "the key set has no usable signing key; it needs an RSA key of 2048 to 8192 bits, or a \
+         P-256, P-384 or Ed25519 key"
+    )]
+    NoKeys,
+}
 
 struct Key {
     id: Option<String>,
@@ -89,27 +100,26 @@ pub(super) struct KeySet(Vec<Key>);
 
 impl KeySet {
     /// Parses a JWKS document. Unsupported keys are skipped, as RFC 7517 requires.
-    pub(super) fn parse(document: &[u8]) -> Result<KeySet, String> {
+    pub(super) fn parse(document: &[u8]) -> Result<KeySet, KeySetError> {
         let document: Option<Object> = serde_json::from_slice(document).ok();
         let keys = document.as_ref().and_then(|it| it.get("keys")?.as_array());
-        let keys = keys.ok_or("expected a JSON Web Key Set: a JSON object with a `keys` array")?;
+        let keys = keys.ok_or(KeySetError::Malformed)?;
         let keys = keys.iter().filter_map(|key| Key::parse(key.as_object()?));
         Ok(KeySet(keys.collect()))
     }
 
-    /// Verifies a token's signature. The error is the reason for the log.
-    pub(super) fn verify(&self, token: &Jwt<'_>) -> Result<(), String> {
+    /// Verifies a token's signature.
+    pub(super) fn verify(&self, token: &Jwt<'_>) -> Result<(), TokenError> {
         let candidates = self.0.iter().filter(|key| {
             let has_id = token.key_id.is_none() || token.key_id == key.id;
             has_id && key.algorithms.contains(&token.algorithm)
         });
         let mut candidates = candidates.take(CANDIDATES_MAX).peekable();
         if candidates.peek().is_none() {
-            return Err(format!(
-                "the key set has no {:?} key with the token's key ID `{}`",
-                token.algorithm,
-                excerpt(token.key_id.as_deref().unwrap_or_default())
-            ));
+            return Err(TokenError::UnknownKey {
+                algorithm: token.algorithm,
+                key_id: excerpt(token.key_id.as_deref().unwrap_or_default()),
+            });
         }
         let (signature, signed) = (token.signature, token.signed.as_bytes());
         let is_valid = candidates.any(|key| {
@@ -118,7 +128,7 @@ impl KeySet {
         });
         match is_valid {
             true => Ok(()),
-            false => Err("the token's signature is invalid".to_owned()),
+            false => Err(TokenError::InvalidSignature),
         }
     }
 }
@@ -164,7 +174,7 @@ impl Jwks {
         Ok(jwks)
     }
 
-    pub(super) fn verify(&self, token: &Jwt<'_>) -> Result<(), String> {
+    pub(super) fn verify(&self, token: &Jwt<'_>) -> Result<(), TokenError> {
         let keys = Arc::clone(&self.keys.read().unwrap_or_else(PoisonError::into_inner));
         let verified = keys.verify(token);
         verified.inspect_err(|_| self.may_be_stale.store(true, Ordering::Relaxed))
@@ -191,13 +201,13 @@ impl Jwks {
     /// Keeps the current keys if the document is unavailable or malformed. A valid document always
     /// replaces them, because the provider revokes a key by removing it.
     fn refresh(&self) -> Result<(), SecurityError> {
-        let error = |reason: &str| SecurityError::new(format!("{}: {reason}", self.setting));
-        let keys = self.location.read().and_then(|it| KeySet::parse(&it));
-        let keys = keys.map_err(|reason| error(&reason))?;
+        let error = |reason: KeySetError| SecurityError::new(format!("{}: {reason}", self.setting));
+        let document = self.location.read().map_err(|it| error(it.into()))?;
+        let keys = KeySet::parse(&document).map_err(error)?;
         let is_empty = keys.0.is_empty();
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
         match is_empty {
-            true => Err(error(NO_KEYS)),
+            true => Err(error(KeySetError::NoKeys)),
             false => Ok(()),
         }
     }

@@ -12,6 +12,42 @@ use crate::security::SecurityError;
 /// The largest token, in bytes.
 pub(super) const TOKEN_SIZE_MAX: usize = 64 << 10;
 
+/// Why a token is rejected. Only the log shows it, with excerpts of the values.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum TokenError {
+    #[error("the token is larger than {TOKEN_SIZE_MAX} bytes")]
+    TooLarge,
+    #[error("the token is not a JSON Web Token")]
+    Malformed,
+    #[error("the token is unsigned")]
+    Unsigned,
+    #[error("the token requires unsupported header extensions (crit)")]
+    CriticalExtension,
+    #[error("the token's algorithm `{0}` is not accepted")]
+    Algorithm(String),
+    #[error("the key set has no {algorithm:?} key with the token's key ID `{key_id}`")]
+    UnknownKey {
+        algorithm: Algorithm,
+        key_id: String,
+    },
+    #[error("the token's signature is invalid")]
+    InvalidSignature,
+    #[error("the token's claims are malformed")]
+    MalformedClaims,
+    #[error("the token has no `{0}` claim")]
+    MissingClaim(String),
+    #[error("the token's issuer `{0}` is not sasl.oauthbearer.expected.issuer")]
+    Issuer(String),
+    #[error("the token's audience is not in sasl.oauthbearer.expected.audience")]
+    Audience,
+    #[error("the token is not valid yet (nbf)")]
+    NotYetValid,
+    #[error("the token has no expiry time (exp)")]
+    NoExpiry,
+    #[error("the token expired {age_seconds} s ago")]
+    Expired { age_seconds: i64 },
+}
+
 pub(super) type Object = Map<String, Value>;
 
 /// A token whose signature has not been verified.
@@ -24,27 +60,25 @@ pub(super) struct Jwt<'a> {
 }
 
 impl<'a> Jwt<'a> {
-    /// Parses the header. The error is the reason for the log.
-    pub(super) fn parse(token: &'a str) -> Result<Jwt<'a>, String> {
+    /// Parses the header.
+    pub(super) fn parse(token: &'a str) -> Result<Jwt<'a>, TokenError> {
         if token.len() > TOKEN_SIZE_MAX {
-            return Err(format!("the token is larger than {TOKEN_SIZE_MAX} bytes"));
+            return Err(TokenError::TooLarge);
         }
-        let malformed = || "the token is not a JSON Web Token".to_owned();
-        let (signed, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
-        let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
+        let (signed, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed)?;
+        let (header, claims) = signed.split_once('.').ok_or(TokenError::Malformed)?;
         let header = decode_object(header).filter(|_| !claims.contains('.'));
-        let header = header.ok_or_else(malformed)?;
-        let name = text(&header, "alg").ok_or_else(malformed)?;
+        let header = header.ok_or(TokenError::Malformed)?;
+        let name = text(&header, "alg").ok_or(TokenError::Malformed)?;
         if name.eq_ignore_ascii_case("none") || signature.is_empty() {
-            return Err("the token is unsigned".to_owned());
+            return Err(TokenError::Unsigned);
         }
         if header.contains_key("crit") {
-            return Err("the token requires unsupported header extensions (crit)".to_owned());
+            return Err(TokenError::CriticalExtension);
         }
         // With HMAC, anyone could sign a token by using the public key as the secret.
         let algorithm = name.parse().ok().filter(|_| !name.starts_with("HS"));
-        let algorithm = algorithm
-            .ok_or_else(|| format!("the token's algorithm `{}` is not accepted", excerpt(name)))?;
+        let algorithm = algorithm.ok_or_else(|| TokenError::Algorithm(excerpt(name)))?;
         Ok(Jwt {
             algorithm,
             key_id: text(&header, "kid").map(str::to_owned),
@@ -115,14 +149,11 @@ impl ClaimRules {
     }
 
     /// Checks the issuer, the audience and the period of validity. Returns when a session with
-    /// this token ends, or the reason for the log.
-    pub(super) fn check(&self, claims: &Object, now_ms: i64) -> Result<i64, String> {
+    /// this token ends.
+    pub(super) fn check(&self, claims: &Object, now_ms: i64) -> Result<i64, TokenError> {
         let issuer = text(claims, "iss").unwrap_or_default();
         if issuer != self.issuer {
-            return Err(format!(
-                "the token's issuer `{}` is not sasl.oauthbearer.expected.issuer",
-                excerpt(issuer)
-            ));
+            return Err(TokenError::Issuer(excerpt(issuer)));
         }
         let audiences = match claims.get("aud") {
             Some(Value::Array(audiences)) => audiences.as_slice(),
@@ -131,21 +162,21 @@ impl ClaimRules {
         };
         let mut audiences = audiences.iter().filter_map(Value::as_str);
         if !audiences.any(|found| self.audiences.iter().any(|expected| expected == found)) {
-            return Err("the token's audience is not in sasl.oauthbearer.expected.audience".into());
+            return Err(TokenError::Audience);
         }
         let latest_start_ms = now_ms.saturating_add(self.clock_skew_ms);
         if let Some(start) = claims.get("nbf")
             && milliseconds(start).is_none_or(|start_ms| start_ms > latest_start_ms)
         {
-            return Err("the token is not valid yet (nbf)".to_owned());
+            return Err(TokenError::NotYetValid);
         }
         let expiry_ms = claims.get("exp").and_then(milliseconds);
-        let expiry_ms = expiry_ms.ok_or("the token has no expiry time (exp)")?;
+        let expiry_ms = expiry_ms.ok_or(TokenError::NoExpiry)?;
         // A token that only the clock skew keeps valid gets a session until the skew has passed.
         let ends = [expiry_ms, expiry_ms.saturating_add(self.clock_skew_ms)];
         ends.into_iter().find(|end| *end > now_ms).ok_or_else(|| {
-            let age = now_ms.saturating_sub(expiry_ms) / 1000;
-            format!("the token expired {age} s ago")
+            let age_seconds = now_ms.saturating_sub(expiry_ms) / 1000;
+            TokenError::Expired { age_seconds }
         })
     }
 }

@@ -6,6 +6,15 @@ use crate::security::scram::ScramMechanism;
 
 pub(super) const SUPPORTED: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
 
+/// Why a configured mechanism cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MechanismError {
+    #[error("Kerberos (GSSAPI, Kafka's default) is not supported; use {SUPPORTED}")]
+    Kerberos,
+    #[error("unknown SASL mechanism {0:?}; use {SUPPORTED}")]
+    Unknown(String),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mechanism {
     Plain,
@@ -14,17 +23,15 @@ pub(super) enum Mechanism {
 }
 
 impl Mechanism {
-    /// Parses a configured name, in any case. The error is the cause and the remedy.
-    pub(super) fn parse(name: &str) -> Result<Mechanism, String> {
+    /// Parses a configured name, in any case.
+    pub(super) fn parse(name: &str) -> Result<Mechanism, MechanismError> {
         match name.to_ascii_uppercase().as_str() {
             "PLAIN" => Ok(Mechanism::Plain),
             "OAUTHBEARER" => Ok(Mechanism::OAuthBearer),
-            "GSSAPI" => Err(format!(
-                "Kerberos (GSSAPI, Kafka's default) is not supported; use {SUPPORTED}"
-            )),
+            "GSSAPI" => Err(MechanismError::Kerberos),
             other => ScramMechanism::from_name(other)
                 .map(Mechanism::Scram)
-                .ok_or_else(|| format!("unknown SASL mechanism {name:?}; use {SUPPORTED}")),
+                .ok_or_else(|| MechanismError::Unknown(name.to_owned())),
         }
     }
 

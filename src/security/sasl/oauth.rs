@@ -1,7 +1,7 @@
 //! The OAUTHBEARER mechanism (RFC 7628): its messages and the broker's validation of a token.
 
 use super::jwks::Jwks;
-use super::jwt::{self, ClaimRules, Jwt};
+use super::jwt::{self, ClaimRules, Jwt, TokenError};
 use super::mechanism::{Mechanism, Settings};
 use super::outcome::{Rejection, Step, excerpt};
 use super::scram_messages::{GS2_HEADER, is_extension, split_gs2_header};
@@ -107,14 +107,14 @@ impl TokenValidator {
     /// Returns the user and the end of the session. Claims are read only after the signature is
     /// verified, so a forged token cannot put a user's name in the audit log.
     fn validate(&self, token: &str, now_ms: i64) -> Result<(String, i64), Rejection> {
-        let invalid = |reason: String| Rejection::new(INVALID_TOKEN, reason);
+        let invalid = |error: TokenError| Rejection::new(INVALID_TOKEN, error.to_string());
         let parsed = Jwt::parse(token).map_err(invalid)?;
         self.jwks.verify(&parsed).map_err(invalid)?;
         let claims = jwt::claims(token);
-        let claims = claims.ok_or_else(|| invalid("the token's claims are malformed".into()))?;
+        let claims = claims.ok_or_else(|| invalid(TokenError::MalformedClaims))?;
         let user = self.rules.subject(&claims).ok_or_else(|| {
             let claim = &self.rules.subject_claim;
-            invalid(format!("the token has no `{claim}` claim"))
+            invalid(TokenError::MissingClaim(claim.clone()))
         })?;
         let checked = self.rules.check(&claims, now_ms);
         let expires_at_ms = checked.map_err(|reason| invalid(reason).of(user))?;

@@ -38,7 +38,7 @@ impl SaslServer {
         let names = names.split(',').map(str::trim).filter(|it| !it.is_empty());
         let mechanisms: Result<Vec<_>, _> = names.map(Mechanism::parse).collect();
         let mut enabled: Vec<(Mechanism, Verifier)> = Vec::new();
-        for mechanism in mechanisms.map_err(invalid)? {
+        for mechanism in mechanisms.map_err(|error| invalid(error.to_string()))? {
             if enabled.iter().any(|(known, _)| *known == mechanism) {
                 continue;
             }

@@ -1,5 +1,6 @@
 //! The client's access token: from a file, or by the client credentials grant (RFC 6749, 4.4).
 
+use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
@@ -110,7 +111,7 @@ impl TokenSource {
 
     /// Reads the file for every exchange, because another process replaces it.
     fn read_file(&self) -> Result<String, LoginError> {
-        let contents = self.location.read().map_err(|it| self.error(&it, false))?;
+        let contents = self.location.read().map_err(|it| self.error(it, false))?;
         let token = str::from_utf8(&contents).unwrap_or_default().trim();
         match is_usable(token) {
             true => Ok(token.to_owned()),
@@ -156,10 +157,10 @@ impl TokenSource {
 
     fn request(&self, endpoint: &HttpEndpoint, now_ms: i64) -> Result<Token, LoginError> {
         let response = endpoint.post(&self.authorization, &self.form);
-        let (status, body) = response.map_err(|reason| self.error(&reason, true))?;
+        let (status, body) = response.map_err(|reason| self.error(reason, true))?;
         let body: Object = serde_json::from_slice(&body).unwrap_or_default();
         if status != 200 {
-            let mut reason = endpoint.unexpected_status(status);
+            let mut reason = endpoint.unexpected_status(status).to_string();
             // Only the error code: a provider's description may repeat the request.
             if let Some(code) = text(&body, "error") {
                 reason = format!("{reason} ({})", excerpt(code));
@@ -167,7 +168,7 @@ impl TokenSource {
             if matches!(status, 400 | 401 | 403) {
                 reason.push_str("; check the client ID, the client secret and the scope");
             }
-            return Err(self.error(&reason, matches!(status, 408 | 429 | 500..)));
+            return Err(self.error(reason, matches!(status, 408 | 429 | 500..)));
         }
         let value = text(&body, "access_token").or(text(&body, "id_token"));
         let value = value.filter(|token| is_usable(token));
@@ -187,7 +188,7 @@ impl TokenSource {
         })
     }
 
-    fn error(&self, reason: &str, is_retriable: bool) -> LoginError {
+    fn error(&self, reason: impl Display, is_retriable: bool) -> LoginError {
         LoginError {
             message: format!("cannot get a token from {}: {reason}", self.setting),
             is_retriable,

@@ -6,6 +6,7 @@ use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 use x509_parser::certificate::X509Certificate;
+use x509_parser::time::ASN1Time;
 
 use super::der::{self, BIT_STRING, EXPLICIT_1, SEQUENCE};
 use super::sources::{Source, Sources};
@@ -19,6 +20,15 @@ const EC_PUBLIC_KEY: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 
 /// The maximum number of keys in a key store, and of certificates.
 const ENTRIES_MAX: usize = 256;
+
+/// A certificate is outside its validity period.
+#[derive(Debug, thiserror::Error)]
+enum ValidityError {
+    #[error("the certificate of {name} expired on {end}; renew it")]
+    Expired { name: String, end: ASN1Time },
+    #[error("the certificate of {name} is not valid before {start}; check the clock")]
+    NotYetValid { name: String, start: ASN1Time },
+}
 
 pub(super) struct Identity {
     pub(super) key: CertifiedKey,
@@ -152,17 +162,21 @@ pub(super) fn validity(certificate: &X509Certificate<'_>) -> (i64, i64) {
     (period.not_before.timestamp(), period.not_after.timestamp())
 }
 
-fn check_validity(certificate: &X509Certificate<'_>, now: i64) -> Result<(), String> {
+fn check_validity(certificate: &X509Certificate<'_>, now: i64) -> Result<(), ValidityError> {
     let (period, (from, until)) = (certificate.validity(), validity(certificate));
-    let problem = if now > until {
-        format!("expired on {}; renew it", period.not_after)
+    if now > until {
+        Err(ValidityError::Expired {
+            name: describe(certificate),
+            end: period.not_after,
+        })
     } else if now < from {
-        format!("is not valid before {}; check the clock", period.not_before)
+        Err(ValidityError::NotYetValid {
+            name: describe(certificate),
+            start: period.not_before,
+        })
     } else {
-        return Ok(());
-    };
-    let name = describe(certificate);
-    Err(format!("the certificate of {name} {problem}"))
+        Ok(())
+    }
 }
 
 fn describe(certificate: &X509Certificate<'_>) -> String {

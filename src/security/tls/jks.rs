@@ -12,7 +12,7 @@
 use ring::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 
 use super::der;
-use super::password::Password;
+use super::password::{Password, PasswordError};
 
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 
@@ -28,7 +28,18 @@ const CHECKSUM_SALT: &[u8] = b"Mighty Aphrodite";
 /// The content of the object identifier of Sun's key protection, 1.3.6.1.4.1.42.2.17.1.1.
 const KEY_PROTECTION: &[u8] = &[0x2b, 6, 1, 4, 1, 42, 2, 17, 1, 1];
 
-const CORRUPT: &str = "the JKS store is truncated or corrupt; copy it again in binary mode";
+/// Why a JKS store cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum JksError {
+    #[error("the JKS store is truncated or corrupt; copy it again in binary mode")]
+    Corrupt,
+    #[error("the JKS store has more than {COUNT_MAX} entries; remove unused ones")]
+    TooManyEntries,
+    #[error("cannot open the JKS store: it was altered, or {0}")]
+    Checksum(PasswordError),
+    #[error("cannot decrypt the key {alias:?}; set `ssl.key.password` to its password")]
+    KeyPassword { alias: String },
+}
 
 pub(super) struct Entry<'a> {
     alias: &'a [u8],
@@ -42,7 +53,7 @@ pub(super) struct Entry<'a> {
 pub(super) fn entries<'a>(
     bytes: &'a [u8],
     password: &Password<'_>,
-) -> Result<Vec<Entry<'a>>, String> {
+) -> Result<Vec<Entry<'a>>, JksError> {
     let mut reader = Reader(bytes);
     let entries = reader.entries()?;
     let content = &bytes[..bytes.len() - reader.0.len()];
@@ -50,21 +61,18 @@ pub(super) fn entries<'a>(
     let is_right =
         |text: String| sha1(&[&utf16(&text), CHECKSUM_SALT, content]).as_ref() == checksum;
     if password.text.is_some() && !password.spellings().any(is_right) {
-        return Err(format!(
-            "cannot open the JKS store: it was altered, or {}",
-            password.rejected()
-        ));
+        return Err(JksError::Checksum(password.rejected()));
     }
     Ok(entries)
 }
 
 impl Entry<'_> {
     /// Returns the private key in PKCS#8, or `None` for a trusted certificate.
-    pub(super) fn private_key(&self, password: &Password<'_>) -> Result<Option<Vec<u8>>, String> {
+    pub(super) fn private_key(&self, password: &Password<'_>) -> Result<Option<Vec<u8>>, JksError> {
         let Some(key) = self.key else {
             return Ok(None);
         };
-        let protected = protected_key(key).ok_or(CORRUPT)?;
+        let protected = protected_key(key).ok_or(JksError::Corrupt)?;
         let mut spellings = password.spellings();
         let recovered = spellings.find_map(|text| recover(protected, &utf16(&text)));
         recovered.map(Some).ok_or_else(|| {
@@ -72,7 +80,7 @@ impl Entry<'_> {
                 .chars()
                 .take(80)
                 .collect();
-            format!("cannot decrypt the key {alias:?}; set `ssl.key.password` to its password")
+            JksError::KeyPassword { alias }
         })
     }
 }
@@ -113,23 +121,23 @@ fn sha1(parts: &[&[u8]]) -> Digest {
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn entries(&mut self) -> Result<Vec<Entry<'a>>, String> {
+    fn entries(&mut self) -> Result<Vec<Entry<'a>>, JksError> {
         self.take(MAGIC.len())?;
         let has_types = match self.number()? {
             1 => false,
             2 => true,
-            _ => return Err(CORRUPT.to_owned()),
+            _ => return Err(JksError::Corrupt),
         };
         (0..self.count()?).map(|_| self.entry(has_types)).collect()
     }
 
-    fn entry(&mut self, has_types: bool) -> Result<Entry<'a>, String> {
+    fn entry(&mut self, has_types: bool) -> Result<Entry<'a>, JksError> {
         let (kind, alias) = (self.number()?, self.text()?);
         self.take(size_of::<u64>())?;
         let (key, count) = match kind {
             KEY_ENTRY => (Some(self.bytes()?), self.count()?),
             TRUSTED_ENTRY => (None, 1),
-            _ => return Err(CORRUPT.to_owned()),
+            _ => return Err(JksError::Corrupt),
         };
         let certificates = (0..count).map(|_| {
             if has_types {
@@ -144,30 +152,28 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn take(&mut self, size: usize) -> Result<&'a [u8], &'static str> {
-        self.0.split_off(..size).ok_or(CORRUPT)
+    fn take(&mut self, size: usize) -> Result<&'a [u8], JksError> {
+        self.0.split_off(..size).ok_or(JksError::Corrupt)
     }
 
-    fn number(&mut self) -> Result<u32, &'static str> {
+    fn number(&mut self) -> Result<u32, JksError> {
         let bytes = self.take(4)?;
         Ok(u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
     }
 
-    fn count(&mut self) -> Result<u32, String> {
+    fn count(&mut self) -> Result<u32, JksError> {
         match self.number()? {
             count @ ..=COUNT_MAX => Ok(count),
-            _ => Err(format!(
-                "the JKS store has more than {COUNT_MAX} entries; remove unused ones"
-            )),
+            _ => Err(JksError::TooManyEntries),
         }
     }
 
-    fn text(&mut self) -> Result<&'a [u8], &'static str> {
+    fn text(&mut self) -> Result<&'a [u8], JksError> {
         let size = self.take(2)?;
         self.take(u16::from_be_bytes([size[0], size[1]]).into())
     }
 
-    fn bytes(&mut self) -> Result<&'a [u8], &'static str> {
+    fn bytes(&mut self) -> Result<&'a [u8], JksError> {
         let size = self.number()?;
         self.take(size as usize)
     }

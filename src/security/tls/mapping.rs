@@ -2,7 +2,32 @@
 
 use regex_lite::{Captures, Regex};
 
-use crate::config::regex::{Dialect, Pattern};
+use crate::config::regex::{Dialect, Pattern, PatternError};
+
+/// The first rule that cannot be parsed, counted from 1.
+#[derive(Debug, thiserror::Error)]
+#[error("rule {number} {problem}")]
+pub(super) struct InvalidRule {
+    number: usize,
+    problem: RuleError,
+}
+
+/// What is wrong with a rule.
+#[derive(Debug, thiserror::Error)]
+enum RuleError {
+    #[error(
+        "is malformed; write DEFAULT or RULE:pattern/replacement/[LU], with `\\/` for a slash in \
+         the pattern"
+    )]
+    Malformed,
+    #[error("has a pattern that cannot be used: {0}")]
+    Pattern(#[from] PatternError),
+    #[error(
+        "has an invalid replacement; write `$1` or `${{name}}` for a group of the pattern, and \
+         `\\$` for a dollar sign"
+    )]
+    Replacement,
+}
 
 /// The rules in order. The first that matches a subject applies.
 pub(super) struct Rules(Vec<Rule>);
@@ -28,12 +53,12 @@ enum Part {
 
 impl Rules {
     /// Parses `DEFAULT` and `RULE:pattern/replacement/[LU]` entries, separated by commas.
-    pub(super) fn parse(text: &str) -> Result<Rules, String> {
+    pub(super) fn parse(text: &str) -> Result<Rules, InvalidRule> {
         let is_separator = |c: char| c == ',' || c.is_whitespace();
         let (mut rest, mut rules) = (text.trim_start_matches(is_separator), Vec::new());
         while !rest.is_empty() {
             let number = rules.len() + 1;
-            let (rule, after) = rule(rest).map_err(|problem| format!("rule {number} {problem}"))?;
+            let (rule, after) = rule(rest).map_err(|problem| InvalidRule { number, problem })?;
             rules.push(rule);
             rest = after.trim_start_matches(is_separator);
         }
@@ -53,15 +78,13 @@ impl Rules {
 }
 
 /// Parses the rule at the start of `text`, and returns it with the remaining text.
-fn rule(text: &str) -> Result<(Rule, &str), String> {
-    const MALFORMED: &str = "is malformed; write DEFAULT or RULE:pattern/replacement/[LU], with \
-                             `\\/` for a slash in the pattern";
+fn rule(text: &str) -> Result<(Rule, &str), RuleError> {
     let (rule, rest) = match text.strip_prefix("DEFAULT") {
         Some(rest) => (Rule::Default, rest),
         None => {
-            let rest = text.strip_prefix("RULE:").ok_or(MALFORMED)?;
-            let (pattern, rest) = until_slash(rest).ok_or(MALFORMED)?;
-            let (replacement, rest) = until_slash(rest).ok_or(MALFORMED)?;
+            let rest = text.strip_prefix("RULE:").ok_or(RuleError::Malformed)?;
+            let (pattern, rest) = until_slash(rest).ok_or(RuleError::Malformed)?;
+            let (replacement, rest) = until_slash(rest).ok_or(RuleError::Malformed)?;
             let mut replace = Replace::new(pattern, replacement)?;
             replace.case = match rest.chars().next() {
                 Some('L') => Some(str::to_lowercase as fn(&str) -> String),
@@ -74,7 +97,7 @@ fn rule(text: &str) -> Result<(Rule, &str), String> {
     };
     match rest.trim_start().chars().next() {
         None | Some(',') => Ok((rule, rest)),
-        Some(_) => Err(MALFORMED.to_owned()),
+        Some(_) => Err(RuleError::Malformed),
     }
 }
 
@@ -91,16 +114,12 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 impl Replace {
-    fn new(pattern: &str, replacement: &str) -> Result<Replace, String> {
-        let unusable = |error| format!("has a pattern that cannot be used: {error}");
-        let pattern = Pattern::parse(pattern, Dialect::Java).map_err(unusable)?;
-        let compiled = pattern.anywhere().map_err(unusable)?;
+    fn new(pattern: &str, replacement: &str) -> Result<Replace, RuleError> {
+        let pattern = Pattern::parse(pattern, Dialect::Java)?;
+        let compiled = pattern.anywhere()?;
         Ok(Replace {
-            whole: pattern.whole().map_err(unusable)?,
-            replacement: parts(replacement, &compiled).ok_or(
-                "has an invalid replacement; write `$1` or `${name}` for a group of the pattern, \
-                 and `\\$` for a dollar sign",
-            )?,
+            whole: pattern.whole()?,
+            replacement: parts(replacement, &compiled).ok_or(RuleError::Replacement)?,
             pattern: compiled,
             case: None,
         })

@@ -2,6 +2,15 @@
 
 use crate::config::{SecurityProperties, as_java_reads};
 
+/// A password was not accepted. `key` names its setting.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PasswordError {
+    #[error("the password is wrong; correct `{key}`")]
+    Wrong { key: String },
+    #[error("a password is required; set `{key}`")]
+    Missing { key: String },
+}
+
 /// A password and the key that sets it.
 pub(super) struct Password<'a> {
     pub(super) key: String,
@@ -26,10 +35,11 @@ impl<'a> Password<'a> {
         [text.to_owned()].into_iter().chain(as_java_reads(text))
     }
 
-    pub(super) fn rejected(&self) -> String {
+    pub(super) fn rejected(&self) -> PasswordError {
+        let key = self.key.clone();
         match self.text {
-            Some(_) => format!("the password is wrong; correct `{}`", self.key),
-            None => format!("a password is required; set `{}`", self.key),
+            Some(_) => PasswordError::Wrong { key },
+            None => PasswordError::Missing { key },
         }
     }
 }

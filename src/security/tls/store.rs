@@ -15,6 +15,41 @@ const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 const KEY_PASSWORD: &str = "ssl.key.password";
 const KEY_STORE_PASSWORD: &str = "ssl.keystore.password";
 
+const CONVERT_KEY: &str =
+    "convert the key with `openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD.pem -out NEW.pem`";
+
+/// Why a store cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+enum StoreError {
+    #[error(transparent)]
+    Jks(#[from] jks::JksError),
+    #[error(transparent)]
+    Pem(#[from] pem::PemError),
+    #[error(transparent)]
+    Pkcs12(#[from] pkcs12::Pkcs12Error),
+    #[error("the value is not PEM text; it must contain a -----BEGIN line")]
+    NotPem,
+    #[error("the file is empty; write the store to it")]
+    Empty,
+    #[error(
+        "the file is neither PEM nor JKS nor complete DER-encoded PKCS#12; export it again in one \
+         of these formats"
+    )]
+    UnknownFormat,
+    #[error(
+        "JCEKS stores are not supported; convert it with `keytool -importkeystore -srckeystore {} \
+         -srcstoretype JCEKS -destkeystore {} -deststoretype PKCS12`, and set the key to the new \
+         file",
+        shell_word(.from),
+        shell_word(.to)
+    )]
+    Jceks { from: String, to: String },
+    #[error("the private key's encryption is not supported; {CONVERT_KEY}")]
+    KeyEncryption,
+    #[error("the private key's format is not supported; {CONVERT_KEY}")]
+    KeyFormat,
+}
+
 /// The content of a store.
 #[derive(Default)]
 pub(super) struct Store {
@@ -92,7 +127,7 @@ pub(super) fn trust_store(
     }
 }
 
-fn format_of(source: &Source) -> Result<Format, String> {
+fn format_of(source: &Source) -> Result<Format, StoreError> {
     let bytes = &source.bytes;
     if bytes.starts_with(&jks::MAGIC) {
         return Ok(Format::Jks);
@@ -111,27 +146,20 @@ fn format_of(source: &Source) -> Result<Format, String> {
     let text = decode_properties(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into());
     match &source.path {
         _ if text.contains(pem::BEGIN) => Ok(Format::Pem(text)),
-        None => Err("the value is not PEM text; it must contain a -----BEGIN line".to_owned()),
-        Some(_) if bytes.is_empty() => Err("the file is empty; write the store to it".to_owned()),
-        Some(_) => Err(
-            "the file is neither PEM nor JKS nor complete DER-encoded PKCS#12; export it again in \
-             one of these formats"
-                .to_owned(),
-        ),
+        None => Err(StoreError::NotPem),
+        Some(_) if bytes.is_empty() => Err(StoreError::Empty),
+        Some(_) => Err(StoreError::UnknownFormat),
     }
 }
 
-/// Returns the command that converts a JCEKS store.
-fn jceks_conversion(source: &Source) -> String {
+/// Returns the error that says how to convert a JCEKS store.
+fn jceks_conversion(source: &Source) -> StoreError {
     let from = source.path.as_deref().unwrap_or("STORE");
     let to = format!("{}.p12", from.strip_suffix(".jceks").unwrap_or(from));
-    format!(
-        "JCEKS stores are not supported; convert it with `keytool -importkeystore -srckeystore {} \
-         -srcstoretype JCEKS -destkeystore {} -deststoretype PKCS12`, and set the key to the new \
-         file",
-        shell_word(from),
-        shell_word(&to)
-    )
+    StoreError::Jceks {
+        from: from.to_owned(),
+        to,
+    }
 }
 
 fn shell_word(text: &str) -> String {
@@ -151,7 +179,7 @@ fn from_jks(
     bytes: &[u8],
     password: &Password<'_>,
     key_password: &Password<'_>,
-) -> Result<Store, String> {
+) -> Result<Store, StoreError> {
     let mut store = Store::default();
     for entry in jks::entries(bytes, password)? {
         if let Some(key) = entry.private_key(key_password)? {
@@ -165,7 +193,7 @@ fn from_jks(
 }
 
 /// Parses PEM text. Without `password`, private keys are skipped.
-fn from_pem(text: &str, password: Option<&Password<'_>>) -> Result<Store, String> {
+fn from_pem(text: &str, password: Option<&Password<'_>>) -> Result<Store, StoreError> {
     let mut store = Store {
         is_ordered: true,
         ..Store::default()
@@ -180,15 +208,15 @@ fn from_pem(text: &str, password: Option<&Password<'_>>) -> Result<Store, String
             continue;
         };
         store.keys.push(match block.label {
-            _ if block.has_legacy_encryption() => return Err(unsupported_key("encryption")),
+            _ if block.has_legacy_encryption() => return Err(StoreError::KeyEncryption),
             "PRIVATE KEY" => pkcs8(block.decode()?),
             "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(block.decode()?.into()),
             "EC PRIVATE KEY" => PrivateKeyDer::Sec1(block.decode()?.into()),
             "ENCRYPTED PRIVATE KEY" => {
                 let key = pkcs12::decrypt_key(&block.decode()?, password)?;
-                pkcs8(key.ok_or_else(|| unsupported_key("encryption"))?)
+                pkcs8(key.ok_or(StoreError::KeyEncryption)?)
             }
-            _ => return Err(unsupported_key("format")),
+            _ => return Err(StoreError::KeyFormat),
         });
     }
     Ok(store)
@@ -213,11 +241,4 @@ fn if_for_tls(block: &[u8]) -> Option<CertificateDer<'static>> {
         }
     }
     Some(certificate.to_vec().into())
-}
-
-fn unsupported_key(aspect: &str) -> String {
-    format!(
-        "the private key's {aspect} is not supported; convert the key with `openssl pkcs8 -topk8 \
-         -v2 aes-256-cbc -in OLD.pem -out NEW.pem`"
-    )
 }
