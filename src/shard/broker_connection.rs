@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::core::Core;
-use crate::client::{BrokerAddress, ClientOptions, ClientSecurity, Connection};
+use crate::client::{BrokerAddress, ClientError, ClientOptions, ClientSecurity, Connection};
 use crate::types::NodeId;
 
 /// The client ID of brokers, for which their peers reserve request memory.
@@ -17,16 +17,42 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// `ShardPlan` unwind-safe, as it was released; the value never changes once it is set.
 pub(super) type InterBrokerSecurity = Arc<AssertUnwindSafe<OnceLock<ClientSecurity>>>;
 
+/// Why a call to another broker has no result.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BrokerCallError {
+    #[error("it does not advertise the listener {listener} (inter.broker.listener.name)")]
+    NoListener { listener: String },
+    #[error("this node has not joined its cluster")]
+    NotJoined,
+    #[error(
+        "the process at {address} is not the registered broker {node_id}; check the host name and \
+         advertised.listeners"
+    )]
+    WrongProcess {
+        address: BrokerAddress,
+        node_id: NodeId,
+    },
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("the response omits the partition")]
+    MissingPartition,
+    #[error("the broker is fenced, or this one is stopping")]
+    Abandoned,
+}
+
 impl Core {
-    pub(super) async fn connect_to_broker(&self, node_id: NodeId) -> Result<Connection, String> {
+    pub(super) async fn connect_to_broker(
+        &self,
+        node_id: NodeId,
+    ) -> Result<Connection, BrokerCallError> {
         let listener = &self.replication.config.inter_broker_listener;
         let image = self.image();
         let endpoint = image.broker(node_id).and_then(|broker| {
             let mut endpoints = broker.endpoints.iter();
             endpoints.find(|it| it.listener.eq_ignore_ascii_case(listener))
         });
-        let endpoint = endpoint.ok_or_else(|| {
-            format!("it does not advertise the listener {listener} (inter.broker.listener.name)")
+        let endpoint = endpoint.ok_or_else(|| BrokerCallError::NoListener {
+            listener: listener.to_string(),
         })?;
         let address = BrokerAddress {
             host: endpoint.host.to_string(),
@@ -39,16 +65,12 @@ impl Core {
             ..ClientOptions::default()
         };
         let security = self.inter_broker.get();
-        let security = security.ok_or("this node has not joined its cluster")?;
-        let connection = Connection::open_with(&self.reactor, &address, &options, security).await;
-        let connection = connection.map_err(|error| error.to_string())?;
+        let security = security.ok_or(BrokerCallError::NotJoined)?;
+        let connection = Connection::open_with(&self.reactor, &address, &options, security).await?;
         // A broker reports its broker epoch there, which no other registration has.
         let expected = self.image().broker(node_id).map(|it| it.broker_epoch);
         if expected != Some(connection.features_epoch()) {
-            return Err(format!(
-                "the process at {address} is not the registered broker {node_id}; check the host \
-                 name and advertised.listeners"
-            ));
+            return Err(BrokerCallError::WrongProcess { address, node_id });
         }
         Ok(connection)
     }

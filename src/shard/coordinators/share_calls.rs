@@ -24,6 +24,7 @@ use crate::protocol::latest::{ReadShareGroupStateSummaryRequest, WriteShareGroup
 use crate::protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
 };
+use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Shard;
 use crate::shard::transactions::links::{LinkCall, Links};
 use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, TopicIdPartition};
@@ -245,7 +246,7 @@ async fn run_task(shard: Shard, host: Rc<Host<GroupCoordinator>>, task: ShareTas
     });
 }
 
-type Sending = Task<Result<Vec<StateOutcome>, String>>;
+type Sending = Task<Result<Vec<StateOutcome>, BrokerCallError>>;
 
 /// Sends calls of one kind and group as one request.
 type Sender = fn(&Reactor, Connection, StrBytes, ByTopic<ShareStateCall>) -> Sending;
@@ -259,12 +260,11 @@ fn send<R: StateApi>(
     let request = R::of_calls(group_id, calls);
     reactor.spawn(async move {
         // A node of the previous release has only version 0.
-        let version = connection.version_of::<R>(i16::MAX);
-        let version = version.map_err(|error| error.to_string())?;
+        let version = connection.version_of::<R>(i16::MAX)?;
         let response = connection
             .call_within(version, &request, REQUEST_TIMEOUT)
             .await;
-        response.map(R::outcomes).map_err(|error| error.to_string())
+        Ok(R::outcomes(response?))
     })
 }
 
@@ -295,7 +295,7 @@ impl LinkCall for ShareStateRequest {
         reactor: &Reactor,
         connection: &Connection,
         calls: Vec<Self>,
-    ) -> Result<Vec<StateOutcome>, String> {
+    ) -> Result<Vec<StateOutcome>, BrokerCallError> {
         let mut outcomes: Vec<StateOutcome> =
             vec![Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE.into()); calls.len()];
         let (mut parts, mut batch_count) = (BTreeMap::new(), 0);

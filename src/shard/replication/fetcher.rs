@@ -19,6 +19,7 @@ use crate::io::Notify;
 use crate::protocol::messages::fetch_request::ReplicaState;
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::{Api, from_uuid};
+use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{KafkaErrorCode, Monotonic, NodeId, TopicIdPartition};
@@ -39,6 +40,17 @@ const BACKOFF_MIN: Duration = Duration::from_millis(2);
 
 /// An error is logged when it has occurred this many times in a row.
 const LOGGED_FAILURE: u32 = 30;
+
+/// Why a whole Fetch request failed.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error(transparent)]
+    Call(#[from] BrokerCallError),
+    #[error("{peer} does not support Fetch v{FETCH_VERSION_MIN}")]
+    OldLeader { peer: String },
+    #[error("{0}")]
+    Rejected(KafkaErrorCode),
+}
 
 #[derive(Default)]
 pub(super) struct Fetchers(RefCell<BTreeMap<NodeId, Rc<Fetcher>>>);
@@ -179,7 +191,7 @@ async fn run(core: Rc<Core>, fetcher: Rc<Fetcher>) {
     fetchers.borrow_mut().remove(&fetcher.leader_id);
 }
 
-async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<(), String> {
+async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<(), RoundError> {
     let Some((connection, version)) = link.connection.clone() else {
         link.connection = Some(connect(core, fetcher.leader_id).await?);
         return Ok(());
@@ -203,11 +215,11 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
         link.session.restart();
         return Ok(());
     };
-    let response = response.map_err(|error| error.to_string())?;
+    let response = response.map_err(BrokerCallError::from)?;
     fetcher.heard_at.set(core.reactor.now());
     match KafkaErrorCode::from_code(response.error_code).narrowed() {
         KafkaErrorCode::NONE => link.session.responded(response.session_id),
-        error => return Err(error.to_string()),
+        error => return Err(RoundError::Rejected(error)),
     }
     let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
     let has_diverged = partitions.any(|it| it.diverging_epoch.end_offset >= 0);
@@ -224,14 +236,13 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
     Ok(())
 }
 
-async fn connect(core: &Core, leader_id: NodeId) -> Result<(Connection, i16), String> {
+async fn connect(core: &Core, leader_id: NodeId) -> Result<(Connection, i16), RoundError> {
     let connection = core.connect_to_broker(leader_id).await?;
     match connection.api_version(Api::Fetch, FETCH_VERSION_MAX) {
         Ok(version @ FETCH_VERSION_MIN..) => Ok((connection, version)),
-        _ => Err(format!(
-            "{} does not support Fetch v{FETCH_VERSION_MIN}",
-            connection.peer()
-        )),
+        _ => Err(RoundError::OldLeader {
+            peer: connection.peer().to_string(),
+        }),
     }
 }
 

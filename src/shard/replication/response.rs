@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::fetcher::Followed;
 use super::session::Position;
+use crate::log::{LogError, ReplicateError};
 use crate::log_state::ProducerState;
 use crate::metrics::ShardCounter;
 use crate::partition::truncation_point;
@@ -15,7 +16,37 @@ use crate::protocol::messages::fetch_response::PartitionData;
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::tiering;
-use crate::types::{KafkaErrorCode, Offset};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Offset};
+
+/// Why a follower did not apply its part of a response. It fetches again after a pause.
+#[derive(Debug, thiserror::Error)]
+enum ApplyError {
+    #[error("the leader responded with {0}")]
+    Rejected(KafkaErrorCode),
+    #[error("the leader reports a divergence at offset {leader_end}")]
+    Divergence { leader_end: Offset },
+    #[error(
+        "the leader does not know leader epoch {0}; if the cluster's metadata was restored from a \
+         backup, stop this broker and move the partition's directory away"
+    )]
+    UnknownEpoch(LeaderEpoch),
+    #[error("the leader's response has no new batch")]
+    NoNewBatch,
+    #[error("the leader has changed")]
+    LeaderChanged,
+    #[error("its log directory is full")]
+    DirectoryFull,
+    #[error("its log directory has failed")]
+    DirectoryFailed,
+    #[error("it waits for its producer state from the object store")]
+    Seeding,
+    #[error("cannot save the records that the leader lacks: {0}")]
+    Quarantine(LogError),
+    #[error(transparent)]
+    Append(#[from] ReplicateError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
 
 /// One partition of a response, and what was asked for.
 pub(super) struct Fetched {
@@ -62,7 +93,7 @@ async fn change_log(
     followed: &Rc<Followed>,
     position: Position,
     data: PartitionData,
-) -> Result<(), String> {
+) -> Result<(), ApplyError> {
     let replica = &followed.replica;
     match KafkaErrorCode::from_code(data.error_code).narrowed() {
         KafkaErrorCode::NONE => {}
@@ -75,15 +106,13 @@ async fn change_log(
             ))
             .await;
         }
-        error => return Err(format!("the leader responded with {error}")),
+        error => return Err(ApplyError::Rejected(error)),
     }
     if data.diverging_epoch.end_offset >= 0 {
         let (epoch, leader_end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
         let end = truncation_point(&replica.log().state(), epoch, leader_end);
         if end >= position.offset {
-            return Err(format!(
-                "the leader reports a divergence at offset {leader_end}"
-            ));
+            return Err(ApplyError::Divergence { leader_end });
         }
         // The high watermark lags, so an unclean leader may lack committed records above it.
         let is_unclean = core
@@ -115,11 +144,10 @@ async fn change_log(
         replica.follower_progressed(core);
         // The leader deletes only committed records, so its start is below its high watermark.
         let start = data.log_start_offset.min(written_end);
-        let raised = Box::pin(replica.log().raise_log_start(start)).await;
-        raised.map_err(|error| error.to_string())?;
+        Box::pin(replica.log().raise_log_start(start)).await?;
     }
     if is_full {
-        return Err("its log directory is full".to_owned());
+        return Err(ApplyError::DirectoryFull);
     }
     Ok(())
 }
@@ -129,10 +157,10 @@ async fn append(
     replica: &Replica,
     position: Position,
     records: Bytes,
-) -> Result<(), String> {
+) -> Result<(), ApplyError> {
     let log = replica.log();
     if !log.takes_batches() {
-        return Err("its log directory has failed".to_owned());
+        return Err(ApplyError::DirectoryFailed);
     }
     if core.replication.config.fetches_by_rack {
         // The tail cache keeps the response, as it keeps a Produce request.
@@ -143,8 +171,8 @@ async fn append(
     let will_restart = |offset| lower_high_watermark(replica, offset);
     let now = core.reactor.recent_wall_clock();
     let appended = log.append_replicated(records, now, is_wanted, will_restart);
-    match appended.await.map_err(|error| error.to_string())? {
-        0 if is_wanted() => Err("the leader's response has no new batch".to_owned()),
+    match appended.await? {
+        0 if is_wanted() => Err(ApplyError::NoNewBatch),
         size => {
             core.metrics
                 .count(ShardCounter::ReplicatedBytes, size as u64);
@@ -164,15 +192,11 @@ async fn out_of_range(
     followed: &Rc<Followed>,
     at: Position,
     leader_start: Offset,
-) -> Result<(), String> {
+) -> Result<(), ApplyError> {
     let replica = &followed.replica;
     let is_empty = at.log_start_offset == at.offset;
     if leader_start < 0 || (at.offset >= leader_start && !is_empty) {
-        return Err(format!(
-            "the leader does not know leader epoch {}; if the cluster's metadata was restored from \
-             a backup, stop this broker and move the partition's directory away",
-            at.last_epoch
-        ));
+        return Err(ApplyError::UnknownEpoch(at.last_epoch));
     }
     if !replica.tier.is_enabled() || leader_start == 0 {
         return restart_at_leader(replica, leader_start, ProducerState::default()).await;
@@ -181,7 +205,7 @@ async fn out_of_range(
         let seeding = seed(Rc::clone(core), Rc::clone(followed), at, leader_start);
         core.reactor.spawn(seeding).detach();
     }
-    Err("it waits for its producer state from the object store".to_owned())
+    Err(ApplyError::Seeding)
 }
 
 /// Restarts a tiered replica with the producers at `offset`. The download is no operation, because
@@ -207,7 +231,7 @@ async fn restart_at_leader(
     replica: &Replica,
     offset: Offset,
     producers: ProducerState,
-) -> Result<(), String> {
+) -> Result<(), ApplyError> {
     let from = replica.log().state().log_end_offset;
     tracing::info!(partition = %replica.log().partition(), from, to = offset,
         "restarting the replica at the leader's log start offset");
@@ -218,24 +242,26 @@ async fn restart(
     replica: &Replica,
     offset: Offset,
     producers: ProducerState,
-) -> Result<(), String> {
+) -> Result<(), ApplyError> {
     let start = replica.log().state().log_start_offset;
     replica.role.update(|it| it.truncated(start.min(offset)));
-    let restarted = replica.log().restart_with(offset, producers).await;
-    restarted.map_err(|error| error.to_string())?;
+    replica.log().restart_with(offset, producers).await?;
     replica.role.update(|it| it.restarted(offset));
     replica.log().set_high_watermark(offset);
     Ok(())
 }
 
 /// Saves the records from `end` on, which may be committed. They stay in the log on an error.
-async fn quarantine_committed(replica: &Replica, at: Position, end: Offset) -> Result<(), String> {
+async fn quarantine_committed(
+    replica: &Replica,
+    at: Position,
+    end: Offset,
+) -> Result<(), ApplyError> {
     let (log, topic_id) = (replica.log(), replica.partition().topic_id);
     let saved = log.save_records(end, topic_id, at.leader_epoch).await;
-    let path =
-        saved.map_err(|error| format!("cannot save the records that the leader lacks: {error}"))?;
+    let path = saved.map_err(ApplyError::Quarantine)?;
     if !replica.role.follows_in(at.leader_epoch) {
-        return Err("the leader has changed".to_owned());
+        return Err(ApplyError::LeaderChanged);
     }
     let high_watermark = replica.high_watermark();
     let verb = if end < high_watermark {
@@ -252,7 +278,7 @@ async fn quarantine_committed(replica: &Replica, at: Position, end: Offset) -> R
 }
 
 /// Removes the records from `end` on, which the leader does not have.
-async fn truncate(replica: &Replica, end: Offset) -> Result<(), String> {
+async fn truncate(replica: &Replica, end: Offset) -> Result<(), ApplyError> {
     let log = replica.log();
     let start = log.state().log_start_offset;
     if end < start && replica.tier.is_enabled() {
@@ -266,7 +292,7 @@ async fn truncate(replica: &Replica, end: Offset) -> Result<(), String> {
     }
     lower_high_watermark(replica, end);
     // A batch that contains `end` goes as a whole.
-    let end = log.truncate_to(end).await.map_err(|it| it.to_string())?;
+    let end = log.truncate_to(end).await?;
     lower_high_watermark(replica, end);
     Ok(())
 }

@@ -23,6 +23,7 @@ use crate::protocol::messages::ProduceRequest;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::to_uuid;
 use crate::shard::TopicView;
+use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::{Core, Shard};
 use crate::shard::hanging_disk::HANGS_AFTER;
 use crate::shard::message::ProduceItem;
@@ -306,7 +307,7 @@ impl LinkCall for ProduceCall {
         reactor: &Reactor,
         connection: &Connection,
         calls: Vec<Self>,
-    ) -> Result<Vec<i16>, String> {
+    ) -> Result<Vec<i16>, BrokerCallError> {
         let mut tasks = Vec::with_capacity(calls.len());
         for ProduceCall { partition, records } in calls {
             let data = PartitionProduceData::default()
@@ -328,10 +329,10 @@ impl LinkCall for ProduceCall {
         }
         let mut codes = Vec::with_capacity(tasks.len());
         for task in tasks {
-            let response = task.await.map_err(|error| error.to_string())?;
+            let response = task.await?;
             let topic = response.responses.first();
             let result = topic.and_then(|it| it.partition_responses.first());
-            codes.push(result.ok_or("the response omits the partition")?.error_code);
+            codes.push(result.ok_or(BrokerCallError::MissingPartition)?.error_code);
         }
         Ok(codes)
     }

@@ -9,6 +9,7 @@ use crate::partition::{Isolation, OffsetSpec};
 use crate::protocol::StrBytes;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Shard;
 use crate::shard::message::ListOffsetsItem;
 use crate::shard::transactions::links::LinkCall;
@@ -74,7 +75,7 @@ impl LinkCall for EndOffsetCall {
         _: &Reactor,
         connection: &Connection,
         calls: Vec<Self>,
-    ) -> Result<Vec<Offset>, String> {
+    ) -> Result<Vec<Offset>, BrokerCallError> {
         // ListOffsets rejects a partition that is listed twice.
         let mut wanted: BTreeMap<&str, BTreeSet<PartitionIndex>> = BTreeMap::new();
         for call in &calls {
@@ -94,7 +95,7 @@ impl LinkCall for EndOffsetCall {
             .with_replica_id(CONSUMER_REPLICA_ID)
             .with_topics(topics.collect());
         let response = connection.call_within(LIST_OFFSETS_VERSION, &request, TIMEOUT);
-        let response = response.await.map_err(|error| error.to_string())?;
+        let response = response.await?;
         let mut ends = BTreeMap::new();
         for topic in &response.topics {
             for it in topic.partitions.iter().filter(|it| it.error_code == 0) {

@@ -509,7 +509,7 @@ async fn format_directory(
         );
         return Err(Trouble::Mistake(ShardError::directory(path, what)));
     }
-    sync_ancestors(disk, path).await.map_err(fail)?;
+    sync_ancestors(disk, path).await.map_err(Trouble::Disk)?;
     let text = match membership.has_cluster_format {
         true => properties.encode_for_cluster(&membership.first_quorum),
         false => properties.encode(),
@@ -523,7 +523,7 @@ async fn format_directory(
 
 /// Makes the directory's own name durable, and those of the directories above it: any of them may
 /// just have been made. A power cut would take the directory with all that is in it.
-async fn sync_ancestors(disk: &Disk, path: &Path) -> Result<(), String> {
+async fn sync_ancestors(disk: &Disk, path: &Path) -> Result<(), ShardError> {
     for ancestor in path.ancestors().skip(1) {
         // A relative path ends with an empty one.
         let ancestor = match ancestor.as_os_str().is_empty() {
@@ -536,9 +536,8 @@ async fn sync_ancestors(disk: &Disk, path: &Path) -> Result<(), String> {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
             Err(error) => {
                 let ancestor = ancestor.display();
-                return Err(format!(
-                    "cannot sync its parent directory {ancestor}: {error}"
-                ));
+                let cause = format!("cannot sync its parent directory {ancestor}: {error}");
+                return Err(ShardError::directory(path, cause));
             }
         }
     }

@@ -10,15 +10,24 @@ use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::types::Offset;
 
+/// Why the producer state is unavailable.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::shard) enum SeedError {
+    #[error("this broker has no store")]
+    NoStore,
+    #[error(transparent)]
+    Read(RemoteError),
+}
+
 /// Returns the producers at `offset`. There are none unless a remote segment ends there: otherwise
-/// the earlier records have been deleted, or are another cluster's. The error is a reason to log.
+/// the earlier records have been deleted, or are another cluster's.
 pub(in crate::shard) async fn producers_at(
     core: &Core,
     replica: &Replica,
     offset: Offset,
-) -> Result<ProducerState, String> {
+) -> Result<ProducerState, SeedError> {
     let (store, policy) = (core.tiering.store.as_ref(), replica.tier.policy());
-    let (store, policy) = store.zip(policy).ok_or("this broker has no store")?;
+    let (store, policy) = store.zip(policy).ok_or(SeedError::NoStore)?;
     let descriptor = replica.descriptor(&policy);
     let keys = PartitionKeys::new(&descriptor.directory, replica.partition().partition);
     let read = read(store, &keys, descriptor.generation, offset).await;
@@ -28,7 +37,7 @@ pub(in crate::shard) async fn producers_at(
             tracing::warn!(partition = %replica.log().partition(), %error,
                 "the replica cannot start until it has read its producer state from the store");
         }
-        error.to_string()
+        SeedError::Read(error)
     })
 }
 

@@ -13,6 +13,7 @@ use kafka_protocol::protocol::Request;
 
 use crate::client::Connection;
 use crate::io::{Notify, OneshotReceiver, OneshotSender, Reactor, oneshot};
+use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Core;
 use crate::types::NodeId;
 
@@ -48,7 +49,7 @@ pub(in crate::shard) trait LinkCall: Sized + 'static {
         reactor: &Reactor,
         connection: &Connection,
         calls: Vec<Self>,
-    ) -> Result<Vec<Self::Outcome>, String>;
+    ) -> Result<Vec<Self::Outcome>, BrokerCallError>;
 }
 
 impl<C: PeerCall> LinkCall for C {
@@ -58,10 +59,10 @@ impl<C: PeerCall> LinkCall for C {
         _: &Reactor,
         connection: &Connection,
         calls: Vec<C>,
-    ) -> Result<Vec<<C as PeerCall>::Outcome>, String> {
+    ) -> Result<Vec<<C as PeerCall>::Outcome>, BrokerCallError> {
         let request = C::request(calls);
         let response = connection.call_within(C::VERSION, &request, C::TIMEOUT);
-        let response = response.await.map_err(|error| error.to_string())?;
+        let response = response.await?;
         Ok(C::outcomes(response))
     }
 }
@@ -175,7 +176,7 @@ impl<C: LinkCall> Link<C> {
         core: &Core,
         connection: &mut Option<Connection>,
         calls: Vec<C>,
-    ) -> Result<Vec<C::Outcome>, String> {
+    ) -> Result<Vec<C::Outcome>, BrokerCallError> {
         let connection = match connection.take().filter(|it| it.ended().is_none()) {
             Some(open) => connection.insert(open),
             None => connection.insert(core.connect_to_broker(self.node_id).await?),
@@ -184,11 +185,11 @@ impl<C: LinkCall> Link<C> {
     }
 
     /// Ends when a response is no longer worth waiting for.
-    async fn given_up<T>(&self, core: &Core) -> Result<T, String> {
+    async fn given_up<T>(&self, core: &Core) -> Result<T, BrokerCallError> {
         loop {
             core.reactor.sleep(FENCING_CHECK_INTERVAL).await;
             if self.is_stopped.get() || !core.image().is_unfenced(self.node_id) {
-                return Err("the broker is fenced, or this one is stopping".to_owned());
+                return Err(BrokerCallError::Abandoned);
             }
         }
     }
