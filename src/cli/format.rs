@@ -19,7 +19,7 @@ use crate::config::{BrokerConfig, InitialVoters};
 use crate::io::{self, ReactorOptions};
 use crate::log_state::FirstQuorum;
 use crate::shard::{FormatOutcome, Shard};
-use crate::types::TopicId;
+use crate::types::{Release, TopicId};
 
 const CLUSTER_ID_SIZE_MAX: usize = 1024;
 
@@ -64,8 +64,8 @@ pub(super) struct FormatArgs {
     /// read it; pass the same on every controller [default: 4.4]
     #[arg(short, long, value_name = "VERSION", value_parser = FeatureLevel::parse_release)]
     release_version: Option<FeatureLevel>,
-    /// Set metadata.version like --release-version, or check the level of another feature
-    /// (repeatable)
+    /// Set metadata.version like --release-version, set ringlog.version (with 0, Ringlog 0.3.0 can
+    /// read the metadata), or check the level of another feature (repeatable)
     #[arg(short, long, value_name = "FEATURE=LEVEL", value_parser = FeatureLevel::parse)]
     feature: Vec<FeatureLevel>,
 }
@@ -181,8 +181,10 @@ impl FormatArgs {
             ..ReactorOptions::default()
         };
         let inputs = (config.clone(), member_of.cloned(), credentials);
-        let mut levels = self.release_version.iter().chain(&self.feature);
-        let is_previous = levels.any(|it| it.is_for_previous_release());
+        let levels = self.release_version.iter().chain(&self.feature);
+        let release = levels
+            .map(|it| it.release())
+            .fold(Release::CURRENT, Release::min);
         let skips_kafkas = self.ignore_formatted;
         let shards = io::start(options, move |reactor| {
             let (config, member_of, credentials) = inputs.clone();
@@ -190,13 +192,8 @@ impl FormatArgs {
                 if skips_kafkas && Shard::is_formatted_by_kafka(&reactor, &config).await? {
                     return Ok(None);
                 }
-                let outcome = Shard::format_as(
-                    &reactor,
-                    &config,
-                    member_of.as_ref(),
-                    &credentials,
-                    is_previous,
-                );
+                let outcome =
+                    Shard::format_as(&reactor, &config, member_of.as_ref(), &credentials, release);
                 outcome.await.map(Some)
             }
         })?;
@@ -267,7 +264,7 @@ fn report(
                  `ringlog cluster features` shows the levels"
             )
         } else {
-            level.report(option, outcome.starts_finalized)
+            level.report(option, outcome.first_release)
         });
     }
     lines

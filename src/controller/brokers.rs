@@ -3,22 +3,21 @@
 use super::machine::Controller;
 use super::request::{BaseDecision, ControllerResponse};
 use crate::metadata::{FeatureRecord, MetadataRecord, RegisterBroker};
-use crate::protocol::METADATA_LEVEL;
-use crate::types::KafkaErrorCode;
+use crate::types::{KafkaErrorCode, Release};
 
 /// The first batch of an empty metadata log.
 pub fn bootstrap_records() -> Vec<MetadataRecord> {
-    bootstrap_records_at(METADATA_LEVEL)
+    bootstrap_records_at(Release::CURRENT)
 }
 
-/// Like [`bootstrap_records`], for any metadata version.
-pub(crate) fn bootstrap_records_at(level: i16) -> Vec<MetadataRecord> {
+/// Like [`bootstrap_records`], with the feature levels of `release`.
+pub(crate) fn bootstrap_records_at(release: Release) -> Vec<MetadataRecord> {
     let kraft = FeatureRecord {
         name: "kraft.version".into(),
         level: 1,
     };
-    let features = [kraft, FeatureRecord::metadata_version(level)];
-    features.map(MetadataRecord::Feature).into()
+    let features = std::iter::once(kraft).chain(FeatureRecord::finalizing(release));
+    features.map(MetadataRecord::Feature).collect()
 }
 
 impl Controller {

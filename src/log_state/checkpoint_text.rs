@@ -7,11 +7,10 @@ use super::FormatError;
 use super::first_quorum::FirstQuorum;
 use super::format_version::{
     CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FIRST_LEVEL_KEY, FORMAT_KEY, INITIAL_FORMAT_VERSION,
-    JOURNAL_FORMAT_VERSION, PREVIOUS_LEVEL, RELEASE, RELEASE_KEY, data_format_version, has_journal,
-    value_under,
+    JOURNAL_FORMAT_VERSION, RELEASE, RELEASE_KEY, data_format_version, has_journal, value_under,
 };
 use crate::config::properties;
-use crate::types::{DirectoryId, NodeId, Offset, TopicId, TopicPartition};
+use crate::types::{DirectoryId, NodeId, Offset, Release, TopicId, TopicPartition};
 
 /// The text of a per-directory checkpoint (`recovery-point-offset-checkpoint`,
 /// `log-start-offset-checkpoint`, `replication-offset-checkpoint`).
@@ -190,10 +189,11 @@ impl MetaProperties {
         MetaProperties::rewrite(text, data_format, has_journal, first_level)
     }
 
-    /// Returns `text` with the previous release's metadata version as the initial one.
-    pub(crate) fn for_previous_release(text: &str) -> Result<String, FormatError> {
+    /// Returns `text` with an earlier release's metadata version as the initial one.
+    pub(crate) fn for_release(text: &str, release: Release) -> Result<String, FormatError> {
         let format = data_format_version(text)?;
-        MetaProperties::rewrite(text, format, has_journal(text), Some(PREVIOUS_LEVEL))
+        let level = release.metadata_level().to_string();
+        MetaProperties::rewrite(text, format, has_journal(text), Some(&level))
     }
 
     fn rewrite(

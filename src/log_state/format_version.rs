@@ -1,6 +1,7 @@
 //! Which version of our own formats a log directory is in.
 
 use super::FormatError;
+use crate::types::Release;
 
 /// The highest version that this release reads and writes. It increases with any change on disk
 /// that the previous release would misread. Lower versions always open (`tests/data/` has samples).
@@ -30,9 +31,8 @@ pub(super) const FORMAT_KEY: &str = "ringlog.format";
 pub(super) const RELEASE_KEY: &str = "ringlog.release";
 pub(super) const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// The key and value with which `ringlog format` asks for metadata that release 0.2.0 can read.
+/// The key with which `ringlog format` asks for this metadata version and no `ringlog.version`.
 pub(super) const FIRST_LEVEL_KEY: &str = "ringlog.initial.metadata.version";
-pub(super) const PREVIOUS_LEVEL: &str = "27";
 
 /// The version that a `meta.properties` names, whatever else is in it. `None`: it was formatted by
 /// Kafka, or by us before there was the key.
@@ -55,20 +55,24 @@ pub(crate) fn has_journal(meta_properties: &str) -> bool {
     format_version(meta_properties) == Ok(Some(JOURNAL_FORMAT_VERSION))
 }
 
-/// Returns whether an older release of Ringlog, and not Kafka, wrote a `meta.properties`.
-pub(crate) fn is_from_older_release(meta_properties: &str) -> bool {
+/// Returns the release of Ringlog that wrote a `meta.properties`, unless Kafka did.
+pub(crate) fn writing_release(meta_properties: &str) -> Option<Release> {
     let numbers = |release: &str| -> Vec<u32> {
         let parts = release.split(['.', '-']);
         parts.map_while(|part| part.parse().ok()).collect()
     };
+    let written = numbers(value_under(RELEASE_KEY, meta_properties).unwrap_or_default());
+    let mut releases = Release::ALL.into_iter();
+    let release = releases.rfind(|it| numbers(it.name()) <= written);
     matches!(format_version(meta_properties), Ok(Some(..=FORMAT_VERSION)))
-        && value_under(RELEASE_KEY, meta_properties).is_none_or(|it| numbers(it) < numbers(RELEASE))
+        .then(|| release.unwrap_or(Release::V0_2))
 }
 
-/// Returns whether a directory was formatted by or for the previous release.
-pub(crate) fn is_for_previous_release(meta_properties: &str) -> bool {
-    is_from_older_release(meta_properties)
-        || value_under(FIRST_LEVEL_KEY, meta_properties) == Some(PREVIOUS_LEVEL)
+/// Returns the release by which or for which a directory was formatted.
+pub(crate) fn first_release(meta_properties: &str) -> Release {
+    let level = value_under(FIRST_LEVEL_KEY, meta_properties).and_then(|it| it.parse().ok());
+    let wanted = level.map_or(Release::CURRENT, |level| Release::with_levels(level, 0));
+    wanted.min(writing_release(meta_properties).unwrap_or(Release::CURRENT))
 }
 
 pub(super) fn value_under<'a>(wanted: &str, meta_properties: &'a str) -> Option<&'a str> {
@@ -93,6 +97,22 @@ fn version_under(wanted: &str, meta_properties: &str) -> Result<Option<u32>, For
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directory_starts_with_the_oldest_release_that_it_names() {
+        for (release, level, expected) in [
+            ("", "", Release::V0_2),
+            ("0.3.0", "", Release::V0_3),
+            ("0.3.0", "27", Release::V0_2),
+            (RELEASE, "33", Release::V0_3),
+            (RELEASE, "", Release::CURRENT),
+            ("0.10.1", "", Release::CURRENT),
+        ] {
+            let text =
+                format!("{FORMAT_KEY}=3\n{RELEASE_KEY}={release}\n{FIRST_LEVEL_KEY}={level}");
+            assert_eq!(first_release(&text), expected, "{text}");
+        }
+    }
 
     #[test]
     fn the_version_is_found_wherever_it_stands() {

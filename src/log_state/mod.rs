@@ -41,8 +41,8 @@ pub use checkpoint_text::{
 pub use error::FormatError;
 pub(crate) use first_quorum::FirstQuorum;
 pub(crate) use format_version::{
-    CLUSTER_FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
-    is_for_previous_release, is_from_older_release,
+    CLUSTER_FORMAT_VERSION, SINGLE_NODE_FORMAT_VERSION, data_format_version, first_release,
+    has_journal, writing_release,
 };
 pub use format_version::{FORMAT_VERSION, format_version};
 pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};

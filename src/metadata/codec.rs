@@ -21,7 +21,7 @@ use super::record::{
     GroupConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, RegisterBroker,
     RemoveTopicRecord, TopicRecord,
 };
-use crate::types::{DirectoryId, TopicId};
+use crate::types::{DirectoryId, Release, TopicId};
 
 const FRAME_VERSION: u8 = 1;
 
@@ -31,9 +31,15 @@ const RECORD_VERSION: u64 = 0;
 /// Of a partition with directories.
 const PARTITION_VERSION_DIRECTORIES: u64 = 1;
 
-/// Of the feature record that finalizes an upgrade. It has the fields of version 0. Release 0.2.0
-/// ignores the metadata version, but stops at a record version that it does not know.
-const FEATURE_VERSION_FINALIZED: u64 = 1;
+/// Returns the version of a feature record that finalizes `release`. All have the same fields. An
+/// earlier release ignores the level, but stops at a record version that it does not know.
+fn feature_version(release: Release) -> u64 {
+    match release {
+        Release::V0_2 => RECORD_VERSION,
+        Release::V0_3 => 1,
+        Release::V0_4 => 2,
+    }
+}
 
 const TOPIC: u64 = 1;
 const PARTITION: u64 = 2;
@@ -94,11 +100,7 @@ impl MetadataRecord {
                 out.broker(record);
             }
             MetadataRecord::Feature(record) => {
-                if record.finalizes_upgrade() {
-                    out.kind_and_version(FEATURE, FEATURE_VERSION_FINALIZED);
-                } else {
-                    out.kind(FEATURE);
-                }
+                out.kind_and_version(FEATURE, feature_version(record.release()));
                 out.string(&record.name);
                 out.signed(i64::from(record.level));
             }
@@ -167,7 +169,7 @@ fn decode<'a, T>(
     let version = input.unsigned()?;
     let known = match kind {
         PARTITION => PARTITION_VERSION_DIRECTORIES,
-        FEATURE => FEATURE_VERSION_FINALIZED,
+        FEATURE => feature_version(Release::CURRENT),
         _ => RECORD_VERSION,
     };
     if version > known {

@@ -1,20 +1,24 @@
-//! Whether nodes of the previous release may still have to read what this node writes.
+//! Which releases may still have to read what this node writes.
 
 use super::image::MetadataImage;
 use super::record::FeatureRecord;
 use crate::config::{Overrides, previous_release};
-use crate::protocol::{METADATA_VERSION, PREVIOUS_METADATA_LEVEL};
+use crate::protocol::{METADATA_VERSION, RINGLOG_VERSION};
+use crate::types::Release;
 
 impl MetadataImage {
-    /// Whether records, settings and messages that the previous release rejects may be used.
-    pub(crate) fn is_upgrade_finalized(&self) -> bool {
-        let level = self.features().get(METADATA_VERSION);
-        level.is_none_or(|level| *level > PREVIOUS_METADATA_LEVEL)
+    /// Returns the newest release whose records, settings and messages may be used.
+    pub(crate) fn finalized_release(&self) -> Release {
+        let level = |name| self.features().get(name).copied();
+        Release::with_levels(
+            level(METADATA_VERSION).unwrap_or(Release::CURRENT.metadata_level()),
+            level(RINGLOG_VERSION).unwrap_or(0),
+        )
     }
 
-    /// Fails with a message for the client until then. `what` begins a sentence.
-    pub(crate) fn check_finalized(&self, what: &str) -> Result<(), String> {
-        if self.is_upgrade_finalized() {
+    /// Fails with a message for the client until `release` is finalized. `what` begins a sentence.
+    pub(crate) fn check_finalized(&self, release: Release, what: &str) -> Result<(), String> {
+        if self.finalized_release() >= release {
             return Ok(());
         }
         Err(format!(
@@ -29,27 +33,36 @@ impl MetadataImage {
         current: &Overrides,
         wanted: &Overrides,
     ) -> Result<(), String> {
-        if self.is_upgrade_finalized() {
-            return Ok(());
+        for (name, value) in wanted {
+            if current.get(name) != Some(value) {
+                let (release, what) = previous_release::requirement(name, value);
+                self.check_finalized(release, &what)?;
+            }
         }
-        let changed = wanted
-            .iter()
-            .filter(|(name, value)| current.get(*name) != Some(*value));
-        let mut obstacles =
-            changed.filter_map(|(name, value)| previous_release::obstacle(name, value));
-        obstacles.try_for_each(|what| self.check_finalized(&what))
+        Ok(())
     }
 }
 
 impl FeatureRecord {
-    pub(crate) fn metadata_version(level: i16) -> FeatureRecord {
-        FeatureRecord {
-            name: METADATA_VERSION.into(),
+    /// Returns the records that finalize `release`.
+    pub(crate) fn finalizing(release: Release) -> impl Iterator<Item = FeatureRecord> {
+        let levels = [
+            (METADATA_VERSION, release.metadata_level()),
+            (RINGLOG_VERSION, release.ringlog_level()),
+        ];
+        let levels = levels.into_iter().filter(|(_, level)| *level > 0);
+        levels.map(|(name, level)| FeatureRecord {
+            name: name.into(),
             level,
-        }
+        })
     }
 
-    pub(super) fn finalizes_upgrade(&self) -> bool {
-        &*self.name == METADATA_VERSION && self.level > PREVIOUS_METADATA_LEVEL
+    /// Returns the oldest release that may read this record.
+    pub(super) fn release(&self) -> Release {
+        match &*self.name {
+            METADATA_VERSION => Release::with_levels(self.level, 0),
+            RINGLOG_VERSION => Release::with_levels(i16::MAX, self.level),
+            _ => Release::V0_2,
+        }
     }
 }

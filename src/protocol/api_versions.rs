@@ -9,7 +9,7 @@ use super::messages::ApiVersionsResponse;
 use super::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use crate::types::KafkaErrorCode;
+use crate::types::{KafkaErrorCode, Release};
 
 /// A feature of the cluster (KIP-584): the levels that this broker supports and the one in force.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,22 +21,17 @@ pub struct Feature {
 }
 
 pub(crate) const METADATA_VERSION: &str = "metadata.version";
-
-/// The metadata version of this release: Kafka's 4.4-IV2.
-pub(crate) const METADATA_LEVEL: i16 = 33;
-
-/// The metadata version of release 0.2.0: Kafka's 4.1-IV1.
-pub(crate) const PREVIOUS_METADATA_LEVEL: i16 = 27;
-
+pub(crate) const RINGLOG_VERSION: &str = "ringlog.version";
 const SHARE_VERSION: &str = "share.version";
 const STREAMS_VERSION: &str = "streams.version";
 
-/// The features of Kafka 4.4, with the levels of a new cluster.
+/// The features of Kafka 4.4 and Ringlog's own, with the levels of a new cluster.
 pub const FEATURES: &[Feature] = &[
     Feature::new("eligible.leader.replicas.version", 0, 1),
     Feature::new("group.version", 0, 1),
     Feature::new("kraft.version", 0, 1),
-    Feature::new(METADATA_VERSION, 7, METADATA_LEVEL),
+    Feature::new(METADATA_VERSION, 7, Release::CURRENT.metadata_level()),
+    Feature::new(RINGLOG_VERSION, 0, Release::CURRENT.ringlog_level()),
     Feature::new(SHARE_VERSION, 0, 2),
     Feature::new(STREAMS_VERSION, 0, 1),
     Feature::new("transaction.version", 0, 2),
@@ -56,12 +51,13 @@ impl Feature {
         FEATURES.iter().find(|it| it.name == name).copied()
     }
 
-    /// Returns the level in force. All features rise together when an upgrade is finalized.
-    pub(crate) fn level(&self, is_upgrade_finalized: bool) -> i16 {
-        match (self.name, is_upgrade_finalized) {
-            (METADATA_VERSION, false) => PREVIOUS_METADATA_LEVEL,
-            (SHARE_VERSION, false) => 1,
-            (STREAMS_VERSION, false) => 0,
+    /// Returns the level that is in force once `release` is finalized.
+    pub(crate) fn level(&self, release: Release) -> i16 {
+        match (self.name, release) {
+            (METADATA_VERSION, _) => release.metadata_level(),
+            (RINGLOG_VERSION, _) => release.ringlog_level(),
+            (SHARE_VERSION, Release::V0_2) => 1,
+            (STREAMS_VERSION, Release::V0_2) => 0,
             _ => self.finalized_level,
         }
     }
@@ -75,14 +71,14 @@ const ZERO_LEVEL_VERSION_MIN: i16 = 4;
 /// metadata that the finalized levels come from, >= 0. Fields that a version does not have are
 /// left at their defaults.
 pub fn api_versions_response(version: i16, finalized_epoch: i64) -> ApiVersionsResponse {
-    api_versions_response_at(version, finalized_epoch, true)
+    api_versions_response_at(version, finalized_epoch, Release::CURRENT)
 }
 
-/// Like [`api_versions_response`], with the feature levels before or after finalization.
+/// Like [`api_versions_response`], with the feature levels of `release`.
 pub(crate) fn api_versions_response_at(
     version: i16,
     finalized_epoch: i64,
-    is_upgrade_finalized: bool,
+    release: Release,
 ) -> ApiVersionsResponse {
     let response = ApiVersionsResponse::default().with_api_keys(
         APIS.iter()
@@ -104,9 +100,7 @@ pub(crate) fn api_versions_response_at(
             .with_min_version(feature.level_min)
             .with_max_version(feature.level_max)
     });
-    let levels = FEATURES
-        .iter()
-        .map(|it| (it.name, it.level(is_upgrade_finalized)));
+    let levels = FEATURES.iter().map(|it| (it.name, it.level(release)));
     let finalized = levels.filter(|(_, level)| *level > 0).map(|(name, level)| {
         FinalizedFeatureKey::default()
             .with_name(StrBytes::from_static_str(name))

@@ -54,9 +54,7 @@ pub use api_key::{
 pub use api_versions::{
     FEATURES, Feature, api_versions_response, is_client_software_valid, unknown_version_reply,
 };
-pub(crate) use api_versions::{
-    METADATA_LEVEL, METADATA_VERSION, PREVIOUS_METADATA_LEVEL, api_versions_response_at,
-};
+pub(crate) use api_versions::{METADATA_VERSION, RINGLOG_VERSION, api_versions_response_at};
 pub use authorized_operations::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS};
 pub use codec::{Unencodable, decode_response, encode_request_frame};
 pub use coordinator_key::{coordinator_partition, java_hash};

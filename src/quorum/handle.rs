@@ -16,7 +16,7 @@ use super::store::Store;
 use super::wire::{ENTRY_SIZE_MAX, Request, Response};
 use super::{file, formation};
 use crate::io::{Listener, Notify, Reactor, oneshot};
-use crate::types::{Monotonic, NodeId};
+use crate::types::{Monotonic, NodeId, Release};
 
 /// The pause before a request is repeated to a leader that did not accept it.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -112,17 +112,17 @@ impl Quorum {
             .collect()
     }
 
-    /// On the leader: the highest metadata version of each voter and each running observer. It is
+    /// On the leader: the release of each voter and each running observer. It is
     /// `None` for a voter that has been silent.
-    pub(crate) fn metadata_levels(&self) -> BTreeMap<NodeId, Option<i16>> {
-        self.node.metadata_levels()
+    pub(crate) fn releases(&self) -> BTreeMap<NodeId, Option<Release>> {
+        self.node.releases()
     }
 
-    /// Lowers a metadata version to what the peers that this node has dialed can read.
-    pub(crate) fn common_metadata_level(&self, level: i16) -> i16 {
+    /// Lowers `release` to the oldest among the peers that this node has dialed.
+    pub(crate) fn common_release(&self, release: Release) -> Release {
         let links = self.node.links.borrow();
         let peers = links.handshakes.values();
-        peers.map(|it| it.metadata_level).fold(level, i16::min)
+        peers.map(|it| it.release()).fold(release, Release::min)
     }
 
     pub(crate) fn leader_id(&self) -> Option<NodeId> {

@@ -14,7 +14,7 @@ use super::membership::{Address, ReplicaKey, Voter};
 use super::node::Node;
 use super::replica::BATCH_SIZE_MAX;
 use super::wire::{Hello, Request, Response, SNAPSHOT_SIZE_MAX};
-use crate::types::{DirectoryId, Monotonic, NodeId, Timestamp};
+use crate::types::{DirectoryId, Monotonic, NodeId, Release, Timestamp};
 
 /// An observer that has not fetched for this long is no longer listed, as in Kafka.
 const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -28,7 +28,7 @@ pub(super) struct Contact {
     pub(super) directory_id: DirectoryId,
     pub(super) address: Option<Address>,
     pub(super) heard_at: Monotonic,
-    metadata_level: i16,
+    release: Release,
     index: u64,
     /// The leader's last index at `last_fetch`.
     leader_index: u64,
@@ -192,7 +192,7 @@ impl Node {
             directory_id: peer.directory_id,
             address: peer.address.clone(),
             heard_at: self.reactor.now(),
-            metadata_level: peer.metadata_level,
+            release: peer.release(),
             index,
             leader_index,
             last_fetch: now,
@@ -225,28 +225,28 @@ impl Node {
         observers.insert(peer.key(), contact);
     }
 
-    /// See [`Quorum::metadata_levels`](super::Quorum::metadata_levels).
-    pub(super) fn metadata_levels(&self) -> BTreeMap<NodeId, Option<i16>> {
+    /// See [`Quorum::releases`](super::Quorum::releases).
+    pub(super) fn releases(&self) -> BTreeMap<NodeId, Option<Release>> {
         let (followers, now) = (self.followers.borrow(), self.reactor.now());
         let silence_max = FETCH_WAIT_MAX.max(self.election_timeout()) * 2;
-        let level_of =
-            |it: &Contact| (now.since(it.heard_at) <= silence_max).then_some(it.metadata_level);
+        let release_of =
+            |it: &Contact| (now.since(it.heard_at) <= silence_max).then_some(it.release);
         let observers = followers
             .observers
             .iter()
-            .map(|(key, it)| (key.node_id, level_of(it)));
+            .map(|(key, it)| (key.node_id, release_of(it)));
         let replica = self.replica.borrow();
         let voters = replica.membership.voters.iter().map(|voter| {
             let contact = followers.voters.get(&voter.raft_id);
-            (voter.node_id(), contact.and_then(level_of))
+            (voter.node_id(), contact.and_then(release_of))
         });
-        let mut levels = BTreeMap::new();
-        for (node_id, level) in observers.filter(|it| it.1.is_some()).chain(voters) {
-            let lowest = levels.entry(node_id).or_insert(level);
-            *lowest = level.min(*lowest);
+        let mut releases = BTreeMap::new();
+        for (node_id, release) in observers.filter(|it| it.1.is_some()).chain(voters) {
+            let lowest = releases.entry(node_id).or_insert(release);
+            *lowest = release.min(*lowest);
         }
-        levels.insert(self.options.node_id, Some(self.hello().metadata_level));
-        levels
+        releases.insert(self.options.node_id, Some(self.hello().release()));
+        releases
     }
 
     fn describe(&self) -> QuorumDescription {

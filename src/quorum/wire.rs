@@ -12,8 +12,7 @@ use super::interface::{QuorumError, QuorumOptions, QuorumReply, QuorumRequest};
 use super::link_error::PeerError;
 use super::membership::{Address, Identity, ReplicaKey};
 use super::rollback::LogEnd;
-use crate::protocol::{METADATA_LEVEL, PREVIOUS_METADATA_LEVEL};
-use crate::types::{DirectoryId, NodeId};
+use crate::types::{DirectoryId, NodeId, Release};
 
 const VERSION_MIN: u16 = 1;
 const VERSION_MAX: u16 = 1;
@@ -47,10 +46,13 @@ pub(super) struct Hello {
     /// The highest metadata version that the sender can read.
     #[serde(default = "previous_metadata_level")]
     pub(super) metadata_level: i16,
+    /// Likewise for `ringlog.version`.
+    #[serde(default)]
+    pub(super) ringlog_level: i16,
 }
 
 fn previous_metadata_level() -> i16 {
-    PREVIOUS_METADATA_LEVEL
+    Release::V0_2.metadata_level()
 }
 
 impl Hello {
@@ -67,8 +69,13 @@ impl Hello {
             address: options.config.controller_address.clone(),
             has_log: false,
             log_end: LogEnd::default(),
-            metadata_level: METADATA_LEVEL,
+            metadata_level: Release::CURRENT.metadata_level(),
+            ringlog_level: Release::CURRENT.ringlog_level(),
         }
+    }
+
+    pub(super) fn release(&self) -> Release {
+        Release::with_levels(self.metadata_level, self.ringlog_level)
     }
 
     pub(super) fn key(&self) -> ReplicaKey {

@@ -3,6 +3,7 @@
 mod acl;
 mod ids;
 mod kafka_error_code;
+mod release;
 mod released;
 mod serialization;
 mod time;
@@ -15,6 +16,7 @@ pub use ids::{
 };
 pub use kafka_error_code::KafkaErrorCode;
 pub(crate) use kafka_error_code::error_name;
+pub(crate) use release::Release;
 pub use released::ErrorCode;
 pub use time::{Monotonic, Timestamp};
 pub(crate) use time_text::{date_time_text, parse_date_time, parse_duration};

@@ -15,8 +15,8 @@ use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
 use crate::cli::terminal::text::{write_json, write_table};
 use crate::client::{Admin, ClientRole, FeatureView};
-use crate::protocol::{METADATA_LEVEL, METADATA_VERSION};
-use crate::types::NodeId;
+use crate::protocol::{METADATA_VERSION, RINGLOG_VERSION};
+use crate::types::{NodeId, Release};
 
 /// The wait for each broker's features.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -63,8 +63,10 @@ pub(super) fn finalize(args: &FinalizeArgs) -> Result<()> {
         let (levels, mut out) = (Levels::read(&session).await?, Output::new());
         let (admin, pending) = (Admin::new(&session.client), levels.pending());
         if pending.is_empty() {
+            let newest = levels.brokers[&levels.newest];
             ensure!(
-                levels.brokers[&levels.newest] >= Some(METADATA_LEVEL),
+                newest.map(|(metadata, own)| Release::with_levels(metadata, own))
+                    == Some(Release::CURRENT),
                 "every reachable broker runs an older release; upgrade all nodes first"
             );
             writeln!(out, "the upgrade is already finalized")?;
@@ -102,8 +104,8 @@ pub(super) fn finalize(args: &FinalizeArgs) -> Result<()> {
 }
 
 struct Levels {
-    /// The highest metadata version of each registered broker that has responded.
-    brokers: BTreeMap<NodeId, Option<i16>>,
+    /// The highest `metadata.version` and `ringlog.version` of each broker that has responded.
+    brokers: BTreeMap<NodeId, Option<(i16, i16)>>,
     /// The broker with the newest release and metadata, and its features.
     newest: NodeId,
     features: Vec<FeatureView>,
@@ -124,9 +126,12 @@ impl Levels {
                 .timeout(BROKER_TIMEOUT, admin.describe_features(id));
             match described.await {
                 Some(Ok(features)) => {
-                    let metadata = features.iter().find(|it| it.name == METADATA_VERSION);
-                    let rank = metadata.map(|it| (it.level_max, it.finalized_level));
-                    brokers.insert(id, rank.map(|it| it.0));
+                    let levels = |level: fn(&FeatureView) -> i16| {
+                        let of = |name| features.iter().find(|it| it.name == name).map_or(0, level);
+                        (of(METADATA_VERSION), of(RINGLOG_VERSION))
+                    };
+                    let rank = (levels(|it| it.level_max), levels(|it| it.finalized_level));
+                    brokers.insert(id, Some(rank.0));
                     reports.push((rank, id, features));
                 }
                 Some(Err(error)) => tracing::warn!("cannot ask broker {id}: {error}"),
@@ -161,7 +166,10 @@ impl Levels {
             })
         });
         let brokers = self.brokers.iter();
-        let brokers = brokers.map(|(id, level)| json!({ "id": id, "metadata_version_max": level }));
+        let brokers = brokers.map(|(id, levels)| {
+            let (metadata, own) = levels.unzip();
+            json!({ "id": id, "metadata_version_max": metadata, "ringlog_version_max": own })
+        });
         json!({
             "finalized": self.pending().is_empty(),
             "features": Vec::from_iter(features),
@@ -180,14 +188,20 @@ impl Levels {
         });
         write_table(out, ["FEATURE", "FINALIZED", "SUPPORTED"], rows)?;
         writeln!(out)?;
-        let rows = self.brokers.iter().map(|(id, level)| {
-            let level = level.map(|it| level_text(METADATA_VERSION, it));
-            [
+        let rows = self.brokers.iter().map(|(id, levels)| match levels {
+            Some((metadata, own)) => [
                 id.to_string(),
-                level.unwrap_or_else(|| "unknown".to_owned()),
-            ]
+                level_text(METADATA_VERSION, *metadata),
+                own.to_string(),
+            ],
+            None => [id.to_string(), "unknown".to_owned(), "unknown".to_owned()],
         });
-        write_table(out, ["BROKER", "HIGHEST METADATA VERSION"], rows)?;
+        let header = [
+            "BROKER",
+            "HIGHEST METADATA VERSION",
+            "HIGHEST RINGLOG VERSION",
+        ];
+        write_table(out, header, rows)?;
         if !self.pending().is_empty() {
             writeln!(
                 out,

@@ -1,7 +1,8 @@
 //! `--release-version` and `--feature`, which are validated as in Kafka 4.4. The metadata version
-//! chooses between the feature levels of this release and those of the previous one.
+//! and `ringlog.version` choose the release whose feature levels the first metadata gets.
 
-use crate::protocol::{FEATURES, Feature, METADATA_VERSION, PREVIOUS_METADATA_LEVEL};
+use crate::protocol::{FEATURES, Feature, METADATA_VERSION, RINGLOG_VERSION};
+use crate::types::Release;
 
 const VALUE_SIZE_MAX: usize = 128;
 
@@ -59,14 +60,19 @@ impl FeatureLevel {
         self.name == METADATA_VERSION
     }
 
-    pub(super) fn is_for_previous_release(self) -> bool {
-        self.is_metadata_version() && self.level <= PREVIOUS_METADATA_LEVEL
+    /// Returns the newest release that this level allows.
+    pub(super) fn release(self) -> Release {
+        match self.name {
+            METADATA_VERSION => Release::with_levels(self.level, i16::MAX),
+            RINGLOG_VERSION => Release::with_levels(i16::MAX, self.level),
+            _ => Release::CURRENT,
+        }
     }
 
     /// Says whether the first metadata gets this level, which `option` asked for.
-    pub(super) fn report(self, option: &str, starts_finalized: bool) -> String {
+    pub(super) fn report(self, option: &str, release: Release) -> String {
         let FeatureLevel { name, level } = self;
-        match Feature::named(name).map_or(0, |feature| feature.level(starts_finalized)) {
+        match Feature::named(name).map_or(0, |feature| feature.level(release)) {
             own if own == level => format!("{option}: {name}={level} is in effect"),
             own => {
                 format!("{option} asks for {name}={level}, but the node starts with {name}={own}")
@@ -103,7 +109,9 @@ mod tests {
     fn every_level_in_force_can_be_asked_for() {
         for feature in FEATURES {
             let text = format!(" {} = {}", feature.name, feature.finalized_level);
-            let report = FeatureLevel::parse(&text).unwrap().report("-f", true);
+            let report = FeatureLevel::parse(&text)
+                .unwrap()
+                .report("-f", Release::CURRENT);
             assert!(report.ends_with("is in effect"), "{report}");
         }
     }

@@ -10,7 +10,8 @@ use nix::libc;
 
 use super::read_file;
 use crate::config::{BrokerConfig, StoreLocation};
-use crate::log_state::{data_format_version, is_from_older_release};
+use crate::log_state::{data_format_version, writing_release};
+use crate::types::Release;
 
 /// Rejects log directories and a directory store in a service's private `/tmp` or `/var/tmp`.
 pub(super) fn check_persistent(config: &BrokerConfig) -> Result<()> {
@@ -61,13 +62,14 @@ pub(super) fn log_upgrade_notices(config: &BrokerConfig) {
     // A new directory has no such file, and the broker reports any other error.
     let bytes = read_file(&directory.join("meta.properties")).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    if !is_from_older_release(&text) {
+    let release = writing_release(&text).unwrap_or(Release::CURRENT);
+    if release == Release::CURRENT {
         return;
     }
     tracing::info!(directory = %directory.display(),
         "an older release wrote this log directory; read the upgrade notes in CHANGELOG.md");
     // Releases 0.1.0 and 0.2.0 do not name themselves, and both write this format.
-    if data_format_version(&text) != Ok(1) {
+    if release > Release::V0_2 || data_format_version(&text) != Ok(1) {
         return;
     }
     let mut keys = config.group_keys_in_effect();

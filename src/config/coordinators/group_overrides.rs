@@ -157,9 +157,12 @@ fn text_keys() -> impl Iterator<Item = &'static Key> {
     TEXT_KEYS.iter().chain(&streams::TEXT_KEYS)
 }
 
+pub(crate) fn keys() -> impl Iterator<Item = &'static Key> {
+    number_keys().map(|row| &row.key).chain(text_keys())
+}
+
 pub(crate) fn key(name: &str) -> Option<&'static Key> {
-    let mut keys = number_keys().map(|row| &row.key).chain(text_keys());
-    keys.find(|key| key.name == name)
+    keys().find(|key| key.name == name)
 }
 
 /// Checks one setting by itself and returns its value as it is stored: trimmed text, or a plain

@@ -11,8 +11,7 @@ use crate::controller::{Controller, ControllerRequest, bootstrap_records_at};
 use crate::metadata::{
     AnyRecord, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, FeatureRecord, MetadataRecord,
 };
-use crate::protocol::METADATA_LEVEL;
-use crate::types::{Monotonic, NodeId, TopicId};
+use crate::types::{Monotonic, NodeId, Release, TopicId};
 
 impl Controller {
     /// Creates the controller of a node in cluster mode, without metadata.
@@ -128,8 +127,12 @@ impl Controller {
                 return Ok(ClusterReply::Base(decision.reply));
             }
             ClusterRequest::FinalizeUpgrade { validate_only } => {
-                self.finalize_upgrade(draft, validate_only)?
+                self.finalize_upgrade(draft, Release::V0_3, validate_only)?
             }
+            ClusterRequest::FinalizeRelease {
+                release,
+                validate_only,
+            } => self.finalize_upgrade(draft, release, validate_only)?,
             ClusterRequest::Security(request) => {
                 let (records, results) = self.decide_security(request);
                 draft.append(records);
@@ -153,7 +156,7 @@ impl Controller {
             return Vec::new();
         }
         let mut records = match features.is_empty() {
-            true => bootstrap_records_at(self.soft.first_level.unwrap_or(METADATA_LEVEL)),
+            true => bootstrap_records_at(self.soft.first_release.unwrap_or(Release::CURRENT)),
             false => Vec::new(),
         };
         records.push(MetadataRecord::Feature(FeatureRecord {

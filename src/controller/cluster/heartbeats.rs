@@ -7,7 +7,7 @@ use super::partition_change::NO_LEADER;
 use super::request::{ClusterReply, Heartbeat, Rejection};
 use crate::controller::Controller;
 use crate::metadata::{AnyRecord, BrokerState, ClusterRecord};
-use crate::types::NodeId;
+use crate::types::{NodeId, Release};
 
 /// Twice the interval between ticks. A shorter gap never counts as a pause of the controller.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -135,7 +135,7 @@ impl Controller {
         if is_latest
             && !heartbeat.is_stopping
             && cordoned != self.image.cordoned_directories(node_id)
-            && self.image.is_upgrade_finalized()
+            && self.image.finalized_release() >= Release::V0_3
         {
             draft.apply(AnyRecord::Cluster(ClusterRecord::Cordon(node_id, cordoned)))?;
         }

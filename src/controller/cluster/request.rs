@@ -9,7 +9,8 @@ use crate::controller::{
 };
 use crate::metadata::{AnyRecord, RegisterBroker};
 use crate::types::{
-    DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicIdPartition,
+    DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Release,
+    TopicIdPartition,
 };
 
 /// Any request can also get [`ClusterReply::Rejected`].
@@ -59,8 +60,13 @@ pub(crate) enum ClusterRequest {
         node_id: NodeId,
     },
     Security(SecurityRequest),
-    /// Raises the metadata version to this release's.
+    /// Finalizes release 0.3.0. Its controllers know only this form.
     FinalizeUpgrade {
+        validate_only: bool,
+    },
+    /// A controller that does not know `release` cannot decode the request.
+    FinalizeRelease {
+        release: Release,
         validate_only: bool,
     },
     /// Like `Base`, but it may set the store keys of the broker that sends it and has validated

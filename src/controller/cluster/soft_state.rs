@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::request::{BrokerHealth, LogEvidence};
 use crate::controller::DirectorySpace;
-use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
+use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset, Release, TopicIdPartition};
 
 /// The static settings of a cluster's controller.
 #[derive(Clone, Copy, Debug)]
@@ -23,10 +23,10 @@ pub(in crate::controller) struct SoftState {
     pub(super) last_tick: Monotonic,
     pub(super) last_rebalance: Monotonic,
     pub(in crate::controller) voter_count: usize,
-    /// The metadata version of a new cluster, if it is not this release's.
-    pub(super) first_level: Option<i16>,
-    /// The highest metadata version of each voter and observer; `None` for a silent voter.
-    pub(super) node_levels: BTreeMap<NodeId, Option<i16>>,
+    /// The release whose levels a new cluster gets, if it is not this one.
+    pub(super) first_release: Option<Release>,
+    /// The release of each voter and observer; `None` for a silent voter.
+    pub(super) node_releases: BTreeMap<NodeId, Option<Release>>,
 }
 
 #[derive(Debug)]

@@ -6,54 +6,56 @@ use super::draft::Draft;
 use super::request::Rejection;
 use crate::controller::Controller;
 use crate::metadata::{AnyRecord, FeatureRecord, MetadataRecord};
-use crate::protocol::{METADATA_LEVEL, METADATA_VERSION};
-use crate::types::{KafkaErrorCode, NodeId};
+use crate::types::{KafkaErrorCode, NodeId, Release};
 
 impl Controller {
-    /// Sets the metadata version of a new cluster. Call it after [`Controller::activate`].
-    pub(crate) fn set_first_level(&mut self, level: i16) {
-        self.soft.first_level = Some(level);
+    /// Sets the feature levels of a new cluster. Call it after [`Controller::activate`].
+    pub(crate) fn set_first_release(&mut self, release: Release) {
+        self.soft.first_release = Some(release);
     }
 
-    /// Records the highest metadata version of each node that the quorum's leader knows.
-    pub(crate) fn set_node_levels(&mut self, levels: BTreeMap<NodeId, Option<i16>>) {
-        self.soft.node_levels = levels;
+    /// Records the release of each node that the quorum's leader knows.
+    pub(crate) fn set_node_releases(&mut self, releases: BTreeMap<NodeId, Option<Release>>) {
+        self.soft.node_releases = releases;
     }
 
     pub(super) fn finalize_upgrade(
         &self,
         draft: &mut Draft,
+        release: Release,
         validate_only: bool,
     ) -> Result<(), Rejection> {
-        if self.image.is_upgrade_finalized() {
+        if self.image.finalized_release() >= release {
             return Ok(());
         }
         if self.cluster.is_some() {
-            self.check_node_levels()?;
+            self.check_node_releases(release)?;
         }
         if validate_only {
             return Ok(());
         }
         draft.notices.push(format!(
-            "finalized the upgrade at {METADATA_VERSION} {METADATA_LEVEL}; older releases can no \
-             longer read the metadata"
+            "finalized the upgrade to release {release}; older releases can no longer read the \
+             metadata"
         ));
-        let record = FeatureRecord::metadata_version(METADATA_LEVEL);
-        draft.apply(AnyRecord::Base(MetadataRecord::Feature(record)))
+        FeatureRecord::finalizing(release)
+            .try_for_each(|record| draft.apply(AnyRecord::Base(MetadataRecord::Feature(record))))
     }
 
     /// A node that is down counts against the upgrade, because it may return with either release.
-    fn check_node_levels(&self) -> Result<(), Rejection> {
-        let mut levels = self.soft.node_levels.clone();
+    fn check_node_releases(&self, wanted: Release) -> Result<(), Rejection> {
+        let mut releases = self.soft.node_releases.clone();
         for broker in self.image.brokers() {
-            let level = levels.entry(broker.node_id).or_default();
-            *level = level.filter(|_| self.image.is_unfenced(broker.node_id));
+            let release = releases.entry(broker.node_id).or_default();
+            *release = release.filter(|_| self.image.is_unfenced(broker.node_id));
         }
-        let obstacles = levels.into_iter().filter_map(|(id, level)| match level {
-            Some(METADATA_LEVEL..) => None,
-            Some(_) => Some(format!("node {id} runs an older release")),
-            None => Some(format!("node {id} is not running or not ready")),
-        });
+        let obstacles = releases
+            .into_iter()
+            .filter_map(|(id, release)| match release {
+                Some(release) if release >= wanted => None,
+                Some(_) => Some(format!("node {id} runs an older release")),
+                None => Some(format!("node {id} is not running or not ready")),
+            });
         let obstacles: Vec<String> = obstacles.collect();
         if obstacles.is_empty() {
             return Ok(());

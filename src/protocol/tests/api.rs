@@ -102,6 +102,7 @@ fn features_with_minimum_zero_are_kept_from_v3() {
         "group.version",
         "kraft.version",
         "metadata.version",
+        "ringlog.version",
         "share.version",
         "streams.version",
         "transaction.version",

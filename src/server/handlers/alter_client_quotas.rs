@@ -24,7 +24,7 @@ use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasRespo
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
+use crate::types::{KafkaErrorCode, Release};
 
 /// Kafka's other key for users and client IDs.
 const MUTATION_RATE_KEY: &str = "controller_mutation_rate";
@@ -49,7 +49,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             authorized.clone()?;
             let entity = entity(parts)?;
             if entity.is_address() {
-                call.require_finalized("A quota on an IP address")?;
+                call.require_finalized(Release::V0_3, "A quota on an IP address")?;
             }
             records(&entity, listed)
         });

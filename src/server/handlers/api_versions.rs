@@ -26,9 +26,9 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
     let request: ApiVersionsRequest = call.decode(body)?;
     let version = call.header.api_version;
     let epoch = call.node.shard.finalized_features_epoch();
-    let is_finalized = call.node.shard.image().is_upgrade_finalized();
+    let release = call.node.shard.image().finalized_release();
     let mut response = match check(call, &request) {
-        Ok(()) => api_versions_response_at(version, epoch, is_finalized),
+        Ok(()) => api_versions_response_at(version, epoch, release),
         Err(error) => ApiVersionsResponse::default().with_error_code(call.counted(error.code())),
     };
     if call.session.is_on_controller {

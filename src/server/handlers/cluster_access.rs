@@ -12,7 +12,7 @@ use crate::protocol::messages::TopicName;
 use crate::quorum::{QuorumReply, QuorumRequest};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Release};
 
 /// Bytes of the per-partition results of one request. Each result repeats its topic's name.
 const RESULTS_SIZE_MAX: usize = 8 << 20;
@@ -94,9 +94,9 @@ impl Call {
         }
     }
 
-    /// Rejects a change that the previous release could not read. `what` begins a sentence.
-    pub(super) fn require_finalized(&self, what: &str) -> Result<(), Rejection> {
-        let checked = self.node.shard.image().check_finalized(what);
+    /// Rejects a change until `release` is finalized. `what` begins a sentence.
+    pub(super) fn require_finalized(&self, release: Release, what: &str) -> Result<(), Rejection> {
+        let checked = self.node.shard.image().check_finalized(release, what);
         checked
             .map_err(|message| Rejection::new(KafkaErrorCode::UNSUPPORTED_VERSION.code(), message))
     }

@@ -11,7 +11,7 @@ use crate::config::{CORDONED_LOG_DIRS, VALUE_SIZE_MAX};
 use crate::controller::{AlterResource, ConfigChange};
 use crate::metadata::{ConfigResource, ConfigResourceType};
 use crate::server::dispatch::Call;
-use crate::types::{KafkaErrorCode, NodeId};
+use crate::types::{KafkaErrorCode, NodeId, Release};
 
 /// How long a response waits for the heartbeat that reports a change.
 const REPORT_TIME_MAX: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ impl Call {
             )));
         };
         let code = KafkaErrorCode::INVALID_CONFIG.code();
-        self.require_finalized(CORDONED_LOG_DIRS)
+        self.require_finalized(Release::V0_3, CORDONED_LOG_DIRS)
             .map_err(|rejection| Rejection { code, ..rejection })?;
         if node_id == self.node.config.node_id {
             let checked = self.node.shard.broker_settings().check_cordoned(&added);
@@ -59,7 +59,7 @@ impl Call {
         let (reactor, shard) = (&self.node.reactor, &self.node.shard);
         let deadline = reactor.now() + REPORT_TIME_MAX;
         while !shard.is_cordon_recorded()
-            && shard.image().is_upgrade_finalized()
+            && shard.image().finalized_release() >= Release::V0_3
             && reactor.now() < deadline
         {
             reactor.sleep(POLL_INTERVAL).await;

@@ -20,7 +20,7 @@ use crate::security::acl::{
 };
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
+use crate::types::{KafkaErrorCode, Release};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreateAclsRequest = call.decode(body)?;
@@ -30,7 +30,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             authorized.clone()?;
             let acl = validate(creation)?;
             if AddressRange::parse(&acl.host).is_some() {
-                call.require_finalized("An address range")?;
+                call.require_finalized(Release::V0_3, "An address range")?;
             }
             Ok(vec![SecurityRecord::AddAcl(acl)])
         });

@@ -14,7 +14,7 @@ use crate::controller::{
 use crate::io::{TlsRole, explain_tls_error};
 use crate::metadata::ConfigResourceType;
 use crate::server::dispatch::Call;
-use crate::types::KafkaErrorCode;
+use crate::types::{KafkaErrorCode, Release};
 
 /// What a resource does to this broker's stores.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +50,7 @@ impl Call {
         };
         if change == StoreChange::Sets {
             let image = self.node.shard.image();
-            image.check_finalized("Changing a listener's stores")?;
+            image.check_finalized(Release::V0_3, "Changing a listener's stores")?;
         }
         let validating = move || stores.validate(&current, &wanted, &named, explain);
         match self.node.reactor.beside(validating).await {

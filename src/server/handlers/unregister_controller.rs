@@ -15,6 +15,7 @@ use crate::protocol::latest::{UnregisterControllerRequest, UnregisterControllerR
 use crate::quorum::QuorumRequest;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::Release;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: UnregisterControllerRequest = call.decode(body)?;
@@ -22,7 +23,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let node_id = request.controller_id;
         let removal = call
             .authorize_on_cluster(AclOperation::Alter)
-            .and_then(|()| call.require_finalized("UnregisterController"))
+            .and_then(|()| call.require_finalized(Release::V0_3, "UnregisterController"))
             .map(|()| QuorumRequest::Unregister { node_id });
         let outcome = call.ask_quorum(removal).await?;
         let code = code_of(&outcome);

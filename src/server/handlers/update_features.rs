@@ -1,8 +1,9 @@
 //! UpdateFeatures (57), versions 0-2: finalizes an upgrade (KIP-584, KIP-778).
 //!
-//! Raising `metadata.version` to this release's level raises every feature. The controller accepts
-//! that only while all brokers and voters run this release. A request for the levels in force
-//! succeeds and changes nothing. Downgrades and intermediate levels get INVALID_UPDATE_VERSION.
+//! Features rise together, to the levels of a release: `metadata.version` 33 selects 0.3.0, and
+//! `ringlog.version` a later one. The controller accepts that only while all brokers and voters run
+//! at least that release. A request for the levels in force succeeds and changes nothing.
+//! Downgrades and intermediate levels get INVALID_UPDATE_VERSION.
 //!
 //! A request succeeds or fails as a whole, and has at most 100 updates.
 
@@ -15,10 +16,10 @@ use crate::controller::ClusterRequest;
 use crate::protocol::messages::update_features_request::FeatureUpdateKey;
 use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
 use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use crate::protocol::{CheckedBody, Feature, METADATA_LEVEL, METADATA_VERSION, StrBytes};
+use crate::protocol::{CheckedBody, Feature, METADATA_VERSION, RINGLOG_VERSION, StrBytes};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
+use crate::types::{KafkaErrorCode, Release};
 
 const UPDATE_COUNT_MAX: usize = 100;
 
@@ -42,12 +43,13 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         let updates: Updates = updates.map(|it| (it.feature.as_str(), it)).collect();
         let outcome = update(&call, &request, &updates).await?;
         if !request.validate_only {
-            let level = updates.get(METADATA_VERSION).map(|it| it.max_version_level);
-            call.audit_change(
-                Resource::Cluster,
-                code_of(&outcome),
-                || json!({ "metadata_version": level }),
-            );
+            let level = |name: &str| updates.get(name).map(|it| it.max_version_level);
+            call.audit_change(Resource::Cluster, code_of(&outcome), || {
+                json!({
+                    "metadata_version": level(METADATA_VERSION),
+                    "ringlog_version": level(RINGLOG_VERSION),
+                })
+            });
         }
         let mut response = UpdateFeaturesResponse::default().with_error_message(None);
         if let Err(rejection) = outcome {
@@ -69,9 +71,8 @@ async fn update(
     request: &UpdateFeaturesRequest,
     updates: &Updates<'_>,
 ) -> Outcome<()> {
-    let is_finalized = call.node.shard.image().is_upgrade_finalized();
-    let level = updates.get(METADATA_VERSION).map(|it| it.max_version_level);
-    let finalizes = !is_finalized && level == Some(METADATA_LEVEL);
+    let from = call.node.shard.image().finalized_release();
+    let to = from.max(selected_release(updates));
     let checked = call
         .authorize_on_cluster(AclOperation::Alter)
         .and_then(|()| {
@@ -80,7 +81,7 @@ async fn update(
                 return Err(Rejection::invalid(message));
             }
             updates.values().try_for_each(|update| {
-                check(update, is_finalized, finalizes).map_err(|reason| {
+                check(update, from, to).map_err(|reason| {
                 invalid_version(format!(
                     "The update failed for all features since the following feature had an error: \
                      Invalid update version {} for feature {}. {reason}",
@@ -90,11 +91,17 @@ async fn update(
             })
             })
         });
-    if checked.is_ok() && !finalizes {
+    if checked.is_ok() && to == from {
         return Ok(Ok(()));
     }
     let (is_forwarded, validate_only) = (checked.is_ok(), request.validate_only);
-    let request = checked.map(|()| ClusterRequest::FinalizeUpgrade { validate_only });
+    let request = checked.map(|()| match to {
+        Release::V0_3 => ClusterRequest::FinalizeUpgrade { validate_only },
+        release => ClusterRequest::FinalizeRelease {
+            release,
+            validate_only,
+        },
+    });
     Ok(match call.ask_controller(request).await? {
         // A controller returns this for a request type that it does not know.
         Err(it) if is_forwarded && it.code == KafkaErrorCode::INVALID_REQUEST.code() => {
@@ -104,17 +111,26 @@ async fn update(
     })
 }
 
+/// Returns the release that the updates ask for, if they are valid.
+fn selected_release(updates: &Updates<'_>) -> Release {
+    let level = |name: &str| updates.get(name).map_or(0, |it| it.max_version_level);
+    match level(RINGLOG_VERSION) {
+        0 => Release::with_levels(level(METADATA_VERSION), 0),
+        own => Release::with_levels(i16::MAX, own),
+    }
+}
+
 fn invalid_version(message: impl Into<String>) -> Rejection {
     Rejection::new(KafkaErrorCode::INVALID_UPDATE_VERSION.code(), message)
 }
 
 /// Checks that an update asks for the level that its feature will have after the request.
-fn check(update: &FeatureUpdateKey, is_finalized: bool, finalizes: bool) -> Result<(), String> {
+fn check(update: &FeatureUpdateKey, from: Release, to: Release) -> Result<(), String> {
     if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&update.upgrade_type) {
         return Err("The controller does not support the given upgrade type.".to_owned());
     }
     let feature = Feature::named(&update.feature).ok_or("There is no such feature.")?;
-    let (wanted, current) = (update.max_version_level, feature.level(is_finalized));
+    let (wanted, current) = (update.max_version_level, feature.level(from));
     let (min, max) = (feature.level_min, feature.level_max);
     if !(min..=max).contains(&wanted) {
         Err(format!("This release only supports versions {min}-{max}."))
@@ -124,12 +140,8 @@ fn check(update: &FeatureUpdateKey, is_finalized: bool, finalizes: bool) -> Resu
         ))
     } else if wanted > current && (update.allow_downgrade || update.upgrade_type != UPGRADE) {
         Err("Can't downgrade to a newer version.".to_owned())
-    } else if wanted != feature.level(is_finalized || finalizes) {
-        Err(format!(
-            "All features rise to their highest levels together with \
-             {METADATA_VERSION}={METADATA_LEVEL}. Run `ringlog cluster finalize`, or \
-             `kafka-features upgrade --release-version 4.4`."
-        ))
+    } else if wanted != feature.level(to) {
+        Err("Features rise together. Run `ringlog cluster finalize`.".to_owned())
     } else {
         Ok(())
     }

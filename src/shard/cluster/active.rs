@@ -17,16 +17,16 @@ use crate::quorum::QuorumError;
 use crate::shard::core::Core;
 use crate::shard::metadata::controller_log::{RECORDS_SIZE_MAX, descriptor_refusal};
 use crate::shard::startup::bootstrap;
-use crate::types::KafkaErrorCode;
+use crate::types::{KafkaErrorCode, Release};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// `first_level` is the highest metadata version with which this node may start a new cluster.
-pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, first_level: i16) {
+/// `first_release` is the newest release with whose levels this node may start a new cluster.
+pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, first_release: Release) {
     loop {
         if let Some(term) = node.quorum.active_term() {
             tracing::info!(term, "this node is the active controller");
-            lead(&core, &node, term, first_level).await;
+            lead(&core, &node, term, first_release).await;
             tracing::info!(term, "this node is no longer the active controller");
         }
         for queued in node.loader.queue.take() {
@@ -52,7 +52,7 @@ fn respond<T>(caller: Option<crate::io::OneshotSender<T>>, reply: T) {
     }
 }
 
-async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_level: i16) {
+async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release: Release) {
     let is_new_cluster = node
         .loader
         .controller
@@ -67,8 +67,11 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_level: i
     let mut tick_at = core.reactor.now();
     node.loader.controller.borrow_mut().activate(tick_at);
     if is_new_cluster {
-        let level = node.quorum.common_metadata_level(first_level);
-        node.loader.controller.borrow_mut().set_first_level(level);
+        let release = node.quorum.common_release(first_release);
+        node.loader
+            .controller
+            .borrow_mut()
+            .set_first_release(release);
     }
     let mut watches = Watches::default();
     while node.quorum.active_term() == Some(term) {
@@ -147,6 +150,7 @@ fn is_administrative(request: &ClusterRequest) -> bool {
         ClusterRequest::Base(_)
         | ClusterRequest::Security(_)
         | ClusterRequest::FinalizeUpgrade { .. }
+        | ClusterRequest::FinalizeRelease { .. }
         | ClusterRequest::AlterListenerStores { .. }
         | ClusterRequest::ElectLeaders { .. }
         | ClusterRequest::AlterReassignments { .. }
@@ -173,8 +177,11 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
     );
     let mut controller = node.loader.controller.borrow_mut();
     controller.set_voter_count(node.quorum.voter_count());
-    if matches!(request, ClusterRequest::FinalizeUpgrade { .. }) {
-        controller.set_node_levels(node.quorum.metadata_levels());
+    if matches!(
+        request,
+        ClusterRequest::FinalizeUpgrade { .. } | ClusterRequest::FinalizeRelease { .. }
+    ) {
+        controller.set_node_releases(node.quorum.releases());
     }
     let next_index = node.quorum.applied_index() + 1;
     let decision = controller.decide_cluster(core.reactor.now(), next_index, request);

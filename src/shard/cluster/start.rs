@@ -244,7 +244,7 @@ async fn join_quorum(
         .spawn(active::run(
             Rc::clone(core),
             Rc::clone(&node),
-            prepared.first_level,
+            prepared.first_release,
         ))
         .detach();
     Ok(node)

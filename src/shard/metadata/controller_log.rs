@@ -24,7 +24,7 @@ use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::error::ShardError;
 use crate::shard::message::{Command, Reply, Request};
-use crate::types::{KafkaErrorCode, LeaderEpoch, ShardId, TopicId};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Release, ShardId, TopicId};
 
 /// Bytes of the records of one request, hence of one batch of the metadata log: what one read of it
 /// at a start must hold. Kafka's is 8 MiB too (`MAX_BATCH_SIZE_BYTES`).
@@ -217,7 +217,8 @@ impl ControllerDriver {
             Job::Cluster(request) => {
                 let reply = match *request {
                     ClusterRequest::Security(request) => return self.serve_security(request).await,
-                    request @ ClusterRequest::FinalizeUpgrade { .. } => {
+                    request @ (ClusterRequest::FinalizeUpgrade { .. }
+                    | ClusterRequest::FinalizeRelease { .. }) => {
                         return self.finalize_upgrade(request).await;
                     }
                     request => self.decide_alone(request),
@@ -272,14 +273,14 @@ impl ControllerDriver {
     /// Writes the first batch of an empty metadata log.
     pub(in crate::shard) async fn bootstrap(
         &mut self,
-        level: i16,
+        release: Release,
         credentials: Vec<SecurityRecord>,
     ) -> Result<(), ShardError> {
         if !credentials.is_empty() {
             let raised = self.raise_format_version().await;
             raised.map_err(|error| ShardError::Storage(error.to_string()))?;
         }
-        let mut records = AnyRecord::from_base(bootstrap_records_at(level));
+        let mut records = AnyRecord::from_base(bootstrap_records_at(release));
         records.extend(credentials.into_iter().map(AnyRecord::Security));
         self.commit_any(&records).await.map(drop)
     }

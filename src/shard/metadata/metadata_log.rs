@@ -20,7 +20,7 @@ use crate::log::{
 use crate::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataRecord};
 use crate::shard::directories::with_remedy;
 use crate::shard::error::ShardError;
-use crate::types::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use crate::types::{LeaderEpoch, Offset, Release, TopicId, TopicPartition};
 
 /// Kafka's id of the metadata topic (`Uuid.METADATA_TOPIC_ID`).
 const METADATA_TOPIC_ID: TopicId = TopicId([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
@@ -114,7 +114,9 @@ impl MetadataLog {
     /// replayed all of them. A failure is retried after as many bytes again.
     pub(in crate::shard) async fn trim_if_due(&self, controller: &Controller, size_max: u64) {
         // Release 0.2.0 cannot open a trimmed log.
-        if self.untrimmed_size.get() < size_max || !controller.image().is_upgrade_finalized() {
+        if self.untrimmed_size.get() < size_max
+            || controller.image().finalized_release() < Release::V0_3
+        {
             return;
         }
         self.untrimmed_size.set(0);

@@ -10,10 +10,10 @@ use crate::config::BrokerConfig;
 use crate::io::{Disk, Reactor};
 use crate::log_state::{FirstQuorum, MetaProperties};
 use crate::metadata::SecurityRecord;
-use crate::protocol::METADATA_LEVEL;
 use crate::shard::core::Shard;
 use crate::shard::directories::METADATA_DIRECTORY;
 use crate::shard::error::ShardError;
+use crate::types::Release;
 
 /// The result of [`Shard::format_as`].
 pub(crate) struct FormatOutcome {
@@ -24,15 +24,15 @@ pub(crate) struct FormatOutcome {
     pub(crate) first_quorum: FirstQuorum,
     /// Whether the node has started before. If it has metadata, it ignores the credentials.
     pub(crate) has_started: bool,
-    /// Whether new metadata would start with the feature levels of this release.
-    pub(crate) starts_finalized: bool,
+    /// The release with whose feature levels new metadata would start.
+    pub(crate) first_release: Release,
 }
 
 impl Shard {
     /// Formats the configured log directories that are empty, without starting anything. A new
     /// node whose configuration names other nodes needs `cluster_id`.
     pub async fn format(reactor: &Reactor, config: &BrokerConfig) -> Result<Formatted, ShardError> {
-        let outcome = Shard::format_as(reactor, config, None, &[], false).await?;
+        let outcome = Shard::format_as(reactor, config, None, &[], Release::CURRENT).await?;
         Ok(outcome.formatted)
     }
 
@@ -44,7 +44,7 @@ impl Shard {
         config: &BrokerConfig,
         member_of: Option<&FirstQuorum>,
         credentials: &[SecurityRecord],
-        is_for_previous_release: bool,
+        release: Release,
     ) -> Result<FormatOutcome, ShardError> {
         let purpose = member_of.map_or(Purpose::Format, Purpose::FormatMember);
         let locks = DirectoryLocks::default();
@@ -65,15 +65,15 @@ impl Shard {
             bootstrap::write(&disk, first, credentials).await?;
         }
         let has_started = prepare::has_metadata(&disk, first).await?;
-        if is_for_previous_release && !has_started {
-            mark_for_previous_release(&disk, first).await?;
+        if release < claimed.first_release && !has_started {
+            mark_for_release(&disk, first, release).await?;
         }
         Ok(FormatOutcome {
             formatted,
             is_member: claimed.has_cluster_format,
             first_quorum: claimed.first_quorum,
             has_started,
-            starts_finalized: claimed.first_level == METADATA_LEVEL && !is_for_previous_release,
+            first_release: claimed.first_release.min(release),
         })
     }
 
@@ -96,14 +96,14 @@ impl Shard {
     }
 }
 
-async fn mark_for_previous_release(disk: &Disk, path: &Path) -> Result<(), ShardError> {
+async fn mark_for_release(disk: &Disk, path: &Path, release: Release) -> Result<(), ShardError> {
     let fail = |error: &dyn std::fmt::Display| {
         ShardError::directory(path, format!("{META_PROPERTIES}: {error}"))
     };
     let text = read_meta_properties(disk, path)
         .await
         .map_err(|it| fail(&it))?;
-    let text = MetaProperties::for_previous_release(&text).map_err(|it| fail(&it))?;
+    let text = MetaProperties::for_release(&text, release).map_err(|it| fail(&it))?;
     let written = disk
         .write_file(&path.join(META_PROPERTIES), text.into_bytes())
         .await;

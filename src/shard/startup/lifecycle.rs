@@ -30,10 +30,10 @@ use crate::shard::plan::ShardPlan;
 use crate::shard::replicas::high_watermark_file;
 use crate::shard::replicas::retention;
 use crate::shard::replicas::verification;
-use crate::types::{TopicId, TopicIdPartition};
+use crate::types::{Release, TopicId, TopicIdPartition};
 
-const NOT_FINALIZED: &str = "the metadata is still readable by release 0.2.0, so newer features \
-    are off; when every node runs this release, run `ringlog cluster finalize`";
+const NOT_FINALIZED: &str =
+    "so newer features are off; when every node runs this release, run `ringlog cluster finalize`";
 
 /// How often the checkpoint files of the directories are written (Kafka's
 /// `log.flush.offset.checkpoint.interval.ms` is 60 s; ours also hold less per log).
@@ -141,10 +141,11 @@ impl Shard {
         journals::load_on_all_shards(core, directories).await?;
         let partition_count = match prepared.is_cluster {
             true => cluster::start::start(core, &prepared, sockets).await?,
-            false => start_single_node(core, prepared.first_level, sockets.endpoints).await?,
+            false => start_single_node(core, prepared.first_release, sockets.endpoints).await?,
         };
-        if !core.published_image().is_upgrade_finalized() {
-            tracing::info!("{NOT_FINALIZED}");
+        let release = core.published_image().finalized_release();
+        if release < Release::CURRENT {
+            tracing::info!("the metadata is still readable by release {release}, {NOT_FINALIZED}");
         }
         acl_notices::log(&core.config, core.published_image().acls());
         for (index, directory) in core.opened_directories() {
@@ -318,7 +319,7 @@ fn merge(all: &mut EntriesByDirectory, of_shard: EntriesByDirectory) {
 /// number of partitions.
 async fn start_single_node(
     core: &Rc<Core>,
-    first_level: i16,
+    first_release: Release,
     endpoints: Vec<Endpoint>,
 ) -> Result<usize, ShardError> {
     let log = MetadataLog::open(&core.metadata_directory()).await?;
@@ -331,7 +332,7 @@ async fn start_single_node(
         // After an import, or a restore of the metadata log. The next start retries a failure.
         let _ = driver.raise_format_version().await;
     }
-    register(core, &mut driver, first_level, endpoints).await?;
+    register(core, &mut driver, first_release, endpoints).await?;
     let missing = place(core, &mut driver, &deleted).await?;
     let image = Arc::new(driver.controller().image().clone());
     let opened = open_on_all_shards(core, Arc::clone(&image), missing, None).await?;
@@ -349,7 +350,7 @@ async fn start_single_node(
 async fn register(
     core: &Rc<Core>,
     driver: &mut ControllerDriver,
-    first_level: i16,
+    first_release: Release,
     endpoints: Vec<Endpoint>,
 ) -> Result<(), ShardError> {
     if driver.end_offset() == 0 {
@@ -357,7 +358,7 @@ async fn register(
         let directory = core.metadata_directory();
         let mut credentials = bootstrap::read(&core.reactor.disk(), directory.path()).await?;
         credentials.extend(bootstrap::from_variables(core).await);
-        driver.bootstrap(first_level, credentials).await?;
+        driver.bootstrap(first_release, credentials).await?;
     }
     let noted = latest_epoch::noted(core).await;
     let is_behind = noted.is_some_and(|epoch| driver.recall_epoch(epoch));

@@ -10,19 +10,19 @@ use super::prepare::{PreparedDirectory, Purpose};
 use crate::config::BrokerConfig;
 use crate::io::{Disk, Reactor};
 use crate::log_state::{
-    CLUSTER_FORMAT_VERSION, FirstQuorum, MetaProperties, data_format_version, has_journal,
-    is_for_previous_release,
+    CLUSTER_FORMAT_VERSION, FirstQuorum, MetaProperties, data_format_version, first_release,
+    has_journal,
 };
-use crate::protocol::{METADATA_LEVEL, PREVIOUS_METADATA_LEVEL};
 use crate::shard::directories::METADATA_DIRECTORY;
 use crate::shard::error::ShardError;
+use crate::types::Release;
 
 /// The mode of a node. See the fields of `Prepared`.
 pub(super) struct Membership {
     pub(super) is_cluster: bool,
     pub(super) has_cluster_format: bool,
     pub(super) first_quorum: FirstQuorum,
-    pub(super) first_level: i16,
+    pub(super) first_release: Release,
 }
 
 /// Refuses to create a single node whose bootstrap server may be another host. An existing single
@@ -113,7 +113,7 @@ pub(super) async fn decide(
         return Ok(Membership {
             is_cluster,
             has_cluster_format: is_cluster,
-            first_level: METADATA_LEVEL,
+            first_release: Release::CURRENT,
             first_quorum: match purpose {
                 Purpose::FormatMember(first_quorum) => first_quorum.clone(),
                 Purpose::Start | Purpose::Format => FirstQuorum::Configured,
@@ -125,11 +125,7 @@ pub(super) async fn decide(
     let membership = Membership {
         is_cluster: is_cluster_format(&text) || cluster.names_other_nodes,
         has_cluster_format: is_cluster_format(&text),
-        first_level: if is_for_previous_release(&text) {
-            PREVIOUS_METADATA_LEVEL
-        } else {
-            METADATA_LEVEL
-        },
+        first_release: first_release(&text),
         first_quorum: FirstQuorum::read(&text)
             .map_err(|error| ShardError::directory(path, format!("{META_PROPERTIES}: {error}")))?,
     };

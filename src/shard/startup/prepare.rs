@@ -17,7 +17,7 @@ use crate::log::is_foreign_entry;
 use crate::log_state::{FirstQuorum, MetaProperties};
 use crate::shard::directories::METADATA_DIRECTORY;
 use crate::shard::error::ShardError;
-use crate::types::{DirectoryId, TopicId};
+use crate::types::{DirectoryId, Release, TopicId};
 
 const LOCK_FILE: &str = ".lock";
 
@@ -69,8 +69,8 @@ pub(in crate::shard) struct Prepared {
     /// has a single node's directory to convert.
     pub(in crate::shard) has_cluster_format: bool,
     pub(in crate::shard) first_quorum: FirstQuorum,
-    /// The metadata version that the node was formatted for. Only new metadata starts with it.
-    pub(in crate::shard) first_level: i16,
+    /// The release that the node was formatted for. Only new metadata starts with its levels.
+    pub(in crate::shard) first_release: Release,
 }
 
 /// Why a directory cannot be used.
@@ -188,7 +188,7 @@ pub(in crate::shard) async fn claim(
         is_cluster: membership.is_cluster,
         has_cluster_format: membership.has_cluster_format,
         first_quorum: membership.first_quorum,
-        first_level: membership.first_level,
+        first_release: membership.first_release,
     })
 }
 

@@ -33,6 +33,10 @@ PURPOSE = (
         "a sentence where Kafka has none, and none where Kafka says that there was no error",
     ),
     Difference(
+        ".*", r".*\.(Supported|Finalized)Features\.ringlog\.version$",
+        "a feature of Ringlog's own: docs/upgrades.md",
+    ),
+    Difference(
         "UpdateFeatures: a feature turned off", r"\d\.Error(Code|Message)",
         "Ringlog does not downgrade features",
     ),

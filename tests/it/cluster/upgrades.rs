@@ -21,19 +21,21 @@ use crate::topics::{create, new_topic};
 use crate::wire::Wire;
 
 const METADATA: &str = "metadata.version";
+const RINGLOG: &str = "ringlog.version";
 const INVALID_UPDATE_VERSION: i16 = 95;
 const REMEDY: &str = "`ringlog cluster finalize`";
 
-/// The levels of `metadata.version`, `share.version` and `streams.version`.
-const PREVIOUS: [i16; 3] = [27, 1, 0];
-const FINALIZED: [i16; 3] = [33, 2, 1];
+/// The levels of `metadata.version`, `share.version`, `streams.version` and `ringlog.version`.
+const RELEASE_0_2: [i16; 4] = [27, 1, 0, 0];
+const RELEASE_0_3: [i16; 4] = [33, 2, 1, 0];
+const FINALIZED: [i16; 4] = [33, 2, 1, 1];
 
-fn levels(wire: &mut Wire) -> [i16; 3] {
+fn levels(wire: &mut Wire) -> [i16; 4] {
     let request = ApiVersionsRequest::default()
         .with_client_software_name("test".into())
         .with_client_software_version("1".into());
     let features = wire.call(4, &request).finalized_features;
-    [METADATA, "share.version", "streams.version"].map(|name| {
+    [METADATA, "share.version", "streams.version", RINGLOG].map(|name| {
         let feature = features.iter().find(|it| it.name.as_str() == name);
         feature.map_or(0, |it| it.max_version_level)
     })
@@ -79,6 +81,9 @@ fn only_a_complete_and_confirmed_request_finalizes_a_single_node() {
     for updates in [
         &[(METADATA, 30, 1)][..],
         &[(METADATA, 34, 1)],
+        &[(RINGLOG, 2, 1)],
+        &[(RINGLOG, -1, 1)],
+        &[(RINGLOG, 1, 1), (METADATA, 27, 1)],
         &[(METADATA, 33, 2)],
         &[("streams.version", 1, 1)],
         &[(METADATA, 33, 1), ("share.version", 1, 1)],
@@ -90,7 +95,7 @@ fn only_a_complete_and_confirmed_request_finalizes_a_single_node() {
     assert!(run(address, "features", 0).contains("27 (4.1-IV1)"));
     assert!(run(address, "finalize --dry-run", 0).contains("33 (4.4-IV2)"));
     run(address, "finalize", 1);
-    assert_eq!(levels(wire), PREVIOUS);
+    assert_eq!(levels(wire), RELEASE_0_2);
     run(address, "finalize --yes", 0);
     assert_eq!(levels(wire), FINALIZED);
     broker.kill();
@@ -168,22 +173,38 @@ fn a_cluster_is_finalized_only_while_every_node_runs() {
     let output = run(cluster.address(1), "finalize --yes", 1);
     assert!(output.contains("node 2 is not running"), "{output}");
     cluster.start_nodes(&[2]);
-    assert_eq!(levels(&mut cluster.connect(2)), PREVIOUS);
+    assert_eq!(levels(&mut cluster.connect(2)), RELEASE_0_2);
     assert_eq!(update(&mut cluster.connect(2), &[(METADATA, 33, 1)]), 0);
+    assert_eq!(levels(&mut cluster.connect(2)), RELEASE_0_3);
+    assert_eq!(update(&mut cluster.connect(2), &[(RINGLOG, 1, 1)]), 0);
     assert_eq!(levels(&mut cluster.connect(2)), FINALIZED);
     wait_for("node 1 to apply the change", || {
         (levels(&mut cluster.connect(1)) == FINALIZED).then_some(())
     });
 }
 
-/// Release 0.2.0 knows only version 0 of the record.
+#[test]
+fn a_cluster_formatted_for_the_previous_release_has_its_features() {
+    let mut cluster = TestCluster::new(&[(1, Roles::Combined)], &[]);
+    let output = cluster.try_format(1, &["-t", CLUSTER_ID, "--feature", "ringlog.version=0"]);
+    assert!(output.status.success(), "{output:?}");
+    cluster.start_nodes(&[1]);
+    let wire = &mut cluster.connect(1);
+    assert_eq!(levels(wire), RELEASE_0_3);
+    set(wire, (BROKER, ""), "max.decompressed.message.bytes", "1000");
+    run(cluster.address(1), "finalize --yes", 0);
+    assert_eq!(levels(wire), FINALIZED);
+}
+
+/// Release 0.2.0 knows only version 0 of the record, and 0.3.0 also version 1.
 #[test]
 fn the_finalizing_record_has_its_own_version() {
-    for (level, bytes) in [
-        (27, b"\x01\x07\x00\x10metadata.version\x36"),
-        (33, b"\x01\x07\x01\x10metadata.version\x42"),
+    for (name, level, bytes) in [
+        (METADATA, 27, &b"\x01\x07\x00\x10metadata.version\x36"[..]),
+        (METADATA, 33, b"\x01\x07\x01\x10metadata.version\x42"),
+        (RINGLOG, 1, b"\x01\x07\x02\x0fringlog.version\x02"),
     ] {
-        let name = METADATA.into();
+        let name = name.into();
         let record = MetadataRecord::Feature(FeatureRecord { name, level });
         assert_eq!(record.encode(), bytes);
         assert_eq!(MetadataRecord::decode(bytes), Ok(record));

@@ -76,7 +76,7 @@ fn a_converted_single_node_keeps_its_history_and_leads_again() {
 #[test]
 fn a_snapshot_keeps_the_epoch_of_a_deleted_topic() {
     let mut cluster = Cluster::of(1);
-    assert_eq!(cluster.image().features().len(), 3);
+    assert_eq!(cluster.image().features().len(), 4);
     let old = cluster.partition_on(&[1]);
     cluster.restart(1, &[]);
     cluster.delete("t");

@@ -12,13 +12,13 @@ use crate::metadata::MetadataImage;
 use crate::protocol::StrBytes;
 use crate::protocol::latest::StreamsGroupHeartbeatRequest as Request;
 use crate::protocol::latest::streams_group_heartbeat_request::{Subtopology, Topology};
-use crate::types::KafkaErrorCode;
+use crate::types::{KafkaErrorCode, Release};
 
 pub(in crate::coordinator::groups) fn validate_heartbeat(
     image: &MetadataImage,
     request: &Request,
 ) -> Result<(), Failure> {
-    let finalized = image.check_finalized("A streams group");
+    let finalized = image.check_finalized(Release::V0_3, "A streams group");
     finalized.map_err(|message| Failure::new(KafkaErrorCode::UNSUPPORTED_VERSION, message))?;
     check_fields(request)
         .map_err(|message| Failure::new(KafkaErrorCode::INVALID_REQUEST, message))?;
