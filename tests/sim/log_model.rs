@@ -6,7 +6,6 @@ mod actor;
 mod model;
 
 use std::cell::Cell;
-use std::path::Path;
 use std::rc::Rc;
 
 use ringlog::io::sim::{FaultPlan, MachineId, ProcessId, Random, SimOptions, Simulation};
@@ -240,12 +239,18 @@ fn faults(chaos: &mut Random) -> FaultPlan {
 
 #[test]
 fn what_was_acknowledged_survives_every_seed() {
+    check_seeds(drop);
+}
+
+/// Runs the seeds that the environment names, and calls `announce` before each.
+pub(crate) fn check_seeds(announce: fn(u64)) {
     let steps = from_env("RINGLOG_SIM_STEPS", STEPS_DEFAULT);
     let mut tally = Tally::default();
     let seeds = seeds(SEEDS_DEFAULT);
     let is_range = seeds.end - seeds.start >= SEEDS_DEFAULT;
     let is_one = seeds.end - seeds.start == 1;
     for seed in seeds {
+        announce(seed);
         let outcome = run_seed(seed, steps, is_one);
         assert!(outcome.restarts > 0);
         tally.merge(&outcome.tally);
@@ -280,7 +285,7 @@ fn deletion_ends_whatever_is_under_way() {
         shared.steps_left.set(1 + sim.random("chaos").below(60));
         shared.ends_by_deletion.set(true);
         sim.run(MachineId::FIRST, |reactor| Actor::run(reactor, shared));
-        let metadata = Path::new("/data/ringlog/events-0/partition.metadata");
+        let metadata = std::path::Path::new("/data/ringlog/events-0/partition.metadata");
         let left = sim.file_contents(MachineId::FIRST, metadata);
         assert_eq!(left, None, "seed {seed}: the log is still there");
     }

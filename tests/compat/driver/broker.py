@@ -1,4 +1,4 @@
-"""The broker under test: Ringlog's release binary on a temporary directory, or any other by its
+"""The broker under test: Ringlog on a temporary directory, or any other by its
 address."""
 
 import contextlib
@@ -15,7 +15,6 @@ from pathlib import Path
 from driver import wire
 
 ROOT = Path(__file__).resolve().parents[3]
-BINARY = ROOT / "target" / "release" / "ringlog"
 START_TIMEOUT_S = 60
 STOP_TIMEOUT_S = 60
 LOG_LINE_COUNT = 30
@@ -24,11 +23,13 @@ PORTS = range(10_000, 19_000)
 RETURNED_PORTS = set()
 
 
+def programs(*names):
+    """Returns the directory of these programs, which tests/programs finds or builds."""
+    return Path(subprocess.check_output([ROOT / "tests" / "programs", *names], text=True).strip())
+
+
 def build():
-    """Builds the release binary, as a user would."""
-    command = ["cargo", "build", "--release", "--locked", "-p", "ringlog", "-p", "bench"]
-    subprocess.run(command, cwd=ROOT, check=True)
-    return BINARY
+    return programs("ringlog") / "ringlog"
 
 
 def free_port():
