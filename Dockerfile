@@ -20,6 +20,7 @@ COPY .cargo .cargo
 COPY src src
 COPY bench bench
 COPY monitor monitor
+COPY workspace-hack workspace-hack
 RUN cargo build --profile dist --locked --workspace --bins
 
 FROM debian:bookworm-slim
