@@ -86,8 +86,8 @@ pub(crate) use sources::inputs::{Host, Inputs, Variables};
 pub(crate) use sources::providers;
 pub(crate) use sources::unknown::looks_like_a_key;
 pub(crate) use tiering::{
-    REMOTE_STORAGE_ENABLE, RESTORED_FROM, RemoteSettings, RestoreSource, STORE_URL, StoreLocation,
-    StoreSettings, TieringConfig, check_tiering, is_tiered,
+    Lender, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RemoteSettings, RestoreSource, STORE_URL,
+    StoreLocation, StoreSettings, TieringConfig, check_tiering, is_tiered,
 };
 pub(crate) use topic::TopicSettings;
 pub(crate) use topic::compaction::{CleanerConfig, CompactionConfig};

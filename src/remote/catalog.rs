@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::claim::{Claim, list_names, read_newest};
-use super::keys::{PartitionKeys, topic_directory, topic_id_of};
+use super::claim::{Claim, Listing, read_newest};
+use super::keys::{PartitionKeys, Term, topic_directory, topic_id_of};
 use super::manifest::{Manifest, TopicDescription};
 use super::store::{RemoteError, Store};
+use crate::config::Lender;
 use crate::io::store::Lane;
 use crate::types::{LeaderEpoch, PartitionIndex, TopicId};
 
@@ -21,6 +22,31 @@ pub(crate) struct Descriptor {
     /// The directory with the partitions: the topic's own, unless it was restored from another.
     pub(crate) directory: String,
     pub(crate) generation: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) lenders: Vec<Lender>,
+}
+
+/// The result of [`find_topics`].
+#[derive(Default)]
+pub(crate) struct Catalog {
+    pub(crate) topics: Vec<StoredTopic>,
+    /// The topics with a missing or corrupt manifest or descriptor.
+    pub(crate) unreadable: Vec<(TopicId, RemoteError)>,
+}
+
+impl Catalog {
+    /// Records a fault of one topic, and passes on a failure of the store.
+    fn tolerate<T>(
+        &mut self,
+        topic_id: TopicId,
+        read: Result<Option<T>, RemoteError>,
+    ) -> Result<Option<T>, RemoteError> {
+        match read {
+            Err(error) if error.is_bad_object() => self.unreadable.push((topic_id, error)),
+            read => return read,
+        }
+        Ok(None)
+    }
 }
 
 /// A topic that can be restored.
@@ -32,6 +58,7 @@ pub(crate) struct StoredTopic {
     pub(crate) directory: String,
     /// The highest generation that has claimed a partition. A restore needs a higher one.
     pub(crate) generation: u64,
+    pub(crate) lenders: Vec<Lender>,
     /// From the most recently written manifest, with the highest partition count of any.
     pub(crate) description: TopicDescription,
     /// A partition that never had a leader while the store worked has none.
@@ -65,7 +92,9 @@ impl Descriptor {
         };
         let parsed = serde_json::from_slice(&bytes);
         let descriptor: Descriptor = parsed.map_err(|error| store.corrupt(&key, error))?;
-        if descriptor.directory.contains('/') || topic_id_of(&descriptor.directory).is_none() {
+        let is_invalid = |name: &str| name.contains('/') || topic_id_of(name).is_none();
+        let mut lenders = descriptor.lenders.iter();
+        if is_invalid(&descriptor.directory) || lenders.any(|it| is_invalid(&it.directory)) {
             return Err(store.corrupt(&key, "its directory is not that of a topic"));
         }
         Ok(Some(descriptor))
@@ -93,18 +122,20 @@ async fn partitions(store: &Store, directory: &str) -> Result<Vec<PartitionIndex
     }
 }
 
-/// Returns the highest generation that has claimed any of `partitions`.
-async fn latest_generation(
+/// Returns the highest generation that has claimed any of `partitions`, and the key of a dispute.
+async fn ownership(
     store: &Store,
     directory: &str,
     partitions: &[PartitionIndex],
-) -> Result<u64, RemoteError> {
-    let mut latest = 0;
+) -> Result<(u64, Option<String>), RemoteError> {
+    let (mut latest, mut dispute) = (0, None);
     for &partition in partitions {
-        let names = list_names(store, &PartitionKeys::new(directory, partition)).await?;
-        latest = latest.max(names.last().map_or(0, |it| it.term.generation));
+        let keys = PartitionKeys::new(directory, partition);
+        let listing = Listing::read(store, &keys).await?;
+        latest = latest.max(listing.latest_term().map_or(0, |it| it.generation));
+        dispute = dispute.or_else(|| listing.is_disputed.then(|| keys.dispute()));
     }
-    Ok(latest)
+    Ok((latest, dispute))
 }
 
 /// Returns the store's topics, or those with the name `wanted`. Of the topics that have shared a
@@ -112,13 +143,14 @@ async fn latest_generation(
 pub(crate) async fn find_topics(
     store: &Store,
     wanted: Option<&str>,
-) -> Result<Vec<StoredTopic>, RemoteError> {
+) -> Result<Catalog, RemoteError> {
+    let mut catalog = Catalog::default();
     let mut latest: BTreeMap<String, (TopicId, Descriptor)> = BTreeMap::new();
     for (topic_id, directory) in directories(store).await? {
         if wanted.is_some_and(|name| topic_directory(name, topic_id) != directory) {
             continue;
         }
-        let descriptor = Descriptor::read(store, &directory).await?;
+        let descriptor = catalog.tolerate(topic_id, Descriptor::read(store, &directory).await)?;
         let Some(found) = descriptor.filter(|it| wanted.is_none_or(|name| name == it.name)) else {
             continue;
         };
@@ -127,11 +159,11 @@ pub(crate) async fn find_topics(
             latest.insert(found.directory.clone(), (topic_id, found));
         }
     }
-    let mut topics = Vec::new();
     for (topic_id, descriptor) in latest.into_values() {
-        topics.extend(read_topic(store, topic_id, descriptor).await?);
+        let topic = catalog.tolerate(topic_id, read_topic(store, topic_id, descriptor).await)?;
+        catalog.topics.extend(topic);
     }
-    Ok(topics)
+    Ok(catalog)
 }
 
 async fn read_topic(
@@ -152,30 +184,58 @@ async fn read_topic(
     let mut description = newest.topic.clone();
     let counts = manifests.values().map(|it| it.topic.partition_count);
     description.partition_count = counts.fold(0, u32::max);
-    let claimed = latest_generation(store, &directory, &partitions).await?;
+    let (claimed, _) = ownership(store, &directory, &partitions).await?;
     Ok(Some(StoredTopic {
         name: descriptor.name,
         topic_id,
         generation: claimed.max(descriptor.generation),
         directory,
+        lenders: descriptor.lenders,
         description,
         manifests,
     }))
 }
 
 /// The result of [`delete_topic`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Deletion {
     Deleted,
     /// The topic has no objects. Some stores still list its directory.
     Empty,
     /// The partitions stay, because a restored topic has claimed them.
     TakenOver,
+    /// Everything stays for now. The text has the reason and the remedy.
+    Held(String),
+}
+
+/// The descriptor key of a borrower of each directory. It is read on first use.
+#[derive(Default)]
+pub(crate) struct Borrowers(Option<BTreeMap<String, String>>);
+
+impl Borrowers {
+    async fn of(&mut self, store: &Store, lender: &str) -> Result<Option<&String>, RemoteError> {
+        if self.0.is_none() {
+            let mut found = BTreeMap::new();
+            for (_, directory) in directories(store).await? {
+                let lenders = match Descriptor::read(store, &directory).await {
+                    Err(error) if error.is_bad_object() => continue,
+                    descriptor => descriptor?.into_iter().flat_map(|it| it.lenders),
+                };
+                found.extend(lenders.map(|it| (it.directory, descriptor_key(&directory))));
+            }
+            self.0 = Some(found);
+        }
+        Ok(self.0.as_ref().and_then(|all| all.get(lender)))
+    }
 }
 
 /// Deletes the objects of a deleted topic, whose directory is `own`. It can be repeated after an
 /// error.
-pub(crate) async fn delete_topic(store: &Store, own: &str) -> Result<Deletion, RemoteError> {
+pub(crate) async fn delete_topic(
+    store: &Store,
+    own: &str,
+    borrowers: &mut Borrowers,
+) -> Result<Deletion, RemoteError> {
     if store.list(&format!("{own}/"), None).await?.keys.is_empty() {
         return Ok(Deletion::Empty);
     }
@@ -183,11 +243,32 @@ pub(crate) async fn delete_topic(store: &Store, own: &str) -> Result<Deletion, R
     let (directory, generation) =
         descriptor.map_or((own.to_owned(), 0), |it| (it.directory, it.generation));
     let partitions = partitions(store, &directory).await?;
-    let is_owner = latest_generation(store, &directory, &partitions).await? <= generation;
+    let (latest, dispute) = ownership(store, &directory, &partitions).await?;
+    let is_owner = latest <= generation;
     if is_owner {
+        if let Some(key) = dispute {
+            return Ok(Deletion::Held(format!(
+                "a broker lacked some of the stored records, so the deleted topic may have been a \
+                 backup. Restore the topic, or delete {} to free them",
+                store.url_of(&key)
+            )));
+        }
+        if let Some(key) = borrowers.of(store, &directory).await? {
+            return Ok(Deletion::Held(format!(
+                "a restored topic reads them. To free them, delete that topic, or {} if its \
+                 cluster is gone",
+                store.url_of(key)
+            )));
+        }
+        let last = Term {
+            generation,
+            leader_epoch: LeaderEpoch::MAX,
+            claim: 0,
+        };
         for partition in partitions {
             let keys = PartitionKeys::new(&directory, partition);
-            let claim = Claim::acquire(store, &keys, generation, LeaderEpoch::MAX).await?;
+            let mut listing = Listing::read(store, &keys).await?;
+            let claim = Claim::acquire(store, &keys, last, &mut listing).await?;
             let claim_key = keys.manifest(claim.name(None));
             // Manifests go first, so that none ever lists a missing object.
             for prefix in [&keys.manifests(), &keys.prefix] {

@@ -12,7 +12,7 @@ use super::keys::{ManifestName, PartitionKeys, SegmentId, Term};
 use super::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use super::store::{RemoteError, Store};
 use crate::io::store::{Lane, StoreError, StoreErrorKind};
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::Offset;
 
 /// The previous manifest stays, so that an operator can fall back on it if the newest is corrupt.
 const KEPT_MANIFEST_COUNT: usize = 2;
@@ -21,6 +21,10 @@ const KEPT_MANIFEST_COUNT: usize = 2;
 const INLINE_SEGMENTS_MAX: usize = 4096;
 const INLINE_SIZE_MAX: usize = 256 << 10;
 
+/// A claim's number rises by a random step up to this. Two copies of a node reach the same leader
+/// epochs, and their objects must not overwrite each other if their stores are merged.
+const CLAIM_STEP_MAX: u64 = 1000;
+
 /// One leader's hold on a partition.
 pub(crate) struct Claim {
     pub(super) store: Store,
@@ -28,29 +32,63 @@ pub(crate) struct Claim {
     pub(super) term: Term,
     /// The newest manifest of the predecessors.
     inherited: Option<ManifestName>,
+    /// The latest manifest that this claim has confirmed.
+    confirmed: Cell<Option<ManifestName>>,
     /// A number is never used again, because a request that failed may still arrive.
     next_sequence: Cell<u64>,
     next_segment: Cell<u32>,
 }
 
-/// Returns a partition's claims and manifests, oldest first.
-pub(super) async fn list_names(
-    store: &Store,
-    keys: &PartitionKeys,
-) -> Result<Vec<ManifestName>, RemoteError> {
-    let listed = store.list_all(&keys.manifests()).await?;
-    let mut names: Vec<_> = (listed.iter())
-        .filter_map(|key| ManifestName::parse(key))
-        .collect();
-    names.sort_unstable();
-    Ok(names)
+/// The contents of a partition's `manifests/`.
+pub(crate) struct Listing {
+    /// Claims and manifests, oldest first.
+    names: Vec<ManifestName>,
+    /// See [`PartitionKeys::dispute`].
+    pub(crate) is_disputed: bool,
 }
 
-fn newest_manifest(names: &[ManifestName]) -> Option<ManifestName> {
-    names.iter().rfind(|it| it.sequence.is_some()).copied()
+impl Listing {
+    pub(crate) async fn read(store: &Store, keys: &PartitionKeys) -> Result<Listing, RemoteError> {
+        let listed = store.list_all(&keys.manifests()).await?;
+        let mut names = Vec::from_iter(listed.iter().filter_map(|key| ManifestName::parse(key)));
+        names.sort_unstable();
+        let is_disputed = listed.contains(&keys.dispute());
+        Ok(Listing { names, is_disputed })
+    }
+
+    pub(crate) fn latest_term(&self) -> Option<Term> {
+        self.names.last().map(|it| it.term)
+    }
+
+    pub(crate) fn newest(&self) -> Option<ManifestName> {
+        self.manifests().next_back()
+    }
+
+    fn manifests(&self) -> impl DoubleEndedIterator<Item = ManifestName> {
+        self.names
+            .iter()
+            .filter(|it| it.sequence.is_some())
+            .copied()
+    }
+
+    /// Returns whether the latest term has a manifest but no claim. Its leader then claimed another
+    /// store, such as a directory that was unmounted during a commit.
+    pub(crate) fn lacks_claim(&self) -> bool {
+        let claim = self.names.iter().rfind(|it| it.sequence.is_none());
+        claim.map(|it| it.term) != self.latest_term()
+    }
+
+    /// Reads the newest manifest, and its writer's term.
+    pub(crate) async fn read_newest(
+        &self,
+        store: &Store,
+        keys: &PartitionKeys,
+    ) -> Result<Option<(Term, Manifest)>, RemoteError> {
+        read_named(store, keys, self.newest()).await
+    }
 }
 
-pub(super) async fn read_manifest(store: &Store, key: &str) -> Result<Manifest, RemoteError> {
+pub(crate) async fn read_manifest(store: &Store, key: &str) -> Result<Manifest, RemoteError> {
     let bytes = store.get(Lane::Metadata, key, MANIFEST_SIZE_MAX).await?;
     let is_small = bytes.len() <= INLINE_SIZE_MAX;
     let decode = move || Manifest::decode(&bytes);
@@ -90,42 +128,57 @@ pub(crate) async fn read_newest(
     store: &Store,
     keys: &PartitionKeys,
 ) -> Result<Option<(Term, Manifest)>, RemoteError> {
-    let names = list_names(store, keys).await?;
-    read_named(store, keys, newest_manifest(&names)).await
+    let listing = Listing::read(store, keys).await?;
+    listing.read_newest(store, keys).await
+}
+
+/// Returns the error for a writer of `generation` that finds the later term `by`.
+pub(crate) fn superseded(
+    store: &Store,
+    keys: &PartitionKeys,
+    generation: u64,
+    by: Term,
+) -> RemoteError {
+    let url = store.url_of(&keys.prefix);
+    if by.generation > generation {
+        return RemoteError::TakenOver { url };
+    }
+    RemoteError::Superseded { url, by }
 }
 
 impl Claim {
-    /// Fences all earlier leaders of the partition.
+    /// Fences all earlier leaders of the partition, with a term that follows `after` in the same
+    /// leader epoch. `listing` must be recent, and is read again after the claim.
     pub(crate) async fn acquire(
         store: &Store,
         keys: &PartitionKeys,
-        generation: u64,
-        leader_epoch: LeaderEpoch,
+        after: Term,
+        listing: &mut Listing,
     ) -> Result<Claim, RemoteError> {
         let mut claim = Claim {
             store: store.clone(),
             keys: keys.clone(),
-            term: Term {
-                generation,
-                leader_epoch,
-                claim: 0,
-            },
+            term: after,
             inherited: None,
+            confirmed: Cell::new(None),
             next_sequence: Cell::new(0),
             next_segment: Cell::new(0),
         };
-        if let Some(latest) = list_names(store, keys).await?.last().map(|it| it.term) {
-            if (latest.generation, latest.leader_epoch) == (generation, leader_epoch) {
-                claim.term.claim = latest.claim.saturating_add(1);
-            }
-            if latest >= claim.term {
-                return Err(claim.superseded(latest));
-            }
+        let latest = listing.latest_term().map_or(after, |it| it.max(after));
+        let step = 1 + store.reactor().random() % CLAIM_STEP_MAX;
+        claim.term.claim = latest.claim.saturating_add(step as u32);
+        if latest >= claim.term {
+            return Err(superseded(store, keys, after.generation, latest));
         }
         let key = keys.manifest(claim.name(None));
         store.put(Lane::Metadata, key, Vec::new()).await?;
-        claim.inherited = newest_manifest(&claim.check().await?);
+        *listing = claim.check().await?;
+        claim.inherited = listing.newest();
         Ok(claim)
+    }
+
+    pub(crate) fn term(&self) -> Term {
+        self.term
     }
 
     pub(super) fn name(&self, sequence: Option<u64>) -> ManifestName {
@@ -133,28 +186,31 @@ impl Claim {
         ManifestName { term, sequence }
     }
 
-    fn superseded(&self, by: Term) -> RemoteError {
-        let url = self.store.url_of(&self.keys.prefix);
-        if by.generation > self.term.generation {
-            return RemoteError::TakenOver { url };
+    /// Fails if another writer has taken the partition, or the store has lost what this one wrote.
+    pub(crate) async fn check(&self) -> Result<Listing, RemoteError> {
+        let (store, keys, confirmed) = (&self.store, &self.keys, self.confirmed.get());
+        let listing = Listing::read(store, keys).await?;
+        if let Some(later) = listing.latest_term().filter(|it| *it > self.term) {
+            return Err(superseded(store, keys, self.term.generation, later));
         }
-        RemoteError::Superseded { url, by }
+        // Also after the deletion of a topic, which removes its own claim last.
+        if !listing.names.contains(&self.name(None)) || listing.newest() < confirmed {
+            return Err(RemoteError::Conflict(format!(
+                "{} has lost objects that this leader wrote; check that the store is mounted and \
+                 complete",
+                store.url_of(&keys.manifests())
+            )));
+        }
+        Ok(listing)
     }
 
-    /// Fails if another writer has taken the partition. Returns its claims and manifests.
-    pub(crate) async fn check(&self) -> Result<Vec<ManifestName>, RemoteError> {
-        let names = list_names(&self.store, &self.keys).await?;
-        match names.last() {
-            Some(latest) if latest.term > self.term => Err(self.superseded(latest.term)),
-            // The deletion of a topic removes its own claim last.
-            _ if !names.contains(&self.name(None)) => Err(self.superseded(self.term)),
-            _ => Ok(names),
-        }
+    /// Returns the manifests of other terms, except the one that this claim builds on.
+    pub(crate) fn strays(&self, listing: &Listing) -> Vec<ManifestName> {
+        listing.manifests().filter(|it| !self.knows(*it)).collect()
     }
 
-    /// Reads the manifest that the predecessors left, and its writer's term.
-    pub(crate) async fn read_inherited(&self) -> Result<Option<(Term, Manifest)>, RemoteError> {
-        read_named(&self.store, &self.keys, self.inherited).await
+    fn knows(&self, name: ManifestName) -> bool {
+        name.term == self.term || Some(name) == self.inherited
     }
 
     /// Returns a name for an upload that no other has.
@@ -169,21 +225,26 @@ impl Claim {
     /// Writes and confirms a manifest. After an error, a successor may or may not build on it, so
     /// nothing that it lists may be deleted until a later one is confirmed.
     pub(crate) async fn commit(&self, manifest: &Arc<Manifest>) -> Result<(), RemoteError> {
+        if self.confirmed.get().is_some() {
+            // A manifest would make a store that has been replaced look complete.
+            self.check().await?;
+        }
         let name = self.next_name();
         self.put(self.keys.manifest(name), manifest).await?;
-        let names = self.check().await?;
-        if !names.contains(&name) {
+        let listing = self.check().await?;
+        if !listing.names.contains(&name) {
             let key = self.keys.manifest(name);
             let fault =
                 "a listing omits it after its upload; the store must be strongly consistent";
             return Err(self.store.corrupt(&key, fault));
         }
-        let (manifests, claims): (Vec<_>, Vec<_>) =
-            names.into_iter().partition(|it| it.sequence.is_some());
-        let old_count = manifests.len().saturating_sub(KEPT_MANIFEST_COUNT);
-        let old_claims = claims.iter().filter(|it| it.term < self.term);
-        let outdated = manifests[..old_count].iter().chain(old_claims);
-        let keys: Vec<_> = outdated.map(|&it| self.keys.manifest(it)).collect();
+        self.confirmed.set(Some(name));
+        let known = listing.manifests().rev().filter(|it| self.knows(*it));
+        let claims = listing.names.iter().filter(|it| it.sequence.is_none());
+        let old_claims = claims.filter(|it| it.term < self.term).copied();
+        let outdated = known.skip(KEPT_MANIFEST_COUNT).chain(old_claims);
+        let mut keys: Vec<_> = outdated.map(|it| self.keys.manifest(it)).collect();
+        keys.extend(listing.is_disputed.then(|| self.keys.dispute()));
         if let Err(error) = self.store.delete(&keys).await {
             tracing::debug!(%error, "failed to delete old manifests; the next commit will retry");
         }
@@ -192,7 +253,7 @@ impl Claim {
 
     /// Saves a manifest whose segments must not be collected. Returns its URL.
     pub(crate) async fn quarantine(&self, manifest: &Arc<Manifest>) -> Result<String, RemoteError> {
-        let key = format!("{}{}", self.keys.quarantine(), self.next_name());
+        let key = self.keys.quarantined(self.next_name());
         self.put(key.clone(), manifest).await?;
         Ok(self.store.url_of(&key))
     }

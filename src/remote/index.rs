@@ -107,6 +107,14 @@ impl SegmentIndex {
         offset == segment.end_offset
     }
 
+    /// Adds the transactions that it does not list as aborted yet.
+    pub(crate) fn abort(&mut self, transactions: &[AbortedTransaction]) {
+        self.aborted.extend(transactions);
+        self.aborted.sort_by_key(|it| it.first_offset);
+        self.aborted.dedup_by_key(|it| it.first_offset);
+        self.aborted.sort_by_key(|it| it.last_offset);
+    }
+
     pub(crate) fn memory_size(&self) -> usize {
         size_of_val(&self.chunks[..]) + size_of_val(&self.aborted[..])
     }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::config::Lender;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 /// Bytes of a topic's name in its directory's name, which must fit a file name with the ID.
@@ -13,7 +14,7 @@ pub(crate) struct Term {
     /// 0 for the original topic, and higher for each topic that was restored from it.
     pub(crate) generation: u64,
     pub(crate) leader_epoch: LeaderEpoch,
-    /// Counts the claims in one leader epoch, which can span several openings of a log.
+    /// Orders the claims in one leader epoch, which can span several openings of a log.
     pub(crate) claim: u32,
 }
 
@@ -39,6 +40,8 @@ pub(crate) struct ManifestName {
 pub(crate) struct PartitionKeys {
     /// `TOPIC.TOPIC_ID/PARTITION/`
     pub(super) prefix: String,
+    /// The prefixes of borrowed segments, each with the generation that follows those segments.
+    borrowed: Vec<(u64, String)>,
 }
 
 /// Returns the first component of a topic's keys.
@@ -110,7 +113,32 @@ impl PartitionKeys {
     pub(crate) fn new(directory: &str, partition: PartitionIndex) -> PartitionKeys {
         PartitionKeys {
             prefix: format!("{directory}/{partition}/"),
+            borrowed: Vec::new(),
         }
+    }
+
+    pub(crate) fn borrowing(
+        directory: &str,
+        partition: PartitionIndex,
+        lenders: &[Lender],
+    ) -> PartitionKeys {
+        let prefix = |it: &Lender| PartitionKeys::new(&it.directory, partition).prefix;
+        PartitionKeys {
+            borrowed: lenders
+                .iter()
+                .map(|it| (it.generation, prefix(it)))
+                .collect(),
+            ..PartitionKeys::new(directory, partition)
+        }
+    }
+
+    /// An empty object, which says that a leader's log lacks records of the manifest.
+    pub(crate) fn dispute(&self) -> String {
+        format!("{}disputed", self.manifests())
+    }
+
+    pub(crate) fn quarantined(&self, name: ManifestName) -> String {
+        format!("{}{name}", self.quarantine())
     }
 
     pub(crate) fn manifests(&self) -> String {
@@ -135,8 +163,14 @@ impl PartitionKeys {
     }
 
     fn of_segment(&self, id: SegmentId, name: fmt::Arguments<'_>) -> String {
-        let start = self.before_segments(id.base_offset);
-        format!("{start}-{}-{}/{name}", id.term, id.number)
+        let SegmentId {
+            base_offset,
+            term,
+            number,
+        } = id;
+        let lender = self.borrowed.iter().find(|it| term.generation < it.0);
+        let prefix = lender.map_or(&self.prefix, |it| &it.1);
+        format!("{prefix}segments/{base_offset:020}-{term}-{number}/{name}")
     }
 
     pub(crate) fn part(&self, id: SegmentId, part: u32) -> String {

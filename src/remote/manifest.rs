@@ -44,7 +44,7 @@ pub(crate) struct TopicDescription {
 }
 
 /// **Invariant:** the segments are in order, do not overlap, and end after `start_offset`. There is
-/// a gap between two only if local records were deleted while tiering was off.
+/// a gap between two only if records were lost, or deleted while tiering was off.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Manifest {
     pub(crate) topic: TopicDescription,
@@ -123,6 +123,25 @@ impl Manifest {
         self.segments.push(segment);
     }
 
+    /// Lists a new upload of a segment instead of the old one, unless that has expired.
+    pub(crate) fn replace(&mut self, old: SegmentId, new: RemoteSegment) {
+        if let Some(listed) = self.segments.iter_mut().rfind(|it| it.id == old) {
+            assert_eq!(listed.end_offset, new.end_offset);
+            assert!(new.id.base_offset <= old.base_offset.max(self.start_offset));
+            self.size = self.size - listed.size + new.size;
+            *listed = new;
+        }
+    }
+
+    /// Removes the segments that end after `offset`, and returns their number.
+    pub(crate) fn truncate(&mut self, offset: Offset) -> usize {
+        let count = self.segments_from(offset).len();
+        let removed = self.segments.drain(self.segments.len() - count..);
+        self.size -= removed.map(|it| it.size).sum::<u64>();
+        self.epochs.truncate_from_end(self.end_offset());
+        count
+    }
+
     /// Deletes the records below `offset`. `epochs` are those of the leader's log.
     pub(crate) fn raise_start(&mut self, offset: Offset, epochs: &LeaderEpochCache) {
         if offset <= self.start_offset {
@@ -149,8 +168,8 @@ impl Manifest {
         }
     }
 
-    /// Removes what a new leader's log contradicts, which only an unclean election or a loss on
-    /// every replica causes. Returns the number of segments that it removed.
+    /// Removes what the end or the leader epochs of a log contradict. Returns the number of
+    /// segments that it removed.
     pub(crate) fn reconcile(&mut self, log: &LogState) -> usize {
         // Two logs with the same epoch at an offset are the same up to that offset.
         let agrees = |end: Offset| {
@@ -164,10 +183,7 @@ impl Manifest {
             let kept_start = Some(self.start_offset).filter(|&start| agrees(start));
             self.start_offset = kept_start.unwrap_or(0).max(log.log_start_offset);
         }
-        let removed = self.segments.split_off(last_kept.map_or(0, |at| at + 1));
-        self.size -= removed.iter().map(|it| it.size).sum::<u64>();
-        self.epochs.truncate_from_end(self.end_offset());
-        removed.len()
+        self.truncate(last_kept.map_or(0, |at| self.segments[at].end_offset))
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -225,6 +241,20 @@ impl Manifest {
 }
 
 impl RemoteSegment {
+    /// The upload number of a placeholder.
+    pub(crate) const PLACEHOLDER: u32 = u32::MAX;
+
+    /// Returns whether it has no objects, because its local segment was corrupt. It lets later
+    /// segments follow, and its records stay on the disks until it is replaced or expires.
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.id.number == RemoteSegment::PLACEHOLDER
+    }
+
+    /// Returns what all uploads of the same records have in common.
+    pub(crate) fn fingerprint(&self) -> [i64; 3] {
+        [self.end_offset, self.size.cast_signed(), self.max_timestamp]
+    }
+
     fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.put_i64(self.id.base_offset);
         bytes.put_u64(self.id.term.generation);

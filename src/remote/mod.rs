@@ -9,20 +9,25 @@
 //! | `manifest`, `index`, `envelope` | The formats |
 //! | `retention` | Which segments a limit removes |
 //! | `claim` | Fencing, and writing manifests |
+//! | `lease` | Telling a node from a running copy of it |
+//! | `inventory` | Checking that a segment's objects exist |
 //! | `orphans` | Deleting the segments that no manifest lists |
 //! | `catalog` | Whole topics: describing, listing and deleting them |
 //!
 //! # Non-obvious
 //! - No key is written twice with different contents, so a delayed request overwrites nothing and
 //!   the store needs no conditional writes.
-//! - An object is deleted only on positive evidence: a confirmed manifest that omits it, or a
-//!   metadata record that deleted its topic. A topic that a cluster does not know is left alone.
+//! - A manifest that omits an object does not justify deleting it, because operators copy and
+//!   restore stores. Its records must also be deleted, or be in another segment or the local log.
+//! - A topic that a cluster does not know is left alone.
 
 pub(crate) mod catalog;
 mod claim;
 mod envelope;
 mod index;
+mod inventory;
 mod keys;
+mod lease;
 mod manifest;
 mod orphans;
 mod retention;
@@ -30,10 +35,12 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use claim::{Claim, read_newest};
+pub(crate) use claim::{Claim, Listing, read_manifest, read_newest, superseded};
 pub(crate) use index::{Chunk, INDEX_SIZE_MAX, SegmentIndex};
+pub(crate) use inventory::{find_fault, read_index, read_producers};
 pub(crate) use keys::{ManifestName, PartitionKeys, SegmentId, Term, topic_directory};
+pub(crate) use lease::{LEASES, Lease};
 pub(crate) use manifest::{Manifest, RemoteSegment, SEGMENTS_MAX, TopicDescription};
-pub(crate) use orphans::Scan;
+pub(crate) use orphans::{Scan, read_quarantine};
 pub(crate) use retention::Limits;
 pub(crate) use store::{RemoteError, Store};

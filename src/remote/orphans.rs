@@ -1,11 +1,13 @@
 //! Deletes the objects of segments that have expired, or whose upload was never confirmed.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use super::claim::{Claim, read_manifest};
-use super::keys::{ManifestName, SegmentId};
+use super::keys::{ManifestName, PartitionKeys, SegmentId};
 use super::manifest::Manifest;
-use super::store::RemoteError;
+use super::store::{RemoteError, Store};
+use crate::io::store::{StoreError, StoreErrorKind};
 use crate::types::Offset;
 
 /// Where to look. Keys sort by offset, so neither choice has to list a whole partition.
@@ -17,15 +19,31 @@ pub(crate) enum Scan {
     From(Offset),
 }
 
+/// Passes each quarantined manifest of a partition to `visit`.
+pub(crate) async fn read_quarantine(
+    store: &Store,
+    keys: &PartitionKeys,
+    mut visit: impl FnMut(Manifest),
+) -> Result<(), RemoteError> {
+    for key in store.list_all(&keys.quarantine()).await? {
+        if ManifestName::parse(&key).is_some() {
+            visit(read_manifest(store, &key).await?);
+        }
+    }
+    Ok(())
+}
+
 impl Claim {
-    /// Deletes the segments of this and earlier terms that `manifest` does not list.
+    /// Deletes the segments of this and earlier terms that `manifest` does not list, if they
+    /// begin below its start, in one of its segments, or in the `local` log. It fails while there
+    /// are [`Claim::strays`], which may list them.
     ///
     /// **Invariant:** `manifest` is confirmed, no later one lists more, and this term uploads
     /// nothing meanwhile.
     pub(crate) async fn collect(
         &self,
         manifest: &Manifest,
-        local_start: Offset,
+        local: &Range<Offset>,
         scan: Scan,
     ) -> Result<(), RemoteError> {
         let (mut start_after, end) = match scan {
@@ -36,15 +54,13 @@ impl Claim {
             Scan::From(offset) => (Some(self.keys.before_segments(offset)), None),
         };
         let is_beyond = |id: SegmentId| end.is_some_and(|end| id.base_offset >= end);
-        // An object in a gap of the manifest may be the only copy of its records.
-        let is_in_gap = |offset| {
-            let has_gaps = !manifest.segments().is_empty();
-            has_gaps
-                && (manifest.start_offset()..local_start).contains(&offset)
-                && manifest.segment_of(offset).is_none()
+        let is_redundant = |offset| {
+            offset < manifest.start_offset()
+                || manifest.segment_of(offset).is_some()
+                || local.contains(&offset)
         };
         let is_orphan = |id: SegmentId| {
-            id.term <= self.term && !manifest.contains(id) && !is_in_gap(id.base_offset)
+            id.term <= self.term && !manifest.contains(id) && is_redundant(id.base_offset)
         };
         let mut quarantined = None;
         loop {
@@ -60,6 +76,11 @@ impl Claim {
                 page.keys
                     .retain(|key| SegmentId::parse(key).is_some_and(|id| !kept.contains(&id)));
             }
+            if !page.keys.is_empty() && !self.strays(&self.check().await?).is_empty() {
+                let url = self.store.url_of(&self.keys.manifests());
+                let message = format!("a manifest arrived in {url} during the search for orphans");
+                return Err(StoreError::new(StoreErrorKind::Unavailable, message).into());
+            }
             self.store.delete(&page.keys).await?;
             if page.is_last || last.is_some_and(is_beyond) {
                 return Ok(());
@@ -67,22 +88,20 @@ impl Claim {
         }
     }
 
-    async fn quarantined_segments(&self) -> Result<BTreeSet<SegmentId>, RemoteError> {
+    pub(crate) async fn quarantined_segments(&self) -> Result<BTreeSet<SegmentId>, RemoteError> {
         let mut ids = BTreeSet::new();
-        for key in self.store.list_all(&self.keys.quarantine()).await? {
-            if ManifestName::parse(&key).is_some() {
-                let manifest = read_manifest(&self.store, &key).await?;
-                ids.extend(manifest.segments().iter().map(|it| it.id));
-            }
-        }
+        let add = |manifest: Manifest| ids.extend(manifest.segments().iter().map(|it| it.id));
+        read_quarantine(&self.store, &self.keys, add).await?;
         Ok(ids)
     }
 
-    /// Deletes the quarantined manifests, so that their segments can be collected.
-    pub(crate) async fn release_quarantine(&self) -> Result<(), RemoteError> {
-        let is_earlier =
-            |key: &str| ManifestName::parse(key).is_some_and(|it| it.term <= self.term);
-        let prefix = self.keys.quarantine();
-        self.store.delete_where(&prefix, is_earlier).await
+    /// Deletes the manifests of earlier terms and those in quarantine, so that their segments can
+    /// be collected.
+    pub(crate) async fn forget_history(&self) -> Result<(), RemoteError> {
+        let is_earlier = |key: &str| ManifestName::parse(key).is_some_and(|it| it.term < self.term);
+        for prefix in [self.keys.manifests(), self.keys.quarantine()] {
+            self.store.delete_where(&prefix, is_earlier).await?;
+        }
+        Ok(())
     }
 }

@@ -30,6 +30,12 @@ pub(crate) enum RemoteError {
     Superseded { url: String, by: Term },
     #[error("{url} has been taken over by a restored topic, so this cluster no longer changes it")]
     TakenOver { url: String },
+    /// The store and this node disagree. The message names the cause and the remedy.
+    #[error("{0}")]
+    Conflict(String),
+    /// Another process has the lease of this node.
+    #[error("{0}")]
+    Leased(String),
 }
 
 impl RemoteError {
@@ -38,6 +44,11 @@ impl RemoteError {
             RemoteError::Store(error) => Some(error.kind),
             _ => None,
         }
+    }
+
+    /// Returns whether the store works, but an object is missing or corrupt.
+    pub(crate) fn is_bad_object(&self) -> bool {
+        self.is_not_found() || self.kind() == Some(StoreErrorKind::Corrupt)
     }
 
     pub(crate) fn is_not_found(&self) -> bool {
@@ -67,7 +78,7 @@ impl Store {
         self.backend.url()
     }
 
-    pub(super) fn url_of(&self, key: &str) -> String {
+    pub(crate) fn url_of(&self, key: &str) -> String {
         format!("{}/{key}", self.url())
     }
 

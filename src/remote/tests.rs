@@ -258,10 +258,17 @@ impl StoreBackend for Delaying {
 /// Uploads and collects like a leader that never learns of its successor. Returns the highest end
 /// offset that it saw confirmed, below which it would have deleted its local records.
 async fn lead(store: Store, keys: PartitionKeys, leader_epoch: LeaderEpoch) -> Offset {
-    let Ok(claim) = Claim::acquire(&store, &keys, 0, leader_epoch).await else {
+    let Ok(mut listing) = Listing::read(&store, &keys).await else {
         return 0;
     };
-    let Ok(inherited) = claim.read_inherited().await else {
+    let term = Term {
+        leader_epoch,
+        ..Term::default()
+    };
+    let Ok(claim) = Claim::acquire(&store, &keys, term, &mut listing).await else {
+        return 0;
+    };
+    let Ok(inherited) = listing.read_newest(&store, &keys).await else {
         return 0;
     };
     let (mut manifest, mut confirmed_end) = (inherited.unwrap_or_default().1, 0);
@@ -287,7 +294,10 @@ async fn lead(store: Store, keys: PartitionKeys, leader_epoch: LeaderEpoch) -> O
         }
         if claim.commit(&Arc::new(next.clone())).await.is_ok() {
             (confirmed_end, manifest, may_upload) = (next.end_offset(), next, true);
-            let _ = claim.collect(&manifest, 0, Scan::From(0)).await;
+            let _ = claim.forget_history().await;
+            let _ = claim
+                .collect(&manifest, &(0..Offset::MAX), Scan::From(0))
+                .await;
         }
     }
     confirmed_end

@@ -128,7 +128,7 @@ impl Shard {
                     plan.throttles,
                     plan.broken_replication,
                 ),
-                tiering: Tiering::new(reactor, &plan.config, plan.store, plan.remote_rates),
+                tiering: Tiering::new(reactor, &plan.config, plan.store, plan.tiering),
                 cluster: RefCell::new(None),
                 inter_broker: plan.inter_broker,
                 config: plan.config,

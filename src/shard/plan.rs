@@ -12,7 +12,7 @@ use super::replication::BrokenReplication;
 use super::replication::throttle::Throttles;
 use super::share::session::SessionTable;
 use super::startup::prepare::DirectoryLocks;
-use super::tiering::RemoteRates;
+use super::tiering::NodeTiering;
 use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
 use crate::io::MeshBuilder;
@@ -38,7 +38,7 @@ pub struct ShardPlan {
     pub(super) broken_replication: Option<BrokenReplication>,
     pub(super) throttles: Throttles,
     pub(super) store: Option<ObjectStore>,
-    pub(super) remote_rates: RemoteRates,
+    pub(super) tiering: NodeTiering,
     pub(super) landmarks: Landmarks,
     pub(super) image_log: Option<ImageLog>,
     pub(super) published: Published,
@@ -58,7 +58,7 @@ impl ShardPlan {
             cleaner: CleanerResources::new(shard_count * config.log_dirs.len()),
             share_sessions: SessionTable::new(config.share_settings().sessions_max),
             store: config.store_settings().as_ref().map(store::open),
-            remote_rates: RemoteRates::default(),
+            tiering: NodeTiering::default(),
             config,
             produced_bytes: ProducedBytes::default(),
             journals: Journals::default(),

@@ -146,8 +146,8 @@ pub(super) const TOPIC_KEYS: &[Key] = &[
     Key::topic("remote.storage.restored.from", Kind::String, &[])
         .own()
         .doc(
-            "The store directory that a restored topic took over, as \
-             `DIRECTORY:GENERATION:END0,END1,...`. `ringlog topic restore` sets it when it creates \
+            "The store directories and end offsets of a restored topic. \
+             `ringlog topic restore` sets it when it creates \
              the topic, which needs ALTER on the cluster. It is read-only afterwards.",
         ),
     Key::broker("log.local.retention.ms", Kind::Long)

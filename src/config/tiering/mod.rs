@@ -15,7 +15,7 @@ mod tests;
 mod topic;
 
 pub(crate) use remote::RemoteSettings;
-pub(crate) use restore_source::{RESTORED_FROM, RestoreSource};
+pub(crate) use restore_source::{Lender, RESTORED_FROM, RestoreSource};
 pub(crate) use rules::check_tiering;
 pub(super) use rules::local_retention_mistake;
 pub(super) use store::{POOL_SIZE_KEYS, check_on_load, may_hold_credentials};

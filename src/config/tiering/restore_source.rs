@@ -1,7 +1,10 @@
-//! The value of `remote.storage.restored.from`: `DIRECTORY:GENERATION:END0,END1,...`.
+//! The value of `remote.storage.restored.from`: `DIRECTORY:GENERATION:END0,END1,...`, and for a
+//! topic that borrows segments also `:DIRECTORY@GENERATION,...`.
 
 use std::fmt;
 use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
 
 use crate::types::TopicId;
 
@@ -13,7 +16,7 @@ const DIRECTORY_SIZE_MAX: usize = 255;
 /// Leaves room for the offsets of new records, and for later generations.
 const NUMBER_MAX: i64 = i64::MAX / 2;
 
-/// The directory of the object store that a restored topic has taken over.
+/// The directory of the object store in which a restored topic writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RestoreSource {
     /// One path component, directly under the store's URL.
@@ -23,6 +26,28 @@ pub(crate) struct RestoreSource {
     /// The offset at which each restored partition's local log starts. Partitions that were added
     /// later have no entry, and start at 0.
     pub(crate) end_offsets: Vec<i64>,
+    /// In the order of their generations.
+    pub(crate) lenders: Vec<Lender>,
+}
+
+/// Another topic's directory, whose segments a restored topic reads but never changes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Lender {
+    pub(crate) directory: String,
+    /// The generation that borrowed from it. It holds the segments of lower generations, except
+    /// those of earlier lenders.
+    pub(crate) generation: u64,
+}
+
+impl Lender {
+    fn parse(text: &str) -> Option<Lender> {
+        let (directory, generation) = text.split_once('@')?;
+        let generation = number(generation)?.unsigned_abs();
+        is_topic_directory(directory).then(|| Lender {
+            directory: directory.to_owned(),
+            generation,
+        })
+    }
 }
 
 impl FromStr for RestoreSource {
@@ -31,7 +56,7 @@ impl FromStr for RestoreSource {
 
     fn from_str(text: &str) -> Result<RestoreSource, &'static str> {
         let parts: Vec<&str> = text.trim().splitn(4, ':').collect();
-        let [directory, generation, end_offsets] = parts[..] else {
+        let [directory, generation, end_offsets, ..] = parts[..] else {
             return Err("Value must have the form DIRECTORY:GENERATION:END0,END1,...");
         };
         if !is_topic_directory(directory) {
@@ -40,7 +65,15 @@ impl FromStr for RestoreSource {
         let generation = number(generation).filter(|&generation| generation > 0);
         let generation = generation.ok_or("The generation must be a number from 1 to 2^62 - 1")?;
         let end_offsets: Option<Vec<i64>> = end_offsets.split(',').map(number).collect();
+        let lenders = parts.get(3).into_iter().flat_map(|it| it.split(','));
+        let lenders: Option<Vec<Lender>> = lenders.map(Lender::parse).collect();
+        let lenders = lenders.filter(|all| {
+            let generations = all.iter().map(|it| it.generation);
+            generations.chain([generation.unsigned_abs()]).is_sorted()
+        });
         Ok(RestoreSource {
+            lenders: lenders
+                .ok_or("Borrowed directories must have the form DIRECTORY@GENERATION, in order")?,
             directory: directory.to_owned(),
             generation: generation.unsigned_abs(),
             end_offsets: end_offsets
@@ -55,6 +88,10 @@ impl fmt::Display for RestoreSource {
         for (index, offset) in self.end_offsets.iter().enumerate() {
             let separator = if index == 0 { "" } else { "," };
             write!(f, "{separator}{offset}")?;
+        }
+        for (index, lender) in self.lenders.iter().enumerate() {
+            let separator = if index == 0 { ":" } else { "," };
+            write!(f, "{separator}{}@{}", lender.directory, lender.generation)?;
         }
         Ok(())
     }

@@ -351,11 +351,16 @@ fn a_restore_source_names_one_directory_and_valid_numbers() {
     assert_eq!(source.to_string(), text);
     let config = topic(&[], &format!("{RESTORED_FROM}={text}")).tiering;
     assert_eq!(config.restored_from.as_deref(), Some(&source));
+    let borrowing = format!("{text}:{DIRECTORY}@2,{DIRECTORY}@3");
+    let source: RestoreSource = borrowing.parse().unwrap();
+    assert_eq!((source.lenders.len(), source.to_string()), (2, borrowing));
     let long = format!("{}#:1:0", "x".repeat(240));
     for (text, reason) in [
         ("", "the form"),
         ("#:1", "the form"),
         ("#:1:0:0", "the form"),
+        ("#:1:0:../#@1", "Borrowed"),
+        ("#:1:0:#@2", "Borrowed"),
         ("..:1:0", "directory"),
         ("orders:1:0", "directory"),
         ("../#:1:0", "directory"),

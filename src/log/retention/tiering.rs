@@ -10,7 +10,7 @@ use crate::log::{Log, LogError};
 use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 use crate::types::{Offset, Timestamp};
 
-/// An empty file in the directory of a partition that has had a manifest in the store.
+/// A file in the directory of a partition that has had a manifest in the store.
 const TIERED_FILE: &str = "ringlog-tiered";
 
 /// A segment that is durable and takes no more batches.
@@ -104,22 +104,38 @@ impl Log {
         }
     }
 
-    /// Returns whether [`Log::mark_as_tiered`] has ever succeeded in this directory.
-    pub(crate) async fn is_marked_as_tiered(&self) -> Result<bool, LogError> {
-        Ok(self.read_snapshot(TIERED_FILE, 4096).await?.is_some())
+    /// Returns the contents of the mark, if the log has one.
+    pub(crate) async fn tiered_mark(&self) -> Result<Option<Vec<u8>>, LogError> {
+        self.read_snapshot(TIERED_FILE, 4096).await
     }
 
-    /// Records durably that the store has a manifest of the partition.
-    pub(crate) async fn mark_as_tiered(&self) -> Result<(), LogError> {
+    /// Records durably that the store has a manifest of the partition. Empty `contents` keep those
+    /// of an existing mark.
+    pub(crate) async fn mark_as_tiered(&self, contents: &[u8]) -> Result<(), LogError> {
         let log = &self.inner;
         let _names = log.names.acquire(1).await;
         log.check_open()?;
-        if self.is_marked_as_tiered().await? {
+        if contents.is_empty() && self.tiered_mark().await?.is_some() {
             return Ok(());
         }
         let path = log.path.join(TIERED_FILE);
-        let written = log.directory.space_wait().write_file(&path, &[]).await;
+        let written = log.directory.space_wait().write_file(&path, contents).await;
         written.inspect_err(|error| log.directory.fail_if_flush(error))
+    }
+
+    /// Removes the mark durably.
+    pub(crate) async fn remove_tiered_mark(&self) -> Result<(), LogError> {
+        let log = &self.inner;
+        let _names = log.names.acquire(1).await;
+        log.check_open()?;
+        let (disk, path) = (log.directory.disk(), log.path.join(TIERED_FILE));
+        match disk.remove_file(&path).await {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            removed => removed.map_err(|error| LogError::io(&path, error))?,
+        }
+        let synced = disk.sync_dir(&log.path).await;
+        let synced = synced.map_err(|error| LogError::replacing(&path, error));
+        synced.inspect_err(|error| log.directory.fail_if_flush(error))
     }
 
     pub(crate) fn is_low_on_space(&self) -> bool {

@@ -93,6 +93,7 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
 async fn send(core: &Core, node: &ClusterNode, heartbeat: Heartbeat) -> bool {
     let request = NodeRequest::Control(ClusterRequest::Heartbeat(heartbeat));
     let timeout = core.replication.config.session_timeout / 3;
+    let sent_at = core.reactor.now();
     let Ok(NodeReply { index, reply, .. }) = node.call(&request, timeout).await else {
         return false;
     };
@@ -109,6 +110,9 @@ async fn send(core: &Core, node: &ClusterNode, heartbeat: Heartbeat) -> bool {
         node.health.required_index.update(|it| it.max(index));
     }
     node.heard_at.set(core.reactor.now());
+    if !is_fenced && node.published_index.get() >= index {
+        core.metadata_was_current(sent_at);
+    }
     if should_shut_down && node.phase.get() == Phase::ShuttingDown {
         // Waiting producers are then sent to the new leaders instead of timing out.
         core.reactor.timeout(timeout, node.published(index)).await;

@@ -10,10 +10,10 @@ use super::session::Leadership;
 use super::state::Activity;
 use crate::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
 use crate::io::Permit;
-use crate::io::store::{Lane, StoreErrorKind};
+use crate::io::store::StoreErrorKind;
 use crate::log_state::AbortedTransaction;
 use crate::metrics::ShardCounter;
-use crate::remote::{Chunk, INDEX_SIZE_MAX, RemoteError, RemoteSegment, SegmentIndex};
+use crate::remote::{Chunk, RemoteError, RemoteSegment, SegmentIndex, read_index, read_producers};
 use crate::types::{KafkaErrorCode, Offset};
 
 /// Consecutive chunks of one object.
@@ -56,16 +56,53 @@ impl Leadership {
         if let Some(index) = self.cached_index(segment) {
             return Ok(index);
         }
-        let key = self.session.keys.index(segment.id);
-        let get = || async {
-            let bytes = self.store.get(Lane::Read, &key, INDEX_SIZE_MAX).await?;
-            let decoded = SegmentIndex::decode(&bytes, segment);
-            decoded.map_err(|error| self.store.corrupt(&key, error))
-        };
-        let index = Rc::new(self.retry_if_corrupt(get).await?);
+        let get = || read_index(&self.store, &self.session.keys, segment);
+        let mut index = self.retry_if_corrupt(get).await?;
+        let generation = segment.id.term.generation;
+        if generation < self.session.descriptor.generation {
+            index.abort(&self.unfinished(generation).await?);
+        }
+        let index = Rc::new(index);
         let key = (self.session.id, segment.id);
         (self.core.tiering.cache).keep_index(key, &index, self.core.reactor.now());
         Ok(index)
+    }
+
+    /// Returns the transactions that were open where a restore ended `generation`. They count as
+    /// aborted, because the rest of their records was never uploaded.
+    async fn unfinished(&self, generation: u64) -> Result<Rc<[AbortedTransaction]>, RemoteError> {
+        let session = &self.session;
+        let known = session.unfinished.borrow().get(&generation).cloned();
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let manifest = session.manifest().unwrap_or_default();
+        let mut segments = manifest.segments().iter().filter(|it| !it.is_placeholder());
+        let Some(last) = segments.rfind(|it| it.id.term.generation == generation) else {
+            return Ok(Rc::default());
+        };
+        let producers = match read_producers(&self.store, &session.keys, last).await {
+            // One lost object must not make the whole history unreadable.
+            Err(error) if error.is_bad_object() => {
+                (self.core.metrics).count(ShardCounter::RemoteCorruptions, 1);
+                if (self.core.tiering).may_log(Activity::Corruption, self.core.reactor.now()) {
+                    tracing::error!(%error, "until the object is restored, consumers may see a \
+                        part of the transactions that were open at offset {}", last.end_offset);
+                }
+                return Ok(Rc::default());
+            }
+            producers => producers?,
+        };
+        let open = Rc::from_iter(producers.iter().filter_map(|producer| {
+            Some(AbortedTransaction {
+                producer_id: producer.producer_id,
+                first_offset: producer.current_txn_first_offset?,
+                last_offset: last.end_offset - 1,
+                last_stable_offset: last.end_offset,
+            })
+        }));
+        (session.unfinished.borrow_mut()).insert(generation, Rc::clone(&open));
+        Ok(open)
     }
 
     /// Waits for the memory of a download. One that exceeds the limit takes all of it.
@@ -118,7 +155,7 @@ impl Leadership {
 
     async fn get_verified(&self, extent: &Extent) -> Result<Bytes, RemoteError> {
         let (core, id, size) = (&self.core, extent.segment.id, extent.size());
-        let throttle = &core.tiering.rates.fetch;
+        let throttle = &core.tiering.node.fetch;
         core.pace(throttle, |it| it.fetch_rate, size).await;
         let chunks = &extent.index.chunks[extent.slots.clone()];
         let (key, start) = (

@@ -218,6 +218,7 @@ impl Search {
             let rank = |it: &RemoteSegment| self.rank(it.max_timestamp, it.id.base_offset);
             let candidates = manifest.segments().iter().filter(|it| {
                 rank(it) > searched
+                    && !it.is_placeholder()
                     && self.improves(it.max_timestamp, it.id.base_offset..it.end_offset)
             });
             let Some(segment) = candidates.min_by_key(|it| rank(it)) else {

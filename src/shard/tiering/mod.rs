@@ -8,25 +8,32 @@
 //! |---|---|
 //! | `state` | The shard's and a replica's state |
 //! | `session` | One leadership: claiming the partition, and changing its manifest |
-//! | `mark` | Telling a wrong or emptied store from a new partition |
+//! | `standing` | Whether this node, and not a copy of it, may change the store |
+//! | `mark` | What a log expects of the store |
+//! | `agreement` | What the store expects of a log |
 //! | `rounds` | The periodic work: retention, collection and retries |
 //! | `upload` | Copying segments |
+//! | `release` | Local retention, and replacing segments that the store lacks |
 //! | `cache`, `download`, `read` | Serving records, with read-ahead in bounded memory |
 //! | `lookup` | ListOffsets and DeleteRecords |
 //! | `seed` | The producer state of a new replica |
 //! | `sweep` | Deleted topics |
 //!
 //! **Invariant:** a leader raises its local start only to the end of a segment of a confirmed
-//! manifest, or to that manifest's start.
+//! manifest, or to that manifest's start. The local start therefore records, on every replica, how
+//! far the store must reach.
 
+mod agreement;
 mod cache;
 mod download;
 mod lookup;
 mod mark;
 mod read;
+mod release;
 mod rounds;
 mod seed;
 mod session;
+mod standing;
 mod state;
 mod sweep;
 mod upload;
@@ -35,4 +42,4 @@ pub(super) use lookup::{TieredOffset, delete_records, offset, search};
 pub(super) use read::{read, try_read};
 pub(super) use rounds::run;
 pub(super) use seed::producers_at;
-pub(super) use state::{RemoteRates, Tier, Tiering};
+pub(super) use state::{NodeTiering, Tier, Tiering};

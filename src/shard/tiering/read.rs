@@ -80,7 +80,9 @@ impl Leadership {
         manifest: &Manifest,
         request: ReadRequest,
     ) -> Result<Option<RemoteBatches>, KafkaErrorCode> {
-        let Some(segment) = manifest.segment_of(request.offset) else {
+        // Below the local start, the records of a placeholder have been given up.
+        let segment = manifest.segment_of(request.offset);
+        let Some(segment) = segment.filter(|it| !it.is_placeholder()) else {
             return Ok(Some(self.skip_gap(manifest, request.offset)));
         };
         let cache = &self.core.tiering.cache;
@@ -115,7 +117,10 @@ impl Leadership {
 
     /// Returns an empty batch that moves a consumer past offsets that no segment has.
     fn skip_gap(&self, manifest: &Manifest, offset: Offset) -> RemoteBatches {
-        let next = manifest.segments_from(offset).first();
+        let next = manifest
+            .segments_from(offset)
+            .iter()
+            .find(|it| !it.is_placeholder());
         let local_start = self.replica.local_start();
         let next_offset = next.map_or(local_start, |it| it.id.base_offset.min(local_start));
         let batch = empty_batch(next_offset - 1, NO_LEADER_EPOCH, NO_TIMESTAMP);
@@ -136,7 +141,9 @@ impl Leadership {
         let count = (share / size).saturating_sub(1).clamp(1, AHEAD_COUNT_MAX);
         for _ in 0..count {
             let key = (self.session.id, offset);
-            let segment = manifest.segment_of(offset);
+            let segment = manifest
+                .segment_of(offset)
+                .filter(|it| !it.is_placeholder());
             let Some(segment) = segment.filter(|_| offset < self.replica.local_start()) else {
                 return;
             };

@@ -1,6 +1,5 @@
 //! The periodic work of a leader. A round applies total retention, deletes unlisted objects and
-//! uploads segments. Local retention runs apart from it, so that it frees the disk of what is
-//! confirmed even while a round waits for the store.
+//! uploads segments.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -8,11 +7,11 @@ use std::time::Duration;
 
 use super::session::{Failure, Leadership};
 use super::state::Activity;
-use super::{mark, sweep};
+use super::{mark, standing, sweep};
 use crate::config::RemoteSettings;
 use crate::log::LogError;
 use crate::metrics::ShardCounter;
-use crate::remote::{Manifest, Scan};
+use crate::remote::{Manifest, RemoteError, Scan, SegmentId};
 use crate::shard::core::Core;
 use crate::types::{Monotonic, Offset, ShardId};
 
@@ -22,7 +21,10 @@ const TICK_MAX: Duration = Duration::from_millis(250);
 /// What a session has yet to do, and when.
 pub(super) struct Schedule {
     is_running: Cell<bool>,
-    is_releasing: Cell<bool>,
+    pub(super) is_releasing: Cell<bool>,
+    pub(super) has_release_failed: Cell<bool>,
+    /// A segment whose local records are corrupt. They are read again after the next full scan.
+    pub(super) corrupt_segment: RefCell<Option<(SegmentId, Failure)>>,
     /// Why the latest round failed.
     pub(super) failure: RefCell<Option<String>>,
     failure_count: Cell<u32>,
@@ -42,6 +44,8 @@ impl Schedule {
         Schedule {
             is_running: Cell::new(false),
             is_releasing: Cell::new(false),
+            has_release_failed: Cell::new(false),
+            corrupt_segment: RefCell::default(),
             failure: RefCell::default(),
             failure_count: Cell::new(0),
             retry_at: Cell::default(),
@@ -55,7 +59,10 @@ impl Schedule {
     /// Schedules a search for orphans around the end of `manifest`.
     fn suspect_tail(&self, manifest: &Manifest) {
         let last = manifest.segments().last();
-        let from = last.map_or(0, |it| it.id.base_offset);
+        self.suspect_from(last.map_or(0, |it| it.id.base_offset));
+    }
+
+    pub(super) fn suspect_from(&self, from: Offset) {
         (self.orphans_from).update(|known| Some(known.map_or(from, |it| it.min(from))));
     }
 }
@@ -78,10 +85,12 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
         return;
     };
     if core.reactor.shard() == ShardId(0) {
+        let leasing = standing::keep_lease(Rc::clone(&core), store.clone());
+        core.reactor.spawn(leasing).detach();
         let sweeping = sweep::run(Rc::clone(&core), store);
         core.reactor.spawn(sweeping).detach();
     }
-    let mut polled_at = core.reactor.now();
+    let (mut polled_at, mut held_lease) = (core.reactor.now(), false);
     while !core.tiering.is_draining.get() {
         let interval = core.tiering.settings.get().task_interval;
         core.reactor.sleep(interval.min(TICK_MAX)).await;
@@ -91,9 +100,14 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
             continue;
         }
         polled_at = now;
+        let holds_lease = core.tiering.node.standing.holds_lease();
+        let has_new_lease = !std::mem::replace(&mut held_lease, holds_lease) && holds_lease;
         for replica in core.replicas.all() {
             mark::start_if_due(&core, &replica);
             if let Some(leadership) = Leadership::of(&core, &replica) {
+                if has_new_lease {
+                    leadership.session.schedule.retry_at.set(now);
+                }
                 leadership.start_round();
                 leadership.start_release();
                 leadership.explain_full_disk();
@@ -124,6 +138,9 @@ impl Leadership {
             return self.purge().await;
         }
         let schedule = &self.session.schedule;
+        if !self.core.tiering.node.standing.holds_lease() {
+            self.session.close();
+        }
         if self.session.claim().is_none() {
             self.open_and_suspect().await?;
         }
@@ -133,12 +150,22 @@ impl Leadership {
             if outcome.is_ok() {
                 outcome = self.expire().await.and(self.collect().await);
             }
+            let repaired = self.repair().await;
+            for failure in [&outcome, &repaired]
+                .into_iter()
+                .filter_map(|it| it.as_ref().err())
+            {
+                self.session.close_if_fenced(failure);
+            }
+            if self.session.claim().is_none() {
+                return outcome.and(repaired);
+            }
             let uploaded = self.upload().await;
             if let (Err(_), Some(manifest)) = (&uploaded, self.session.manifest()) {
                 schedule.suspect_tail(&manifest);
             }
             if !uploaded? {
-                return outcome;
+                return outcome.and(repaired);
             }
             self.start_release();
         }
@@ -153,7 +180,7 @@ impl Leadership {
         schedule.has_expired.set(!manifest.segments().is_empty());
         schedule.suspect_tail(&manifest);
         if was_purging {
-            claim.release_quarantine().await?;
+            claim.forget_history().await?;
         }
         Ok(())
     }
@@ -165,7 +192,9 @@ impl Leadership {
             return Ok(());
         }
         let page = self.store.list(&self.session.keys.segments(), None).await?;
-        if !page.keys.is_empty() {
+        // A restored topic may list segments of another directory.
+        let may_borrow = self.restored_end()?.is_some() && self.session.claim().is_none();
+        if !page.keys.is_empty() || may_borrow {
             self.open_and_suspect().await?;
             self.collect().await?;
             tracing::info!(partition = %self.replica.log().partition(),
@@ -184,12 +213,16 @@ impl Leadership {
             self.core.reactor.wall_clock(),
             self.replica.high_watermark(),
         );
-        let end = if manifest.segments().is_empty() {
+        let mut end = manifest.expired_end(policy.total, log.size_from(manifest.end_offset()), now);
+        if end.unwrap_or(manifest.start_offset()) == manifest.end_offset() {
+            // No remote segment remains, so local ones may expire without an upload.
             let limits = (policy.total.age_ms(), policy.total.size);
-            log.expired_end(limits, high_watermark, now).await?
-        } else {
-            manifest.expired_end(policy.total, log.size_from(manifest.end_offset()), now)
-        };
+            end = end.max(log.expired_end(limits, high_watermark, now).await?);
+        }
+        if manifest.segments().is_empty() {
+            // Retention may have moved the local start just as tiering was switched on.
+            end = end.max(Some(self.replica.local_start()));
+        }
         match end.filter(|&end| end > manifest.start_offset()) {
             Some(end) => self.raise_start(end).await,
             None if !self.describes_topic(&manifest) => self.commit(|_| {}).await,
@@ -205,6 +238,7 @@ impl Leadership {
             let interval = self.core.tiering.settings.get().orphan_scan_interval;
             schedule.full_scan_at.set(now + interval);
             schedule.orphans_from.set(Some(0));
+            schedule.corrupt_segment.take();
         }
         if !schedule.has_expired.get() && schedule.orphans_from.get().is_none() {
             return Ok(());
@@ -215,51 +249,21 @@ impl Leadership {
         self.policy()?;
         let (claim, manifest) =
             (session.claim().zip(session.confirmed())).ok_or(Failure::Interrupted)?;
-        let local_start = self.replica.local_start();
+        let local = if self.is_purging() {
+            0..Offset::MAX
+        } else {
+            self.settle_strays(&claim, &manifest).await?;
+            self.replica.local_start()..self.replica.log().written_end()
+        };
         if schedule.has_expired.take() {
-            let collected = claim.collect(&manifest, local_start, Scan::Expired).await;
+            let collected = claim.collect(&manifest, &local, Scan::Expired).await;
             collected.inspect_err(|_| schedule.has_expired.set(true))?;
         }
         if let Some(offset) = schedule.orphans_from.get() {
-            (claim.collect(&manifest, local_start, Scan::From(offset))).await?;
+            (claim.collect(&manifest, &local, Scan::From(offset))).await?;
             schedule.orphans_from.set(None);
         }
         Ok(())
-    }
-
-    /// Raises the local start by local retention, and to the partition's start.
-    fn start_release(&self) {
-        let (Ok(policy), log) = (self.policy(), self.replica.log()) else {
-            return;
-        };
-        let Some(manifest) = (self.session.confirmed()).filter(|_| policy.config.is_enabled) else {
-            return;
-        };
-        let now = self.core.reactor.wall_clock();
-        let local = self.replica.local_start()..self.replica.high_watermark();
-        let mut start = Some(manifest.start_offset()).filter(|&it| it <= local.end);
-        if !policy.config.is_copy_disabled {
-            log.roll_if_idle(now, |appended_at| policy.local.is_too_old(appended_at, now));
-            // A segment that is uploaded in part counts in full, since it takes that much disk.
-            let uncopied_size = log.size_after(manifest.end_offset());
-            start =
-                start.max(manifest.released_end(policy.local, local.clone(), uncopied_size, now));
-        }
-        let Some(start) = start.filter(|&it| it > local.start) else {
-            return;
-        };
-        if self.session.schedule.is_releasing.replace(true) {
-            return;
-        }
-        let this = self.clone();
-        let releasing = async move {
-            if this.policy().is_ok() {
-                // A log that cannot write its checkpoint fails its directory, which reports that.
-                let _ = this.replica.log().raise_log_start(start).await;
-            }
-            this.session.schedule.is_releasing.set(false);
-        };
-        self.core.reactor.spawn(releasing).detach();
     }
 
     fn record(&self, outcome: Result<(), Failure>) {
@@ -277,6 +281,7 @@ impl Leadership {
             Err(_) if self.policy().is_err() => return,
             Err(error) => error,
         };
+        self.session.close_if_fenced(&error);
         let now = core.reactor.now();
         schedule.failure_count.update(|it| it.saturating_add(1));
         let pause = backoff(
@@ -286,7 +291,13 @@ impl Leadership {
         );
         schedule.retry_at.set(now + pause);
         core.metrics.count(ShardCounter::RemoteErrors, 1);
-        if core.tiering.may_log(Activity::Maintenance, now) {
+        // These concern one partition and name its remedy, so no other failure may hide them.
+        let is_own = matches!(
+            error,
+            Failure::Blocked(_) | Failure::Remote(RemoteError::Conflict(_))
+        );
+        let is_new = is_own && *schedule.failure.borrow() != Some(error.to_string());
+        if core.tiering.may_log(Activity::Maintenance, now) || is_new {
             tracing::warn!(%partition, store, %error,
                 "tiered storage has failed; local segments are kept until the store confirms them");
         }

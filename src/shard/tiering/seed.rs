@@ -2,10 +2,9 @@
 //! the replica would store a retry of an earlier batch twice when it becomes the leader.
 
 use super::state::Activity;
-use crate::io::store::{Lane, StoreErrorKind};
-use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
+use crate::log_state::ProducerState;
 use crate::metrics::ShardCounter;
-use crate::remote::{PartitionKeys, RemoteError, Store, read_newest};
+use crate::remote::{PartitionKeys, RemoteError, Store, read_newest, read_producers};
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::types::Offset;
@@ -49,35 +48,18 @@ async fn read(
 ) -> Result<ProducerState, RemoteError> {
     let newest = read_newest(store, keys).await?;
     let segment = newest.and_then(|(_, manifest)| manifest.segment_of(offset - 1).copied());
-    let Some(segment) = segment.filter(|it| {
-        it.end_offset == offset && it.snapshot_size > 0 && it.id.term.generation == generation
-    }) else {
+    let Some(segment) =
+        segment.filter(|it| it.end_offset == offset && it.id.term.generation == generation)
+    else {
         return Ok(ProducerState::default());
     };
-    let key = keys.snapshot(segment.id);
-    let mut attempts_left = ATTEMPTS_MAX;
-    loop {
-        let bytes = store.get(Lane::Metadata, &key, SNAPSHOT_SIZE_MAX).await;
-        let decode = |bytes: bytes::Bytes| {
-            ProducerState::decode_snapshot(&bytes).map_err(|error| store.corrupt(&key, error))
-        };
-        let error = match bytes.and_then(decode) {
-            Ok(producers) => return Ok(producers),
-            Err(error) => error,
-        };
-        attempts_left -= 1;
-        match error.kind() {
-            Some(StoreErrorKind::NotFound | StoreErrorKind::Corrupt) if attempts_left > 0 => {}
-            // Waiting would keep an idle partition under-replicated for ever.
-            Some(StoreErrorKind::NotFound | StoreErrorKind::Corrupt) => {
-                tracing::error!(%error, "the replica starts without its producer state; as the \
-                    leader it will not recognize retries of batches before offset {offset}");
-                return Ok(ProducerState::default());
-            }
-            _ => return Err(error),
+    match read_producers(store, keys, &segment).await {
+        // Waiting would keep an idle partition under-replicated for ever.
+        Err(error) if error.is_bad_object() => {
+            tracing::error!(%error, "the replica starts without its producer state; as the \
+                leader it will not recognize retries of batches before offset {offset}");
+            Ok(ProducerState::default())
         }
+        producers => producers,
     }
 }
-
-/// Reads of a snapshot before it counts as lost.
-const ATTEMPTS_MAX: u32 = 5;

@@ -1,19 +1,22 @@
 //! One leadership of a tiered partition: its claim in the store, and its manifest.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::agreement::Inheritance;
 use super::rounds::Schedule;
 use super::state::Policy;
 use crate::config::RESTORED_FROM;
 use crate::io::{Notify, Semaphore};
 use crate::log::LogError;
+use crate::log_state::AbortedTransaction;
 use crate::metadata::ConfigResource;
 use crate::metrics::ShardCounter;
 use crate::remote::catalog::Descriptor;
 use crate::remote::{
-    Claim, Manifest, PartitionKeys, RemoteError, Store, Term, TopicDescription, read_newest,
+    Claim, Listing, Manifest, PartitionKeys, RemoteError, Store, Term, TopicDescription,
 };
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
@@ -25,8 +28,9 @@ pub(super) enum Failure {
     Remote(#[from] RemoteError),
     #[error(transparent)]
     Log(#[from] LogError),
+    /// An operator must act. The message says how.
     #[error("{0}")]
-    Limit(String),
+    Blocked(String),
     /// The leadership has ended, or the records have been deleted. It is no fault.
     #[error("the partition has changed")]
     Interrupted,
@@ -43,13 +47,17 @@ pub(super) struct Session {
     pub(super) schedule: Schedule,
     /// Notified when the manifest changes or a round ends.
     pub(super) changed: Notify,
+    /// A term in the store with a higher leader epoch, and when this session first saw it.
+    pub(super) later_term: Cell<Option<(Term, Monotonic)>>,
+    /// The transactions that a restore cut off, for each earlier generation that has been read.
+    pub(super) unfinished: RefCell<BTreeMap<u64, Rc<[AbortedTransaction]>>>,
     claim: RefCell<Option<Rc<Claim>>>,
     manifest: RefCell<Option<Arc<Manifest>>>,
     /// This session has confirmed `manifest`. Until then it serves only for reading.
     is_confirmed: Cell<bool>,
     /// The store may have a later manifest, from a commit that failed.
     is_uncertain: Cell<bool>,
-    committing: Semaphore,
+    pub(super) committing: Semaphore,
 }
 
 impl Session {
@@ -65,6 +73,19 @@ impl Session {
     /// Returns the claim, once a manifest has been confirmed under it.
     pub(super) fn claim(&self) -> Option<Rc<Claim>> {
         self.claim.borrow().clone()
+    }
+
+    /// Gives up the claim, so that the next round compares the log with the store again.
+    pub(super) fn close(&self) {
+        self.claim.take();
+        self.is_confirmed.set(false);
+    }
+
+    /// Closes the session if `failure` shows that its claim no longer holds.
+    pub(super) fn close_if_fenced(&self, failure: &Failure) {
+        if matches!(failure, Failure::Remote(error) if error.kind().is_none()) {
+            self.close();
+        }
     }
 
     pub(super) fn is_uncertain(&self) -> bool {
@@ -119,60 +140,58 @@ impl Leadership {
         policy.ok_or(Failure::Interrupted)
     }
 
-    /// Claims the partition, and confirms a manifest that fits this leader's log. If that fails,
-    /// the newest manifest still serves for reading, since the store may only reject writes.
+    /// Claims the partition, and confirms a manifest that fits this leader's log. If it cannot
+    /// claim, what the store and the log agree on still serves for reading.
     pub(super) async fn open(&self) -> Result<(), Failure> {
-        let opened = self.claim_and_confirm().await;
-        if matches!(opened, Err(Failure::Remote(_)))
-            && self.session.manifest().is_none()
-            && let Ok(newest) = self.read_unclaimed().await
-            && self.policy().is_ok()
-        {
-            self.publish(Arc::new(self.fitted(newest).0), false);
+        let _turn = self.session.committing.acquire(1).await;
+        let listing = Listing::read(&self.store, &self.session.keys).await?;
+        let mut inheritance = self.inherit(&listing).await?;
+        let claimed = self.acquire(listing, &mut inheritance).await;
+        self.policy()?;
+        if self.is_purging() {
+            inheritance.kept = Manifest::empty(self.replica.local_start());
         }
-        opened
+        self.publish(Arc::new(inheritance.kept.clone()), false);
+        self.confirm(claimed?, inheritance).await
     }
 
-    async fn read_unclaimed(&self) -> Result<Option<(Term, Manifest)>, Failure> {
-        let newest = read_newest(&self.store, &self.session.keys).await?;
-        self.check_store(newest.is_some()).await?;
-        Ok(newest)
-    }
-
-    async fn claim_and_confirm(&self) -> Result<(), Failure> {
+    async fn acquire(
+        &self,
+        mut listing: Listing,
+        inheritance: &mut Inheritance,
+    ) -> Result<Claim, Failure> {
         let (session, store) = (&self.session, &self.store);
-        let _turn = session.committing.acquire(1).await;
-        if session.is_failing() && !self.is_purging() {
-            // Each retry would otherwise leave a claim while the manifest is corrupt or missing.
-            self.read_unclaimed().await?;
+        let after = self.preceding_term(&listing)?;
+        self.check_log(&listing, inheritance).await?;
+        self.core.require_lease().await?;
+        self.policy()?;
+        let topic_id = self.replica.partition().topic_id;
+        session.descriptor.write(store, topic_id).await?;
+        self.policy()?;
+        let compared = listing.newest();
+        let claim = Claim::acquire(store, &session.keys, after, &mut listing).await?;
+        (self.replica.tier.claimed).update(|it| it.max(claim.term()));
+        if listing.newest() != compared {
+            *inheritance = self.inherit(&listing).await?;
+            self.check_log(&listing, inheritance).await?;
         }
-        self.policy()?;
-        let (descriptor, topic_id) = (&session.descriptor, self.replica.partition().topic_id);
-        descriptor.write(store, topic_id).await?;
-        self.policy()?;
-        let (generation, leader_epoch) = (descriptor.generation, session.leader_epoch);
-        let claim = Claim::acquire(store, &session.keys, generation, leader_epoch).await?;
-        let inherited = if self.is_purging() {
-            None
-        } else {
-            claim.read_inherited().await?
-        };
-        self.check_store(inherited.is_some()).await?;
-        self.policy()?;
+        Ok(claim)
+    }
+
+    async fn confirm(&self, claim: Claim, inheritance: Inheritance) -> Result<(), Failure> {
+        let (session, manifest, stored) = (&self.session, inheritance.kept, inheritance.stored);
         let (partition, local_start) = (self.replica.log().partition(), self.replica.local_start());
-        if inherited.is_none() && local_start > 0 && !self.is_purging() {
-            tracing::info!(%partition, store = store.url(), local_start,
-                "the store has no manifest of the partition, so it begins with the local log");
-        }
-        let (manifest, contradicted) = self.fitted(inherited);
-        self.publish(Arc::new(manifest.clone()), false);
-        if let Some(contradicted) = contradicted {
-            let (from, to) = (manifest.end_offset(), contradicted.end_offset());
-            let url = claim.quarantine(&Arc::new(contradicted)).await?;
-            tracing::error!(%partition, from, to, quarantine = url,
-                "committed records are lost: the leader's log contradicts these remote offsets, \
-                 after an unclean election or a loss on every replica. Their objects stay in the \
-                 store until you delete the manifest in quarantine");
+        let (from, to) = (manifest.end_offset(), stored.end_offset());
+        if from < to && !self.is_purging() {
+            // Also without segments: it tells other replicas why the store ends earlier.
+            let has_records = !stored.segments().is_empty();
+            let url = claim.quarantine(&Arc::new(stored)).await?;
+            if has_records {
+                tracing::error!(%partition, from, to, quarantine = url,
+                    "committed records are lost: the leader's log contradicts these remote \
+                     offsets. Their objects stay in the store until you delete the manifests in \
+                     quarantine");
+            }
         }
         if manifest.end_offset() < local_start && !manifest.segments().is_empty() {
             tracing::error!(%partition, from = manifest.end_offset(), to = local_start,
@@ -192,21 +211,6 @@ impl Leadership {
         !tier.is_enabled() || tier.purged_in.get() == Some(self.session.leader_epoch)
     }
 
-    /// Returns what this leader keeps of an inherited manifest, and the original if that loses
-    /// segments.
-    fn fitted(&self, inherited: Option<(Term, Manifest)>) -> (Manifest, Option<Manifest>) {
-        let Some((term, original)) = inherited.filter(|_| !self.is_purging()) else {
-            return (Manifest::empty(self.replica.local_start()), None);
-        };
-        let mut manifest = original.clone();
-        if term.generation < self.session.descriptor.generation {
-            // Another cluster's leader epochs mean nothing here.
-            manifest.epochs = Default::default();
-        }
-        let removed_count = manifest.reconcile(&self.replica.log().state());
-        (manifest, (removed_count > 0).then_some(original))
-    }
-
     /// Changes the manifest, and returns when the store has confirmed that.
     ///
     /// **Invariant:** the caller awaits it to its end.
@@ -218,13 +222,11 @@ impl Leadership {
         let mut manifest = Manifest::clone(&current);
         change(&mut manifest);
         let written = self.write(&claim, manifest).await;
-        if matches!(&written, Err(Failure::Remote(error)) if error.kind().is_none()) {
-            session.claim.take();
-        }
-        written
+        written.inspect_err(|failure| session.close_if_fenced(failure))
     }
 
     async fn write(&self, claim: &Claim, mut manifest: Manifest) -> Result<(), Failure> {
+        self.core.require_lease().await?;
         self.policy()?;
         manifest.topic = self.topic_description().ok_or(Failure::Interrupted)?;
         manifest.written_at = self.core.reactor.wall_clock();
@@ -292,10 +294,16 @@ fn begin(core: &Core, replica: &Replica, policy: &Policy) -> Rc<Session> {
         id: core.tiering.cache.new_owner(),
         leader_epoch: replica.leader().leader_epoch(),
         began_at: core.reactor.now(),
-        keys: PartitionKeys::new(&descriptor.directory, replica.partition().partition),
+        keys: PartitionKeys::borrowing(
+            &descriptor.directory,
+            replica.partition().partition,
+            &descriptor.lenders,
+        ),
         descriptor,
         schedule: Schedule::new(core),
         changed: Notify::new(),
+        later_term: Cell::new(None),
+        unfinished: RefCell::default(),
         claim: RefCell::default(),
         manifest: RefCell::default(),
         is_confirmed: Cell::new(false),

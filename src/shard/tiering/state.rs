@@ -5,14 +5,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::cache::ReadCache;
+use super::mark;
 use super::session::Session;
+use super::standing::Standing;
 use crate::config::{BrokerConfig, RemoteSettings, TieringConfig, TopicSettings};
 use crate::io::store::ObjectStore;
 use crate::io::{Reactor, Semaphore};
 use crate::log_state::{LeaderEpochCache, LogState};
 use crate::metrics::ShardGauge;
 use crate::remote::catalog::Descriptor;
-use crate::remote::{Limits, Store, topic_directory};
+use crate::remote::{Limits, Store, Term, topic_directory};
 use crate::shard::core::Core;
 use crate::shard::gauges::gauge;
 use crate::shard::replicas::replica::Replica;
@@ -25,11 +27,12 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a throttled transfer looks at its rate limit.
 const THROTTLE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The node's rate limits, shared by its shards.
+/// What the shards of a node share: its rate limits and its standing.
 #[derive(Clone, Default)]
-pub(in crate::shard) struct RemoteRates {
+pub(in crate::shard) struct NodeTiering {
     pub(super) copy: Throttle,
     pub(super) fetch: Throttle,
+    pub(super) standing: Standing,
 }
 
 /// The target sizes of what is stored and downloaded, in bytes.
@@ -60,7 +63,7 @@ pub(in crate::shard) struct Tiering {
     pub(super) store: Option<Store>,
     pub(super) settings: Cell<RemoteSettings>,
     pub(super) sizes: Sizes,
-    pub(super) rates: RemoteRates,
+    pub(super) node: NodeTiering,
     pub(super) cache: ReadCache,
     /// Segments that are being uploaded.
     pub(super) uploads: Semaphore,
@@ -77,7 +80,7 @@ impl Tiering {
         reactor: &Reactor,
         config: &BrokerConfig,
         store: Option<ObjectStore>,
-        rates: RemoteRates,
+        node: NodeTiering,
     ) -> Tiering {
         let (settings, shard_count) = (RemoteSettings::of(&config.settings), reactor.shard_count());
         let upload_count = settings.copier_threads.div_ceil(shard_count).max(2);
@@ -91,7 +94,7 @@ impl Tiering {
                 part: 8 * chunk,
                 block: 4 * chunk,
             },
-            rates,
+            node,
             cache: ReadCache::new((settings.read_memory_size / shard_count).max(1)),
             uploads: Semaphore::new(upload_count),
             parts: Semaphore::new(upload_count),
@@ -188,6 +191,12 @@ pub(in crate::shard) struct Tier {
     pub(super) session: RefCell<Option<Rc<Session>>>,
     /// Tiering was switched off during this leader epoch, and the manifest is not emptied yet.
     pub(super) purged_in: Cell<Option<LeaderEpoch>>,
+    /// The replica has had its first settings.
+    is_configured: Cell<bool>,
+    /// Tiering was on while the replica was open, so switching it off has asked for a deletion.
+    was_enabled: Cell<bool>,
+    /// The latest term that the replica has claimed since it was opened.
+    pub(super) claimed: Cell<Term>,
     /// The local start when tiering was switched on, or when the replica was opened.
     pub(super) first_start: Cell<Offset>,
     /// The log has its mark, or is getting it; see [`super::mark`].
@@ -210,10 +219,20 @@ impl Tier {
 impl Replica {
     pub(in crate::shard) fn configure_tier(&self, core: &Core, settings: &TopicSettings) {
         let (tier, config) = (&self.tier, &settings.tiering);
-        if tier.is_enabled.replace(config.is_enabled) != config.is_enabled {
+        let is_switched = tier.is_enabled.replace(config.is_enabled) != config.is_enabled;
+        let may_have_stale_mark = if tier.is_configured.replace(true) {
+            is_switched
+        } else {
+            !config.is_enabled && config.deletes_on_disable
+        };
+        if may_have_stale_mark {
+            mark::start_removal(core, self);
+        }
+        tier.was_enabled.update(|was| was || config.is_enabled);
+        if is_switched {
             tier.session.take();
             tier.first_start.set(self.local_start());
-            if self.is_leader() && !config.is_enabled && config.deletes_on_disable {
+            if self.is_leader() && !config.is_enabled {
                 tier.purged_in.set(Some(self.leader().leader_epoch()));
             }
         }
@@ -224,7 +243,7 @@ impl Replica {
                 Limits::default()
             }
         };
-        let policy = (config.is_enabled || config.deletes_on_disable).then(|| Policy {
+        let policy = (tier.was_enabled.get() || config.deletes_on_disable).then(|| Policy {
             config: config.clone(),
             total: limits(settings.retention, settings.retention_bytes),
             local: limits(config.local_retention, config.local_retention_bytes),
@@ -254,14 +273,23 @@ impl Replica {
     /// Returns where the topic's objects are, and the generation in which it writes them.
     pub(super) fn descriptor(&self, policy: &Policy) -> Descriptor {
         let name = self.log().partition().topic.to_string();
-        let (directory, generation) = match &policy.config.restored_from {
-            Some(source) => (source.directory.clone(), source.generation),
-            None => (topic_directory(&name, self.partition().topic_id), 0),
+        let (directory, generation, lenders) = match &policy.config.restored_from {
+            Some(source) => (
+                source.directory.clone(),
+                source.generation,
+                source.lenders.clone(),
+            ),
+            None => (
+                topic_directory(&name, self.partition().topic_id),
+                0,
+                Vec::new(),
+            ),
         };
         Descriptor {
             name,
             directory,
             generation,
+            lenders,
         }
     }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::rounds::backoff;
 use super::state::Activity;
 use crate::metrics::ShardCounter;
-use crate::remote::catalog::{self, Deletion};
+use crate::remote::catalog::{self, Borrowers, Deletion};
 use crate::remote::{RemoteError, Store};
 use crate::shard::core::Core;
 use crate::types::{Monotonic, TopicId};
@@ -35,7 +35,7 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
         if now < due_at && (latest == swept || failure_count > 0) {
             continue;
         }
-        let pause = match sweep(&store, image.deleted_topics(), &mut taken_over).await {
+        let pause = match sweep(&core, &store, image.deleted_topics(), &mut taken_over).await {
             Ok(has_deleted) => {
                 (swept, failure_count) = (latest, 0);
                 if has_deleted {
@@ -59,17 +59,19 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
 
 /// Returns whether it found objects to delete. One topic's failure does not hold up the others.
 async fn sweep(
+    core: &Core,
     store: &Store,
     deleted: BTreeSet<TopicId>,
     taken_over: &mut BTreeSet<TopicId>,
 ) -> Result<bool, RemoteError> {
-    let mut outcome = Ok(false);
+    let (mut outcome, mut borrowers) = (Ok(false), Borrowers::default());
     for (topic_id, directory) in catalog::directories(store).await? {
         if !deleted.contains(&topic_id) || taken_over.contains(&topic_id) {
             continue;
         }
+        core.require_lease().await?;
         let url = store.url();
-        match catalog::delete_topic(store, &directory).await {
+        match catalog::delete_topic(store, &directory, &mut borrowers).await {
             Ok(Deletion::Empty) => {}
             Ok(Deletion::Deleted) => {
                 tracing::info!(
@@ -86,6 +88,12 @@ async fn sweep(
                     "keeping the objects of a deleted topic, because a restored topic uses them"
                 );
                 taken_over.insert(topic_id);
+            }
+            Ok(Deletion::Held(reason)) => {
+                tracing::warn!(
+                    directory,
+                    "keeping the objects of a deleted topic: {reason}"
+                );
             }
             Err(error) => outcome = Err(error),
         }

@@ -1,9 +1,11 @@
 //! Copies sealed segments to the store. Every batch is verified as it is read from the log.
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use bytes::Bytes;
 
+use super::release::corrupt_segment;
 use super::session::{Failure, Leadership};
 use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum, empty_batch};
 use crate::io::Task;
@@ -15,7 +17,7 @@ use crate::remote::{
     Chunk, Claim, INDEX_SIZE_MAX, RemoteError, RemoteSegment, SEGMENTS_MAX, SegmentId, SegmentIndex,
 };
 use crate::shard::fetch::partition_reads::read_in_turn;
-use crate::types::Offset;
+use crate::types::{Offset, Release};
 
 /// One manifest confirms up to this many segments, or segments of this many bytes.
 const COMMITTED_COUNT_MAX: usize = 64;
@@ -31,6 +33,7 @@ impl Leadership {
         let room = SEGMENTS_MAX.saturating_sub(manifest.segments().len());
         let mut from = manifest.end_offset().max(self.replica.local_start());
         let (mut uploaded, mut size, mut outcome) = (Vec::new(), 0, Ok(()));
+        let policy = self.policy()?;
         while outcome.is_ok() && uploaded.len() < COMMITTED_COUNT_MAX && size < COMMITTED_SIZE {
             match self.upload_next(&claim, from, uploaded.len() < room).await {
                 Ok(Some(segment)) => {
@@ -39,6 +42,10 @@ impl Leadership {
                 }
                 Ok(None) => break,
                 Err(failure) => outcome = Err(failure),
+            }
+            // A new retention may have expired the rest.
+            if !self.policy().is_ok_and(|it| Rc::ptr_eq(&it, &policy)) {
+                break;
             }
         }
         if uploaded.is_empty() {
@@ -53,7 +60,7 @@ impl Leadership {
         });
         committed.await?;
         (self.session.schedule.has_expired).update(|has| has || is_passed);
-        let count = uploaded.len() as u64;
+        let count = uploaded.iter().filter(|it| !it.is_placeholder()).count() as u64;
         (self.core.metrics).count(ShardCounter::RemoteCopiedSegments, count);
         tracing::debug!(partition = %self.replica.log().partition(), count, end = from,
             "uploaded segments");
@@ -85,19 +92,52 @@ impl Leadership {
             return Ok(None);
         }
         if !has_room {
-            return Err(Failure::Limit(format!(
+            return Err(Failure::Blocked(format!(
                 "the partition has {SEGMENTS_MAX} remote segments; lower its retention"
             )));
         }
+        let end_offset = sealed.end_offset;
+        let error = match self.upload_range(claim, from..end_offset).await {
+            Err(Failure::Log(error @ LogError::Corrupt { .. })) => error,
+            uploaded => return uploaded.map(Some),
+        };
+        // Release 0.3.0 would take a placeholder for an upload, and delete the local segment.
+        if self.core.image().finalized_release() < Release::V0_4 {
+            return Err(corrupt_segment(&error, from..end_offset));
+        }
+        Ok(Some(RemoteSegment {
+            id: SegmentId {
+                number: RemoteSegment::PLACEHOLDER,
+                ..claim.segment_id(from)
+            },
+            end_offset,
+            size: log
+                .size_after(from)
+                .saturating_sub(log.size_from(end_offset)),
+            max_timestamp: sealed.latest_time,
+            uploaded_at: self.core.reactor.wall_clock(),
+            index_crc: 0,
+            snapshot_size: 0,
+        }))
+    }
+
+    /// Uploads local records as one segment, which no manifest lists yet.
+    pub(super) async fn upload_range(
+        &self,
+        claim: &Claim,
+        offsets: Range<Offset>,
+    ) -> Result<RemoteSegment, Failure> {
         let _turn = self.core.tiering.uploads.acquire(1).await;
-        let (id, mut puts) = (claim.segment_id(from), Vec::new());
-        let mut copied = self.copy(id, sealed.end_offset, &mut puts).await;
+        // A segment must not fill the mount point of a store that has gone.
+        claim.check().await?;
+        let (id, mut puts) = (claim.segment_id(offsets.start), Vec::new());
+        let mut copied = self.copy(id, offsets.end, &mut puts).await;
         // Also after a failure, so that the collection of orphans finds every object.
         for put in puts {
             let put = put.await.map_err(Failure::from);
             copied = copied.and_then(|segment| put.map(|()| segment));
         }
-        copied.map(Some)
+        copied
     }
 
     /// Starts the puts of a segment's objects, and adds them to `puts`.
@@ -129,7 +169,7 @@ impl Leadership {
         if index_bytes.len() > INDEX_SIZE_MAX {
             let count = index.aborted.len();
             let limit = format!("{count} aborted transactions overlap offsets {offsets:?}");
-            return Err(Failure::Limit(limit));
+            return Err(Failure::Blocked(limit));
         }
         let (keys, chunks) = (&self.session.keys, index.chunks.iter());
         let segment = RemoteSegment {
@@ -179,7 +219,7 @@ impl Leadership {
             (offset, size) = (next_offset, size + bytes.len());
             chunks.push(bytes);
         }
-        let throttle = &core.tiering.rates.copy;
+        let throttle = &core.tiering.node.copy;
         core.pace(throttle, |it| it.copy_rate, size).await;
         self.policy()?;
         let (this, key) = (self.clone(), self.session.keys.part(id, part));
@@ -192,7 +232,10 @@ impl Leadership {
     }
 
     /// Returns the first batches of `offsets`, and the offset after them.
-    async fn read_chunk(&self, offsets: Range<Offset>) -> Result<(Bytes, Offset), Failure> {
+    pub(super) async fn read_chunk(
+        &self,
+        offsets: Range<Offset>,
+    ) -> Result<(Bytes, Offset), Failure> {
         let log = self.replica.log();
         let request = ReadRequest {
             offset: offsets.start,

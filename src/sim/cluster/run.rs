@@ -183,6 +183,7 @@ impl Cluster {
         self.eventually(|cluster| {
             if cluster.sim.now() >= operator_arrives_at {
                 cluster.elect_where_necessary();
+                cluster.settle_disputes();
             }
             cluster.check_in_sync()?;
             match cluster.sim.is_running(workload) {

@@ -15,7 +15,21 @@ impl Cluster {
         }
     }
 
+    /// Lets the leaders that may have lost committed records overrule the store.
+    pub(super) fn settle_disputes(&self) {
+        let metadata = self.shared.metadata();
+        let has_lost = |of| {
+            metadata
+                .live()
+                .any(|it| it.0 == of && it.1.loss.is_permitted)
+        };
+        if let Some(store) = &self.shared.store {
+            store.settle_disputes(has_lost);
+        }
+    }
+
     fn check_tiering(&self, store: &Store) -> Verdict {
+        self.settle_disputes();
         let metadata = self.shared.metadata();
         let has_lost_transactions = (metadata.live())
             .any(|(_, it)| it.topic.name == TRANSACTION_STATE_TOPIC && it.loss.is_permitted);

@@ -98,6 +98,7 @@ impl Driver {
     }
 
     fn check_tiering(&self, store: &Store, topics: &[TieredTopic]) -> Result<(), String> {
+        store.settle_disputes(|of| self.ledger.may_be_damaged([of.topic_id]));
         for topic in topics {
             for &partition in &topic.partitions {
                 let (topic_id, name) = (topic.topic_id, format!("{}-{partition}", topic.name));

@@ -30,7 +30,7 @@ const LOST_UPLOAD: u64 = 2;
 pub(super) enum BrokenStore {
     /// The object is never stored.
     DropsUpload,
-    /// From then on, listings show segment data that downloads do not find. Only clients notice.
+    /// From then on, listings and probes show data that downloads do not find. Only clients notice.
     LosesContents,
 }
 
@@ -52,6 +52,8 @@ pub(super) struct Partition {
     latest_claim: Option<Term>,
     /// The highest base offset of a segment whose data was downloaded.
     downloaded: Option<Offset>,
+    /// The end of the leader's log after the faults, if it has been checked.
+    pub(super) log_end: Option<Offset>,
 }
 
 pub(super) struct Bucket {
@@ -152,7 +154,13 @@ impl Bucket {
             }
             StoreRequest::GetRange { key, range } => {
                 assert!(!range.is_empty(), "an empty range of {key}");
-                let bytes = Some(self.get(key)?).filter(|it| it.len() as u64 >= range.end);
+                // A single byte only checks that the object exists.
+                let probed = self
+                    .objects
+                    .get(key)
+                    .filter(|_| range.end - range.start == 1);
+                let bytes = probed.cloned().map_or_else(|| self.get(key), Ok)?;
+                let bytes = Some(bytes).filter(|it| it.len() as u64 >= range.end);
                 let range = range.start as usize..range.end as usize;
                 StoreResponse::Bytes(bytes.ok_or_else(|| corrupt(key))?.slice(range))
             }
@@ -258,7 +266,7 @@ impl Bucket {
                 *latest = Some(name.term).max(*latest);
             }
             Object::Quarantine(_) => self.counts.add(Event::Quarantined),
-            Object::Segment(_) | Object::Descriptor => {}
+            Object::Segment(_) | Object::Descriptor | Object::Notice => {}
         }
         Ok(())
     }
@@ -280,7 +288,7 @@ impl Bucket {
         }
         let mut added = (manifest.segments().iter())
             .filter(|it| previous.is_none_or(|(_, previous)| !previous.contains(it.id)));
-        if let Some(segment) = added.find(|it| !self.is_complete(key, it)) {
+        if let Some(segment) = added.find(|it| !it.is_placeholder() && !self.is_complete(key, it)) {
             let text = format!("the store lacks objects of {segment:?}, which {key} lists");
             return Err(Invariant::Kept.broken(text));
         }

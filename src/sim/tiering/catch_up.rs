@@ -14,10 +14,38 @@ use crate::types::TopicIdPartition;
 /// The error says which condition does not hold yet.
 type Pending = Result<(), String>;
 
+fn directory_of(topic: &str, of: TopicIdPartition) -> String {
+    format!("{}/{}/", topic_directory(topic, of.topic_id), of.partition)
+}
+
 impl Store {
+    /// Does what the log asks of an operator after a loss of local records. For the partitions that
+    /// `has_lost` selects, it gives up a disputed manifest, and it frees deleted topics.
+    pub(in crate::sim) fn settle_disputes(&self, has_lost: impl Fn(TopicIdPartition) -> bool) {
+        self.with_bucket(|bucket| {
+            let disputes = bucket.objects.keys().filter(|key| layout::is_dispute(key));
+            for key in Vec::from_iter(disputes.cloned()) {
+                let directory = layout::directory_of(&key);
+                if bucket.is_removable(&key) {
+                    bucket.objects.remove(&key);
+                } else if let Some((_, topic_id)) = layout::topic_of(&key)
+                    && let Some(partition) = layout::partition_of(&key)
+                    && has_lost(TopicIdPartition {
+                        topic_id,
+                        partition,
+                    })
+                    && let Some((name, manifest)) = &bucket.partitions[directory].newest
+                {
+                    let copy = format!("{directory}quarantine/{name}");
+                    bucket.objects.insert(copy, manifest.encode().into());
+                }
+            }
+        });
+    }
+
     /// Returns the newest manifest of a partition.
     fn manifest(&self, topic: &str, of: TopicIdPartition) -> Option<Manifest> {
-        let directory = format!("{}/{}/", topic_directory(topic, of.topic_id), of.partition);
+        let directory = directory_of(topic, of);
         self.with_bucket(|bucket| Some(bucket.partitions.get(&directory)?.newest.clone()?.1))
     }
 
@@ -29,6 +57,10 @@ impl Store {
         retention: LocalRetention,
         leader: &Replica,
     ) -> Pending {
+        self.with_bucket(|bucket| {
+            let partition = bucket.partitions.entry(directory_of(topic, of));
+            partition.or_default().log_end = Some(leader.end_offset());
+        });
         let sealed_end = leader.segments.last().map_or(0, |it| it.base_offset);
         let copied_end = self.manifest(topic, of).map_or(0, |it| it.end_offset());
         if copied_end < sealed_end && leader.segments.len() > 1 {
@@ -104,10 +136,17 @@ fn check_partition(bucket: &Bucket, directory: &str) -> Pending {
         quarantined.extend(manifest.segments().iter().map(|it| it.id));
     }
     let newest = bucket.partitions[directory].newest.as_ref();
+    // An object beyond the log, or in a gap, may be the only copy of its records.
+    let is_redundant = |manifest: &Manifest, offset| {
+        let local = manifest.end_offset()..bucket.partitions[directory].log_end.unwrap_or(0);
+        offset < manifest.start_offset()
+            || manifest.segment_of(offset).is_some()
+            || local.contains(&offset)
+    };
     for (key, _) in bucket.below(directory) {
         if let Some(Object::Segment(id)) = Object::of(key)
             && !quarantined.contains(&id)
-            && newest.is_none_or(|(_, manifest)| !manifest.contains(id))
+            && newest.is_none_or(|(_, it)| !it.contains(id) && is_redundant(it, id.base_offset))
         {
             return Err(format!("the store still has the orphan {key}"));
         }

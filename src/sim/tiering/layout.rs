@@ -1,7 +1,7 @@
 //! Takes the keys of [`crate::remote`] apart.
 
 use crate::io::store::StoreRequest;
-use crate::remote::{ManifestName, SegmentId, Term};
+use crate::remote::{LEASES, ManifestName, SegmentId, Term};
 use crate::types::{PartitionIndex, TopicId};
 
 /// The kind of an object.
@@ -13,10 +13,15 @@ pub(super) enum Object {
     Segment(SegmentId),
     /// An object of the whole topic.
     Descriptor,
+    /// A lease or a dispute.
+    Notice,
 }
 
 impl Object {
     pub(super) fn of(key: &str) -> Option<Object> {
+        if key.starts_with(LEASES) || is_dispute(key) {
+            return Some(Object::Notice);
+        }
         let within = key.strip_prefix(directory_of(key))?;
         match within.split('/').next()? {
             "manifests" => ManifestName::parse(key).map(Object::Manifest),
@@ -32,7 +37,7 @@ impl Object {
         match self {
             Object::Manifest(name) | Object::Quarantine(name) => Some(name.term),
             Object::Segment(id) => Some(id.term),
-            Object::Descriptor => None,
+            Object::Descriptor | Object::Notice => None,
         }
     }
 }
@@ -66,4 +71,8 @@ pub(super) fn partition_of(key: &str) -> Option<PartitionIndex> {
 
 pub(super) fn is_segment_data(key: &str) -> bool {
     key.ends_with(".log")
+}
+
+pub(super) fn is_dispute(key: &str) -> bool {
+    key.ends_with("/disputed")
 }

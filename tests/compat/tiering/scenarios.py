@@ -250,6 +250,8 @@ def restore(nodes: TieredNodes, _: Tools) -> None:
     check_equal(nodes.partitions(), {}, "the partitions of the new cluster")
     for name in (topic.name, payments):
         options = ["-b", nodes.bootstrap, "-r", 3, "--broker-config", nodes[1].properties]
+        # The other topic only borrows its objects.
+        options += ["--take-over"] if name == topic.name else []
         print(process.run([nodes.binary, "topic", "restore", name, *options]).decode(), end="")
     eventually(nodes.check_in_sync)
     # The active segment was never uploaded.

@@ -280,7 +280,7 @@ fn a_new_leader_notices_that_it_does_not_see_its_predecessors_store() {
     assert_filled(&mut wire, &topic, 0, 0..4);
 }
 
-fn tiered_cluster(store: &TestStore, replicas: &[i32]) -> (TestCluster, Topic) {
+pub(crate) fn tiered_cluster(store: &TestStore, replicas: &[i32]) -> (TestCluster, Topic) {
     let cluster = with_own_controller(&store.settings(&[]));
     let topic = cluster.create_topic("t", &[replicas], &TIERED);
     (cluster, topic)

@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 
 use crate::admin::create_topics::delete;
 use crate::broker::{TestBroker, directory};
-use crate::cluster_harness::wait_for;
+use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
 use crate::commands::config::{done, outcome_of};
 use crate::config::apis::{TOPIC, set, value};
 use crate::produce::transactions::FEW_PARTITIONS;
 use crate::program::ringlog;
 use crate::records::{Fetched, batch, fetched, timed};
 use crate::storage::formats::copy;
-use crate::tiering::single_node::{EARLIEST_LOCAL, TestStore};
+use crate::tiering::single_node::{EARLIEST_LOCAL, TestStore, fill, wait_for_local_start};
 use crate::topics::{
     FETCH_VERSION, FetchOptions, LIST_OFFSETS_VERSION, Topic, create, delete_records_in,
     end_offset, fetch_request, list_offset_in, partitions_of, produce, start_offset,
@@ -218,7 +218,7 @@ fn a_restored_topic_has_the_same_records_and_continues_after_them() {
         lines[3..6],
         [["0", "0", "4"], ["1", "1", "4"], ["2", "0", "0"]]
     );
-    assert!(out.contains("Deleting the restored topic deletes the objects"));
+    assert!(out.contains("only reads the stored objects"));
     let (topic, wire) = (find(&new, "t"), &mut new.connect());
     assert_eq!(value(wire, (TOPIC, "t"), "retention.ms").0.unwrap(), "-1");
     assert_eq!(start_offset(wire, &topic, 1), 1);
@@ -250,8 +250,8 @@ fn the_objects_pass_from_the_old_cluster_to_the_restored_topic() {
     let original = create(old_wire, "t", 1, &TIERED);
     produce(old_wire, &original, 0, &batch(&["a"]));
     wait_until_remote(old_wire, &original, 0);
-    store.assert_rejected(&old, "t --as copy", "belongs to the topic 't'");
-    store.restored(&new, "t --as copy");
+    store.assert_rejected(&old, "t --as copy --take-over", "belongs to the topic 't'");
+    store.restored(&new, "t --as copy --take-over");
     let (copy, segments) = (find(&new, "copy"), store.objects("/segments/"));
     assert!(!segments.is_empty());
 
@@ -281,18 +281,44 @@ fn the_objects_pass_from_the_old_cluster_to_the_restored_topic() {
 
 #[test]
 fn a_restored_topic_can_be_restored_again() {
+    for (first, second) in [("--take-over", ""), ("", "--take-over"), ("", "")] {
+        restore_twice(first, second);
+    }
+}
+
+fn restore_twice(first_flag: &str, second_flag: &str) {
     let store = Store::new();
     store.fill(&TIERED, &[1]);
     let mut second = store.broker(&[]);
-    store.restored(&second, "t --as u");
+    store.restored(&second, &format!("t --as u {first_flag}"));
     let (topic, wire) = (find(&second, "u"), &mut second.connect());
     produce(wire, &topic, 0, &batch(&["2"]));
     wait_until_remote(wire, &topic, 0);
     second.stop();
+    if let (Some(to), "", "") = (std::env::var_os("RINGLOG_SAMPLE"), first_flag, second_flag) {
+        copy(&store.0.path(), Path::new(&to));
+    }
+    restore_again(&store, first_flag, second_flag);
+}
+
+#[test]
+fn a_stored_topic_of_release_0_4_that_borrows_is_restored() {
+    let store = Store::new();
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/store-1-borrowed");
+    copy(Path::new(sample), &store.0.path());
+    restore_again(&store, "", "");
+}
+
+fn restore_again(store: &Store, first_flag: &str, second_flag: &str) {
     let third = store.broker(&[]);
-    let listed: Value = serde_json::from_str(&store.restored(&third, "--json")).unwrap();
+    let listed = store.restored(&third, "--json");
+    assert_eq!(
+        listed.lines().count(),
+        1 + usize::from(first_flag.is_empty())
+    );
+    let listed: Value = serde_json::from_str(listed.lines().last().unwrap()).unwrap();
     assert_eq!(listed["topic"], "u");
-    store.restored(&third, "u");
+    store.restored(&third, &format!("u {second_flag}"));
     assert_eq!(
         read_values(&mut third.connect(), &find(&third, "u"), 0),
         ["1", "2"]
@@ -359,7 +385,7 @@ fn a_restore_that_would_lose_records_or_durability_needs_a_decision() {
     let restore = "t -c min.insync.replicas=1";
     store.assert_rejected(&broker, restore, "would at once delete 2 stored offsets");
     store.restored(&broker, &format!("{restore} -c retention.ms=-1 --dry-run"));
-    store.restored(&broker, &format!("{restore} --allow-expiry"));
+    store.restored(&broker, &format!("{restore} --allow-expiry --take-over"));
     wait_for("the expiry", || {
         store.objects("/segments/").is_empty().then_some(())
     });
@@ -396,4 +422,83 @@ fn a_listing_needs_only_the_store() {
             "{printed}"
         );
     }
+}
+
+#[test]
+fn a_transaction_that_was_uploaded_in_part_is_restored_as_aborted() {
+    let store = Store::new();
+    let mut old = store.broker(&[]);
+    let wire = &mut old.connect();
+    let topic = create(wire, "t", 1, &super::single_node::TIERED);
+    transact(wire, &topic, "whole");
+    let mut producer = Transactor::init(wire, "x", Protocol::New, LONG_TIMEOUT_MS);
+    producer.write(wire, (&topic, 0), "first half");
+    fill(wire, &topic, 0, 5..12);
+    producer.write(wire, (&topic, 0), "second half");
+    producer.complete(wire, true);
+    wait_for_local_start(wire, &topic, 0, 11);
+    old.stop();
+    let new = store.broker(&[]);
+    store.restored(&new, "t");
+    let (topic, wire) = (find(&new, "t"), &mut new.connect());
+    transact(wire, &topic, "new");
+    let offsets = read(wire, &topic, 0, 0).into_iter().map(|it| it.offset);
+    assert_eq!(Vec::from_iter(offsets), [2, 5, 6, 7, 8, 9, 10, 13]);
+}
+
+#[test]
+fn a_restore_names_missing_and_truncated_objects() {
+    let store = Store::new();
+    store.fill(&TIERED, &[1]);
+    let (broker, objects) = (store.broker(&[]), store.objects("/segments/"));
+    assert_eq!(objects.len(), 3);
+    for object in &objects {
+        let bytes = fs::read(object).unwrap();
+        fs::write(object, &bytes[..bytes.len() - 1]).unwrap();
+        store.assert_rejected(&broker, "t", object.to_str().unwrap());
+        fs::remove_file(object).unwrap();
+        store.assert_rejected(&broker, "t", "partition 0 lacks offsets 0..1");
+        store.restored(&broker, "t --skip-object-check --dry-run");
+        fs::write(object, bytes).unwrap();
+    }
+}
+
+#[test]
+fn a_corrupt_manifest_hides_no_other_topic() {
+    let store = Store::new();
+    let [bad, good] = [1, 2].map(|it| from_uuid(store.fill(&TIERED, &[it]).id).to_string());
+    let manifests = store.objects(".manifest");
+    let newest = manifests
+        .iter()
+        .rfind(|it| it.to_str().unwrap().contains(&bad));
+    fs::write(newest.unwrap(), "x").unwrap();
+    let broker = store.broker(&[]);
+    let (code, out, err) = store.restore(&broker, "");
+    assert!(
+        code == 1 && out.contains(&good) && err.contains(&bad),
+        "{out}{err}"
+    );
+    store.assert_rejected(&broker, "t", "is corrupt");
+    store.restored(&broker, &format!("t --topic-id {good}"));
+}
+
+/// Release 0.3.0 would ignore the setting of a topic that borrows.
+#[test]
+fn only_a_takeover_is_possible_before_the_upgrade_is_finalized() {
+    let store = Store::new();
+    store.fill(&TIERED, &[1]);
+    let mut cluster = TestCluster::new(&[(1, Roles::Combined)], &store.0.settings(&[]));
+    let output = cluster.try_format(1, &["-t", CLUSTER_ID, "--feature", "ringlog.version=0"]);
+    assert!(output.status.success(), "{output:?}");
+    cluster.start_nodes(&[1]);
+    let mut command = ringlog();
+    command.args(["topic", "restore", "t", "-r", "1", "--url", &store.url()]);
+    command.args(["-b", &cluster.address(1).to_string()]);
+    let error = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    assert!(
+        error.contains("without --take-over needs a finalized"),
+        "{error}"
+    );
+    let output = command.arg("--take-over").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }

@@ -73,10 +73,11 @@ impl TestStore {
         own.chain(more.iter().copied()).collect()
     }
 
-    /// Returns the objects whose path contains `part`, in order.
+    /// Returns the objects of topics whose path contains `part`, in order.
     pub(crate) fn objects(&self, part: &str) -> Vec<PathBuf> {
         let mut found = files_below(&self.path());
         found.retain(|path| path.to_string_lossy().contains(part));
+        found.retain(|path| !path.starts_with(self.path().join("ringlog-leases")));
         found
     }
 

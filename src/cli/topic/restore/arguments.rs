@@ -38,6 +38,13 @@ pub(in crate::cli) struct RestoreArgs {
     /// Topic configuration that replaces the stored value; a time may have a unit (repeatable)
     #[arg(short, long = "config", value_name = "KEY=VALUE", requires = "topic")]
     pub(super) configs: Vec<String>,
+    /// Own the stored objects, so that retention and topic deletion remove them, and stop the old
+    /// cluster's uploads for good [default: only read them]
+    #[arg(long, requires = "topic")]
+    pub(super) take_over: bool,
+    /// Restore without checking that the store has all objects
+    #[arg(long, requires = "topic")]
+    pub(super) skip_object_check: bool,
     /// Restore even if the retention then deletes stored records at once
     #[arg(long, requires = "topic")]
     pub(super) allow_expiry: bool,

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use serde_json::json;
 
 use super::arguments::RestoreArgs;
+use super::objects;
 use super::plan::{self, Brokers, Plan};
 use super::stored::{self, offsets};
 use crate::cli::client::session::{self, Session};
@@ -18,26 +19,35 @@ use crate::cli::terminal::text::{write_json, write_table};
 use crate::client::{Admin, ClientProperties, ClientRole, ConfigTarget, OffsetLookup};
 use crate::config::{RESTORED_FROM, StoreLocation};
 use crate::remote::catalog::StoredTopic;
-use crate::types::{KafkaErrorCode, Offset};
+use crate::types::{KafkaErrorCode, Offset, TopicId};
 
 /// How long the leaders may take to read their manifests.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-const CONSEQUENCES: &str = "The restored topic takes over the stored objects:
+const BORROWED: &str = "The restored topic only reads the stored objects:
+  - A running original keeps them, and its retention still deletes them.
+  - Records that were never uploaded are not restored.
+  - The restored topic never deletes them, unless you restore with --take-over instead.";
+
+const TAKEN_OVER: &str = "The restored topic takes over the stored objects:
   - The old cluster can no longer upload or delete them.
   - Records that were never uploaded are not restored.
   - Deleting the restored topic deletes the objects.";
 
 pub(in crate::cli) fn run(args: &RestoreArgs, properties: &ClientProperties) -> Result<()> {
     let settings = args.store_settings()?;
-    let topics = stored::read(&settings, args.topic.as_deref())?;
+    let catalog = stored::read(&settings, args.topic.as_deref())?;
     let Some(name) = &args.topic else {
         let mut out = Output::new();
-        stored::list(&mut out, &topics, args.json)?;
-        return Ok(out.flush()?);
+        stored::list(&mut out, &catalog.topics, args.json)?;
+        out.flush()?;
+        return stored::check_readable(&catalog, None);
     };
-    let chosen = stored::choose(topics, name, args.topic_id)?;
+    let chosen = stored::choose(catalog, name, args.topic_id)?;
+    if !args.skip_object_check {
+        objects::check(&settings, &chosen)?;
+    }
     let shared = Arc::new((args.clone(), settings.location, chosen));
     session::run(properties, ClientRole::Admin, move |session| {
         let shared = Arc::clone(&shared);
@@ -55,7 +65,8 @@ async fn restore(
     stored: StoredTopic,
 ) -> Result<()> {
     let (admin, now) = (Admin::new(&session.client), session.reactor.wall_clock());
-    let plan = Plan::new(stored, args, now)?;
+    let unique = TopicId(std::array::from_fn(|_| session.reactor.random() as u8));
+    let plan = Plan::new(stored, args, now, unique)?;
     let brokers = describe_brokers(&admin).await?;
     if !args.skip_store_check && !plan::check_store(store, &brokers)? {
         tracing::warn!("cannot verify that the brokers use the store {store}");
@@ -73,9 +84,13 @@ async fn restore(
         create(&admin, &plan, false).await?;
         let starts = wait_for_starts(session, &admin, &plan).await;
         let starts = starts.with_context(|| {
+            let warning = if args.take_over {
+                "; deleting it would delete the objects"
+            } else {
+                ""
+            };
             format!(
-                "topic `{}` was created and has taken over the objects, so deleting it would \
-                 delete them; it is not readable yet",
+                "topic `{}` was created, but is not readable yet{warning}",
                 plan.topic.name
             )
         })?;
@@ -177,6 +192,7 @@ fn report(
             "stored_topic": stored.name,
             "stored_topic_id": stored.topic_id.to_string(),
             "dry_run": args.dry_run,
+            "take_over": args.take_over,
             "configs": configs,
             "partitions": Vec::from_iter(partitions),
         });
@@ -195,5 +211,6 @@ fn report(
         [partition, range.start, range.end].map(|number| number.to_string())
     });
     write_table(out, ["PARTITION", "START-OFFSET", "END-OFFSET"], rows)?;
-    Ok(writeln!(out, "{CONSEQUENCES}")?)
+    let consequences = if args.take_over { TAKEN_OVER } else { BORROWED };
+    Ok(writeln!(out, "{consequences}")?)
 }

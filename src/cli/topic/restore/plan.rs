@@ -10,13 +10,13 @@ use super::stored::offsets;
 use crate::cli::topic::parse_configs;
 use crate::client::NewTopic;
 use crate::config::{
-    Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource, STORE_URL, Settings,
+    Lender, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource, STORE_URL, Settings,
     StoreLocation, TopicSettings, VALUE_SIZE_MAX,
 };
 use crate::controller::RECORDS_PER_REQUEST_MAX;
-use crate::remote::Limits;
 use crate::remote::catalog::StoredTopic;
-use crate::types::{NodeId, PartitionIndex, Timestamp};
+use crate::remote::{Limits, topic_directory};
+use crate::types::{NodeId, PartitionIndex, Timestamp, TopicId};
 
 /// These name the brokers of the old cluster.
 const DROPPED_KEYS: [&str; 2] = [
@@ -52,7 +52,13 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn new(stored: StoredTopic, args: &RestoreArgs, now: Timestamp) -> Result<Plan> {
+    /// `unique` is random, and names the directory of a topic that only borrows the objects.
+    pub(super) fn new(
+        stored: StoredTopic,
+        args: &RestoreArgs,
+        now: Timestamp,
+        unique: TopicId,
+    ) -> Result<Plan> {
         let overridden = parse_configs(&args.configs)?;
         for key in [REMOTE_STORAGE_ENABLE, RESTORED_FROM] {
             let is_free = !overridden.contains_key(key);
@@ -66,7 +72,8 @@ impl Plan {
         configs.retain(|key, _| !DROPPED_KEYS.contains(&key.as_str()));
         configs.extend(overridden.clone());
         configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
-        configs.insert(RESTORED_FROM.to_owned(), source(&stored, count, now)?);
+        let own = (!args.take_over).then(|| topic_directory(&stored.name, unique));
+        configs.insert(RESTORED_FROM.to_owned(), source(&stored, own, count, now)?);
         let topic = NewTopic {
             name: args.new_name.clone().unwrap_or_else(|| stored.name.clone()),
             partition_count: Some(count as i32),
@@ -123,7 +130,7 @@ impl Plan {
             ensure!(
                 count == 0,
                 "retention.ms={} and retention.bytes={} would at once delete {count} stored \
-                 offsets, permanently; {ADVICE}",
+                 offsets; {ADVICE}",
                 limits.age_ms().unwrap_or(-1),
                 limits.size.map_or(-1, i128::from),
             );
@@ -149,8 +156,14 @@ impl Plan {
     }
 }
 
-/// Returns the value of `remote.storage.restored.from`.
-fn source(stored: &StoredTopic, partition_count: usize, now: Timestamp) -> Result<String> {
+/// Returns the value of `remote.storage.restored.from`. With a directory of its `own`, the topic
+/// borrows the stored one.
+fn source(
+    stored: &StoredTopic,
+    own: Option<String>,
+    partition_count: usize,
+    now: Timestamp,
+) -> Result<String> {
     let too_many = || {
         anyhow!(
             "topic `{}` has {partition_count} partitions, whose end offsets exceed the \
@@ -162,12 +175,19 @@ fn source(stored: &StoredTopic, partition_count: usize, now: Timestamp) -> Resul
         return Err(too_many());
     }
     let partitions = (0..).take(partition_count);
-    let source = RestoreSource {
+    let mut source = RestoreSource {
         directory: stored.directory.clone(),
         // With the time, two clusters that restore before either has written get different ones.
         generation: (stored.generation.saturating_add(1)).max(u64::try_from(now).unwrap_or(0)),
         end_offsets: partitions.map(|it| offsets(stored, it).end).collect(),
+        lenders: stored.lenders.clone(),
     };
+    if let Some(own) = own {
+        source.lenders.push(Lender {
+            directory: std::mem::replace(&mut source.directory, own),
+            generation: source.generation,
+        });
+    }
     let text = Some(source.to_string()).filter(|text| text.len() <= VALUE_SIZE_MAX);
     text.ok_or_else(too_many)
 }

@@ -9,37 +9,68 @@ use serde_json::{Value, json};
 use crate::cli::client::session::reactor_options;
 use crate::cli::terminal::text::{write_json, write_table};
 use crate::config::{StoreLocation, StoreSettings};
-use crate::io::{preflight, start, store};
-use crate::remote::catalog::{StoredTopic, find_topics};
-use crate::remote::{Manifest, Store};
+use crate::io::{Reactor, preflight, start, store};
+use crate::remote::catalog::{Catalog, StoredTopic, find_topics};
+use crate::remote::{Manifest, RemoteError, Store};
 use crate::types::{Offset, PartitionIndex, TopicId};
 
 /// Returns the store's topics, or those called `name`, in the order of their names. It needs no
 /// cluster.
-pub(super) fn read(settings: &StoreSettings, name: Option<&str>) -> Result<Vec<StoredTopic>> {
+pub(super) fn read(settings: &StoreSettings, name: Option<&str>) -> Result<Catalog> {
     // A broker creates the directory with its first object, so the store would seem empty.
     if let StoreLocation::Directory(path) = &settings.location {
         let context = || format!("cannot read the store {}", settings.location);
         std::fs::read_dir(path).with_context(context)?;
     }
-    preflight()?;
-    let (backend, name) = (store::open(settings), name.map(str::to_owned));
-    let shards = start(reactor_options(), move |reactor| {
-        let (store, name) = (Store::new(&reactor, backend.clone()), name.clone());
+    let name = name.map(str::to_owned);
+    let mut catalog = with_store(settings, move |_, store| {
+        let name = name.clone();
         async move { find_topics(&store, name.as_deref()).await }
     })?;
+    (catalog.topics).sort_by(|a, b| (&a.name, a.topic_id).cmp(&(&b.name, b.topic_id)));
+    Ok(catalog)
+}
+
+/// Runs `work` on a reactor of its own.
+pub(super) fn with_store<
+    T: Send + 'static,
+    F: Future<Output = Result<T, RemoteError>> + 'static,
+>(
+    settings: &StoreSettings,
+    work: impl Fn(Reactor, Store) -> F + Clone + Send + Sync + 'static,
+) -> Result<T> {
+    preflight()?;
+    let backend = store::open(settings);
+    let shards = start(reactor_options(), move |reactor| {
+        let store = Store::new(&reactor, backend.clone());
+        work(reactor, store)
+    })?;
     let result = shards.join().into_iter().next();
-    let mut topics = result.context("the store thread returned no result")???;
-    topics.sort_by(|a, b| (&a.name, a.topic_id).cmp(&(&b.name, b.topic_id)));
-    Ok(topics)
+    Ok(result.context("the store thread returned no result")???)
+}
+
+/// Fails if any topic is unreadable, or with `topic_id` if that one is.
+pub(super) fn check_readable(catalog: &Catalog, topic_id: Option<TopicId>) -> Result<()> {
+    let wanted = (catalog.unreadable.iter()).filter(|it| topic_id.is_none_or(|id| id == it.0));
+    let faults = Vec::from_iter(wanted.map(|(_, error)| error.to_string()));
+    if !faults.is_empty() {
+        bail!(
+            "cannot read every topic: {}. Restore these objects, or delete a corrupt manifest to \
+             use the previous one",
+            faults.join("; ")
+        );
+    }
+    Ok(())
 }
 
 /// Picks the topic to restore from those that are called `name`.
 pub(super) fn choose(
-    mut topics: Vec<StoredTopic>,
+    catalog: Catalog,
     name: &str,
     topic_id: Option<TopicId>,
 ) -> Result<StoredTopic> {
+    check_readable(&catalog, topic_id)?;
+    let mut topics = catalog.topics;
     if topics.is_empty() {
         bail!("the store has no topic `{name}`; omit the name to list its topics");
     }

@@ -8,6 +8,7 @@ use crate::remote::{Manifest, RemoteSegment, SegmentId, Term, TopicDescription};
 use crate::types::{Timestamp, TopicId};
 
 const DIRECTORY: &str = "t.AQEBAQEBAQEBAQEBAQEBAQ";
+const UNIQUE: TopicId = TopicId([2; 16]);
 const DAY: Timestamp = 86_400_000;
 const NOW: Timestamp = 100 * DAY;
 
@@ -45,6 +46,7 @@ fn stored(configs: &str) -> StoredTopic {
         topic_id: TopicId([1; 16]),
         directory: DIRECTORY.to_owned(),
         generation: 0,
+        lenders: Vec::new(),
         description: TopicDescription {
             partition_count: 2,
             configs: pairs(configs),
@@ -56,6 +58,7 @@ fn stored(configs: &str) -> StoredTopic {
 fn with_configs(configs: &str) -> RestoreArgs {
     RestoreArgs {
         configs: configs.split_whitespace().map(str::to_owned).collect(),
+        take_over: true,
         ..RestoreArgs::default()
     }
 }
@@ -63,24 +66,32 @@ fn with_configs(configs: &str) -> RestoreArgs {
 #[test]
 fn the_new_topic_has_the_stored_settings_without_those_of_the_old_cluster() {
     let topic = stored("segment.ms=1 retention.ms=2 leader.replication.throttled.replicas=0:1");
-    let plan = Plan::new(topic.clone(), &with_configs("retention.ms=1s"), NOW).unwrap();
+    let plan = Plan::new(topic.clone(), &with_configs("retention.ms=1s"), NOW, UNIQUE).unwrap();
     let expected = format!(
         "segment.ms=1 retention.ms=1000 remote.storage.enable=true \
          {RESTORED_FROM}={DIRECTORY}:{NOW}:0,8"
     );
     assert_eq!(plan.topic.configs, pairs(&expected));
     assert_eq!(plan.topic.partition_count, Some(2));
-    assert!(Plan::new(topic, &with_configs("remote.storage.enable=false"), NOW).is_err());
+    assert!(
+        Plan::new(
+            topic,
+            &with_configs("remote.storage.enable=false"),
+            NOW,
+            UNIQUE
+        )
+        .is_err()
+    );
 }
 
 #[test]
 fn the_generation_rises_even_if_the_clock_is_behind() {
     let mut topic = stored("");
     topic.generation = 500;
-    let plan = Plan::new(topic, &RestoreArgs::default(), 7).unwrap();
+    let plan = Plan::new(topic, &RestoreArgs::default(), 7, UNIQUE).unwrap();
     assert_eq!(
         plan.topic.configs[RESTORED_FROM],
-        format!("{DIRECTORY}:501:0,8")
+        format!("t.{UNIQUE}:501:0,8:{DIRECTORY}@501")
     );
 }
 
@@ -92,7 +103,7 @@ fn the_size_of_the_setting_limits_the_partition_count() {
         topic.description.partition_count = count;
         let manifests = (0..2600).map(|it| (it, Manifest::empty(999_999_999_999)));
         topic.manifests = manifests.collect();
-        let error = Plan::new(topic, &RestoreArgs::default(), 1_800_000_000_000).err();
+        let error = Plan::new(topic, &RestoreArgs::default(), 1_800_000_000_000, UNIQUE).err();
         assert_eq!(error.is_none(), fits, "{count}");
         assert!(error.is_none_or(|it| it.to_string().contains("32767 bytes")));
     }
@@ -113,7 +124,7 @@ fn retention_must_keep_the_stored_records_on_every_broker() {
         ("retention.ms=-1", "retention.bytes=-1", &[], None),
     ];
     for (configs, overrides, each, expected) in cases {
-        let plan = Plan::new(stored(configs), &with_configs(overrides), NOW).unwrap();
+        let plan = Plan::new(stored(configs), &with_configs(overrides), NOW, UNIQUE).unwrap();
         match (plan.check_retention(&brokers(each), NOW), expected) {
             (Ok(()), None) => {}
             (Err(error), Some(text)) if error.to_string().contains(text) => {}
@@ -133,7 +144,7 @@ fn the_stored_min_isr_needs_enough_replicas_or_an_override() {
     ] {
         let mut args = with_configs(overrides);
         args.replication_factor = factor;
-        let plan = Plan::new(stored("min.insync.replicas=2"), &args, NOW).unwrap();
+        let plan = Plan::new(stored("min.insync.replicas=2"), &args, NOW, UNIQUE).unwrap();
         let brokers = brokers(&[&format!("default.replication.factor={default}")]);
         assert_eq!(plan.check_min_isr(&brokers).is_ok(), is_valid, "{args:?}");
     }

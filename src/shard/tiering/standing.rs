@@ -1,0 +1,136 @@
+//! Whether this node may change the store. Shard 0 keeps the node's [`Lease`], and all shards read
+//! the result.
+
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use super::rounds::backoff;
+use crate::config::is_tiered;
+use crate::metadata::ConfigResource;
+use crate::remote::{Lease, RemoteError, Store};
+use crate::shard::core::Core;
+use crate::types::Monotonic;
+
+/// The lease is renewed after this many task intervals, within the limits below.
+const RENEWAL_INTERVALS: u32 = 8;
+const RENEWAL_PAUSE_MIN: Duration = Duration::from_secs(1);
+const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// It outlasts this many pauses between renewals.
+const LIFETIME_PAUSES: u32 = 3;
+
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
+
+/// Shared by the shards of a node.
+#[derive(Clone, Default)]
+pub(super) struct Standing(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// A shard has asked for the lease.
+    is_wanted: bool,
+    /// `None` until the first attempt has ended.
+    lease: Option<Result<(), RemoteError>>,
+    /// The node has applied all metadata that the controller had at this time.
+    current_at: Monotonic,
+}
+
+impl Standing {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn holds_lease(&self) -> bool {
+        self.state().lease == Some(Ok(()))
+    }
+
+    pub(super) fn current_at(&self) -> Monotonic {
+        self.state().current_at
+    }
+}
+
+impl Core {
+    /// Records that the node has applied all metadata that the controller had at `time`.
+    pub(in crate::shard) fn metadata_was_current(&self, time: Monotonic) {
+        self.tiering.node.standing.state().current_at = time;
+    }
+
+    /// Fails unless the node holds its lease. Only the first attempt to get it is awaited.
+    pub(super) async fn require_lease(&self) -> Result<(), RemoteError> {
+        let standing = &self.tiering.node.standing;
+        standing.state().is_wanted = true;
+        loop {
+            let lease = standing.state().lease.clone();
+            match lease {
+                Some(result) => return result,
+                None => self.reactor.sleep(poll_interval(self)).await,
+            }
+        }
+    }
+}
+
+fn poll_interval(core: &Core) -> Duration {
+    (core.tiering.settings.get().task_interval).min(POLL_INTERVAL_MAX)
+}
+
+fn has_tiered_topic(core: &Core) -> bool {
+    let image = core.image();
+    image.topics().any(|topic| {
+        let overrides = image.config(&ConfigResource::topic(Arc::clone(&topic.name)));
+        overrides.is_some_and(|it| is_tiered(it))
+    })
+}
+
+/// Waits until the cluster uses the store. A node that leads nothing needs the lease too, because
+/// its copy might lead.
+async fn new_lease(core: &Core, store: Store) -> Lease {
+    let (standing, mut seen) = (&core.tiering.node.standing, Arc::default());
+    loop {
+        if !Arc::ptr_eq(&seen, &core.image()) {
+            seen = core.image();
+            standing.state().is_wanted |= has_tiered_topic(core);
+        }
+        let is_wanted = standing.state().is_wanted;
+        if is_wanted && let Some((id, directory)) = core.online_directories().first() {
+            // The directory's lock admits one process for each boot and inode. A simulated machine
+            // reboots more often than a lease expires.
+            let facts = directory.facts();
+            let boot_id = if core.reactor.is_simulated() {
+                "0"
+            } else {
+                &facts.boot_id
+            };
+            let (device, inode) = facts.directory;
+            return Lease::new(store, *id, &format!("{boot_id}-{device}-{inode}"));
+        }
+        core.reactor.sleep(poll_interval(core)).await;
+    }
+}
+
+/// Runs on shard 0.
+pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
+    let mut lease = new_lease(&core, store).await;
+    let (standing, mut failure_count) = (&core.tiering.node.standing, 0_u32);
+    while !core.tiering.is_draining.get() {
+        let settings = core.tiering.settings.get();
+        let pause = settings.task_interval.saturating_mul(RENEWAL_INTERVALS);
+        let mut pause = pause.clamp(RENEWAL_PAUSE_MIN, RENEWAL_PAUSE_MAX);
+        let mut outcome = lease.check().await;
+        // An outage ends no lease: claims protect the objects if a copy takes over meanwhile.
+        if !(matches!(outcome, Err(RemoteError::Store(_))) && standing.holds_lease()) {
+            standing.state().lease = Some(outcome.clone());
+        }
+        if outcome.is_ok() {
+            outcome = lease.renew(pause * LIFETIME_PAUSES).await;
+        }
+        if let Err(RemoteError::Store(error)) = outcome {
+            tracing::debug!(%error, "failed to renew the lease; retrying");
+            failure_count = failure_count.saturating_add(1);
+            pause = pause.min(backoff(&core, settings, failure_count));
+        } else {
+            failure_count = 0;
+        }
+        core.reactor.sleep(pause).await;
+    }
+}
