@@ -58,3 +58,4 @@ pub use run::{Outcome, SeedOptions, faults_of, run_seed, run_transaction_seed};
 pub use swarm::{Fault, FaultSet};
 pub use tally::Tally;
 pub(crate) use tiering::is_tiered_seed;
+pub use tiering::run_store_operator_seed;

@@ -1,7 +1,8 @@
 //! Seeds with tiered topics on a faulty store. `tests/long/sim --tiered` runs more.
 
 use ringlog::sim::{
-    ClusterOptions, Outcome, SeedOptions, Tally, run_cluster_seed, run_seed, run_transaction_seed,
+    ClusterOptions, Outcome, SeedOptions, Tally, run_cluster_seed, run_seed,
+    run_store_operator_seed, run_transaction_seed,
 };
 
 /// Seeds that a test runs at most until all of its events have occurred.
@@ -90,4 +91,17 @@ fn a_tiered_cluster_seed_is_deterministic() {
         (outcome.trace_hash, outcome.tally)
     };
     assert_eq!(run(), run());
+}
+
+/// `RINGLOG_OPERATOR_SEEDS=FIRST..END` selects other seeds.
+#[test]
+fn the_store_operator_loses_no_record() {
+    let seeds = std::env::var("RINGLOG_OPERATOR_SEEDS").unwrap_or_else(|_| "0..6".to_owned());
+    let (first, end) = seeds.split_once("..").expect("FIRST..END");
+    if let Ok(filter) = std::env::var("RINGLOG_LOG") {
+        let _ = tracing_subscriber::fmt().with_env_filter(filter).try_init();
+    }
+    let fails = |seed: &u64| std::panic::catch_unwind(|| run_store_operator_seed(*seed)).is_err();
+    let failed = Vec::from_iter((first.parse().unwrap()..end.parse().unwrap()).filter(fails));
+    assert!(failed.is_empty(), "seeds {failed:?} failed");
 }

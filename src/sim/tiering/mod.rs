@@ -11,6 +11,7 @@
 //! | `bucket` | The objects, and the invariants that every write must keep |
 //! | `layout` | Reads keys and manifests |
 //! | `catch_up` | The conditions that the store and the local logs must meet after the faults |
+//! | `operator` | A simulation that copies, rolls back and restores the store and the disk |
 //! | `event` | The tally's counters |
 
 mod bucket;
@@ -18,6 +19,7 @@ mod catch_up;
 mod event;
 mod faults;
 mod layout;
+mod operator;
 mod plan;
 mod store;
 #[cfg(test)]
@@ -25,6 +27,7 @@ mod tests;
 
 pub(super) use catch_up::check_follower;
 pub(super) use event::Event as TieringEvent;
+pub use operator::run_store_operator_seed;
 pub(crate) use plan::is_tiered_seed;
 pub(super) use plan::{LocalRetention, draw_broker_settings};
 pub(super) use store::Store;
