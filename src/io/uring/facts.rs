@@ -11,7 +11,7 @@ use nix::libc;
 use nix::sys::{statfs, statvfs};
 
 use super::handle::Handle;
-use super::preflight::running_kernel;
+use super::preflight::{kernel_version, running_kernel};
 use crate::io::{DiskFacts, DiskSpace, FileSystem, WRITE_UNIT, WriteCache};
 
 /// Block size where no device says one (tmpfs, network).
@@ -30,6 +30,24 @@ const JOURNALS_DATA: u32 = 0x4000;
 /// Before, ext4 without a journal ended the sync of a file that has nothing to sync without a flush
 /// of the device (Linux's commit 5b5b4ff8f92d).
 const CLEAN_SYNC_FLUSHES_SINCE: (u32, u32) = (6, 5);
+
+/// Earlier, `xfs_file_fsync` ignored the result of the device flush that it issues unless it has
+/// itself written the log (Linux commit 7d839e325af2). Changing the inode before each sync would
+/// not avoid that flush, because a concurrent sync may write the log first.
+const XFS_REPORTS_FLUSHES_SINCE: (u32, u32) = (6, 0);
+
+/// Returns whether XFS in a kernel of this release can report a failed flush as a success.
+pub(crate) fn xfs_hides_flush_errors(release: &str) -> bool {
+    kernel_version(release).is_some_and(|kernel| kernel < XFS_REPORTS_FLUSHES_SINCE)
+}
+
+impl DiskFacts {
+    /// Returns whether the running kernel can report a failed flush of this disk as a success.
+    pub(crate) fn hides_flush_errors(&self) -> bool {
+        self.file_system == FileSystem::Xfs
+            && running_kernel().is_some_and(|kernel| kernel < XFS_REPORTS_FLUSHES_SINCE)
+    }
+}
 
 impl Handle {
     pub(in crate::io) async fn facts(&self, path: &Path) -> Result<DiskFacts> {

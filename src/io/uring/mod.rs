@@ -68,7 +68,7 @@ mod workers;
 
 pub(crate) use cpu_profile::CpuProfile;
 pub use directory::UringFileLock;
-pub(crate) use facts::device_name;
+pub(crate) use facts::{device_name, xfs_hides_flush_errors};
 pub(crate) use fast_paths::warn_of_slow_paths;
 pub use file::UringFile;
 pub use handle::Handle;

@@ -187,7 +187,7 @@ pub(super) fn running_kernel() -> Option<(u32, u32)> {
 }
 
 /// Major and minor of a kernel's release, such as `6.18.44-generic`.
-fn kernel_version(release: &str) -> Option<(u32, u32)> {
+pub(super) fn kernel_version(release: &str) -> Option<(u32, u32)> {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }

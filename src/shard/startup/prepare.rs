@@ -228,6 +228,12 @@ async fn examine(disk: &Disk, path: &Path) -> Result<DiskFacts, Trouble> {
     if facts.file_system == FileSystem::Tmpfs {
         tracing::warn!(directory = %path.display(), "{NOT_DURABLE}");
     }
+    if facts.hides_flush_errors() {
+        tracing::warn!(directory = %path.display(),
+            "XFS before Linux 6.0 can report a failed flush as a success, so a failing disk can \
+             lose acknowledged records. Upgrade the kernel or use ext4, unless your kernel has \
+             Linux commit 7d839e325af2 as a backport");
+    }
     Ok(facts)
 }
 

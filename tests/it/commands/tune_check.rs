@@ -207,3 +207,20 @@ fn every_finding_on_this_host_has_a_value_a_recommendation_and_a_reason() {
         }
     }
 }
+
+#[test]
+fn xfs_on_a_kernel_that_hides_failed_flushes_is_reported() {
+    let host = FakeHost::server();
+    for (release, status) in [
+        ("5.10.0-28-amd64", "manual"),
+        ("5.19.17", "manual"),
+        ("6.0.0", "ok"),
+    ] {
+        host.put("proc/sys/kernel/osrelease", release);
+        assert_eq!(
+            host.check("").field("fs.type", "status"),
+            status,
+            "{release}"
+        );
+    }
+}

@@ -4,6 +4,7 @@ use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
 use crate::cli::tune::storage::{LogDir, Mount};
 use crate::cli::tune::tree::{Tree, name_of};
+use crate::io::xfs_hides_flush_errors;
 
 /// The options that stop flushes, bypass direct I/O, or make every write synchronous.
 const HARMFUL_OPTIONS: [&str; 4] = ["nobarrier", "barrier=0", "data=journal", "sync"];
@@ -42,6 +43,18 @@ fn device_name(mount: &Mount) -> String {
 }
 
 fn judge_type(tree: &Tree, mount: &Mount, advice: Advice) -> Finding {
+    if mount.file_system == "xfs"
+        && let Ok(release) = tree.read("/proc/sys/kernel/osrelease")
+        && xfs_hides_flush_errors(&release)
+    {
+        let advice = Advice {
+            recommended: "Linux 6.0 or later, or ext4 with a journal".to_owned(),
+            reason: "Without Linux commit 7d839e325af2, XFS can report a failed flush as a \
+                     success, so a failing disk can lose acknowledged records.",
+            ..advice
+        };
+        return advice.judge(false, format!("xfs on Linux {release}"));
+    }
     if mount.file_system != "ext4" {
         return advice.judge(mount.file_system == "xfs", &mount.file_system);
     }
