@@ -75,6 +75,13 @@ pub(super) fn verify(
     partition.read_epochs(report)?;
     partition.check_metadata(report)?;
     let end = partition.scan_segments(report)?;
+    if let Some(journal) = journals.missing(files, directory) {
+        let text = format!(
+            "the newest records may be only in journal {journal}, which is not in this log \
+             directory"
+        );
+        report.problem(directory, text);
+    }
     let journaled = journals.continuing(files, directory, end);
     for (header, bytes) in &journaled {
         report.summary.batch_count += 1;

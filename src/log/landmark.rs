@@ -93,6 +93,8 @@ pub struct Landmarks {
 struct Kept {
     counts: [AtomicU64; Landmark::ALL.len()],
     reports: Mutex<Vec<DamageReport>>,
+    /// The files of unclaimed batches that were logged.
+    files: Mutex<Vec<PathBuf>>,
 }
 
 impl Kept {
@@ -136,6 +138,25 @@ impl Landmarks {
                 reports.push(report());
             }
         }
+    }
+
+    pub(crate) fn report_kept(&self, file: PathBuf) {
+        if let Some(kept) = &self.kept {
+            let mut files = kept.files.lock().unwrap_or_else(PoisonError::into_inner);
+            if files.len() < REPORT_COUNT_MAX {
+                files.push(file);
+            }
+        }
+    }
+
+    /// Returns the files of unclaimed batches that were logged.
+    pub(crate) fn kept_files(&self) -> Vec<PathBuf> {
+        self.kept.as_deref().map_or(Vec::new(), |kept| {
+            kept.files
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .clone()
+        })
     }
 
     /// The reports since the last call.

@@ -91,6 +91,7 @@ pub(crate) use retention::lower_layer::move_by_entry;
 pub use segment::{extension, parse_segment_name, segment_path};
 pub(crate) use space::space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, default_reserve};
 pub(crate) use space::space_monitor::RESERVE_FILE;
+pub(crate) use stop::is_deleted_name;
 pub use stop::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
 pub use write::append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
 pub(crate) use write::tail::COPIED_BODY_SIZE_MAX;

@@ -15,6 +15,14 @@ use crate::types::{FILE_NAME_SIZE_MAX, TopicPartition};
 /// What the name of a directory ends with that a deletion has put aside.
 pub const DELETED_SUFFIX: &str = "-delete";
 
+/// Returns whether a deletion, and not an operator, has given a directory its name.
+pub(crate) fn is_deleted_name(name: &str) -> bool {
+    let parts = name
+        .strip_suffix(DELETED_SUFFIX)
+        .and_then(|it| it.rsplit_once('.'));
+    parts.is_some_and(|(_, id)| id.len() == 32 && id.bytes().all(|it| it.is_ascii_hexdigit()))
+}
+
 /// Name of Kafka's leader epoch checkpoint.
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
@@ -34,6 +42,7 @@ pub(super) async fn stop(log: &Rc<LogInner>) -> Result<(), LogError> {
     log.checkpoint.indexes_written(&active);
     drop(sealing);
     write_state_files(log).await?;
+    log.checkpoint.link.end();
     checkpoint::make(log).await?;
     if !log.is_future() {
         log.directory.keep_entry(log);

@@ -7,11 +7,12 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::journal_link::JournalId;
 use crate::batch::{BatchHeader, BatchView, CRC_START, HEADER_SIZE};
 use crate::types::{Offset, TopicId, TopicIdPartition};
 
 /// The start of every journal file's name in a log directory; the shard and the ring follow.
-pub(crate) const JOURNAL_PREFIX: &str = "ringlog-journal-";
+const JOURNAL_PREFIX: &str = "ringlog-journal-";
 
 /// In a partition's directory: batches from a journal that the partition could not yet replay.
 pub(crate) const UNREPLAYED_FILE: &str = "ringlog-unreplayed";
@@ -63,8 +64,18 @@ impl Ring {
 
 /// Returns the shard whose journal has its header in the file called `name`.
 pub(crate) fn journal_shard(name: &str) -> Option<u16> {
-    let shard = name.strip_prefix(JOURNAL_PREFIX)?.strip_suffix(".direct")?;
-    shard.parse().ok()
+    let (shard, ring) = parse_ring_name(name)?;
+    (ring == Ring::Direct).then_some(shard)
+}
+
+/// Returns the shard and the ring of a journal's file.
+pub(crate) fn parse_ring_name(name: &str) -> Option<(u16, Ring)> {
+    let (shard, _) = name.strip_prefix(JOURNAL_PREFIX)?.split_once('.')?;
+    let shard = shard.parse().ok()?;
+    let ring = Ring::ALL
+        .into_iter()
+        .find(|it| it.file_name(shard) == name)?;
+    Some((shard, ring))
 }
 
 /// Says which part of each ring recovery must replay.
@@ -75,15 +86,27 @@ pub(crate) struct JournalHeader {
     pub(crate) ring_size: u64,
     /// The position of the first frame that is still needed, indexed by [`Ring`].
     pub(crate) starts: [u64; 2],
+    /// Whether the journal has a cached ring. Release 0.3.0 does not record that.
+    pub(crate) has_cached_ring: Option<bool>,
 }
 
 impl JournalHeader {
+    /// Returns the name by which logs refer to the journal.
+    pub(crate) fn id(&self) -> JournalId {
+        self.has_cached_ring
+            .map_or(JournalId::UNLINKED, |_| JournalId(self.salt))
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut unit = [&MAGIC[..], &VERSION.to_be_bytes()].concat();
         for field in [self.salt, self.ring_size, self.starts[0], self.starts[1]] {
             unit.extend(field.to_be_bytes());
         }
         unit.extend(crc32c::crc32c(&unit).to_be_bytes());
+        if let Some(has_cached_ring) = self.has_cached_ring {
+            unit.push(1 + u8::from(has_cached_ring));
+            unit.extend(crc32c::crc32c(&unit).to_be_bytes());
+        }
         unit.resize(UNIT, 0);
         unit.repeat(2)
     }
@@ -91,7 +114,7 @@ impl JournalHeader {
     /// Returns the newer valid copy at the start of a direct ring's file.
     pub(crate) fn decode(bytes: &[u8]) -> Option<JournalHeader> {
         let copies = bytes.chunks(UNIT).take(2).filter_map(Self::decode_copy);
-        copies.max_by_key(|header| header.starts)
+        copies.max_by_key(|header| (header.starts, header.has_cached_ring))
     }
 
     fn decode_copy(unit: &[u8]) -> Option<JournalHeader> {
@@ -100,10 +123,15 @@ impl JournalHeader {
             && fields.starts_with(MAGIC)
             && fields[8..].starts_with(&VERSION.to_be_bytes());
         let field = |index: usize| u64::from_be_bytes(array_at(fields, 12 + 8 * index));
+        let (extended, crc) = unit.split_at_checked(HEADER_FIELDS_SIZE + 5)?;
+        let ring_count = extended[HEADER_FIELDS_SIZE + 4];
+        let is_extended =
+            ring_count > 0 && crc.starts_with(&crc32c::crc32c(extended).to_be_bytes());
         let header = JournalHeader {
             salt: field(0),
             ring_size: field(1),
             starts: [field(2), field(3)],
+            has_cached_ring: is_extended.then_some(ring_count > 1),
         };
         let is_in_range = (1..=RING_SIZE_MAX).contains(&header.ring_size)
             && header.starts.iter().all(|&start| start < 1 << 63);
@@ -248,6 +276,20 @@ pub(crate) fn order_batches(batches: Vec<Bytes>, from: Offset) -> Vec<(BatchHead
     let mut ordered: Vec<_> = valid.collect();
     ordered.sort_by_key(|(header, _)| header.base_offset);
     ordered.dedup_by_key(|(header, _)| header.base_offset);
+    ordered
+}
+
+/// Returns the batches that continue a log which ends at `end`, in order.
+pub(crate) fn continuing_batches(
+    batches: Vec<Bytes>,
+    mut end: Offset,
+) -> Vec<(BatchHeader, Bytes)> {
+    let mut ordered = order_batches(batches, end);
+    ordered.retain(|(header, _)| {
+        let is_next = header.base_offset == end;
+        end = if is_next { header.next_offset() } else { end };
+        is_next
+    });
     ordered
 }
 

@@ -13,8 +13,9 @@
 //! | `meta.properties` | [`MetaProperties`], [`format_version`] |
 //! | `ringlog-checkpoint` | [`RecoveryCheckpoint`] |
 //! | `ringlog-journal-*` | `journal` |
+//! | `ringlog-retired`, `ringlog-unclaimed.*` | `journal_link` |
 //!
-//! All but the last two are Kafka's, byte for byte; `docs/disk-format.md` draws them.
+//! All but the last three are Kafka's, byte for byte; `docs/disk-format.md` draws them.
 
 mod abort_summary;
 mod checkpoint_text;
@@ -23,6 +24,7 @@ mod first_quorum;
 mod format_version;
 mod index_entry;
 pub(crate) mod journal;
+pub(crate) mod journal_link;
 mod leader_epoch_cache;
 mod manifest;
 mod producer_entry;

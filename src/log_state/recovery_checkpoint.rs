@@ -1,5 +1,6 @@
 //! `ringlog-checkpoint`: what recovery may believe without reading the log.
 
+use super::journal_link::JournalLink;
 use super::producer_entry::{BatchMetadata, ProducerEntry};
 use super::transactions::{Ended, Transactions};
 use super::{
@@ -55,6 +56,11 @@ pub struct RecoveryCheckpoint {
 impl RecoveryCheckpoint {
     /// The bytes of a slot, not padded.
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_linked(JournalLink::Unrecorded)
+    }
+
+    /// Encodes a slot with the log's link as its last field, which older releases ignore.
+    pub(crate) fn encode_linked(&self, link: JournalLink) -> Vec<u8> {
         let mut payload = Vec::new();
         for value in [
             self.number as i64,
@@ -102,6 +108,7 @@ impl RecoveryCheckpoint {
         if version == VERSION_TRANSACTIONS {
             encode_transactions(transactions, &mut payload);
         }
+        link.encode(&mut payload);
         let mut bytes = Vec::with_capacity(HEADER_SIZE + payload.len());
         bytes.extend_from_slice(MAGIC);
         bytes.extend_from_slice(&version.to_be_bytes());
@@ -115,6 +122,10 @@ impl RecoveryCheckpoint {
 
     /// Reads one slot; what follows the checkpoint in it is ignored.
     pub fn decode(slot: &[u8]) -> Result<RecoveryCheckpoint, FormatError> {
+        RecoveryCheckpoint::decode_linked(slot).map(|(checkpoint, _)| checkpoint)
+    }
+
+    fn decode_linked(slot: &[u8]) -> Result<(RecoveryCheckpoint, JournalLink), FormatError> {
         let mut header = Cursor(slot);
         if header.take(MAGIC.len(), "the header")? != MAGIC {
             return Err(FormatError::Content(
@@ -139,7 +150,9 @@ impl RecoveryCheckpoint {
         if stored != computed {
             return Err(FormatError::Crc { stored, computed });
         }
-        decode_payload(Cursor(payload), version)
+        let mut payload = Cursor(payload);
+        let checkpoint = decode_payload(&mut payload, version)?;
+        Ok((checkpoint, JournalLink::decode(payload.0)))
     }
 
     /// The version of a slot that a newer release wrote, if there is one: then what
@@ -171,20 +184,31 @@ pub struct FoundCheckpoints {
 impl FoundCheckpoints {
     /// Of a whole file.
     pub fn of(file: &[u8]) -> FoundCheckpoints {
+        FoundCheckpoints::with_link(file).0
+    }
+
+    /// Reads a whole file, and also returns the link of its newest checkpoint.
+    pub(crate) fn with_link(file: &[u8]) -> (FoundCheckpoints, JournalLink) {
         let (first, second) = file.split_at(file.len() / 2);
-        let mut found = FoundCheckpoints::default();
-        found.add(0, first);
-        found.add(1, second);
-        found
+        let (mut found, mut link) = (FoundCheckpoints::default(), JournalLink::default());
+        found.add_linked(0, first, &mut link);
+        found.add_linked(1, second, &mut link);
+        (found, link)
     }
 
     /// Looks at one slot, the first before the second.
     pub fn add(&mut self, slot: usize, bytes: &[u8]) {
-        let error = match RecoveryCheckpoint::decode(bytes) {
-            Ok(checkpoint) => {
+        self.add_linked(slot, bytes, &mut JournalLink::default());
+    }
+
+    /// Like [`FoundCheckpoints::add`], and sets `newest_link` if the slot is the newest so far.
+    pub(crate) fn add_linked(&mut self, slot: usize, bytes: &[u8], newest_link: &mut JournalLink) {
+        let error = match RecoveryCheckpoint::decode_linked(bytes) {
+            Ok((checkpoint, link)) => {
                 let before = self.newest.as_ref();
                 if before.is_none_or(|(before, _)| checkpoint.number > before.number) {
                     self.newest = Some((checkpoint, slot));
+                    *newest_link = link;
                 }
                 return;
             }
@@ -222,7 +246,7 @@ fn encode_producer(entry: &ProducerEntry, payload: &mut Vec<u8>) {
 }
 
 fn decode_payload(
-    mut payload: Cursor<'_>,
+    payload: &mut Cursor<'_>,
     version: u16,
 ) -> Result<RecoveryCheckpoint, FormatError> {
     const WHERE: &str = "the fields";
@@ -258,7 +282,7 @@ fn decode_payload(
         checkpoint.state.epochs.assign(epoch, start_offset);
     }
     for _ in 0..payload.u32("the producers")? {
-        let entry = decode_producer(&mut payload)?;
+        let entry = decode_producer(payload)?;
         checkpoint.state.producers.insert(entry);
     }
     if version >= VERSION_GAPS {
@@ -277,7 +301,7 @@ fn decode_payload(
         checkpoint.time_index_tail.push(entry);
     }
     if version == VERSION_TRANSACTIONS {
-        decode_transactions(&mut payload, &mut checkpoint.state.producers.transactions)?;
+        decode_transactions(payload, &mut checkpoint.state.producers.transactions)?;
     }
     Ok(checkpoint)
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
-use super::{dump, verify};
+use super::{accept_loss, dump, verify};
 
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct LogArgs {
@@ -19,6 +19,15 @@ enum LogCommand {
     Dump(DumpArgs),
     /// Check a stopped broker's log directories or partitions without modifying them
     Verify(VerifyArgs),
+    /// Let a stopped broker's partitions open without their lost journal, giving up its records
+    AcceptLoss(AcceptLossArgs),
+}
+
+#[derive(Args, Clone, Debug)]
+pub(super) struct AcceptLossArgs {
+    /// Log directories or partition directories
+    #[arg(required = true, value_name = "DIR")]
+    pub(super) directories: Vec<PathBuf>,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -55,5 +64,6 @@ pub(in crate::cli) fn run(args: &LogArgs) -> Result<()> {
     match &args.command {
         LogCommand::Dump(args) => dump::run(args),
         LogCommand::Verify(args) => verify::run(args),
+        LogCommand::AcceptLoss(args) => accept_loss::run(args),
     }
 }

@@ -22,6 +22,8 @@ use crate::inspect::{
     read_small_file, written_at_most,
 };
 use crate::log::{extension, parse_segment_name};
+use crate::log_state::journal::UNREPLAYED_FILE;
+use crate::log_state::journal_link::FrameSet;
 use crate::log_state::{RecoveryCheckpoint, SegmentManifest};
 use crate::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, may_hold_scram_keys};
 use crate::types::Offset;
@@ -97,6 +99,9 @@ impl Dump<'_> {
                 Ok(line) => self.print(path, line),
                 Err(fault) => self.fault(path, None, &fault),
             };
+        }
+        if name == UNREPLAYED_FILE || FrameSet::parse(&name).is_some() {
+            return self.segment(path, 0);
         }
         let Some(kind) = FileKind::of(&name) else {
             bail!(

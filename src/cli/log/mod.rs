@@ -1,5 +1,6 @@
 //! `ringlog log`: files of a log directory, read as they lie there.
 
+mod accept_loss;
 mod args;
 mod disk_files;
 mod dump;

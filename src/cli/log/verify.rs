@@ -114,7 +114,7 @@ fn recovery_point(above: &Path, partition: &Path) -> i64 {
 
 /// Refuses a log directory that a broker has, ours or Kafka's. As long as what it gives lives, no
 /// broker of ours starts there.
-fn lock_out_brokers(directory: &Path) -> Result<Option<File>> {
+pub(super) fn lock_out_brokers(directory: &Path) -> Result<Option<File>> {
     let path = directory.join(LOCK_FILE);
     let file = match File::open(&path) {
         Ok(file) => file,

@@ -1,4 +1,4 @@
-//! What the journals of the previous process hold, as all shards share it. The shard count may have
+//! What the journals of earlier processes hold, as all shards share it. The shard count may have
 //! changed, so any shard may need the batches that another one has read.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
+use crate::log_state::journal_link::{FrameSet, JournalId, RetiredJournal};
 use crate::types::TopicIdPartition;
 
 /// A rule of the journal that a simulation breaks, so that its checks can be seen to fail.
@@ -22,6 +23,10 @@ pub(crate) enum BrokenJournal {
     KeepsOldFrames,
     /// 14: recovery ignores the journals.
     ReplaysNothing,
+    /// 15: a log opens without the journal that it needs.
+    IgnoresMissingJournal,
+    /// 15: batches whose log is absent are removed with their journal.
+    DropsUnclaimed,
 }
 
 /// One for a broker. Clones share it.
@@ -32,116 +37,122 @@ pub(crate) struct Journals {
 }
 
 #[derive(Default)]
-struct Shared {
-    /// The directories whose old journals are still on disk, and the partitions in those.
-    old: BTreeMap<PathBuf, BTreeMap<TopicIdPartition, Entry>>,
+pub(super) struct Shared {
+    pub(super) directories: BTreeMap<PathBuf, Backlog>,
     /// Partitions that were moved to another log directory while the broker was not running.
-    relocated: BTreeSet<TopicIdPartition>,
-    /// Directories whose format version allows journals.
-    allowed: BTreeSet<PathBuf>,
-    /// The directories of logs that failed to open, or whose batches were saved in a file.
-    unopened: BTreeSet<PathBuf>,
+    pub(super) relocated: BTreeSet<TopicIdPartition>,
     are_logs_open: bool,
 }
 
+/// The journals of one log directory.
 #[derive(Default)]
-struct Entry {
-    batches: Vec<Bytes>,
-    /// A log has taken the batches, and they are not yet durable in its segments.
-    is_replaying: bool,
-    /// The directory of the log, if it failed to open.
-    path: Option<PathBuf>,
+pub(super) struct Backlog {
+    /// Journal files of an earlier process are on disk.
+    pub(super) has_old_files: bool,
+    /// The journals on disk, old or running, by the number in their files' names.
+    pub(super) journals: BTreeMap<u16, JournalId>,
+    /// The numbers of retired journals of which only the direct ring is left.
+    pub(super) half_removed: BTreeSet<u16>,
+    /// What the old ones hold.
+    pub(super) entries: BTreeMap<FrameSet, Entry>,
+    /// Logs whose checkpoints or segments still depend on the old ones.
+    pub(super) replaying: BTreeSet<TopicIdPartition>,
+    /// The files of unclaimed batches.
+    pub(super) unclaimed: BTreeSet<FrameSet>,
+    /// The contents of `ringlog-retired`.
+    pub(super) retired: Vec<RetiredJournal>,
+    /// The directories of logs that failed to open, or whose batches were saved in a file.
+    pub(super) unopened: BTreeSet<PathBuf>,
+    /// The format version allows journals.
+    is_allowed: bool,
 }
 
-/// Batches that no log has taken.
-pub(super) struct Unreplayed {
-    pub(super) partition: TopicIdPartition,
+#[derive(Clone, Default)]
+pub(super) struct Entry {
     pub(super) batches: Vec<Bytes>,
-    pub(super) path: Option<PathBuf>,
+    /// The cached ring has a frame with an invalid header.
+    pub(super) has_torn_cached_frame: bool,
+    /// A log has taken the batches.
+    pub(super) is_claimed: bool,
+    /// The metadata shows that the partition was deleted, or reassigned to other brokers.
+    pub(super) is_obsolete: bool,
+    /// The directory of the partition's log, if it failed to open.
+    pub(super) failed_log: Option<PathBuf>,
+    /// The directory of the partition's log, if it is open.
+    pub(super) open_log: Option<PathBuf>,
 }
 
-impl Shared {
-    /// Returns the entries that belong to the log of `partition` in `directory`. Those in other
-    /// directories are normally left over from a deleted replica.
-    fn entries(
+impl Backlog {
+    pub(super) fn has_journal(&self, id: JournalId) -> bool {
+        self.journals.values().any(|it| *it == id)
+    }
+
+    pub(super) fn entries_of(
         &mut self,
-        directory: &Path,
         partition: TopicIdPartition,
-    ) -> impl Iterator<Item = &mut Entry> {
-        let is_relocated = self.relocated.contains(&partition);
-        let old = self.old.iter_mut();
-        let old = old.filter(move |(path, _)| is_relocated || *path == directory);
-        old.filter_map(move |(_, entries)| entries.get_mut(&partition))
+    ) -> impl Iterator<Item = (&FrameSet, &mut Entry)> {
+        let [first, last] = [0, u64::MAX]
+            .map(JournalId)
+            .map(|journal| FrameSet { partition, journal });
+        self.entries.range_mut(first..=last)
     }
 }
 
 impl Journals {
-    fn locked(&self) -> MutexGuard<'_, Shared> {
+    pub(super) fn locked(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds what was read from a ring in `directory`, which may be nothing.
-    pub(super) fn add(&self, directory: &Path, found: BTreeMap<TopicIdPartition, Vec<Bytes>>) {
-        let mut shared = self.locked();
-        let entries = shared.old.entry(directory.to_owned()).or_default();
-        for (partition, batches) in found {
-            let entry = entries.entry(partition).or_default();
-            entry.batches.extend(batches);
-        }
+    /// Runs `body` on the state of one log directory.
+    pub(super) fn with<T>(&self, directory: &Path, body: impl FnOnce(&mut Backlog) -> T) -> T {
+        body(
+            self.locked()
+                .directories
+                .entry(directory.to_owned())
+                .or_default(),
+        )
     }
 
-    /// Lets a partition that was moved by hand take its batches from its former directory.
+    /// Registers a shard's new journal. Returns `id`, or the ID of an earlier attempt to create it.
+    pub(super) fn add_running(&self, directory: &Path, shard: u16, id: JournalId) -> JournalId {
+        self.with(directory, |it| *it.journals.entry(shard).or_insert(id))
+    }
+
+    /// Lets a partition that was moved by hand take its batches from its former directory, even if
+    /// it has no link to their journal.
     pub(crate) fn relocated(&self, partition: TopicIdPartition) {
         self.locked().relocated.insert(partition);
     }
 
     /// Returns whether the old journals in `directory` are on disk and have frames of `partition`.
     pub(crate) fn has_frames(&self, directory: &Path, partition: TopicIdPartition) -> bool {
-        let shared = self.locked();
-        let entries = shared.old.get(directory);
-        entries.is_some_and(|entries| entries.contains_key(&partition))
+        self.with(directory, |it| it.entries_of(partition).next().is_some())
     }
 
-    /// Takes a log's batches. If there are any, the caller must call [`Journals::replayed`].
-    pub(super) fn take(&self, directory: &Path, partition: TopicIdPartition) -> Vec<Bytes> {
-        let mut batches = Vec::new();
-        for entry in self.locked().entries(directory, partition) {
-            entry.is_replaying |= !entry.batches.is_empty();
-            batches.append(&mut entry.batches);
-        }
-        batches
+    /// Returns whether a log must wait for the removal of the old journals before it discards
+    /// batches. They stay until startup ends, so until then only the log's own frames count.
+    pub(super) fn holds_back(&self, directory: &Path, partition: TopicIdPartition) -> bool {
+        let are_logs_open = self.are_logs_open();
+        self.with(directory, |it| {
+            it.entries_of(partition)
+                .any(|(_, entry)| are_logs_open || entry.is_claimed)
+        })
     }
 
     /// Notes that a log no longer needs the old journals.
-    pub(super) fn replayed(&self, directory: &Path, partition: TopicIdPartition) {
-        for entry in self.locked().entries(directory, partition) {
-            entry.is_replaying = false;
+    pub(super) fn replayed(&self, partition: TopicIdPartition) {
+        for backlog in self.locked().directories.values_mut() {
+            backlog.replaying.remove(&partition);
         }
     }
 
-    pub(super) fn failed_to_open(
-        &self,
-        directory: &Path,
-        partition: TopicIdPartition,
-        path: &Path,
-    ) {
-        for entry in self.locked().entries(directory, partition) {
-            entry.path = Some(path.to_owned());
-        }
-        self.add_unopened(path);
-    }
-
-    pub(super) fn add_unopened(&self, log: &Path) {
-        self.locked().unopened.insert(log.to_owned());
-    }
-
-    /// Returns the logs in `directory` that may have saved batches.
-    pub(super) fn unopened(&self, directory: &Path) -> Vec<PathBuf> {
-        let shared = self.locked();
-        let logs = shared.unopened.iter();
-        logs.filter(|log| log.parent() == Some(directory))
-            .cloned()
-            .collect()
+    pub(super) fn failed_to_open(&self, directory: &Path, partition: TopicIdPartition, log: &Path) {
+        self.with(directory, |backlog| {
+            for (_, entry) in backlog.entries_of(partition) {
+                entry.failed_log = Some(log.to_owned());
+            }
+            backlog.unopened.insert(log.to_owned());
+        });
     }
 
     /// Notes that every shard has opened the logs that it has at startup.
@@ -154,38 +165,17 @@ impl Journals {
     }
 
     pub(super) fn has_old_files(&self, directory: &Path) -> bool {
-        self.locked().old.contains_key(directory)
-    }
-
-    /// Returns the batches that no log has taken; `None` while a log is replaying others.
-    pub(super) fn unreplayed(&self, directory: &Path) -> Option<Vec<Unreplayed>> {
-        let shared = self.locked();
-        let mut unreplayed = Vec::new();
-        for (&partition, entry) in shared.old.get(directory).into_iter().flatten() {
-            if entry.is_replaying {
-                return None;
-            }
-            if !entry.batches.is_empty() {
-                unreplayed.push(Unreplayed {
-                    partition,
-                    batches: entry.batches.clone(),
-                    path: entry.path.clone(),
-                });
-            }
-        }
-        Some(unreplayed)
-    }
-
-    /// Notes that the old journals of `directory` are durably gone.
-    pub(super) fn removed(&self, directory: &Path) {
-        self.locked().old.remove(directory);
+        self.with(directory, |it| it.has_old_files)
     }
 
     pub(super) fn allow(&self, directory: &Path) {
-        self.locked().allowed.insert(directory.to_owned());
+        self.with(directory, |it| it.is_allowed = true);
     }
 
     pub(super) fn is_allowed(&self, directory: &Path) -> bool {
-        self.locked().allowed.contains(directory)
+        self.locked()
+            .directories
+            .get(directory)
+            .is_some_and(|it| it.is_allowed)
     }
 }

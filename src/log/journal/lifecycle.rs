@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::backlog::{BrokenJournal, Journals};
 use super::rings::Journal;
 use crate::io::{FileSystem, Semaphore};
+use crate::log::recovery::checkpoint;
 use crate::log::{LogDirectory, LogError};
 use crate::types::{ShardId, TopicIdPartition};
 
@@ -45,6 +46,8 @@ pub(in crate::log) struct JournalState {
     running: OnceCell<Rc<Journal>>,
     /// Held while journal files are created or removed.
     changing: Semaphore,
+    /// Limits the checkpoints that end links to old journals.
+    pub(super) unlinking: Semaphore,
 }
 
 impl JournalState {
@@ -53,6 +56,7 @@ impl JournalState {
             shared,
             running: OnceCell::new(),
             changing: Semaphore::new(1),
+            unlinking: Semaphore::new(checkpoint::IN_FLIGHT_MAX),
         }
     }
 }
@@ -114,6 +118,9 @@ impl LogDirectory {
     /// Starts this shard's journal, in the background if old ones have to be removed first. Until
     /// then appends go to their segments.
     pub(crate) async fn start_journal(&self, options: JournalOptions) {
+        if self.reactor().shard() == ShardId(0) {
+            self.report_all_unclaimed();
+        }
         let has_old_files = self.journals().has_old_files(self.path());
         let is_low = self.is_low_on_space();
         if is_low && options.ring_size > 0 && self.reactor().shard() == ShardId(0) {
@@ -227,8 +234,7 @@ impl LogDirectory {
             return Ok(());
         }
         self.poll(async || {
-            let has_frames = self.journals().has_frames(self.path(), partition);
-            if has_frames {
+            if self.journals().holds_back(self.path(), partition) {
                 self.check_runs().map(|()| false)
             } else {
                 Ok(true)
@@ -249,9 +255,6 @@ impl LogDirectory {
     ) -> Result<(), LogError> {
         if !self.journals().are_logs_open() {
             return Ok(());
-        }
-        if !self.journals().take(self.path(), partition).is_empty() {
-            self.journals().replayed(self.path(), partition);
         }
         self.release_frames(partition).await
     }

@@ -1,28 +1,22 @@
-//! Reads the journals of the previous process, and removes them when nothing needs them (rule 14).
+//! Reads the journals of the previous process, and what earlier ones have left (rules 14 and 15).
 
-use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::io::{Error, ErrorKind};
+use std::path::Path;
 
 use bytes::Bytes;
 
-use super::backlog::Unreplayed;
-use crate::io::{DirEntry, File, IoClass};
-use crate::log::recovery::cut::remove_files;
-use crate::log::recovery::open::PARTITION_METADATA;
+use crate::io::{DirEntry, File, IoClass, WRITE_UNIT};
 use crate::log::{LogDirectory, LogError};
-use crate::log_state::decode_partition_metadata;
 use crate::log_state::journal::{
-    FrameScan, JOURNAL_HEADER_SIZE, JOURNAL_PREFIX, JournalHeader, Ring, UNREPLAYED_FILE,
-    journal_shard, order_batches, split_batches,
+    FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, parse_ring_name, split_batches,
 };
-use crate::types::{Offset, PartitionIndex, TopicIdPartition};
+use crate::log_state::journal_link::{FrameSet, RETIRED_FILE, RetiredJournal};
 
 const READ_SIZE: usize = 1 << 20;
-const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 
 /// Both rings of the largest size, twice.
-const UNREPLAYED_SIZE_MAX: usize = 4 << 30;
+const FILE_SIZE_MAX: usize = 4 << 30;
 
 impl LogDirectory {
     /// Reads this shard's share of the old journals. Every shard calls it before any opens a log.
@@ -33,51 +27,93 @@ impl LogDirectory {
     }
 
     pub(super) async fn load_where(&self, is_own: impl Fn(u16) -> bool) -> Result<(), LogError> {
-        for name in self.journal_files().await? {
-            self.journals().add(self.path(), BTreeMap::new());
-            if let Some(shard) = journal_shard(&name).filter(|&shard| is_own(shard)) {
-                self.load_journal(shard).await?;
+        let files = self.list_files().await?;
+        let names = files.iter().map(|it| it.name.as_str());
+        let rings = names.clone().filter_map(parse_ring_name);
+        let shards: BTreeSet<_> = rings.map(|(shard, _)| shard).collect();
+        self.journals().with(self.path(), |backlog| {
+            backlog.has_old_files |= !shards.is_empty();
+            backlog.unclaimed.extend(names.filter_map(FrameSet::parse));
+        });
+        if files.iter().any(|it| it.name == RETIRED_FILE) {
+            let path = self.path().join(RETIRED_FILE);
+            let read = self.disk().read_file(&path, FILE_SIZE_MAX).await;
+            match RetiredJournal::decode_all(&read.map_err(|error| LogError::io(&path, error))?) {
+                Some(retired) => self.journals().with(self.path(), |it| it.retired = retired),
+                None if is_own(0) => tracing::warn!(path = %path.display(),
+                    "ignoring this corrupt file; a partition that has been absent since a crash \
+                     may be offline when it returns"),
+                None => {}
             }
+        }
+        for shard in shards.into_iter().filter(|&shard| is_own(shard)) {
+            self.load_journal(shard).await?;
         }
         Ok(())
     }
 
-    async fn journal_files(&self) -> Result<Vec<String>, LogError> {
+    pub(super) async fn list_files(&self) -> Result<Vec<DirEntry>, LogError> {
         let entries = self.disk().list_dir(self.path()).await;
-        let entries = entries.map_err(|error| LogError::io(self.path(), error))?;
-        // A topic may have the prefix too, but its partitions are directories.
-        let files = entries.into_iter().filter(|it| !it.is_dir);
-        let names = files.map(|entry| entry.name);
-        Ok(names.filter(|it| it.starts_with(JOURNAL_PREFIX)).collect())
+        let mut entries = entries.map_err(|error| LogError::io(self.path(), error))?;
+        entries.retain(|it| !it.is_dir);
+        Ok(entries)
     }
 
     async fn load_journal(&self, shard: u16) -> Result<(), LogError> {
-        let Some(direct) = self.open_ring(Ring::Direct, shard).await? else {
+        let direct = self.open_ring(Ring::Direct, shard).await?;
+        let cached = self.open_ring(Ring::Cached, shard).await?;
+        let Some(direct) = direct else {
+            // A crash while the journal is created leaves an unused cached ring.
+            if let Some(cached) = cached
+                && read(&cached, 0, WRITE_UNIT)
+                    .await?
+                    .iter()
+                    .any(|it| *it != 0)
+            {
+                return Err(incomplete(&cached, Ring::Direct, shard));
+            }
             return Ok(());
         };
-        let failed = |error| LogError::io(direct.path(), error);
-        let read = direct.read_at(0, JOURNAL_HEADER_SIZE, IoClass::Background);
-        let header = JournalHeader::decode(&read.await.map_err(failed)?).ok_or_else(|| {
-            failed(std::io::Error::new(
-                ErrorKind::InvalidData,
-                "both copies of the journal's header are corrupt; remove the file to start without \
-                 the records that were acknowledged in the last seconds before the crash",
-            ))
-        })?;
-        let cached = self.open_ring(Ring::Cached, shard).await?;
+        let header = JournalHeader::decode(&read(&direct, 0, JOURNAL_HEADER_SIZE).await?);
+        let header = header
+            .ok_or_else(|| unusable(&direct, "both copies of the journal's header are corrupt"))?;
+        let journal = header.id();
+        if header.has_cached_ring == Some(true) && cached.is_none() {
+            // A crash while the journal is removed leaves its direct ring.
+            let is_retired = self.journals().with(self.path(), |backlog| {
+                backlog.half_removed.insert(shard);
+                backlog.retired.iter().any(|it| it.id == journal)
+            });
+            return is_retired
+                .then_some(())
+                .ok_or_else(|| incomplete(&direct, Ring::Cached, shard));
+        }
+        let mut scans = Vec::new();
         for (ring, file) in [(Ring::Cached, cached), (Ring::Direct, Some(direct))] {
             let Some(file) = file else { continue };
             let mut scan = FrameScan::new(ring, header);
             while let Some((position, size)) = scan.wanted(READ_SIZE) {
-                let read = file.read_at(position, size, IoClass::Background).await;
-                scan.add(&read.map_err(|error| LogError::io(file.path(), error))?);
+                scan.add(&read(&file, position, size).await?);
             }
-            let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
-            for (partition, batch) in scan.finish() {
-                found.entry(partition).or_default().push(batch);
-            }
-            self.journals().add(self.path(), found);
+            scans.push((ring, scan));
         }
+        // A log must not take a partly read journal for a whole one.
+        self.journals().with(self.path(), |backlog| {
+            backlog.journals.insert(shard, journal);
+            for (ring, scan) in scans {
+                for (partition, batch) in scan.finish() {
+                    let entry = backlog
+                        .entries
+                        .entry(FrameSet { partition, journal })
+                        .or_default();
+                    if ring == Ring::Cached && batch.is_empty() {
+                        entry.has_torn_cached_frame = true;
+                    } else {
+                        entry.batches.push(batch);
+                    }
+                }
+            }
+        });
         Ok(())
     }
 
@@ -95,117 +131,31 @@ impl LogDirectory {
         Ok(Some(file))
     }
 
-    /// Removes all journal files, after giving each unreplayed batch to its partition's directory.
-    /// Returns `false` without doing so while a log is still replaying.
-    pub(super) async fn remove_journals(&self) -> Result<bool, LogError> {
-        let Some(unreplayed) = self.journals().unreplayed(self.path()) else {
-            return Ok(false);
-        };
-        let mut places = BTreeMap::new();
-        if unreplayed.iter().any(|it| it.path.is_none()) {
-            places = self.find_partitions(&unreplayed).await?;
-        }
-        for of in unreplayed {
-            // A partition without a directory was deleted.
-            let paths = places.remove(&of.partition).unwrap_or_default();
-            for path in of.path.map_or(paths, |path| vec![path]) {
-                self.keep_unreplayed(&path, of.batches.clone()).await?;
-            }
-        }
-        self.check_works()?;
-        let names = self.journal_files().await?.into_iter();
-        let paths = names.map(|name| self.path().join(name)).collect();
-        remove_files(self.disk(), self.path(), paths).await?;
-        self.check_works()?;
-        self.journals().removed(self.path());
-        Ok(true)
-    }
-
-    /// Finds the directories of partitions that no log has tried to open, such as stray ones.
-    async fn find_partitions(
-        &self,
-        wanted: &[Unreplayed],
-    ) -> Result<BTreeMap<TopicIdPartition, Vec<PathBuf>>, LogError> {
-        let entries = self.disk().list_dir(self.path()).await;
-        let mut places: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for entry in entries.map_err(|error| LogError::io(self.path(), error))? {
-            let is_wanted = |index: &_| wanted.iter().any(|it| it.partition.partition == *index);
-            let index = partition_index(&entry.name).filter(|it| entry.is_dir && is_wanted(it));
-            let Some(partition) = index else { continue };
-            let path = self.path().join(&entry.name);
-            let metadata = path.join(PARTITION_METADATA);
-            let read = self
-                .disk()
-                .read_file(&metadata, PARTITION_METADATA_SIZE_MAX);
-            let text = match read.await {
-                Err(error) if error.raw_os_error() == Some(nix::libc::EIO) => {
-                    return Err(LogError::io(&metadata, error));
-                }
-                read => read.unwrap_or_default(),
-            };
-            if let Ok(topic_id) = decode_partition_metadata(&String::from_utf8_lossy(&text)) {
-                let of = TopicIdPartition {
-                    topic_id,
-                    partition,
-                };
-                places.entry(of).or_default().push(path);
-            }
-        }
-        Ok(places)
-    }
-
-    async fn keep_unreplayed(&self, log: &Path, mut batches: Vec<Bytes>) -> Result<(), LogError> {
-        self.journals().add_unopened(log);
-        batches.extend(self.read_unreplayed(log).await?);
-        let ordered = order_batches(batches, Offset::MIN);
-        let batches: Vec<_> = ordered.into_iter().map(|(_, bytes)| bytes).collect();
-        let (path, contents) = (log.join(UNREPLAYED_FILE), batches.concat());
-        match self.space_wait().write_file(&path, &contents).await {
-            // The partition was deleted or quarantined meanwhile.
-            Err(error) if error.is_not_found() => return Ok(()),
-            written => written?,
-        }
-        tracing::warn!(path = %path.display(), batches = batches.len(),
-            "the partition is not open, so its batches from the journal were saved in this file; \
-             they are replayed when it opens");
-        Ok(())
-    }
-
-    /// Returns whether a log may still have saved batches, which older releases would ignore.
-    pub(super) async fn has_saved_batches(&self) -> bool {
-        for log in self.journals().unopened(self.path()) {
-            let is_saved = |it: &DirEntry| it.name == UNREPLAYED_FILE && it.size > 0;
-            let may_have_batches = match self.disk().list_dir(&log).await {
-                Ok(entries) => entries.iter().any(is_saved),
-                Err(error) => error.kind() != ErrorKind::NotFound,
-            };
-            if may_have_batches {
-                tracing::warn!(path = %log.display(), "older releases cannot open the log \
-                     directory until this partition has replayed its saved batches");
-                return true;
-            }
-        }
-        false
-    }
-
-    /// Returns the batches that an earlier startup saved in the directory of a log.
-    pub(super) async fn read_unreplayed(&self, log: &Path) -> Result<Vec<Bytes>, LogError> {
-        let path = log.join(UNREPLAYED_FILE);
-        match self.disk().read_file(&path, UNREPLAYED_SIZE_MAX).await {
-            Ok(contents) => Ok(split_batches(contents.into())),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            Err(error) => Err(LogError::io(&path, error)),
-        }
+    /// Returns the batches that an earlier startup saved in a file.
+    pub(super) async fn read_batches(&self, path: &Path) -> Result<Vec<Bytes>, LogError> {
+        let read = self.disk().read_file(path, FILE_SIZE_MAX).await;
+        let contents = read.map_err(|error| LogError::io(path, error))?;
+        Ok(split_batches(contents.into()))
     }
 }
 
-/// Parses the name of a partition's directory, which may be marked as stray.
-fn partition_index(name: &str) -> Option<PartitionIndex> {
-    let mut name = name;
-    if let Some(stray) = name.strip_suffix("-stray") {
-        let is_id = |id: &str| id.len() == 32 && id.bytes().all(|it| it.is_ascii_hexdigit());
-        let named = stray.rsplit_once('.').filter(|(_, id)| is_id(id));
-        name = named.map_or(stray, |(name, _)| name);
-    }
-    name.rsplit_once('-')?.1.parse().ok()
+async fn read(file: &File, position: u64, size: usize) -> Result<Bytes, LogError> {
+    let read = file.read_at(position, size, IoClass::Background).await;
+    read.map_err(|error| LogError::io(file.path(), error))
+}
+
+fn incomplete(present: &File, missing: Ring, shard: u16) -> LogError {
+    let name = missing.file_name(shard);
+    unusable(
+        present,
+        &format!("the journal's other file, {name}, is missing"),
+    )
+}
+
+fn unusable(file: &File, cause: &str) -> LogError {
+    let text = format!(
+        "{cause}; restore the file, or move this journal's .direct and .cached files away to start \
+         without the records that were acknowledged in the last seconds before the crash"
+    );
+    LogError::io(file.path(), Error::new(ErrorKind::InvalidData, text))
 }

@@ -1,4 +1,4 @@
-//! The journal of one shard in one log directory (rules 12 to 14).
+//! The journal of one shard in one log directory (rules 12 to 15).
 //!
 //! Small appends of all logs are recorded in two rings and acknowledged from there. They stay in
 //! their log's tail until it has gathered a large write, or a ring needs its space. The *cached*
@@ -13,16 +13,22 @@
 //! | `placement`, `coverage` | Which appends go where, and how far a log may be acknowledged |
 //! | `rings`, `ring_space` | The files, their free space, and the direct ring's group commit |
 //! | `release` | Freeing ring space once the segments have its batches |
-//! | `backlog`, `load`, `replay` | The journals of the previous process |
+//! | `link` | Recording in a log's checkpoint which journal it depends on |
+//! | `backlog`, `load` | The journals of earlier processes |
+//! | `claim`, `replay` | Finding a log's batches in those, and appending them |
+//! | `retire` | Removing journals, and keeping the batches that no log has claimed |
 //! | `lifecycle` | Startup and clean shutdown |
 
 mod backlog;
+pub(super) mod claim;
 mod coverage;
 mod lifecycle;
+pub(super) mod link;
 mod load;
 pub(super) mod placement;
 mod release;
 pub(super) mod replay;
+mod retire;
 mod ring_space;
 mod rings;
 

@@ -141,7 +141,7 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
         // Replay could not tell a gap from a lost batch.
         let is_eligible = batch.base_offset == placement.offered_end
             && !(is_power_safe && batch.size() >= DURABLE_BATCH_SIZE_MAX);
-        let taken = match journal.filter(|_| is_eligible) {
+        let taken = match journal.filter(|it| is_eligible && log.link_to(it)) {
             Some(journal) => record(journal, log, placement, batch, run),
             None => Ok(Taken::default()),
         };

@@ -177,9 +177,10 @@ impl Journal {
         directory.check_runs()?;
         let starts = generations.queue.borrow()[count - 1].ends;
         let header = JournalHeader {
-            salt: self.salt,
+            salt: self.id.0,
             ring_size: self.ring_size(),
             starts: starts.expect("a generation ends before it is released"),
+            has_cached_ring: Some(self.has_cached_ring()),
         };
         let write = || {
             let mut buffer = directory.write_buffer(JOURNAL_HEADER_SIZE);

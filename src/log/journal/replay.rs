@@ -7,72 +7,127 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::backlog::BrokenJournal;
+use super::claim::Claim;
 use super::coverage::Run;
-use crate::batch::HEADER_SIZE;
+use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::log::log::LogInner;
+use crate::log::recovery::checkpoint;
 use crate::log::recovery::cut::remove_files;
 use crate::log::replica::replication::append_batches;
 use crate::log::{LogDirectory, LogError, RecoveryReport, discontinuity};
 use crate::log_state::journal::{UNREPLAYED_FILE, order_batches};
+use crate::log_state::journal_link::JournalLink;
 use crate::types::{Offset, TopicIdPartition};
 
 impl LogDirectory {
-    /// Reads the saved batches of the log in `path`, which has an [`UNREPLAYED_FILE`].
-    pub(in crate::log) async fn saved_batches(&self, path: &Path) -> Result<Vec<Bytes>, LogError> {
-        let batches = self.read_unreplayed(path).await?;
-        // A killed process may not have synced the file's name.
-        let synced = self.disk().sync_dir(path).await;
-        synced.map_err(|error| LogError::flush(path, error))?;
-        Ok(batches)
-    }
-
     /// Keeps the journal's batches for the log in `path`, which could not be opened.
     pub(in crate::log) fn failed_to_open(&self, partition: TopicIdPartition, path: &Path) {
         self.journals().failed_to_open(self.path(), partition, path);
     }
 }
 
-/// Continues a log with the batches from the old journals and the `saved` ones. They are durable
-/// there, so the log is usable at once, even on a full disk, and writes them in the background.
-pub(in crate::log) fn replay(
-    log: &Rc<LogInner>,
-    saved: Option<Vec<Bytes>>,
-    report: &mut RecoveryReport,
-) {
-    let directory = &log.directory;
-    let mut batches = directory.journals().take(directory.path(), log.key());
-    let has_file = saved.is_some();
-    if batches.is_empty() && !has_file {
-        return;
+/// Continues a log with the batches of its claim. They are durable where they are, so the log is
+/// usable at once, even on a full disk, and writes them in the background.
+pub(in crate::log) fn replay(log: &Rc<LogInner>, mut claim: Claim, report: &mut RecoveryReport) {
+    let mut batches = std::mem::take(&mut claim.batches);
+    // A power-safe log has every batch that it needs in the direct ring or in its segments.
+    if claim.has_torn_cached_frame && !log.flushes_before_ack() {
+        batches.push(Bytes::new());
     }
-    batches.extend(saved.into_iter().flatten());
-    // A new log has no history: the batches are those of one that was deleted.
-    if !report.created && !directory.breaks_journal(BrokenJournal::ReplaysNothing) {
-        append_contiguous(log, batches, report);
+    if !log.directory.breaks_journal(BrokenJournal::ReplaysNothing) {
+        append_contiguous(log, batches.clone(), report);
+    }
+    let has_work = claim.has_saved_file
+        || !(claim.entries.is_empty() && claim.files.is_empty())
+        || (claim.link.needed().is_some() && !report.created);
+    batches.retain(|it| BatchHeader::parse(it).is_ok_and(|header| !contains(log, &header)));
+    if !order_batches(batches, Offset::MIN).is_empty() {
+        // This may be an older copy of the log, so the batches are kept for the original.
+        claim.entries.clear();
+        claim.files.clear();
+    }
+    take(log, &claim, has_work);
+    if !has_work {
+        return;
     }
     let mut core = log.core.borrow_mut();
     let replayed = Run::prefix(core.appended_bytes, core.active().end_offset.get());
     core.placement.written.add(replayed);
     core.placement.durable.add(replayed);
     drop(core);
+    log.checkpoint.link.is_replaying.set(true);
     // A truncation must wait until the batches cannot be replayed again.
     let turn = log.replication.rewinding.try_acquire(1);
     let turn = turn.expect("the log is still being opened");
     let (log, reactor) = (Rc::clone(log), log.reactor.clone());
     let storing = async move {
         let _turn = turn;
-        let directory = &log.directory;
-        let mut stored = log.flush_to(replayed.to).await;
-        if stored.is_ok() && has_file {
-            let path = log.path.join(UNREPLAYED_FILE);
-            stored = remove_files(directory.disk(), &log.path, vec![path]).await;
-        }
-        match stored {
-            Ok(()) => directory.journals().replayed(directory.path(), log.key()),
-            Err(error) => directory.fail(&error),
+        if let Err(error) = store(&log, claim, replayed.to).await {
+            log.directory.fail(&error);
         }
     };
     reactor.spawn(storing).detach();
+}
+
+/// Returns whether the log has a batch, or has had it.
+fn contains(log: &LogInner, batch: &BatchHeader) -> bool {
+    let state = log.state.borrow();
+    let epoch = state.epochs.epoch_for_offset(batch.base_offset);
+    batch.base_offset < state.log_end_offset
+        && epoch.is_none_or(|it| it == batch.partition_leader_epoch)
+}
+
+/// Takes the claimed batches out of the backlog. With `has_work`, the journals that the log depends
+/// on stay until [`store`] has completed.
+fn take(log: &LogInner, claim: &Claim, has_work: bool) {
+    for (path, backlog) in &mut log.directory.journals().locked().directories {
+        let mut is_needed = path == log.directory.path();
+        for (set, entry) in backlog.entries_of(log.key()) {
+            entry.open_log = Some(log.path.clone());
+            if claim.entries.contains(&(path.clone(), *set)) {
+                (entry.batches, entry.is_claimed, is_needed) = (Vec::new(), true, true);
+            }
+        }
+        for (_, set) in &claim.files {
+            backlog.unclaimed.remove(set);
+        }
+        if has_work && is_needed {
+            backlog.replaying.insert(log.key());
+        }
+    }
+}
+
+/// Makes the first `bytes` durable in the segments, and then ends the log's link.
+async fn store(log: &Rc<LogInner>, claim: Claim, bytes: u64) -> Result<(), LogError> {
+    let (directory, state) = (&log.directory, &log.checkpoint.link);
+    log.flush_to(bytes).await?;
+    state.wanted.set(match claim.link {
+        JournalLink::Needs(id) | JournalLink::Stored(id) if claim.has_source(id) => {
+            JournalLink::Stored(id)
+        }
+        _ => JournalLink::Independent,
+    });
+    let permit = directory.journal_state().unlinking.acquire(1).await;
+    if state.durable.get() != state.wanted.get() {
+        checkpoint::make(log).await?;
+    }
+    drop(permit);
+    if claim.has_saved_file {
+        remove_files(
+            directory.disk(),
+            &log.path,
+            vec![log.path.join(UNREPLAYED_FILE)],
+        )
+        .await?;
+    }
+    for (path, set) in claim.files {
+        directory
+            .remove_unclaimed(&path.join(set.file_name()))
+            .await;
+    }
+    state.is_replaying.set(false);
+    directory.journals().replayed(log.key());
+    Ok(())
 }
 
 fn append_contiguous(log: &Rc<LogInner>, batches: Vec<Bytes>, report: &mut RecoveryReport) {

@@ -20,6 +20,7 @@ use crate::log::write::tail::CachedBatch;
 use crate::log::write::writer::WRITE_SIZE_MAX;
 use crate::log::{LogDirectory, LogError};
 use crate::log_state::journal::{JournalHeader, Ring, frame_header, frame_size};
+use crate::log_state::journal_link::JournalId;
 use crate::metrics::Distribution;
 use crate::types::TopicIdPartition;
 
@@ -32,7 +33,7 @@ const GROWTH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The journal of one shard in one log directory.
 pub(in crate::log) struct Journal {
-    pub(super) salt: u64,
+    pub(super) id: JournalId,
     /// Indexed by [`Ring`].
     pub(super) spaces: [RingSpace; 2],
     /// `None` if the file system or `shard.journal.cached.enable` rules a mapping out.
@@ -85,22 +86,28 @@ impl Journal {
         let (disk, reactor) = (directory.disk(), directory.reactor());
         let [mapped_path, path] =
             Ring::ALL.map(|ring| directory.path().join(ring.file_name(reactor.shard().0)));
+        let id = JournalId(reactor.random().max(1));
+        let id = directory
+            .journals()
+            .add_running(directory.path(), reactor.shard().0, id);
         let mut mapped = None;
         if is_cached {
             let created = disk.create_mapped(&mapped_path, ring_size as usize).await;
             mapped = Some(created.map_err(|error| LogError::io(&mapped_path, error))?);
+            // A header must never name a ring that a power loss can take away.
+            directory.sync_names().await?;
         }
         let header = JournalHeader {
-            salt: reactor.random(),
+            salt: id.0,
             ring_size,
             starts: [0; 2],
+            has_cached_ring: Some(is_cached),
         };
-        // This also syncs the directory, and with it the name of the cached ring.
         let written = disk.write_file(&path, header.encode()).await;
         written.map_err(|error| LogError::replacing(&path, error))?;
         let file = disk.open(&path, directory.locked_for_writing(false)).await;
         Ok(Rc::new(Journal {
-            salt: header.salt,
+            id,
             spaces: Ring::ALL.map(|_| RingSpace::new(ring_size)),
             mapped,
             mapped_path,
@@ -213,7 +220,7 @@ impl Journal {
         let Some(mut position) = self.take(directory, Ring::Cached, batch.size()) else {
             return Ok(false);
         };
-        let header = frame_header(self.salt, position, partition, [&batch.head, &batch.body]);
+        let header = frame_header(self.id.0, position, partition, [&batch.head, &batch.body]);
         for mut bytes in [&header[..], &batch.head, &batch.body] {
             while !bytes.is_empty() {
                 let (in_file, to_end) = Ring::Cached.locate(position, self.ring_size());
@@ -251,7 +258,7 @@ impl Journal {
         let Some(position) = self.take(&log.directory, Ring::Direct, batch.size()) else {
             return false;
         };
-        let header = frame_header(self.salt, position, log.key(), [&batch.head, &batch.body]);
+        let header = frame_header(self.id.0, position, log.key(), [&batch.head, &batch.body]);
         for bytes in [&header[..], &batch.head, &batch.body] {
             group.frames.extend_from_slice(bytes);
         }

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use crate::io::{File, IoClass, Notify, OpenOptions, Semaphore, WRITE_UNIT};
 use crate::log::aborts::aborted::{self, Unsaved};
+use crate::log::journal::link::LinkState;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
 use crate::log::{BrokenRule, Landmark, LogConfig, LogDirectory, LogError};
+use crate::log_state::journal_link::JournalLink;
 use crate::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 use crate::types::Offset;
 
@@ -32,7 +34,7 @@ const ROUND_BYTES_MAX: u64 = 256 << 20;
 const INDEX_TAILS_SIZE_MAX: usize = 12 << 10;
 
 /// Checkpoints made at the same time, per directory and shard.
-const IN_FLIGHT_MAX: usize = 32;
+pub(in crate::log) const IN_FLIGHT_MAX: usize = 32;
 
 /// When the logs of a directory get checkpoints.
 #[derive(Default)]
@@ -161,6 +163,7 @@ pub(in crate::log) struct CheckpointFile {
     /// durable.
     begun_count: Cell<u64>,
     last_done: Cell<u64>,
+    pub(in crate::log) link: LinkState,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -199,6 +202,7 @@ impl CheckpointFile {
             running: Semaphore::new(1),
             begun_count: Cell::new(0),
             last_done: Cell::new(0),
+            link: LinkState::default(),
         }
     }
 
@@ -258,6 +262,7 @@ impl CheckpointFile {
         self.has_own_blocks.set(true);
         self.next_slot.set(1);
         self.index_synced.take();
+        self.link.reset(JournalLink::Unrecorded);
         self.segment_base_offset.set(checkpoint.segment_base_offset);
         self.written(checkpoint);
     }
@@ -585,7 +590,8 @@ pub(in crate::log) async fn write_slot(
     let own = &log.checkpoint;
     let path = log.path.join(CHECKPOINT_FILE);
     let failed = |error| LogError::io(&path, error);
-    let bytes = checkpoint.encode();
+    let link = own.link.wanted.get();
+    let bytes = checkpoint.encode_linked(link);
     let file = own.file.borrow().clone();
     let file = file.expect("an open log has its checkpoint");
     if !own.has_own_blocks.get() {
@@ -608,6 +614,7 @@ pub(in crate::log) async fn write_slot(
         own.next_slot.set(1 - slot);
     }
     own.written(checkpoint);
+    own.link.durable.set(link);
     let mut state = log.state.borrow_mut();
     state.raise_log_start(checkpoint.state.log_start_offset);
     Ok(())
@@ -652,8 +659,9 @@ pub(in crate::log) async fn first(
     directory: &LogDirectory,
     path: PathBuf,
     checkpoint: &RecoveryCheckpoint,
+    link: JournalLink,
 ) -> Result<CheckpointFile, LogError> {
-    let (file, _) = new_file(directory, path, &checkpoint.encode()).await?;
+    let (file, _) = new_file(directory, path, &checkpoint.encode_linked(link)).await?;
     Ok(CheckpointFile::new(file, checkpoint, 0))
 }
 

@@ -23,7 +23,7 @@ impl Opening<'_> {
             let listed = self.directory.disk().list_dir(&self.path).await;
             entries = listed.map_err(|error| LogError::io(&self.path, error))?;
         }
-        self.has_unreplayed = entries.iter().any(|entry| entry.name == UNREPLAYED_FILE);
+        self.claim.has_saved_file = entries.iter().any(|entry| entry.name == UNREPLAYED_FILE);
         for entry in &entries {
             match parse_segment_name(&entry.name) {
                 Some((base_offset, extension::LOG)) => {

@@ -24,6 +24,8 @@ pub struct Judgement<'a> {
     pub batch_count: u64,
     /// How far behind the end the last flush may have come.
     flushed_max: u64,
+    /// The journal has the batches that those bytes belong to.
+    pub(in crate::log) is_restored: bool,
 }
 
 impl<'a> Judgement<'a> {
@@ -42,6 +44,7 @@ impl<'a> Judgement<'a> {
             byte_count: 0,
             batch_count: 0,
             flushed_max: claimed_end - stop.position,
+            is_restored: false,
         }
     }
 
@@ -94,6 +97,11 @@ impl<'a> Judgement<'a> {
             log: log.to_owned(),
             end,
         });
+        if self.is_restored {
+            tracing::info!(%partition, end, bytes = self.byte_count,
+                "recovery is replacing a partly written end of the log from the journal");
+            return;
+        }
         tracing::warn!(
             %partition,
             end,

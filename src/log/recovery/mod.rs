@@ -10,3 +10,4 @@ pub(super) mod open_error;
 pub(super) mod recovery_start;
 pub(super) mod remainder;
 pub(super) mod replay;
+mod scan;

@@ -16,10 +16,11 @@ use super::open_error::OpenError;
 use super::recovery_start::{OpenCheckpoint, Start};
 use super::remainder::Remainder;
 use super::replay::{ScanStop, SegmentScan};
+use super::scan::Scan;
 use crate::io::{File, IoClass};
 use crate::log::aborts::aborted_recovery;
 use crate::log::index_files::IndexFiles;
-use crate::log::journal;
+use crate::log::journal::{self, claim::Claim};
 use crate::log::log::{Core, LogInner};
 use crate::log::replica::restart;
 use crate::log::retention::log_start;
@@ -34,7 +35,7 @@ use crate::log::{
     cleaner,
 };
 use crate::log_state::{
-    AbortedTransaction, LogState, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
+    LogState, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
     encode_partition_metadata,
 };
 use crate::types::Offset;
@@ -64,8 +65,7 @@ pub(in crate::log) struct Opening<'a> {
     pub(in crate::log) restart: Option<Offset>,
     /// Something on disk was changed or has to be: the checkpoint is written anew.
     pub(in crate::log) is_changed: bool,
-    /// The directory has batches that were saved from a journal.
-    pub(in crate::log) has_unreplayed: bool,
+    pub(in crate::log) claim: Claim,
 }
 
 /// See [`Log::open`].
@@ -96,6 +96,7 @@ pub(in crate::log) async fn open_at(
     let start = opening
         .start(newest.map(|(checkpoint, _)| checkpoint))
         .await?;
+    opening.claim_batches(file.is_some()).await?;
     let mut before = start.checkpoint.clone();
     if start.index.is_none() {
         // The files are not what it says: all entries are new to them.
@@ -117,7 +118,7 @@ pub(in crate::log) async fn open_at(
                 before.unflushed_bytes_max = checkpoint::unflushed_bytes_max(&options.config);
             }
             let path = opening.path.join(CHECKPOINT_FILE);
-            checkpoint::first(directory, path, &before).await?
+            checkpoint::first(directory, path, &before, opening.claim.link).await?
         }
     };
     // Only now: without a checkpoint, nothing else records that the log may have gaps.
@@ -126,13 +127,10 @@ pub(in crate::log) async fn open_at(
     checkpoint_file.cleaned_to(opening.cleaned_end());
     checkpoint_file.limit_gaps(state.log_end_offset);
     opening.drop_snapshots(&core.segments);
-    let mut saved = None;
-    if opening.has_unreplayed {
-        saved = Some(directory.saved_batches(&opening.path).await?);
-    }
+    checkpoint_file.link.reset(opening.claim.link);
     let (is_changed, mut report, path) = (opening.is_changed, opening.report, opening.path);
     count_landmarks(directory, &report, &state, &before);
-    let leftovers = Target::Files(opening.leftovers);
+    let (leftovers, claim) = (Target::Files(opening.leftovers), opening.claim);
     directory.remove_later(Duration::ZERO, leftovers, Vec::new());
     let log = LogInner::new(directory, options, path, (state, core), checkpoint_file);
     let found = match slot {
@@ -142,7 +140,7 @@ pub(in crate::log) async fn open_at(
         Some(_) => Found::AsStopped,
     };
     settle(&log, found, &before).await?;
-    journal::replay::replay(&log, saved, &mut report);
+    journal::replay::replay(&log, claim, &mut report);
     Ok((Log { inner: log }, report))
 }
 
@@ -211,7 +209,7 @@ impl<'a> Opening<'a> {
             leftovers: Vec::new(),
             restart: None,
             is_changed: false,
-            has_unreplayed: false,
+            claim: Claim::default(),
         }
     }
 
@@ -580,6 +578,8 @@ impl<'a> Opening<'a> {
             .examine(segment_scan, stop.position, base_offset, end)
             .await?;
         judgement.add_rest(&rest, stop.position)?;
+        let restores = |from, size| size == 0 || size <= self.claim.restored_size(end, from);
+        judgement.is_restored = restores(end, rest.live_end - stop.position);
         for &base_offset in behind {
             let path = segment_path(&self.path, base_offset, extension::LOG);
             let file = self.open_segment(&path).await?;
@@ -596,9 +596,12 @@ impl<'a> Opening<'a> {
             };
             let later_rest = self.examine(&later_scan, 0, base_offset, end).await?;
             judgement.add_rest(&later_rest, 0)?;
+            judgement.is_restored &= restores(base_offset, later_rest.live_end);
         }
-        self.report.dropped_batches += judgement.batch_count;
-        self.report.dropped_bytes += judgement.byte_count;
+        if !judgement.is_restored {
+            self.report.dropped_batches += judgement.batch_count;
+            self.report.dropped_bytes += judgement.byte_count;
+        }
         judgement.tell(&self.options.partition, end, self.directory.landmarks());
         Ok(rest.nonzero_end)
     }
@@ -715,77 +718,5 @@ impl<'a> Opening<'a> {
             ));
         }
         Ok(bytes.to_vec())
-    }
-}
-
-/// Where the scan is, and what it may not cut.
-struct Scan {
-    index: Option<SegmentIndex>,
-    position: u64,
-    /// Batches before this position are in the state already.
-    state_from: u64,
-    recovery_point: Offset,
-    /// 0 in class K.
-    unflushed_bytes_max: u64,
-    gaps_end: Offset,
-    has_checkpoint: bool,
-    /// The aborted transactions of the next segment to scan, before `state_from`.
-    aborted: Vec<AbortedTransaction>,
-}
-
-impl Scan {
-    fn next_segment(&mut self) {
-        self.index = None;
-        self.position = 0;
-        self.state_from = 0;
-    }
-
-    /// Below the recovery point nothing is ever cut (rule 8), nor below the log's start: that only
-    /// moves to what is durable, and a truncation lowers the recovery point alone.
-    fn check_recovery_point(
-        &self,
-        path: &Path,
-        stop: &ScanStop,
-        state: &LogState,
-        later: &[Offset],
-    ) -> Result<(), LogError> {
-        let (named, reached) = match state.log_start_offset > self.recovery_point {
-            true => ("log start offset", state.log_start_offset),
-            false => ("recovery point", self.recovery_point),
-        };
-        let end_needed = later.first().map_or(reached, |&next| next.min(reached));
-        if stop.position >= self.state_from && state.log_end_offset >= end_needed {
-            return Ok(());
-        }
-        let why = if stop.fault.is_empty() {
-            "unexpected end of records"
-        } else {
-            &stop.fault
-        };
-        let fault = format!("{why} below the {named} {reached}");
-        Err(LogError::corrupt(path, stop.position, fault))
-    }
-
-    /// Without a checkpoint nobody knows whether compaction has left a gap: what is behind it may
-    /// be most of the log, and is not cut. No crash leaves a log without its checkpoint.
-    fn check_gap(
-        &self,
-        path: &Path,
-        stop: &ScanStop,
-        log_end_offset: Offset,
-        later: &[Offset],
-    ) -> Result<(), OpenError> {
-        let ends_whole = stop.fault.is_empty() && !stop.is_gap;
-        let is_between = ends_whole && later.first().is_some_and(|&next| next > log_end_offset);
-        if self.has_checkpoint || !(stop.is_gap || is_between) {
-            return Ok(());
-        }
-        let fault = format!(
-            "offsets are missing starting at {log_end_offset}, and {CHECKPOINT_FILE}, which \
-             records whether compaction left gaps, is missing or corrupt; restore the partition \
-             directory from a backup"
-        );
-        let error = LogError::corrupt(path, stop.position, fault);
-        Err(OpenError::GapWithoutCheckpoint(error))
     }
 }

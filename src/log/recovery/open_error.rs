@@ -8,6 +8,8 @@ use crate::log::segment::extension;
 pub(crate) enum OpenError {
     /// Offsets are missing, and there is no checkpoint to say whether compaction removed them.
     GapWithoutCheckpoint(LogError),
+    /// The log depends on a journal that no online log directory has.
+    MissingJournal(LogError),
     /// Any other failure.
     Other(LogError),
 }
@@ -19,13 +21,17 @@ impl OpenError {
             OpenError::Other(LogError::Corrupt { path, .. }) => {
                 path.extension() == Some(extension::LOG.as_ref())
             }
-            OpenError::Other(_) | OpenError::GapWithoutCheckpoint(_) => false,
+            OpenError::Other(_)
+            | OpenError::MissingJournal(_)
+            | OpenError::GapWithoutCheckpoint(_) => false,
         }
     }
 
     /// Returns the underlying error.
     pub(crate) fn error(&self) -> &LogError {
-        let (OpenError::GapWithoutCheckpoint(error) | OpenError::Other(error)) = self;
+        let (OpenError::GapWithoutCheckpoint(error)
+        | OpenError::MissingJournal(error)
+        | OpenError::Other(error)) = self;
         error
     }
 }

@@ -1,11 +1,14 @@
 //! Where recovery begins: at the newest checkpoint, or without one at the first segment.
 
+use std::path::Path;
+
 use super::checkpoint::CHECKPOINT_FILE;
 use super::open::{Opening, SMALL_FILE_SIZE_MAX};
 use crate::io::{File, IoClass};
-use crate::log::LogError;
 use crate::log::segment::{extension, segment_path};
 use crate::log::segment_index::SegmentIndex;
+use crate::log::{LogDirectory, LogError};
+use crate::log_state::journal_link::JournalLink;
 use crate::log_state::{
     FoundCheckpoints, LogState, OffsetIndexEntry, ProducerState, RecoveryCheckpoint,
     SNAPSHOT_SIZE_MAX, TimeIndexEntry,
@@ -28,16 +31,27 @@ pub(in crate::log) struct Start {
 }
 
 /// What is in a checkpoint file, however large its writer has made it.
-async fn read_slots(file: &File) -> std::io::Result<FoundCheckpoints> {
+async fn read_slots(file: &File) -> std::io::Result<(FoundCheckpoints, JournalLink)> {
     let (size, middle) = (file.size(), file.size() / 2);
     let read = |from, end| file.read_at(from, (end - from) as usize, IoClass::Background);
     if size <= READ_TOGETHER_MAX {
-        return Ok(FoundCheckpoints::of(&read(0, size).await?));
+        return Ok(FoundCheckpoints::with_link(&read(0, size).await?));
     }
-    let mut found = FoundCheckpoints::default();
-    found.add(0, &read(0, middle).await?);
-    found.add(1, &read(middle, size).await?);
-    Ok(found)
+    let (mut found, mut link) = (FoundCheckpoints::default(), JournalLink::default());
+    found.add_linked(0, &read(0, middle).await?, &mut link);
+    found.add_linked(1, &read(middle, size).await?, &mut link);
+    Ok((found, link))
+}
+
+impl LogDirectory {
+    /// Returns the newest checkpoint of a log that is not open, or `None` if it cannot be read.
+    pub(crate) async fn peek_checkpoint(&self, log: &Path) -> Option<(LogState, JournalLink)> {
+        let read = self
+            .disk()
+            .read_file(&log.join(CHECKPOINT_FILE), SMALL_FILE_SIZE_MAX);
+        let (found, link) = FoundCheckpoints::with_link(&read.await.ok()?);
+        Some((found.newest?.0.state, link))
+    }
 }
 
 impl Opening<'_> {
@@ -57,7 +71,7 @@ impl Opening<'_> {
             Err(error) => return Err(LogError::io(&path, error)),
         };
         let read = read_slots(&file).await;
-        let found = read.map_err(|error| LogError::io(&path, error))?;
+        let (found, link) = read.map_err(|error| LogError::io(&path, error))?;
         if let Some(version) = found.newer_version {
             let fault = format!(
                 "checkpoint version {version} is from a newer release; run that release or, if no \
@@ -67,6 +81,7 @@ impl Opening<'_> {
             return Err(LogError::corrupt(&path, 0, fault));
         }
         self.report.has_spoilt_slot = found.has_spoilt_slot;
+        self.claim.link = link;
         Ok(Some((file, found.newest)))
     }
 

@@ -7,8 +7,8 @@
 //! 2. The copy is renamed to `TOPIC-N`.
 //! 3. The source is deleted.
 //!
-//! Startup deletes every `-future` directory. It deletes a `-moved` one if step 2 was done, and
-//! otherwise renames it back. So one complete log is in use after a crash at any point.
+//! Startup deletes a `-future` directory whose source it finds. It deletes a `-moved` one if step 2
+//! was done, and otherwise renames it back. So one complete log is in use after any crash.
 
 use std::io::{Error, ErrorKind};
 use std::rc::Rc;

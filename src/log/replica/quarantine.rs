@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::log::{DELETED_SUFFIX, LogDirectory, LogError, move_by_entry};
 use crate::types::{FILE_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition};
@@ -85,13 +85,7 @@ impl LogDirectory {
         let number = number.unwrap_or(0);
         let copy = identified_name(name, topic_id, &format!(".{number}{QUARANTINE_SUFFIX}"));
         let (from, to) = (self.path().join(name.to_string()), self.path().join(&copy));
-        let disk = self.disk();
-        match self.space_wait().retry(|| disk.rename(&from, &to)).await {
-            Err(error) if error.kind() == ErrorKind::CrossesDevices => {
-                move_by_entry(disk, &from, &to).await?;
-            }
-            renamed => renamed.map_err(|error| LogError::io(&from, error))?,
-        }
+        self.move_directory(&from, &to).await?;
         self.removals().forget_below(&from);
         self.forget_stopped(name);
         copies.insert(number, copy);
@@ -122,6 +116,38 @@ impl LogDirectory {
         }
         self.quarantines().borrow_mut().remove(&partition);
         Ok(true)
+    }
+
+    /// Leaves a replica's copies to the operator. Returns their new paths.
+    pub(crate) async fn keep_quarantine(
+        &self,
+        name: &TopicPartition,
+        topic_id: TopicId,
+    ) -> Result<Vec<PathBuf>, LogError> {
+        let copies = self.quarantines().borrow_mut().remove(&key(name, topic_id));
+        let mut paths = Vec::new();
+        for copy in copies.unwrap_or_default().values() {
+            paths.push(self.mark_stray(copy).await?);
+        }
+        Ok(paths)
+    }
+
+    /// Durably gives a directory a name that the broker neither opens nor deletes.
+    pub(crate) async fn mark_stray(&self, name: &str) -> Result<PathBuf, LogError> {
+        let to = self.path_aside(name, "-stray");
+        self.move_directory(&self.path().join(name), &to).await?;
+        self.sync_names().await?;
+        Ok(to)
+    }
+
+    async fn move_directory(&self, from: &Path, to: &Path) -> Result<(), LogError> {
+        let disk = self.disk();
+        match self.space_wait().retry(|| disk.rename(from, to)).await {
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+                move_by_entry(disk, from, to).await
+            }
+            renamed => renamed.map_err(|error| LogError::io(from, error)),
+        }
     }
 
     pub(crate) fn has_quarantine(&self, name: &TopicPartition, topic_id: TopicId) -> bool {

@@ -13,6 +13,7 @@ fn header(start: u64) -> JournalHeader {
         salt: 0x0123_4567_89ab_cdef,
         ring_size: RING_SIZE,
         starts: [start, 0],
+        has_cached_ring: Some(true),
     }
 }
 

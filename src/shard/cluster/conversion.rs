@@ -13,6 +13,9 @@ use std::sync::Arc;
 
 use crate::controller::Controller;
 use crate::io::Disk;
+use crate::log::{
+    CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, parse_segment_name,
+};
 use crate::quorum::{Quorum, QuorumOptions};
 use crate::shard::core::Core;
 use crate::shard::error::ShardError;
@@ -84,7 +87,7 @@ async fn has_metadata_segment(disk: &Disk, options: &QuorumOptions) -> Result<bo
     }
 }
 
-/// Deletes the files of the metadata log, but not the quorum file among them.
+/// Deletes the files of the metadata log, but neither the quorum file nor an operator's copy of it.
 async fn delete_metadata_log(disk: &Disk, path: &Path) -> std::io::Result<()> {
     let entries = match disk.list_dir(path).await {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -92,9 +95,19 @@ async fn delete_metadata_log(disk: &Disk, path: &Path) -> std::io::Result<()> {
     };
     for entry in entries
         .iter()
-        .filter(|it| !it.is_dir && it.name != QUORUM_FILE)
+        .filter(|it| !it.is_dir && is_of_metadata_log(&it.name))
     {
         disk.remove_file(&path.join(&entry.name)).await?;
     }
     Ok(())
+}
+
+fn is_of_metadata_log(name: &str) -> bool {
+    let names = [
+        CHECKPOINT_FILE,
+        LEADER_EPOCH_CHECKPOINT,
+        PARTITION_METADATA,
+        SNAPSHOT_FILE,
+    ];
+    names.contains(&name.trim_end_matches(".tmp")) || parse_segment_name(name).is_some()
 }

@@ -9,6 +9,7 @@ use super::start::Starting;
 use super::{recovery_marker, shutdown_record};
 use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicSettings};
 use crate::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
+use crate::log::{LogDirectory, LogError};
 use crate::metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker};
 use crate::shard::core::Core;
 use crate::shard::directories::storage;
@@ -97,9 +98,9 @@ async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, Sha
         );
         if let (Some(topic), Some(directory)) = (topic, directory) {
             let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
-            tracing::info!(partition = %name,
-                "deleting a replica that was reassigned to another broker");
-            directory.delete_unopened(&name).await.map_err(storage)?;
+            remove_unassigned(&directory, image, partition, &name)
+                .await
+                .map_err(storage)?;
         }
         survey.forget(&partition);
     }
@@ -108,10 +109,39 @@ async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, Sha
         state.is_some_and(|it| !it.replicas.contains(&core.config.node_id))
     };
     for (_, directory) in core.online_directories() {
+        directory.release_batches_where(is_reassigned).await;
         let released = directory.release_quarantines_where(is_reassigned).await;
         released.map_err(storage)?;
     }
     Ok(survey)
+}
+
+/// Deletes a replica of another broker's partition, unless it may have the only copy of records.
+async fn remove_unassigned(
+    directory: &LogDirectory,
+    image: &MetadataImage,
+    of: TopicIdPartition,
+    name: &TopicPartition,
+) -> Result<(), LogError> {
+    let checkpoint = directory
+        .peek_checkpoint(&directory.path().join(name.to_string()))
+        .await;
+    let own_epoch = checkpoint.and_then(|(state, _)| state.epochs.latest_epoch());
+    let extra = image.partition_extra(of);
+    let is_stored_elsewhere = image.partition(of).is_some_and(|state| {
+        let candidate_count = state.isr.len() + extra.elr.len() + extra.last_known_elr.len();
+        candidate_count > 0 && !extra.has_unclean_history && own_epoch <= Some(state.leader_epoch)
+    });
+    if is_stored_elsewhere {
+        tracing::info!(partition = %name,
+            "deleting a replica that was reassigned to another broker");
+        return directory.delete_unopened(name).await;
+    }
+    let path = directory.mark_stray(&name.to_string()).await?;
+    tracing::warn!(partition = %name, path = %path.display(),
+        "keeping a replica that is not assigned to this broker, because it is newer than the \
+         metadata or the other replicas may lack its records; delete it if you do not need them");
+    Ok(())
 }
 
 fn registration(

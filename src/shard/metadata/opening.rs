@@ -219,11 +219,16 @@ impl Core {
         failure: &OpenError,
     ) -> Result<(), ShardError> {
         let error = failure.error();
-        if matches!(error, LogError::Corrupt { .. } | LogError::Elsewhere { .. }) {
+        if let OpenError::MissingJournal(_) = failure {
+            self.report_offline(name, failure);
+            self.replicas.mark_offline(partition);
+            // It stays a candidate for leadership, because its journal may return.
+            self.report_unusable(partition, ReplicaFault::MayLackTail);
+        } else if matches!(error, LogError::Corrupt { .. } | LogError::Elsewhere { .. }) {
             // Nothing is truncated, and the other partitions are still served.
             self.report_offline(name, failure);
             self.replicas.mark_offline(partition);
-            self.report_unusable(partition);
+            self.report_unusable(partition, ReplicaFault::Lost);
         } else if error.is_out_of_space() {
             // The broker must run so that topics can be deleted to free space.
             self.not_opened(partition, name, &with_remedy(error));
@@ -291,12 +296,13 @@ impl Core {
         } else {
             tracing::error!(partition = %name, %error, "the partition is offline");
         }
-        if let LogError::Corrupt { path, position, .. } = error {
-            self.landmarks.report(|| DamageReport::Offline {
-                file: path.clone(),
-                position: *position,
-            });
-        }
+        let (file, position) = match error {
+            LogError::Corrupt { path, position, .. } => (path.clone(), *position),
+            LogError::Io { path, .. } => (path.join(CHECKPOINT_FILE), 0),
+            _ => return,
+        };
+        self.landmarks
+            .report(|| DamageReport::Offline { file, position });
     }
 
     /// A partition has no log, or its directory is offline: clients are told so.

@@ -94,15 +94,19 @@ impl Core {
         }
     }
 
-    /// A log is too corrupt to be opened.
-    pub(in crate::shard) fn report_unusable(&self, partition: TopicIdPartition) {
+    /// Reports a log that cannot be opened, and rebuilds it once another broker leads.
+    pub(in crate::shard) fn report_unusable(
+        &self,
+        partition: TopicIdPartition,
+        fault: ReplicaFault,
+    ) {
         if self.is_cluster() {
             self.replication
                 .repairs
                 .unusable
                 .borrow_mut()
                 .insert(partition);
-            self.report_fault(partition, ReplicaFault::Lost);
+            self.report_fault(partition, fault);
         }
     }
 
@@ -131,13 +135,14 @@ impl Core {
             repairs.incomplete.borrow_mut().insert(partition);
         }
         let (extra, node_id) = (image.partition_extra(partition), self.config.node_id);
-        let is_in_sync = image
-            .partition(partition)
-            .is_some_and(|it| it.isr.contains(&node_id));
+        let isr = image.partition(partition).map_or(&[][..], |it| &it.isr);
+        let is_in_sync = isr.contains(&node_id);
         let is_electable =
             is_in_sync || extra.elr.contains(&node_id) || extra.last_known_elr.contains(&node_id);
-        // Recovery cannot tell a torn write from corruption of acknowledged records.
-        let is_cut = report.dropped_bytes > 0;
+        // Recovery cannot tell a torn write from corruption of acknowledged records. An ELR member
+        // is unverified after a crash, so a comparison with another complete log exposes that.
+        let has_witness = !is_in_sync && isr.iter().chain(&extra.elr).any(|id| *id != node_id);
+        let is_cut = report.dropped_bytes > 0 && !has_witness;
         if is_electable && report.created && !self.is_running() {
             self.report_fault(partition, ReplicaFault::Lost);
         } else if is_electable && (is_cut || report.lost_checkpoint || report.missing.is_some()) {
@@ -318,9 +323,15 @@ async fn release_quarantine(core: &Core, partition: TopicIdPartition) {
         return;
     };
     if image.partition_extra(partition).has_unclean_history {
-        tracing::warn!(partition = %name, directory = %directory.path().display(),
-            "keeping the replica's copy in quarantine, because the leader was elected uncleanly; \
-             save it before the next restart if you need its records");
+        // The metadata forgets the unclean election once every replica is in sync.
+        match directory.keep_quarantine(&name, partition.topic_id).await {
+            Ok(paths) => tracing::warn!(partition = %name, ?paths,
+                "keeping the replica's earlier copies, because the leader was elected uncleanly; \
+                 delete them when you no longer need their records"),
+            Err(error) => tracing::error!(partition = %name, %error,
+                "failed to rename a copy in quarantine; save it before the next restart if you \
+                 need its records"),
+        }
     } else if !state.isr.contains(&core.config.node_id) || core.replication.is_stopping() {
         return;
     } else if let Err(error) = directory

@@ -31,7 +31,7 @@ impl MovedSource {
             if let Some(target) = core.log_directory(id)
                 && target.sync_names().await.is_ok()
             {
-                self.directory.discard(&self.name).await?;
+                self.remove_for(&target, known).await?;
             }
             return Ok(None);
         }
@@ -49,5 +49,32 @@ impl MovedSource {
         self.directory.restore_moved(&self.name, &name).await?;
         tracing::info!(partition = %name, "undid an interrupted move between log directories");
         Ok(Some(name))
+    }
+
+    /// Deletes the source, unless the log in `target` is shorter and therefore not its copy.
+    async fn remove_for(
+        &self,
+        target: &LogDirectory,
+        known: &KnownTopics<'_>,
+    ) -> Result<(), LogError> {
+        let end = async |directory: &LogDirectory, name: &str| {
+            let checkpoint = directory
+                .peek_checkpoint(&directory.path().join(name))
+                .await;
+            checkpoint.map(|(state, _)| state.log_end_offset)
+        };
+        let topic = known
+            .image
+            .topic(self.partition.topic_id)
+            .expect("the partition was found");
+        let name = TopicPartition::new(Arc::clone(&topic.name), self.partition.partition);
+        if end(target, &name.to_string()).await >= end(&self.directory, &self.name).await {
+            return self.directory.discard(&self.name).await;
+        }
+        let path = self.directory.mark_stray(&self.name).await?;
+        tracing::warn!(partition = %name, path = %path.display(),
+            "keeping the source of an interrupted move, because it has more records than the \
+             partition; to use it, stop the broker and swap the two directories");
+        Ok(())
     }
 }

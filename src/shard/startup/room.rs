@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use super::survey::parse_partition;
 use crate::io::{Disk, DiskFacts};
 use crate::log::{
-    DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT, RESERVE_FILE, extension, is_rewritten_file,
+    LEADER_EPOCH_CHECKPOINT, RESERVE_FILE, extension, is_deleted_name, is_rewritten_file,
     may_be_of_flush, note_failed_flush, parse_segment_name,
 };
 use crate::metadata::CLUSTER_METADATA_TOPIC;
@@ -108,7 +108,7 @@ async fn remove_deleted(disk: &Disk, path: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in disk.list_dir(path).await? {
         let below = path.join(&entry.name);
         let is_log = parse_partition(&entry.name).is_some() || entry.name == metadata_log;
-        if entry.is_dir && entry.name.ends_with(DELETED_SUFFIX) {
+        if entry.is_dir && is_deleted_name(&entry.name) {
             disk.remove_dir_all(&below).await?;
         } else if entry.is_dir && is_log && !crate::log::is_foreign_entry(&entry.name) {
             remove_matching(disk, &below, is_dropped).await?;

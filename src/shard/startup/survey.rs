@@ -14,7 +14,7 @@ use super::identity::{Identity, KnownTopics};
 use super::interrupted_moves::MovedSource;
 use crate::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
 use crate::log::{
-    DELETED_SUFFIX, FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension,
+    FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension, is_deleted_name,
     is_foreign_entry, is_future_name, move_by_entry, parse_moved_name, parse_segment_name,
 };
 use crate::log_state::{decode_partition_metadata, encode_partition_metadata};
@@ -40,6 +40,8 @@ pub(in crate::shard) struct Survey {
     /// Directories with records of partitions that the metadata does not know.
     unknown: Vec<PathBuf>,
     moved_sources: Vec<MovedSource>,
+    /// The copies of interrupted moves, by log directory and name.
+    futures: Vec<(LogDirectory, String)>,
 }
 
 /// What ends the survey of a directory.
@@ -200,10 +202,42 @@ impl Core {
                     .insert(source.partition, (source.directory_id, path));
             }
         }
+        for (directory, name) in &survey.futures {
+            self.settle_future(directory, name, known, &survey).await;
+        }
         for (partition, _) in survey.relocated(known.image, self.config.node_id) {
             self.journals.relocated(partition);
         }
         Ok(survey)
+    }
+
+    /// Deletes the copy of an interrupted move, unless it may be all that is left of its partition.
+    async fn settle_future(
+        &self,
+        directory: &LogDirectory,
+        name: &str,
+        known: &KnownTopics<'_>,
+        survey: &Survey,
+    ) {
+        if self.misses_directories() {
+            return;
+        }
+        let path = directory.path().join(name);
+        let source = name.rsplit_once('.').map_or(name, |(source, _)| source);
+        let partition = self.identify(&path, source).await.unwrap_or_default();
+        let is_obsolete = partition.is_some_and(|it| {
+            survey.found.contains_key(&it) || known.deleted.contains(&it.topic_id)
+        });
+        if is_obsolete || matches!(self.has_records(&path).await, Ok(false)) {
+            return directory.remove_leftover(path);
+        }
+        match directory.mark_stray(name).await {
+            Ok(path) => tracing::warn!(path = %path.display(),
+                "keeping the copy of an interrupted move, because its source was not found"),
+            // An earlier scan of this startup is already removing it.
+            Err(error) if error.is_not_found() => {}
+            Err(error) => directory.fail(&error),
+        }
     }
 
     async fn survey_directory(
@@ -217,9 +251,9 @@ impl Core {
         let fail = |error: std::io::Error| failed(path, error);
         let disk = self.reactor.disk();
         let mut renamed = false;
-        let released = directory
-            .release_quarantines_where(|it| known.deleted.contains(&it.topic_id))
-            .await;
+        let is_deleted = |it: &TopicIdPartition| known.deleted.contains(&it.topic_id);
+        directory.release_batches_where(is_deleted).await;
+        let released = directory.release_quarantines_where(is_deleted).await;
         released.map_err(Trouble::Disk)?;
         for entry in disk.list_dir(path).await.map_err(fail)? {
             let below = path.join(&entry.name);
@@ -326,7 +360,7 @@ impl Core {
         name: &str,
         survey: &mut Survey,
     ) -> bool {
-        if name.ends_with(DELETED_SUFFIX) {
+        if is_deleted_name(name) {
             self.landmarks.reached(Landmark::DeletionFinishedAtStart);
             directory.remove_leftover(directory.path().join(name));
         } else if is_future_name(name) {
@@ -334,10 +368,7 @@ impl Core {
                 directory = name,
                 "a restart interrupted this move between log directories; request it again"
             );
-            // It may be all that is left of a partition on a failed disk.
-            if !self.misses_directories() {
-                directory.remove_leftover(directory.path().join(name));
-            }
+            survey.futures.push((directory.clone(), name.to_owned()));
         } else if let Some(partition) = parse_moved_name(name) {
             survey.moved_sources.push(MovedSource {
                 partition,

@@ -5,6 +5,7 @@ pub(crate) mod controller_listener;
 pub(crate) mod failures;
 pub(crate) mod format;
 pub(crate) mod metrics;
+pub(crate) mod procedures;
 pub(crate) mod replication;
 pub(crate) mod replication_regressions;
 pub(crate) mod start;

@@ -164,7 +164,7 @@ fn an_eligible_replica_leads_and_the_old_leader_drops_its_uncommitted_records() 
 }
 
 #[test]
-fn a_replica_that_recovery_truncated_is_not_eligible() {
+fn a_replica_that_recovery_truncated_does_not_lead_alone() {
     check_truncated_replica("shard.journal.bytes=0", |cluster| {
         // This may as well be what corruption has left of another committed batch.
         let mut bytes = fs::read(segment(cluster, 1)).unwrap();
@@ -175,7 +175,7 @@ fn a_replica_that_recovery_truncated_is_not_eligible() {
 }
 
 #[test]
-fn a_replica_with_a_corrupt_frame_in_its_journal_is_not_eligible() {
+fn a_replica_with_a_corrupt_frame_in_its_journal_does_not_lead_alone() {
     check_truncated_replica("shard.journal.cached.enable=false", |cluster| {
         let journal = cluster.data(1).join("ringlog-journal-0.direct");
         // A checkpoint may have made the batch itself obsolete, so flip a bit of the frame's CRC.
@@ -199,7 +199,7 @@ fn check_truncated_replica(setting: &str, corrupt: impl Fn(&TestCluster)) {
     wait_until_leaderless(&cluster, &topic);
     cluster.start_nodes(&[2]);
     cluster.wait_for_isr(&topic, 0, &[1, 2]);
-    assert_eq!(cluster.wait_for_leader(&topic, 0), 2);
+    assert_eq!(all_values(&cluster, &topic), ["committed"]);
 }
 
 #[test]

@@ -168,7 +168,12 @@ fn directories_that_the_metadata_does_not_know_are_put_aside() {
             let metadata = "version: 0\ntopic_id: AAAAAAAAAAEAAAAAAAAAAg";
             std::fs::write(stray.join("partition.metadata"), metadata).unwrap();
         }
-        std::fs::create_dir(broker.directory().join("gone-0.0123-delete")).unwrap();
+        std::fs::create_dir(
+            broker
+                .directory()
+                .join(format!("gone-0.{:032x}-delete", 0x123)),
+        )
+        .unwrap();
         broker.start_again(&[]);
         let again = create(&mut broker.connect(), &name, 2, &[]);
         for partition in 0..2 {

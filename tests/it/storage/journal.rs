@@ -127,3 +127,18 @@ fn a_partition_that_is_moved_by_hand_after_a_kill_keeps_its_records() {
     std::fs::rename(from.join("power-safe-0"), to.join("power-safe-0")).unwrap();
     check(&[&log_dirs], from);
 }
+
+#[test]
+fn a_partition_of_the_previous_release_that_is_absent_at_the_upgrade_keeps_its_records() {
+    let (sample, aside) = (copy_of(Path::new(FORMAT_4)), directory());
+    let (partition, aside) = (sample.path().join("power-safe-0"), aside.path().join("0"));
+    std::fs::rename(&partition, &aside).unwrap();
+    for _ in 0..2 {
+        let mut broker = BrokerProcess::start(sample.path(), &[]);
+        broker.signal(Signal::SIGTERM);
+        assert!(broker.wait().success());
+    }
+    std::fs::remove_dir_all(&partition).unwrap();
+    std::fs::rename(&aside, &partition).unwrap();
+    check(&[], sample.path());
+}

@@ -11,4 +11,5 @@ pub(crate) mod full_disk;
 pub(crate) mod journal;
 pub(crate) mod kafkas_directories;
 pub(crate) mod log_dir_moves;
+pub(crate) mod procedures;
 pub(crate) mod retention;

@@ -214,3 +214,27 @@ fn a_corrupt_last_batch_is_reported_like_a_torn_write() {
         assert_eq!((log.written_end(), report.dropped_batches), (0, 1));
     });
 }
+
+#[test]
+fn a_gathered_write_that_ends_inside_a_batch_is_no_loss() {
+    let sim = simulation(9);
+    run_and_kill(&sim, async |reactor| {
+        let (_directory, [_, log]) = start(&reactor, OPTIONS).await;
+        while log.inner.core.borrow().written_bytes == 0 {
+            append_at(&log, 0, 1, 1);
+            reactor.sleep(Duration::from_micros(500)).await;
+        }
+        assert!(log.inner.core.borrow().submit_inside > 0);
+    });
+    run(&sim, async |reactor| {
+        let directory = load(&reactor, &Journals::default()).await;
+        let options = OpenLog {
+            partition: TopicPartition::new("k", 0),
+            topic_id: TopicId([b'k'; 16]),
+            ..open_options(config(false))
+        };
+        let (log, report) = Log::open(&directory, options).await.unwrap();
+        assert!(log.size_in_bytes() > report.scanned_bytes);
+        assert_eq!(report.dropped_bytes, 0);
+    });
+}

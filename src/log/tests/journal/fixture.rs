@@ -41,7 +41,7 @@ pub(super) async fn load(reactor: &Reactor, journals: &Journals) -> LogDirectory
     directory
 }
 
-/// Opens a power-safe log `p` and a kill-safe log `k`, and waits until the journal runs.
+/// Opens a power-safe log `p` and a kill-safe log `k`, and waits until they use the journal.
 pub(super) async fn start(reactor: &Reactor, options: JournalOptions) -> (LogDirectory, [Log; 2]) {
     let journals = Journals::default();
     let directory = load(reactor, &journals).await;
@@ -51,6 +51,11 @@ pub(super) async fn start(reactor: &Reactor, options: JournalOptions) -> (LogDir
     directory.start_journal(options).await;
     while directory.journal().is_none() {
         reactor.sleep(Duration::from_millis(1)).await;
+    }
+    for log in [&power_safe, &kill_safe] {
+        while !log.inner.link_to(directory.journal().unwrap()) {
+            reactor.sleep(Duration::from_millis(1)).await;
+        }
     }
     (directory, [power_safe, kill_safe])
 }

@@ -1,0 +1,83 @@
+//! The position of recovery's scan, and the limits of what it may truncate (rule 8).
+
+use std::path::Path;
+
+use super::checkpoint::CHECKPOINT_FILE;
+use super::open_error::OpenError;
+use super::replay::ScanStop;
+use crate::log::LogError;
+use crate::log::segment_index::SegmentIndex;
+use crate::log_state::{AbortedTransaction, LogState};
+use crate::types::Offset;
+
+/// Where the scan is, and what it may not cut.
+pub(super) struct Scan {
+    pub(super) index: Option<SegmentIndex>,
+    pub(super) position: u64,
+    /// Batches before this position are in the state already.
+    pub(super) state_from: u64,
+    pub(super) recovery_point: Offset,
+    /// 0 in class K.
+    pub(super) unflushed_bytes_max: u64,
+    pub(super) gaps_end: Offset,
+    pub(super) has_checkpoint: bool,
+    /// The aborted transactions of the next segment to scan, before `state_from`.
+    pub(super) aborted: Vec<AbortedTransaction>,
+}
+
+impl Scan {
+    pub(super) fn next_segment(&mut self) {
+        self.index = None;
+        self.position = 0;
+        self.state_from = 0;
+    }
+
+    /// Below the recovery point nothing is ever cut (rule 8), nor below the log's start: that only
+    /// moves to what is durable, and a truncation lowers the recovery point alone.
+    pub(super) fn check_recovery_point(
+        &self,
+        path: &Path,
+        stop: &ScanStop,
+        state: &LogState,
+        later: &[Offset],
+    ) -> Result<(), LogError> {
+        let (named, reached) = match state.log_start_offset > self.recovery_point {
+            true => ("log start offset", state.log_start_offset),
+            false => ("recovery point", self.recovery_point),
+        };
+        let end_needed = later.first().map_or(reached, |&next| next.min(reached));
+        if stop.position >= self.state_from && state.log_end_offset >= end_needed {
+            return Ok(());
+        }
+        let why = if stop.fault.is_empty() {
+            "unexpected end of records"
+        } else {
+            &stop.fault
+        };
+        let fault = format!("{why} below the {named} {reached}");
+        Err(LogError::corrupt(path, stop.position, fault))
+    }
+
+    /// Without a checkpoint nobody knows whether compaction has left a gap: what is behind it may
+    /// be most of the log, and is not cut. No crash leaves a log without its checkpoint.
+    pub(super) fn check_gap(
+        &self,
+        path: &Path,
+        stop: &ScanStop,
+        log_end_offset: Offset,
+        later: &[Offset],
+    ) -> Result<(), OpenError> {
+        let ends_whole = stop.fault.is_empty() && !stop.is_gap;
+        let is_between = ends_whole && later.first().is_some_and(|&next| next > log_end_offset);
+        if self.has_checkpoint || !(stop.is_gap || is_between) {
+            return Ok(());
+        }
+        let fault = format!(
+            "offsets are missing starting at {log_end_offset}, and {CHECKPOINT_FILE}, which \
+             records whether compaction left gaps, is missing or corrupt; restore the partition \
+             directory from a backup"
+        );
+        let error = LogError::corrupt(path, stop.position, fault);
+        Err(OpenError::GapWithoutCheckpoint(error))
+    }
+}

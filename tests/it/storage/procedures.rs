@@ -1,0 +1,301 @@
+//! The manual's procedures that move, copy or restore a single node's data, and mistakes in them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use nix::sys::signal::Signal;
+use ringlog::types::ErrorCode;
+use tempfile::TempDir;
+
+use crate::broker::directory;
+use crate::commands::log_files::log;
+use crate::process::{BrokerProcess, start_in_vain};
+use crate::records::batch;
+use crate::storage::formats::{copy, copy_of, topic};
+use crate::topics::{FETCH_VERSION, FetchOptions, code, create, fetch_in, produce, values};
+
+const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-4-linked");
+const ENDINGS: [Signal; 2] = [Signal::SIGKILL, Signal::SIGTERM];
+const VALUES: [&str; 3] = ["first", "second", "third"];
+const METADATA: &str = "a/__cluster_metadata-0";
+
+/// A stopped broker with the log directories `a` and `b`.
+struct Node {
+    root: TempDir,
+    log_dirs: Vec<&'static str>,
+}
+
+fn end(mut broker: BrokerProcess, ending: Signal) {
+    broker.signal(ending);
+    assert_eq!(broker.wait().success(), ending == Signal::SIGTERM);
+}
+
+impl Node {
+    fn at(root: TempDir) -> Node {
+        let log_dirs = vec!["a", "b"];
+        Node { root, log_dirs }
+    }
+
+    /// Ends a broker directly after it has acknowledged [`VALUES`] in `b/t-0`.
+    fn filled(ending: Signal) -> Node {
+        let node = Node::at(directory());
+        node.add_topic("t", ending);
+        node
+    }
+
+    fn add_topic(&self, name: &str, ending: Signal) {
+        let broker = self.start();
+        let wire = &mut broker.connect();
+        let topic = create(wire, name, 1, &[("retention.ms", "-1")]);
+        for value in VALUES {
+            produce(wire, &topic, 0, &batch(&[value]));
+        }
+        end(broker, ending);
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.path(from), self.path(to)).unwrap();
+    }
+
+    fn replace(&self, name: &str, with: &str) {
+        fs::remove_dir_all(self.path(name)).unwrap();
+        self.rename(with, name);
+    }
+
+    fn find(&self, part: &str) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.path("b")).unwrap().map(Result::unwrap);
+        let found = entries.filter(|it| it.file_name().to_string_lossy().contains(part));
+        found.map(|it| it.path()).collect()
+    }
+
+    fn setting(&self) -> String {
+        let paths = self
+            .log_dirs
+            .iter()
+            .map(|it| self.path(it).display().to_string());
+        format!("log.dirs={}", paths.collect::<Vec<_>>().join(","))
+    }
+
+    fn start(&self) -> BrokerProcess {
+        let (log_dirs, cordon) = (
+            self.setting(),
+            format!("cordoned.log.dirs={}", self.path("a").display()),
+        );
+        let settings = [&log_dirs, &cordon, "shards=1", "shard.journal.bytes=65536"];
+        let stderr = Stdio::from(fs::File::create(self.path("log")).unwrap());
+        BrokerProcess::start_with(self.root.path(), &settings, "warn", stderr)
+    }
+
+    fn logged(&self) -> String {
+        fs::read_to_string(self.path("log")).unwrap()
+    }
+
+    /// Starts the broker, reads a topic and stops cleanly.
+    fn read(&self, name: &'static str) -> Vec<String> {
+        let broker = self.start();
+        let wire = &mut broker.connect();
+        let topic = topic(wire, name, 1);
+        let values = values(wire, &topic, 0);
+        end(broker, Signal::SIGTERM);
+        values
+    }
+
+    fn assert_offline(&self, cause: &str, ending: Signal) {
+        let broker = self.start();
+        let wire = &mut broker.connect();
+        let topic = topic(wire, "t", 1);
+        let data = fetch_in(wire, FETCH_VERSION, &topic, (0, 0), FetchOptions::default());
+        assert_eq!(data.error_code, code(ErrorCode::KafkaStorageError));
+        end(broker, ending);
+        // A killed broker may not have written its last lines.
+        assert!(
+            ending == Signal::SIGKILL || self.logged().contains(cause),
+            "{}",
+            self.logged()
+        );
+    }
+}
+
+#[test]
+fn a_directory_is_added_and_another_emptied_and_removed() {
+    for ending in ENDINGS {
+        let mut node = Node::filled(ending);
+        node.log_dirs.push("c");
+        let formatted = crate::program::ringlog()
+            .args(["format", "-o", &node.setting()])
+            .output()
+            .unwrap();
+        assert!(formatted.status.success(), "{formatted:?}");
+        node.rename("b/t-0", "c/t-0");
+        node.log_dirs = vec!["a", "c"];
+        if ending == Signal::SIGKILL {
+            for ending in ENDINGS {
+                node.assert_offline("may be only in journal", ending);
+            }
+            node.log_dirs.push("b");
+            assert_eq!(node.read("t"), VALUES);
+            node.log_dirs.pop();
+        }
+        assert_eq!(node.read("t"), VALUES, "{ending}");
+    }
+}
+
+#[test]
+fn a_partition_that_was_absent_gets_its_own_records_back() {
+    for ending in ENDINGS {
+        let node = Node::filled(ending);
+        node.rename("b/t-0", "aside");
+        let broker = node.start();
+        let wire = &mut broker.connect();
+        let topic = topic(wire, "t", 1);
+        for _ in 0..10 {
+            produce(wire, &topic, 0, &batch(&["of the replacement"]));
+        }
+        end(broker, ending);
+        node.replace("b/t-0", "aside");
+        assert_eq!(node.read("t"), VALUES, "{ending}");
+    }
+}
+
+/// `RINGLOG_SAMPLE` keeps a copy.
+#[test]
+fn unclaimed_batches_are_reported_until_their_partition_returns() {
+    let node = Node::filled(Signal::SIGKILL);
+    node.rename("b/t-0", "aside");
+    assert!(node.read("t").is_empty());
+    node.add_topic("u", Signal::SIGKILL);
+    if let Some(to) = std::env::var_os("RINGLOG_SAMPLE") {
+        fs::remove_file(node.path("log")).unwrap();
+        copy(node.root.path(), Path::new(&to));
+    }
+    for node in [node, Node::at(copy_of(Path::new(SAMPLE)))] {
+        assert_eq!(node.read("u"), VALUES);
+        let file = &node.find("ringlog-unclaimed")[0];
+        assert!(node.logged().contains(file.to_str().unwrap()));
+        assert!(log("dump", &["--records"], file).stdout.contains("third"));
+        node.replace("b/t-0", "aside");
+        assert_eq!(node.read("t"), VALUES);
+        assert!(!file.exists());
+    }
+}
+
+#[test]
+fn the_loss_of_a_journal_must_be_accepted() {
+    let node = Node::filled(Signal::SIGKILL);
+    for (file, cause) in [
+        ("cached", "the journal's other file"),
+        ("direct", "ringlog log accept-loss"),
+    ] {
+        node.rename(&format!("b/ringlog-journal-0.{file}"), file);
+        node.assert_offline(cause, Signal::SIGTERM);
+        assert_eq!(log("verify", &[], &node.path("b")).code, Some(1));
+    }
+    let broker = node.start();
+    assert_eq!(log("accept-loss", &[], &node.path("b/t-0")).code, Some(1));
+    end(broker, Signal::SIGTERM);
+    for expected in ["t-0 will open", "nothing was changed"] {
+        assert!(
+            log("accept-loss", &[], &node.path("b"))
+                .stdout
+                .contains(expected)
+        );
+    }
+    let served = node.read("t");
+    assert_eq!(served, VALUES[..served.len()]);
+    assert!(node.logged().contains("without its journal"));
+    // The journal turns up after all.
+    for file in ["cached", "direct"] {
+        node.rename(file, &format!("b/ringlog-journal-7.{file}"));
+    }
+    assert_eq!(node.read("t"), served);
+    let dumped = log("dump", &["--records"], &node.find("ringlog-unclaimed")[0]);
+    assert!(dumped.stdout.contains("third"));
+}
+
+#[test]
+fn a_backup_of_the_log_directories_has_every_record() {
+    for ending in ENDINGS {
+        let backup = Node::at(copy_of(Node::filled(ending).root.path()));
+        assert_eq!(log("verify", &[], &backup.path("b")).code, Some(0));
+        assert_eq!(backup.read("t"), VALUES, "{ending}");
+    }
+}
+
+#[test]
+fn an_offline_partition_is_restored_from_a_backup_or_truncated() {
+    for ending in ENDINGS {
+        let node = Node::filled(Signal::SIGTERM);
+        copy(&node.path("b/t-0"), &node.path("backup"));
+        let segment = node.path("b/t-0/00000000000000000000.log");
+        let bytes = fs::read(&segment).unwrap();
+        fs::write(&segment, &bytes[..bytes.len() - 5]).unwrap();
+        node.assert_offline("the partition is offline", ending);
+        let restored = Node::at(copy_of(node.root.path()));
+        restored.replace("b/t-0", "backup");
+        assert_eq!(restored.read("t"), VALUES, "{ending}");
+        node.rename("b/t-0/ringlog-checkpoint", "checkpoint");
+        assert_eq!(node.read("t"), VALUES[..2], "{ending}");
+    }
+}
+
+#[test]
+fn older_metadata_is_restored_and_a_topic_recreated_around_its_records() {
+    for ending in ENDINGS {
+        let node = Node::filled(ending);
+        copy(&node.path(METADATA), &node.path("backup"));
+        assert_eq!(node.read("t"), VALUES);
+        node.add_topic("u", ending);
+        node.replace(METADATA, "backup");
+        start_in_vain(node.root.path(), &[&node.setting()], || Ok(())).check(&["u-0-stray"]);
+        node.rename("b/u-0", "b/u-0-stray");
+        let broker = node.start();
+        create(&mut broker.connect(), "u", 1, &[]);
+        end(broker, Signal::SIGTERM);
+        node.rename("b/u-0/partition.metadata", "b/u-0-stray/partition.metadata");
+        node.replace("b/u-0", "b/u-0-stray");
+        assert_eq!([node.read("t"), node.read("u")], [VALUES; 2], "{ending}");
+    }
+}
+
+#[test]
+fn the_metadata_is_recovered_without_its_checkpoint() {
+    for ending in ENDINGS {
+        let node = Node::filled(ending);
+        node.rename(&format!("{METADATA}/ringlog-checkpoint"), "checkpoint");
+        assert_eq!(node.read("t"), VALUES, "{ending}");
+    }
+}
+
+#[test]
+fn a_copy_is_not_deleted_for_its_name_alone() {
+    let node = Node::filled(Signal::SIGTERM);
+    copy(&node.path("b/t-0"), &node.path("b/t-0.do-not-delete"));
+    fs::write(node.path("b/ringlog-journal-backup.tar"), "").unwrap();
+    assert_eq!(node.read("t"), VALUES);
+    assert!(
+        node.path("b/t-0.do-not-delete/00000000000000000000.log")
+            .exists()
+    );
+    assert!(node.path("b/ringlog-journal-backup.tar").exists());
+}
+
+#[test]
+fn the_remains_of_a_move_are_kept_if_the_partition_lacks_their_records() {
+    let node = Node::filled(Signal::SIGTERM);
+    let broker = node.start();
+    let id = topic(&mut broker.connect(), "t", 1).id.as_u128();
+    end(broker, Signal::SIGTERM);
+    let mut remains = node.path("b/t-0");
+    for suffix in ["future", "moved"] {
+        fs::rename(remains, node.path(&format!("b/t-0.{id:032x}-{suffix}"))).unwrap();
+        assert!(node.read("t").is_empty());
+        remains = node.find("-stray").pop().expect(suffix);
+    }
+    node.replace("b/t-0", remains.to_str().unwrap());
+    assert_eq!(node.read("t"), VALUES);
+}
