@@ -27,6 +27,9 @@ pub(super) struct SimArgs {
     /// Simulate a cluster of three or five nodes instead of a single broker
     #[arg(long, conflicts_with = "without")]
     cluster: bool,
+    /// Simulate an operator who moves, omits, restores and clones a broker's files
+    #[arg(long, conflicts_with_all = ["without", "cluster", "transactions", "tiered"])]
+    operator: bool,
     /// Run transactional clients and check the guarantees of transactions
     #[arg(long)]
     transactions: bool,
@@ -34,7 +37,7 @@ pub(super) struct SimArgs {
     #[arg(long)]
     tiered: bool,
     /// Client operations or transactions per seed (default: 600), or faults per seed with --cluster
-    /// (default: 20)
+    /// or --operator (default: 20)
     #[arg(long, value_name = "M")]
     steps: Option<u64>,
     /// Fault classes to disable, separated by commas
@@ -87,7 +90,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
     if args.trace.is_some() && args.seeds != 1 {
         bail!("--trace requires a single seed; remove --seeds");
     }
-    if args.cluster {
+    if args.cluster || args.operator {
         return cluster::run(args);
     }
     let mut tally = Tally::default();

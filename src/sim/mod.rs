@@ -17,6 +17,7 @@
 //! | `clients/` | who sends and reads what |
 //! | `compaction/` | a compacted topic with its own client and checks |
 //! | `cluster/` | a separate simulation of several nodes: [`run_cluster_seed`] |
+//! | `operator/` | a separate simulation of an operator who rearranges a broker's files |
 //! | `transactions/` | transactional clients and a share group, for one broker and a cluster |
 //! | `tiering/` | a faulty object store for tiered topics, for one broker and a cluster |
 //! | `segments` | reads replicas directly from the simulated disks |
@@ -42,6 +43,7 @@ mod damage;
 mod group_plan;
 mod ledger;
 mod lives;
+mod operator;
 mod run;
 mod scenario;
 mod segments;
@@ -54,6 +56,7 @@ mod wire;
 
 pub use checker::{Invariant, Violation};
 pub use cluster::{ClusterOptions, ClusterOutcome, run_cluster_seed};
+pub(crate) use operator::{OperatorOptions, run_operator_seed};
 pub use run::{Outcome, SeedOptions, faults_of, run_seed, run_transaction_seed};
 pub use swarm::{Fault, FaultSet};
 pub use tally::Tally;

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use super::args::AcceptLossArgs;
 use super::disk_files::DiskFiles;
 use super::verify::lock_out_brokers;
-use crate::cli::output::Output;
+use crate::cli::terminal::output::Output;
 use crate::inspect::{Files, JournalContents};
 use crate::log::PARTITION_METADATA;
 use crate::log_state::journal::UNREPLAYED_FILE;

@@ -1,4 +1,4 @@
-//! `ringlog sim --cluster`: runs seeds of the cluster simulation.
+//! `ringlog sim --cluster` and `--operator`: the simulations whose steps are faults.
 
 use std::io::Write;
 
@@ -6,7 +6,9 @@ use anyhow::{Context, Result, bail};
 
 use super::{SimArgs, print_error};
 use crate::cli::terminal::output::Output;
-use crate::sim::{ClusterOptions, ClusterOutcome, Tally, run_cluster_seed};
+use crate::sim::{
+    ClusterOptions, ClusterOutcome, OperatorOptions, Tally, run_cluster_seed, run_operator_seed,
+};
 
 /// Runs the seeds until one fails.
 pub(super) fn run(args: &SimArgs) -> Result<()> {
@@ -17,12 +19,30 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
         options.steps = args.steps.unwrap_or(options.steps);
         options.has_transactions = args.transactions;
         options.keep_trace = args.trace.is_some();
+        let command = if args.operator {
+            format!(
+                "ringlog sim --operator --seed {seed} --steps {}",
+                options.steps
+            )
+        } else {
+            options.command()
+        };
+        let on_panic = command.clone();
         std::panic::set_hook(Box::new(move |panic| {
             print_error(panic);
-            report_failure(&options, "a broker assertion failed");
+            report_failure(seed, &on_panic, "a broker assertion failed");
             std::process::exit(1);
         }));
-        let outcome = run_cluster_seed(&options);
+        let outcome = if args.operator {
+            run_operator_seed(&OperatorOptions {
+                seed,
+                steps: options.steps,
+                keep_trace: options.keep_trace,
+                broken: None,
+            })
+        } else {
+            run_cluster_seed(&options)
+        };
         tally.merge(&outcome.tally);
         if let (Some(path), Some(trace)) = (&args.trace, &outcome.trace) {
             std::fs::write(path, trace)
@@ -31,7 +51,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
         if let Some(violation) = &outcome.violation {
             // The failure matters more than a closed standard output.
             let _ = print(&tally, args, &outcome);
-            report_failure(&options, violation);
+            report_failure(seed, &command, violation);
             bail!("seed {seed} failed");
         }
         last = Some(outcome);
@@ -39,9 +59,8 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
     Ok(last.map_or(Ok(()), |outcome| print(&tally, args, &outcome))?)
 }
 
-fn report_failure(options: &ClusterOptions, violation: &str) {
-    print_error(format!("ringlog: seed {}: {violation}", options.seed));
-    let command = options.command();
+fn report_failure(seed: u64, command: &str, violation: &str) {
+    print_error(format!("ringlog: seed {seed}: {violation}"));
     print_error(format!(
         "ringlog: to reproduce with the nodes' log, run: RINGLOG_LOG=debug {command}"
     ));

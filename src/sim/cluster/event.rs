@@ -18,6 +18,7 @@ events! {
     SlowDisk, "fault: slow disk";
     PowerLoss, "fault: power loss";
     PowerLossAll, "fault: power loss on all nodes";
+    MajorityReturns, "fault: crash of all nodes, of which a majority returns";
     DiskReplaced, "fault: disk replaced";
     ReplicaRemoved, "fault: replica removed";
     ReplicaCorrupted, "fault: replica corrupted";
@@ -59,6 +60,7 @@ events! {
     LogStartAdvanced, "cluster: read below the log start";
     SecondDirectory, "cluster: replica in a second log directory";
     ClientResumed, "check: client resumed during a fault";
+    LedByMajority, "check: partition led again by a majority";
     CandidateChecked, "check: ISR or ELR member has all committed records";
     ReplicasCompared, "check: replicas identical";
     LossForbidden, "check: partition that must lose nothing";

@@ -49,7 +49,7 @@ impl Cluster {
     }
 
     /// The moment after an acknowledgement is the most likely one to lose it.
-    fn run_until_acknowledgement(&mut self) {
+    pub(super) fn run_until_acknowledgement(&mut self) {
         let count = self.shared.count_of(Event::Acknowledged);
         let is_due = |it: &Cluster| it.shared.count_of(Event::Acknowledged) > count;
         self.run_until(Duration::from_millis(300), is_due);
@@ -89,6 +89,7 @@ impl Cluster {
                 self.delay_flushes(id);
                 self.restart_all(Ending::PowerLoss);
             }
+            Event::MajorityReturns => self.return_without(id, self.shared.pick(&ENDINGS[1..]))?,
             Event::RollingRestart => self.roll()?,
             Event::InterruptedStart => {
                 let has_power_loss = self.shared.plan.faults.contains(&Event::PowerLoss);

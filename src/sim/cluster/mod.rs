@@ -10,6 +10,7 @@
 //! | `nodes` | The nodes' processes and the network between them |
 //! | `faults` | The fault phase |
 //! | `liveness` | Faults that last until the other nodes work without the faulty one |
+//! | `majority` | Crashes of all nodes, after which one stays down |
 //! | `recovery` | The conditions that a healed cluster must meet |
 //! | `clients/` | Producers, consumers, offset commits, group members and an administrator |
 //! | `checker/` | Invariants of records and metadata, and the rules for permissible loss |
@@ -28,6 +29,7 @@ mod clients;
 mod event;
 mod faults;
 mod liveness;
+mod majority;
 mod nodes;
 mod plan;
 mod recovery;

@@ -36,7 +36,7 @@ const GROUP_SETTINGS: [(&str, u64); 6] = [
 ];
 
 /// Each seed enables about half of these.
-const FAULTS: [Event; 25] = [
+const FAULTS: [Event; 26] = [
     Event::Kill,
     Event::KillAll,
     Event::Stop,
@@ -62,6 +62,7 @@ const FAULTS: [Event; 25] = [
     Event::Outage,
     Event::FailedDisk,
     Event::DiskErrors,
+    Event::MajorityReturns,
 ];
 
 #[derive(Clone, Copy, Debug)]

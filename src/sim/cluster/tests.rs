@@ -207,3 +207,20 @@ fn a_lookup_by_time_must_find_the_first_record_that_is_kept() {
         assert!(records.found_by_time(20, found, start).is_err());
     }
 }
+
+#[test]
+fn a_majority_elects_leaders_after_all_nodes_have_crashed() {
+    let mut led_count = 0;
+    for seed in 0..3 {
+        let script = |cluster: &mut Cluster| {
+            for ending in [Ending::Kill, Ending::PowerLoss, Ending::PowerLoss] {
+                wait_for_topics(cluster);
+                cluster.return_without(3, ending);
+            }
+            led_count += cluster.shared.count_of(Event::LedByMajority);
+        };
+        let outcome = run_script(&ClusterOptions::new(seed), |_| (), script);
+        assert_eq!(outcome.violation, None, "seed {seed}");
+    }
+    assert!(led_count > 0);
+}

@@ -22,7 +22,7 @@ pub(in crate::sim::cluster) struct PartitionState {
     pub(in crate::sim::cluster) directories: Vec<DirectoryId>,
     adding: Vec<NodeId>,
     removing: Vec<NodeId>,
-    has_unclean_history: bool,
+    pub(in crate::sim::cluster) has_unclean_history: bool,
 }
 
 impl PartitionState {
