@@ -22,6 +22,10 @@ use crate::shard::coordinators::host::now;
 use crate::shard::core::Shard;
 use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
 
+/// How long a coordinator waits for a marker. Long, because in the old protocol a marker that
+/// arrives after its retry could end the next transaction.
+pub(crate) const MARKER_TIMEOUT: Duration = Duration::from_secs(30);
+
 const BACKOFF_MIN: Duration = Duration::from_millis(2);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
@@ -32,9 +36,7 @@ impl PeerCall for WritableTxnMarker {
     type Request = WriteTxnMarkersRequest;
     type Outcome = WritableTxnMarkerResult;
     const VERSION: i16 = 1;
-    /// Long, because in the old protocol a marker that arrives after its retry could end the next
-    /// transaction.
-    const TIMEOUT: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = MARKER_TIMEOUT;
 
     fn request(calls: Vec<Self>) -> WriteTxnMarkersRequest {
         WriteTxnMarkersRequest::default().with_markers(calls)
@@ -116,7 +118,7 @@ impl Attempt<'_> {
                         topic_id: topic.topic_id,
                         partition: index,
                     };
-                    let written = shard.write_marker(partition, marker, WritableTxnMarker::TIMEOUT);
+                    let written = shard.write_marker(partition, marker, MARKER_TIMEOUT);
                     local.push((name.clone(), index, written));
                     continue;
                 }

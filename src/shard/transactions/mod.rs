@@ -7,3 +7,4 @@ pub(super) mod links;
 mod markers;
 
 pub(crate) use enlist::Enlistment;
+pub(crate) use markers::MARKER_TIMEOUT;

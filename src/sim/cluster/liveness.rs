@@ -11,14 +11,12 @@ use super::nodes::{Cluster, Ending};
 use super::plan::LOG_DIRECTORY;
 use super::shared::Activity;
 use crate::io::sim::{DiskFault, FaultPlan};
+use crate::shard::transactions::MARKER_TIMEOUT;
 use crate::sim::tiering::TieringEvent;
-use crate::types::{NodeId, Offset, TopicIdPartition};
+use crate::types::{Monotonic, NodeId, Offset, TopicIdPartition};
 
 /// How long the other nodes may take to replace the faulty one, and then the clients to succeed.
 const RESUME_TIME_MAX: Duration = Duration::from_secs(15);
-
-/// How long a coordinator waits for a marker on a connection that an earlier fault left half open.
-const MARKER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Longer than a broker waits for a hung disk before it goes on without it.
 const LONG_FAULT_TIME: Duration = Duration::from_secs(12);
@@ -121,27 +119,44 @@ impl Cluster {
     }
 
     fn await_resumption(&mut self, id: NodeId, fault: Lasting) {
-        self.sustain(id, fault, |cluster| cluster.check_replaced(id, fault));
+        let deadline = self.sim.now() + RESUME_TIME_MAX;
+        self.sustain(id, fault, deadline, |cluster| {
+            cluster.check_replaced(id, fault)
+        });
         let (ends, successes) = (
             self.committed_ends(id),
             self.shared.successes.borrow().clone(),
         );
-        self.sustain(id, fault, |cluster| {
+        let is_transactional = |it: &(Activity, u64)| matches!(it.0, Activity::Transactions(_));
+        let (transactions, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            successes.into_iter().partition(is_transactional);
+        let mut deadline = self.sim.now() + RESUME_TIME_MAX;
+        self.sustain(id, fault, deadline, |cluster| {
             let mut current = cluster.committed_ends(id).into_iter();
             if let Some((of, _)) = current.find(|(of, end)| ends.get(of) == Some(end)) {
                 return Err(format!("{} commits no records", cluster.shared.name(of)));
             }
-            cluster.check_activities(id, &successes)
+            cluster.check_activities(id, &others)
         });
-    }
-
-    /// Keeps up the fault until `check` succeeds.
-    fn sustain(&mut self, id: NodeId, fault: Lasting, check: impl Fn(&Cluster) -> Verdict) {
-        let mut deadline = self.sim.now() + RESUME_TIME_MAX;
-        let has_half_open = self.sim.fault_counts().half_open_connections > 0;
-        if has_half_open && self.shared.plan.transactions.is_some() {
+        // A marker may wait on a connection that an earlier fault left half open.
+        if self.sim.fault_counts().half_open_connections > 0 {
             deadline = deadline + MARKER_TIMEOUT;
         }
+        if !transactions.is_empty() {
+            self.sustain(id, fault, deadline, |it| {
+                it.check_activities(id, &transactions)
+            });
+        }
+    }
+
+    /// Keeps up the fault until `check` succeeds, which it must by `deadline`.
+    fn sustain(
+        &mut self,
+        id: NodeId,
+        fault: Lasting,
+        deadline: Monotonic,
+        check: impl Fn(&Cluster) -> Verdict,
+    ) {
         while !self.shared.has_failed() {
             self.renew(id, fault);
             self.run_for(RENEWAL_INTERVAL);
