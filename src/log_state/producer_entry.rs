@@ -1,10 +1,23 @@
 //! One idempotent producer, as one partition knows it.
+//!
+//! # Non-obvious
+//! A leader appends all five requests that a producer has in flight. After a leader change, the
+//! producer can send any number of batches to the new leader before it retries those five. The last
+//! five batches of each leader epoch therefore remain known as *earlier batches*.
+
+use std::time::Duration;
 
 use crate::types::{Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// How many batches of a producer are kept to recognise a retry. A producer has at most as many
 /// requests in flight (Kafka's `ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub(super) const BATCHES_RETAINED: usize = 5;
+
+/// The earlier batches that a producer keeps: those of four leader changes.
+const EARLIER_BATCHES_MAX: usize = 4 * BATCHES_RETAINED;
+
+/// How long they are kept at least. Clients retry for two to five minutes by default.
+const EARLIER_BATCHES_TIME: Duration = Duration::from_mins(15);
 
 /// `sequence` of a producer that has none yet.
 pub(super) const NO_SEQUENCE: i32 = -1;
@@ -47,6 +60,15 @@ pub struct ProducerEntry {
     pub(super) silent_since: Option<Monotonic>,
     batches: [BatchMetadata; BATCHES_RETAINED],
     batch_count: u8,
+    earlier: Option<Box<EarlierBatches>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct EarlierBatches {
+    /// In offset order, and older than the producer's last batches.
+    batches: Vec<BatchMetadata>,
+    /// The first expiry check since the last one was added. In memory only.
+    unchanged_since: Option<Monotonic>,
 }
 
 impl ProducerEntry {
@@ -60,12 +82,25 @@ impl ProducerEntry {
             silent_since: None,
             batches: [BatchMetadata::default(); BATCHES_RETAINED],
             batch_count: 0,
+            earlier: None,
         }
     }
 
     /// The batches kept, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
         &self.batches[..usize::from(self.batch_count)]
+    }
+
+    fn earlier_batches(&self) -> &[BatchMetadata] {
+        self.earlier.as_ref().map_or(&[], |it| &it.batches)
+    }
+
+    /// Returns the batches for a checkpoint. Its reader takes the last five to be consecutive, so
+    /// earlier batches can only precede a full five.
+    pub(super) fn checkpointed_batches(&self) -> impl Iterator<Item = &BatchMetadata> {
+        let is_full = self.batches().len() == BATCHES_RETAINED;
+        let earlier = if is_full { self.earlier_batches() } else { &[] };
+        earlier.iter().chain(self.batches())
     }
 
     /// Sequence of the last record in this epoch, -1 if there is none.
@@ -81,9 +116,19 @@ impl ProducerEntry {
         base_sequence: i32,
         last_sequence: i32,
     ) -> Option<BatchMetadata> {
-        self.batches().iter().copied().find(|batch| {
+        let is_same = |batch: &&BatchMetadata| {
             batch.base_sequence() == base_sequence && batch.last_sequence == last_sequence
-        })
+        };
+        if let Some(found) = self.batches().iter().find(is_same) {
+            return Some(*found);
+        }
+        // Sequences wrap around, so those of a distant batch may belong to a new one by now.
+        let (earlier, last) = (self.earlier.as_ref()?, self.batches().last()?);
+        if base_sequence == last.last_sequence.wrapping_add(1) & i32::MAX {
+            return None;
+        }
+        let found = earlier.batches.iter().rfind(is_same).copied();
+        found.filter(|it| last.last_offset - it.last_offset < i64::from(i32::MAX / 2))
     }
 
     /// A newer epoch starts its sequences anew.
@@ -91,6 +136,7 @@ impl ProducerEntry {
         if self.producer_epoch != producer_epoch {
             self.producer_epoch = producer_epoch;
             self.batch_count = 0;
+            self.earlier = None;
         }
     }
 
@@ -129,6 +175,46 @@ impl ProducerEntry {
         all.into_iter().for_each(|batch| self.push(batch));
     }
 
+    /// Adds the earlier batches of `other`, the same producer at another offset, that precede
+    /// these batches.
+    pub(super) fn merge_earlier_batches(&mut self, other: &ProducerEntry) {
+        if other.earlier.is_none() || other.producer_epoch != self.producer_epoch {
+            return;
+        }
+        let end = self.batches().first().map_or(0, |it| it.last_offset);
+        let mut all = [self.earlier_batches(), other.earlier_batches()].concat();
+        all.retain(|it| it.last_offset < end);
+        all.sort_unstable_by_key(|it| it.last_offset);
+        all.dedup_by_key(|it| it.last_offset);
+        self.earlier = None;
+        all.into_iter().for_each(|batch| self.push_earlier(batch));
+    }
+
+    pub(super) fn expire_earlier_batches(&mut self, now: Monotonic) {
+        self.earlier.take_if(|it| {
+            now.since(*it.unchanged_since.get_or_insert(now)) >= EARLIER_BATCHES_TIME
+        });
+    }
+
+    #[cold]
+    fn push_earlier(&mut self, batch: BatchMetadata) {
+        let earlier = self.earlier.get_or_insert_default();
+        if earlier.batches.len() == EARLIER_BATCHES_MAX {
+            earlier.batches.remove(0);
+        }
+        earlier.batches.push(batch);
+        earlier.unchanged_since = None;
+    }
+
+    /// Adds a batch of the leader epoch that starts at `epoch_start`. If it displaces a batch from
+    /// before that offset, that one is among the last five of its own leader epoch.
+    pub(super) fn push_in_epoch(&mut self, batch: BatchMetadata, epoch_start: Offset) {
+        if self.batches().len() == BATCHES_RETAINED && self.batches[0].last_offset < epoch_start {
+            self.push_earlier(self.batches[0]);
+        }
+        self.push(batch);
+    }
+
     pub(super) fn push(&mut self, batch: BatchMetadata) {
         if usize::from(self.batch_count) == BATCHES_RETAINED {
             self.batches.rotate_left(1);
@@ -140,8 +226,8 @@ impl ProducerEntry {
 }
 
 impl PartialEq for ProducerEntry {
-    /// What is left in slots that are not in use does not count, nor does what this process alone
-    /// knows.
+    /// Ignores unused slots, and the state that depends on this process's clock, which includes
+    /// the earlier batches.
     fn eq(&self, other: &ProducerEntry) -> bool {
         let own = |entry: &ProducerEntry| {
             (

@@ -93,6 +93,18 @@ impl ProducerState {
     /// Takes in a batch that was appended at `base_offset`. Also for batches found in the log at
     /// recovery: those are never refused.
     pub fn apply(&mut self, batch: &ProducerBatch, base_offset: Offset, timestamp: Timestamp) {
+        self.apply_in_epoch(batch, base_offset, timestamp, 0);
+    }
+
+    /// Like [`ProducerState::apply`], but keeps recognizing the producer's last batches from before
+    /// `epoch_start`, the first offset of the batch's leader epoch.
+    pub(crate) fn apply_in_epoch(
+        &mut self,
+        batch: &ProducerBatch,
+        base_offset: Offset,
+        timestamp: Timestamp,
+        epoch_start: Offset,
+    ) {
         let entry = self.entry(batch.producer_id, batch.producer_epoch);
         entry.enter_epoch(batch.producer_epoch);
         entry.last_timestamp = timestamp;
@@ -100,12 +112,13 @@ impl ProducerState {
         let last_offset = base_offset + i64::from(batch.last_offset_delta);
         // A coordinator's transactional batches may have no sequence.
         if batch.base_sequence >= 0 || !batch.is_transactional {
-            entry.push(BatchMetadata {
+            let metadata = BatchMetadata {
                 last_sequence: batch.last_sequence(),
                 last_offset,
                 offset_delta: batch.last_offset_delta,
                 timestamp,
-            });
+            };
+            entry.push_in_epoch(metadata, epoch_start);
         }
         if batch.is_transactional {
             let first_offset = *entry.current_txn_first_offset.get_or_insert(base_offset);
@@ -163,6 +176,7 @@ impl ProducerState {
         let expiration_ms = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
         let count = self.entries.len();
         self.entries.retain(|_, entry| {
+            entry.expire_earlier_batches(now);
             let silent_since = *entry.silent_since.get_or_insert(now);
             let is_young = wall_clock.saturating_sub(entry.last_timestamp) < expiration_ms;
             let was_heard = now.since(silent_since) < expiration;
@@ -225,6 +239,7 @@ impl ProducerState {
         for (id, entry) in &mut self.entries {
             if let Some(other) = other.entries.get(id) {
                 entry.extend_history(other);
+                entry.merge_earlier_batches(other);
             }
         }
     }

@@ -236,8 +236,8 @@ fn encode_producer(entry: &ProducerEntry, payload: &mut Vec<u8>) {
     payload.extend_from_slice(&entry.last_timestamp.to_be_bytes());
     let txn_first_offset = entry.current_txn_first_offset.unwrap_or(-1);
     payload.extend_from_slice(&txn_first_offset.to_be_bytes());
-    payload.extend_from_slice(&(entry.batches().len() as u16).to_be_bytes());
-    for batch in entry.batches() {
+    payload.extend_from_slice(&(entry.checkpointed_batches().count() as u16).to_be_bytes());
+    for batch in entry.checkpointed_batches() {
         payload.extend_from_slice(&batch.last_sequence.to_be_bytes());
         payload.extend_from_slice(&batch.last_offset.to_be_bytes());
         payload.extend_from_slice(&batch.offset_delta.to_be_bytes());
@@ -372,12 +372,14 @@ fn decode_producer(payload: &mut Cursor<'_>) -> Result<ProducerEntry, FormatErro
     entry.last_timestamp = payload.i64(WHERE)?;
     entry.current_txn_first_offset = Some(payload.i64(WHERE)?).filter(|&offset| offset >= 0);
     for _ in 0..u16::from_be_bytes(payload.array(WHERE)?) {
-        entry.push(BatchMetadata {
+        let batch = BatchMetadata {
             last_sequence: payload.u32(WHERE)? as i32,
             last_offset: payload.i64(WHERE)?,
             offset_delta: payload.u32(WHERE)? as i32,
             timestamp: payload.i64(WHERE)?,
-        });
+        };
+        // All but the last five are from earlier leader epochs.
+        entry.push_in_epoch(batch, Offset::MAX);
     }
     Ok(entry)
 }

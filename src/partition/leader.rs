@@ -327,8 +327,9 @@ impl Leader {
         let base_offset = log.log_end_offset;
         let last_offset = base_offset + i64::from(batch.last_offset_delta);
         if let Some(producer) = &batch.producer {
+            let epoch_start = self.leader_epoch_start_offset;
             log.producers
-                .apply(producer, base_offset, batch.max_timestamp);
+                .apply_in_epoch(producer, base_offset, batch.max_timestamp, epoch_start);
         }
         log.log_end_offset = last_offset + 1;
         effects.push(LeaderEffect::Append {

@@ -317,7 +317,14 @@ pub(in crate::log) fn replay_data(batch: &BatchHeader, state: &mut LogState) {
         is_transactional: batch.is_transactional(),
     };
     let (offset, timestamp) = (batch.base_offset, batch.max_timestamp);
-    state.producers.apply(&producer_batch, offset, timestamp);
+    let epoch_start = state
+        .epochs
+        .entries()
+        .last()
+        .map_or(0, |it| it.start_offset);
+    state
+        .producers
+        .apply_in_epoch(&producer_batch, offset, timestamp, epoch_start);
 }
 
 /// Applies a control batch. Returns the transaction that it aborts, if any.

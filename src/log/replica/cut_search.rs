@@ -6,8 +6,8 @@
 //! newest snapshot.
 //!
 //! It settles for fewer than five after [`HISTORY_SIZE_MAX`] bytes. That still recognizes every
-//! possible retry: a producer has at most five batches in flight, so those are among the five that
-//! the log knew before the truncation.
+//! possible retry: a producer has at most five batches in flight to each leader, so those are
+//! among the batches that the log knew before the truncation.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -63,6 +63,7 @@ pub(in crate::log) async fn find_cut(
     producers.restore(&ids, &replayed.state.producers);
     let (end, position) = (replayed.state.log_end_offset, replayed.position);
     let mut state = log.state.borrow().clone();
+    producers.extend_history(&state.producers);
     let transactions = &mut producers.transactions;
     transactions.rewind_from(&state.producers.transactions, end);
     transactions.start_all_ages(log.reactor.now());

@@ -245,3 +245,81 @@ fn the_limit_evicts_the_least_recent_producers_without_a_transaction() {
     assert!(state.iter().map(|it| it.producer_id).eq(kept));
     assert!(state.is_near_limit());
 }
+
+/// One-record batches whose sequences are their offsets, in leader epochs of these lengths.
+fn across_leaders(lengths: &[i32]) -> ProducerState {
+    let (mut state, mut start) = (ProducerState::default(), 0);
+    for length in lengths {
+        for sequence in start..start + length {
+            state.apply_in_epoch(&batch(0, sequence, 1), sequence.into(), 0, start.into());
+        }
+        start += length;
+    }
+    state
+}
+
+fn recognized(state: &ProducerState) -> Vec<i32> {
+    let is_known = |sequence: &i32| match state.check(&batch(0, *sequence, 1)) {
+        SequenceCheck::Duplicate(found) => {
+            assert_eq!(found.base_offset(), i64::from(*sequence));
+            true
+        }
+        _ => false,
+    };
+    (0..200).filter(is_known).collect()
+}
+
+proptest! {
+    #[test]
+    fn the_last_five_batches_of_each_leader_survive_a_checkpoint_and_a_truncation(
+        lengths in proptest::collection::vec(1..20_i32, 1..=5),
+        cut in any::<proptest::sample::Index>(),
+    ) {
+        let (mut expected, mut end) = (Vec::<i32>::new(), 0_i32);
+        for length in &lengths {
+            end += length;
+            expected.extend(end - *length.min(&5)..end);
+        }
+        let mut checkpoint = crate::log_state::RecoveryCheckpoint::default();
+        checkpoint.state.producers = across_leaders(&lengths);
+        prop_assert_eq!(&recognized(&checkpoint.state.producers), &expected);
+        let decoded = crate::log_state::RecoveryCheckpoint::decode(&checkpoint.encode());
+        let before = decoded.unwrap().state.producers;
+        prop_assert_eq!(&recognized(&before), &expected);
+
+        let (mut state, cut) = (before.clone(), cut.index(end as usize) as i32);
+        let ids = state.cut(cut.into());
+        state.restore(&ids, &across_leaders(&[cut]));
+        state.extend_history(&before);
+        expected.retain(|it| *it < cut - 5);
+        expected.extend((cut - 5).max(0)..cut);
+        prop_assert_eq!(recognized(&state), expected);
+    }
+}
+
+#[test]
+fn earlier_batches_are_limited_by_count_time_and_producer_epoch() {
+    let mut state = across_leaders(&[10; 8]);
+    let mut bumped = state.clone();
+    bumped.apply(&batch(1, 0, 1), 80, 0);
+    assert!(matches!(
+        bumped.check(&batch(1, 69, 1)),
+        SequenceCheck::Refused(_)
+    ));
+    for (minutes, count) in [(0, 25), (14, 25), (15, 5)] {
+        let now = Monotonic(0) + Duration::from_mins(minutes);
+        state.expire(now, 0, Duration::from_hours(24));
+        assert_eq!(recognized(&state).len(), count);
+    }
+}
+
+#[test]
+fn a_sequence_that_has_wrapped_around_is_no_retry_of_an_earlier_batch() {
+    let mut state = across_leaders(&[5, 10]);
+    state.apply_in_epoch(&batch(0, 15, i32::MAX - 14), 15, 0, 5);
+    assert_eq!(state.check(&batch(0, 0, 1)), SequenceCheck::New);
+    assert!(matches!(
+        state.check(&batch(0, 1, 1)),
+        SequenceCheck::Refused(_)
+    ));
+}

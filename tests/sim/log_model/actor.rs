@@ -387,7 +387,13 @@ impl Actor {
             .any(|other| other.producer.expect("filtered").producer_epoch > retry.producer_epoch);
         match self.log.state().producers.check(&retry) {
             SequenceCheck::Duplicate(found) => {
-                assert!(!is_fenced && later.len() < 5, "an old batch was recognised");
+                let in_epoch = later
+                    .iter()
+                    .filter(|it| it.leader_epoch == batch.leader_epoch);
+                assert!(
+                    !is_fenced && in_epoch.count() < 5,
+                    "an old batch was recognised"
+                );
                 assert_eq!(found.base_offset(), batch.base_offset);
                 assert_eq!(found.last_offset, batch.last_offset);
             }
