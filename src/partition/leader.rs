@@ -64,6 +64,28 @@ struct Waiter {
     log_append_time: Timestamp,
 }
 
+impl Waiter {
+    fn success(&self, log: &LogState) -> ProduceOutcome {
+        ProduceOutcome {
+            error: ErrorCode::None,
+            error_message: None,
+            base_offset: self.base_offset,
+            log_append_time: self.log_append_time,
+            log_start_offset: log.log_start_offset,
+        }
+    }
+}
+
+/// A batch whose fate the next leader decides.
+pub(crate) struct Uncommitted {
+    pub(crate) ticket: Ticket,
+    /// The epoch in which it was appended.
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// The response if it gets committed.
+    pub(crate) outcome: ProduceOutcome,
+    pub(crate) deadline: Monotonic,
+}
+
 /// The leader of one partition. Lives on the shard that owns it.
 ///
 /// **Invariant:** `durable_end <= written_end <= log_end_offset`, `high_watermark` never decreases,
@@ -486,7 +508,27 @@ impl Leader {
         }
     }
 
-    fn wake_by(&mut self, deadline: Monotonic, effects: &mut Vec<LeaderEffect>) {
+    /// Removes the chosen batches that wait for the high watermark, and returns them in offset
+    /// order. The caller must complete them.
+    pub(crate) fn take_uncommitted(
+        &mut self,
+        log: &LogState,
+        is_chosen: impl Fn(Ticket) -> bool,
+    ) -> Vec<Uncommitted> {
+        let taken = self.waiting_for_commit.take(|it| is_chosen(it.ticket));
+        let batches = taken.into_iter().map(|(waiter, deadline)| Uncommitted {
+            ticket: waiter.ticket,
+            leader_epoch: log
+                .epochs
+                .epoch_for_offset(waiter.base_offset)
+                .unwrap_or(self.leader_epoch),
+            outcome: waiter.success(log),
+            deadline,
+        });
+        batches.collect()
+    }
+
+    fn wake_by(&mut self, deadline: Monotonic, effects: &mut Vec<Effect>) {
         if deadline < self.timer.unwrap_or(Monotonic::MAX) {
             self.timer = Some(deadline);
             effects.push(LeaderEffect::SetTimer(deadline));
@@ -516,13 +558,7 @@ impl Leader {
 fn complete(waiter: Waiter, log: &LogState, effects: &mut Vec<LeaderEffect>) {
     effects.push(LeaderEffect::Complete {
         ticket: waiter.ticket,
-        outcome: ProduceResult {
-            error: KafkaErrorCode::NONE,
-            error_message: None,
-            base_offset: waiter.base_offset,
-            log_append_time: waiter.log_append_time,
-            log_start_offset: log.log_start_offset,
-        },
+        outcome: waiter.success(log),
     });
 }
 

@@ -9,7 +9,8 @@
 //! # Non-obvious
 //!
 //! - Each `Produce` event is answered by exactly one `Complete` effect, whatever happens, acks=0
-//!   included (whether bytes go to the client then is the connection's business).
+//!   included (whether bytes go to the client then is the connection's business). The exception is
+//!   a batch that the shard takes out before the leader resigns.
 //! - Nothing is acknowledged from memory: acks=1 waits for the completed write, acks=all for the
 //!   high watermark, which in class P counts flushed records only.
 //! - A retry of a batch that is in the log waits exactly as long as the first try, and is answered
@@ -35,6 +36,7 @@ pub use event::{Acks, BatchSummary, Event, LeaderPolicy, Progress, Ticket};
 pub(crate) use event::{LeaderEffect, ProduceResult};
 pub(crate) use follower::{Follower, truncation_point};
 pub(crate) use isr::{Assignment, FollowerFetch};
+pub(crate) use leader::Uncommitted;
 pub use leader::{Isolation, Leader};
 pub(crate) use list_offsets::OffsetPlan;
 pub use list_offsets::OffsetSpec;

@@ -98,6 +98,17 @@ impl<T> DelayedProduce<T> {
         expired.into_iter().map(|waiter| waiter.value).collect()
     }
 
+    /// Removes the chosen waiters, and returns them with their deadlines in offset order.
+    pub(crate) fn take(&mut self, is_chosen: impl Fn(&T) -> bool) -> Vec<(T, Monotonic)> {
+        let waiters = std::mem::take(&mut self.waiters).into_iter();
+        let (chosen, others): (VecDeque<_>, _) = waiters.partition(|it| is_chosen(&it.value));
+        self.waiters = others;
+        chosen
+            .into_iter()
+            .map(|it| (it.value, it.deadline))
+            .collect()
+    }
+
     /// Takes out everyone, in the order of their offsets.
     pub fn drain(&mut self) -> impl Iterator<Item = T> {
         self.waiters.drain(..).map(|waiter| waiter.value)

@@ -154,6 +154,8 @@ pub(super) enum Command {
     },
     /// The broker serves clients from now on.
     StartServer(ServerStart),
+    /// During a controlled shutdown: let the Produce requests finish that it would interrupt.
+    FinishProduces,
     DrainConnections,
     /// Of the logs in one directory, by its place in `log.dirs`; so with the next two.
     CheckpointEntries {

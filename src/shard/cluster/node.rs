@@ -211,6 +211,8 @@ impl Shard {
         };
         if config.is_broker && config.controlled_shutdown {
             tracing::info!("moving partition leadership to other brokers before shutdown");
+            // Partitions that no other broker can lead are about to go offline.
+            core.finish_all_produces().await;
             node.enter(Phase::ShuttingDown);
             let began = core.reactor.now();
             while node.phase.get() == Phase::ShuttingDown {
@@ -225,6 +227,7 @@ impl Shard {
                 }
                 core.reactor.timeout(left, node.changed.notified()).await;
             }
+            core.finish_all_produces().await;
         }
         node.enter(Phase::Released);
     }

@@ -324,6 +324,7 @@ impl Core {
         let deleted = if let Some(replica) = replica {
             if self.topic_config(partition.topic_id).is_some() {
                 // It was reassigned, so producers must look for its leader.
+                replica.hand_over(self);
                 replica.withdraw(self);
             }
             crate::shard::replicas::produce::retire(self, &replica);

@@ -41,6 +41,11 @@ const NOT_LEADER: Rejection = (
     "This broker does not lead the partition.",
 );
 
+const DRAINING: Rejection = (
+    ErrorCode::NotLeaderOrFollower,
+    "The partition is closing for a shutdown or a move to another log directory; retry.",
+);
+
 const NEW_LEADER: Rejection = (
     KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
     "This broker has just become the leader and has no earlier batch of this producer; retry.",
@@ -133,6 +138,8 @@ impl Core {
         // The leader rejects batches for a log that is closed or has failed.
         let rejection = if let Some(rejection) = self.cluster_refusal(replica, append) {
             Some(rejection)
+        } else if replica.is_draining.get() && append.origin.is_client() {
+            Some(DRAINING)
         } else if !has_room(log, batch) && log.takes_batches() {
             Some(DISK_FULL)
         } else if self.has_too_much_unwritten(replica) {

@@ -94,8 +94,15 @@ async fn copy(
         // This changes nothing, but shows that the replica would not stay closed for long.
         if core.metadata_directory().has_failed() || !assign(core, job.partition, origin.0).await {
             core.reactor.sleep(RETRY_INTERVAL).await;
-        } else if future.backlog_size(BACKLOG_SIZE_MAX) <= BACKLOG_SIZE_MAX && !is_over() {
-            return Ok(origin);
+        } else if future.backlog_size(BACKLOG_SIZE_MAX) <= BACKLOG_SIZE_MAX
+            && !is_over()
+            && let Some(replica) = core.replica(&job.partition)
+        {
+            core.drain(&[Rc::clone(&replica)]).await;
+            if !is_over() {
+                return Ok(origin);
+            }
+            replica.is_draining.set(false);
         }
     }
     Err(LogError::Closed.into())

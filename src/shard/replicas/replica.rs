@@ -47,7 +47,7 @@ pub(in crate::shard) struct Replica {
     /// Notified in a cluster when the role, the high watermark or a follower's log changes.
     pub(in crate::shard) changed: Notify,
     /// Who is told of which ticket's outcome.
-    waiting: RefCell<BTreeMap<Ticket, Waiter>>,
+    pub(super) waiting: RefCell<BTreeMap<Ticket, Waiter>>,
     /// Appended and not yet written: where the batch ends, and whose it is.
     unwritten: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
     /// Only in a cluster: the same for batches that are written and not yet flushed.
@@ -65,6 +65,8 @@ pub(in crate::shard) struct Replica {
     pub(in crate::shard) noted_start: Cell<Offset>,
     /// A retention step is running, possibly from an earlier round.
     pub(in crate::shard) is_in_retention: Cell<bool>,
+    /// It rejects the batches of clients, because it is about to close.
+    pub(super) is_draining: Cell<bool>,
     /// Shared with the reads that wait for the disk.
     pub(in crate::shard) traffic: Rc<TrafficCounter>,
     pub(in crate::shard) tier: Tier,
@@ -97,6 +99,7 @@ impl Replica {
             is_noted: Cell::new(false),
             noted_start: Cell::new(0),
             is_in_retention: Cell::new(false),
+            is_draining: Cell::new(false),
             traffic: Rc::default(),
             tier: Tier::default(),
         };

@@ -133,6 +133,7 @@ impl Replica {
         if state.leader == node_id && (self.is_leader() || self.can_be_promoted(state)) {
             return self.lead_by(core, &image, state);
         }
+        self.hand_over(core);
         self.resign(core);
         let can_fetch = !self.role.is_paused.get() && !core.replication.is_stopping();
         let source = Some(state.leader).filter(|&id| can_fetch && id >= 0 && id != node_id);

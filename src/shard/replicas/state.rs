@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use super::handover::Handovers;
 use super::moves::Moves;
 use super::replica::Replica;
 use crate::io::Notify;
@@ -26,6 +27,7 @@ pub(in crate::shard) struct Replicas {
     pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
     pub(super) progress: Notify,
     pub(super) moves: Moves,
+    pub(super) handovers: Handovers,
     /// Empty between steps, which reuse its memory.
     pub(super) effects: Cell<Vec<LeaderEffect>>,
     next_ticket: Cell<u64>,

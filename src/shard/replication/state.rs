@@ -117,6 +117,7 @@ impl Core {
     /// Stops fetching, and waits until no operation is changing a log.
     pub(in crate::shard) async fn stop_replication(&self) {
         self.replication.is_stopping.set(true);
+        self.stop_handovers();
         self.replication.repairs.ended().await;
         let replicas = self.replicas.all();
         for replica in &replicas {

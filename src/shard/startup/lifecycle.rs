@@ -476,6 +476,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 serving.faults_reported().await;
                 Reply::FaultsReported
             }
+            Command::FinishProduces => serving.finish_produces().await,
             Command::ReplicaStates => Reply::ReplicaStates(serving.replica_states()),
             Command::CheckHealth(condition) => Reply::Health(serving.check_health(condition)),
             Command::DeleteTopics(delta) => {
