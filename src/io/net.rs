@@ -21,6 +21,15 @@ pub(in crate::io) enum ListenerSide {
 }
 
 impl Listener {
+    /// Stops refusing connections after [`Reactor::bind`](super::Reactor::bind). May be repeated.
+    pub(crate) fn listen(&self) -> Result<()> {
+        match &self.side {
+            ListenerSide::Uring(listener) => listener.listen()?,
+            ListenerSide::Sim(listener) => listener.listen(),
+        }
+        Ok(())
+    }
+
     /// The next connection. Errors (EMFILE, ECONNABORTED, ...) are the caller's to survive.
     pub async fn accept(&self) -> Result<Accepted> {
         match &self.side {

@@ -207,12 +207,14 @@ impl Reactor {
         buffers: SocketBuffers,
     ) -> std::io::Result<Listener> {
         let is_dual_stack = address.ip().is_unspecified();
-        self.listen_on(address, buffers, is_dual_stack).await
+        let listener = self.bind(address, buffers, is_dual_stack)?;
+        listener.listen()?;
+        Ok(listener)
     }
 
-    /// Listens like [`Reactor::listen_with`], but an IPv6 socket accepts IPv4 connections only if
-    /// `is_dual_stack` is set.
-    pub(crate) async fn listen_on(
+    /// Reserves an address, which refuses connections until [`Listener::listen`]. An IPv6 socket
+    /// accepts IPv4 connections only if `is_dual_stack` is set.
+    pub(crate) fn bind(
         &self,
         address: SocketAddr,
         buffers: SocketBuffers,
@@ -220,9 +222,9 @@ impl Reactor {
     ) -> std::io::Result<Listener> {
         let side = match &self.side {
             Side::Uring(handle) => {
-                ListenerSide::Uring(handle.listen(address, buffers, is_dual_stack).await?)
+                ListenerSide::Uring(handle.bind(address, buffers, is_dual_stack)?)
             }
-            Side::Sim(handle) => ListenerSide::Sim(handle.listen(address).await?),
+            Side::Sim(handle) => ListenerSide::Sim(handle.bind(address)?),
         };
         Ok(Listener { side })
     }

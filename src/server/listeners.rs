@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::BrokerConfig;
-use crate::io::{Listener, Reactor, SocketBuffers};
+use crate::io::{Listener, OneshotReceiver, Reactor, SocketBuffers};
 use crate::metadata::Endpoint;
 use crate::shard::ShardError;
 
@@ -17,7 +17,11 @@ pub(super) const PORT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 const PORT_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Binds all of `listeners`, in their order.
+/// How long a connection waits for a broker that has asked to be unfenced.
+const UNSERVED_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Binds all of `listeners`, in their order. They refuse connections until [`listen_on_all`], so
+/// that clients try another broker while this one starts (KAFKA-14658).
 pub(super) async fn bind_all(
     reactor: &Reactor,
     config: &BrokerConfig,
@@ -47,6 +51,39 @@ pub(super) async fn bind_all(
     Ok(bound)
 }
 
+/// Starts to listen on the result of [`bind_all`]. May be repeated.
+pub(super) fn listen_on_all(config: &BrokerConfig, bound: &[Listener]) -> Result<(), ShardError> {
+    for (listener, socket) in config.listeners.iter().zip(bound) {
+        socket.listen().map_err(|error| ShardError::Listen {
+            listener: listener.to_string(),
+            reason: explain(error),
+        })?;
+    }
+    Ok(())
+}
+
+/// Listens when `told` to, before the broker serves. Closes all connections if that lasts too long,
+/// and returns only on an error.
+pub(super) async fn listen_early<T>(
+    reactor: &Reactor,
+    config: &BrokerConfig,
+    bound: &[Listener],
+    told: OneshotReceiver<()>,
+) -> Result<T, ShardError> {
+    if told.await.is_none() {
+        return std::future::pending().await;
+    }
+    listen_on_all(config, bound)?;
+    reactor.sleep(UNSERVED_TIME_MAX).await;
+    loop {
+        for listener in bound {
+            let closing = async { while listener.accept().await.is_ok() {} };
+            reactor.timeout(PORT_RETRY_PAUSE, closing).await;
+        }
+        reactor.sleep(PORT_RETRY_PAUSE).await;
+    }
+}
+
 /// Listens on `host`, waiting at most `wait_max` for the port. An empty host, `0.0.0.0` and `::`
 /// all mean every IPv4 and IPv6 interface, as in Java. The error gives the cause and the remedy.
 pub(super) async fn bind(
@@ -60,7 +97,9 @@ pub(super) async fn bind(
         wait_max,
         is_dual_stack: true,
     };
-    binding.bind(reactor, host, port).await
+    let listener = binding.bind(reactor, host, port).await?;
+    listener.listen().map_err(explain)?;
+    Ok(listener)
 }
 
 /// How to bind one listener.
@@ -79,24 +118,25 @@ impl Binding {
         };
         if self.is_dual_stack && address.ip().is_unspecified() {
             address.set_ip(Ipv6Addr::UNSPECIFIED.into());
-            match self.listen(reactor, address).await {
+            match self.wait_for_port(reactor, address).await {
                 // The host may have no IPv6.
                 Err(error) if error.kind() != ErrorKind::AddrInUse => {}
                 bound => return bound.map_err(explain),
             }
             address.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
-        self.listen(reactor, address).await.map_err(explain)
+        self.wait_for_port(reactor, address).await.map_err(explain)
     }
 
-    async fn listen(&self, reactor: &Reactor, address: SocketAddr) -> std::io::Result<Listener> {
+    async fn wait_for_port(
+        &self,
+        reactor: &Reactor,
+        address: SocketAddr,
+    ) -> std::io::Result<Listener> {
         let deadline = reactor.now() + self.wait_max;
         let is_dual_stack = self.is_dual_stack && address.ip().is_unspecified();
         loop {
-            match reactor
-                .listen_on(address, self.buffers, is_dual_stack)
-                .await
-            {
+            match reactor.bind(address, self.buffers, is_dual_stack) {
                 Err(error) if error.kind() == ErrorKind::AddrInUse && reactor.now() < deadline => {
                     reactor.sleep(PORT_RETRY_PAUSE).await;
                 }

@@ -26,7 +26,7 @@ use super::request_memory::RequestMemory;
 use super::security::{BrokerSecurity, SecurityLoader};
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
-use crate::io::{Listener, Reactor, Semaphore, SocketBuffers, StopSignal};
+use crate::io::{Listener, OneshotSender, Reactor, Semaphore, SocketBuffers, StopSignal, oneshot};
 use crate::log::{BrokenCleaning, BrokenJournal, Landmarks};
 use crate::metadata::Endpoint;
 use crate::metrics::ShardCounter;
@@ -234,6 +234,7 @@ async fn open(
     plan: &BrokerPlan,
     shard: &Shard,
     endpoints: Vec<Endpoint>,
+    must_listen: OneshotSender<()>,
 ) -> Result<(Opened, Option<(SocketAddr, ListenerSecurity)>), ShardError> {
     let loader = SecurityLoader::open(reactor, &plan.config, shard).await;
     let loaded = loader.broker().await?;
@@ -264,6 +265,7 @@ async fn open(
         inter_broker,
         quorum,
         stop: plan.stop.clone(),
+        must_listen,
     };
     let opened = shard.open(claimed, sockets).await?;
     loader.follow_metadata().await;
@@ -282,7 +284,11 @@ async fn start(
     let addresses: Vec<SocketAddr> = bound.iter().map(Listener::local_address).collect();
     let endpoints = listeners::endpoints(reactor, &plan.config, &addresses);
     let advertised = endpoints.iter().flatten().cloned().collect();
-    let (opened, controller) = open(reactor, plan, shard, advertised).await?;
+    let (must_listen, told) = oneshot();
+    let opening = open(reactor, plan, shard, advertised, must_listen);
+    let listening = listeners::listen_early(reactor, &plan.config, &bound, told);
+    let (opened, controller) = or(opening, listening).await?;
+    listeners::listen_on_all(&plan.config, &bound)?;
     let (controller_address, controller_security) = controller.unzip();
     let address = addresses.first().copied().or(controller_address);
     let start = ServerStart {

@@ -31,7 +31,7 @@ pub struct UringSocket {
 }
 
 impl Handle {
-    pub(in crate::io) async fn listen(
+    pub(in crate::io) fn bind(
         &self,
         address: SocketAddr,
         buffers: SocketBuffers,
@@ -42,8 +42,6 @@ impl Handle {
             Type::STREAM,
             Some(Protocol::TCP),
         )?;
-        // Not SO_REUSEPORT: with it a second broker would take half of the first one's connections.
-        socket.set_reuse_address(true)?;
         if address.is_ipv6() {
             socket.set_only_v6(!is_dual_stack)?;
         }
@@ -54,8 +52,12 @@ impl Handle {
         if let Some(size) = buffers.receive_size {
             socket.set_recv_buffer_size(size)?;
         }
-        socket.bind(&address.into())?;
-        socket.listen(LISTEN_BACKLOG)?;
+        // Until a socket listens, it reserves its port only without SO_REUSEADDR. That option is
+        // needed if connections of an earlier process linger.
+        if socket.bind(&address.into()).is_err() {
+            socket.set_reuse_address(true)?;
+            socket.bind(&address.into())?;
+        }
         let bound = socket.local_addr()?;
         let bound = bound.as_socket().expect("an IP socket has an IP address");
         socket.set_nonblocking(true)?;
@@ -80,6 +82,12 @@ fn is_of_peer(error: &Error) -> bool {
 }
 
 impl UringListener {
+    pub(in crate::io) fn listen(&self) -> Result<()> {
+        // Not SO_REUSEPORT: with it a second broker would take half of the first one's connections.
+        self.socket.set_reuse_address(true)?;
+        self.socket.listen(LISTEN_BACKLOG)
+    }
+
     pub(in crate::io) async fn accept(&self) -> Result<UringSocket> {
         loop {
             // Waiting first lets other tasks run between connections, and reports a lack of
@@ -140,8 +148,10 @@ mod tests {
                 panic!("`start` uses io_uring");
             };
             let address = SocketAddr::from(([127, 0, 0, 1], 0));
-            let listening = handle.listen(address, SocketBuffers::default(), false);
-            let listener = listening.await.unwrap();
+            let listener = handle
+                .bind(address, SocketBuffers::default(), false)
+                .unwrap();
+            listener.listen().unwrap();
             // SAFETY: zeros are a valid `tcp_info`, and the kernel writes at most `size` bytes.
             unsafe {
                 let mut info: libc::tcp_info = std::mem::zeroed();

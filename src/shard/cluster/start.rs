@@ -17,7 +17,7 @@ use super::{active, conversion, health, heartbeat, publisher, recovery_marker};
 use crate::client::ClientSecurity;
 use crate::config::BrokerConfig;
 use crate::controller::{ClusterReply, ClusterRequest};
-use crate::io::{Listener, Reactor, StopSignal};
+use crate::io::{Listener, OneshotSender, Reactor, StopSignal};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
 use crate::quorum::{Quorum, QuorumOptions, QuorumSecurity};
 use crate::shard::core::Core;
@@ -43,6 +43,9 @@ pub(crate) struct Sockets {
     pub(crate) quorum: QuorumSecurity,
     /// Ends the wait for the quorum.
     pub(crate) stop: StopSignal,
+    /// Signalled before the broker asks to be unfenced. The controller fences a broker that refuses
+    /// connections.
+    pub(crate) must_listen: OneshotSender<()>,
 }
 
 /// A node that waits for its cluster.
@@ -112,7 +115,11 @@ impl Starting<'_> {
     }
 
     /// Opens the logs and waits until the broker is unfenced. Returns the number of its replicas.
-    async fn open_logs(&self, registered: Registered) -> Result<usize, ShardError> {
+    async fn open_logs(
+        &self,
+        registered: Registered,
+        must_listen: OneshotSender<()>,
+    ) -> Result<usize, ShardError> {
         let (core, node, image) = (self.core, self.node, registered.image);
         let (missing, epoch) = (Arc::new(registered.missing), Some(registered.broker_epoch));
         let opened = open_on_all_shards(core, Arc::clone(&image), missing, epoch);
@@ -138,6 +145,7 @@ impl Starting<'_> {
         // An unfenced broker can be elected, so the faults that recovery found go first.
         self.wait(core.all_faults_reported()).await?;
         recovery_marker::remove(core).await?;
+        must_listen.send(());
         node.heard_at.set(core.reactor.now());
         health::start(core, node);
         spawn(Box::pin(heartbeat::run(Rc::clone(core), Rc::clone(node))));
@@ -185,7 +193,7 @@ pub(in crate::shard) async fn start(
         node: &node,
         stop,
     };
-    let opened = starting.open_logs(registered).await;
+    let opened = starting.open_logs(registered, sockets.must_listen).await;
     if opened.is_err() {
         core.leave_cluster().await;
     }

@@ -99,6 +99,7 @@ impl Shard {
             endpoints,
             controller_listener: None,
             stop: StopSignal::new(),
+            must_listen: crate::io::oneshot().0,
         };
         self.open(self.claim(plan).await?, sockets).await
     }

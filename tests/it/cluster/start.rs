@@ -23,7 +23,7 @@ const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data");
 const MIN_INSYNC: [(&str, &str); 1] = [("min.insync.replicas", "2")];
 
 /// Returns the HTTP status, or `None` while nothing listens.
-fn status(address: SocketAddr, path: &str) -> Option<u16> {
+pub(crate) fn status(address: SocketAddr, path: &str) -> Option<u16> {
     let mut stream = TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(crate::DEADLINE)).unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
@@ -174,6 +174,9 @@ fn a_node_without_a_quorum_says_so_and_is_healthy_but_not_ready() {
     let pages = cluster.metrics_address(1);
     assert_eq!(wait_for("/healthz", || status(pages, "/healthz")), 200);
     assert_eq!(status(pages, "/readyz"), Some(503));
+    let refusal = TcpStream::connect(cluster.address(1)).unwrap_err();
+    assert_eq!(refusal.kind(), std::io::ErrorKind::ConnectionRefused);
+    assert!(std::net::TcpListener::bind(cluster.address(1)).is_err());
     cluster.signal(1, Signal::SIGTERM);
     assert!(cluster.wait_for_exit(1).code().is_some());
     assert_eq!(meta_properties(&cluster.data(1)), identity);

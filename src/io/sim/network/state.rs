@@ -105,6 +105,7 @@ struct ListenerState {
     address: SocketAddr,
     backlog: VecDeque<EndId>,
     acceptor: Option<Waker>,
+    is_listening: bool,
 }
 
 /// How an end goes.
@@ -170,7 +171,12 @@ impl Network {
         port
     }
 
-    pub(super) fn listen(
+    pub(super) fn listen(&mut self, listener: u64) {
+        let listener = self.listeners.get_mut(&listener);
+        listener.expect("its handle is alive").is_listening = true;
+    }
+
+    pub(super) fn bind(
         &mut self,
         process: ProcessId,
         machine: MachineId,
@@ -204,6 +210,7 @@ impl Network {
             address,
             backlog,
             acceptor: None,
+            is_listening: false,
         };
         self.listeners.insert(id, state);
         Ok((id, address))
@@ -246,7 +253,8 @@ impl Network {
         let connection = self.new_id();
         let port = self.new_port();
         let listener = self.listeners.values_mut().find(|listener| {
-            Some(listener.machine) == target
+            listener.is_listening
+                && Some(listener.machine) == target
                 && listener.address.port() == to.port()
                 && (listener.address.ip() == to.ip()
                     || listener.address.ip().is_unspecified()

@@ -18,13 +18,13 @@ use crate::io::SentBytes;
 const GATHERED_SIZE_MAX: usize = 16 << 10;
 
 impl Handle {
-    pub(in crate::io) async fn listen(&self, address: SocketAddr) -> Result<SimListener> {
+    pub(in crate::io) fn bind(&self, address: SocketAddr) -> Result<SimListener> {
         let (process, machine) = (self.process(), self.machine());
         let (id, address) = self
             .world()
             .lock()
             .network
-            .listen(process, machine, address)?;
+            .bind(process, machine, address)?;
         Ok(SimListener {
             world: self.world().clone(),
             id,
@@ -130,6 +130,10 @@ pub struct SimListener {
 }
 
 impl SimListener {
+    pub(in crate::io) fn listen(&self) {
+        self.world.lock().network.listen(self.id);
+    }
+
     pub(in crate::io) async fn accept(&self) -> Result<SimSocket> {
         let id = poll_fn(|cx| self.world.lock().network.poll_accept(self.id, cx)).await;
         Ok(SimSocket {
