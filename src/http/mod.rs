@@ -20,5 +20,5 @@ mod tests;
 pub(crate) use client::{DEFAULT_PORT, DEFAULT_URL, GetError, Url, percent_encode};
 pub use request::{Method, Request};
 pub use response::{Response, Status};
-pub(crate) use server::serve_by_peer;
 pub use server::{CONNECTIONS_MAX, HEAD_SIZE_MAX, Handler, REQUEST_TIME_MAX, serve};
+pub(crate) use server::{respond_at_once, serve_by_peer};

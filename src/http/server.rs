@@ -93,6 +93,17 @@ async fn answer(
     writer.finish()
 }
 
+/// Returns the encoded response to the bytes received so far, or `None` if more are needed.
+pub(crate) fn respond_at_once(head: &[u8], page: fn(&Request) -> Response) -> Option<Vec<u8>> {
+    let too_large = (head.len() >= HEAD_SIZE_MAX).then_some(Err(Status::HeadTooLarge));
+    let (is_head, response) = match parse(head).transpose().or(too_large)? {
+        Ok(request) => (request.method == Method::Head, page(&request)),
+        Err(status) => (false, Response::refused(status, refusal(status))),
+    };
+    let [head, body] = response.encode();
+    Some([head, if is_head { Bytes::new() } else { body }].concat())
+}
+
 /// The request, or how its client is refused.
 async fn read_request(
     reader: &mut Reader,

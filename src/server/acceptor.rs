@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::connections::ConnectionCounts;
 use super::descriptor_share::DescriptorShare;
 use super::quotas::QuotaBuckets;
-use crate::io::{Accepted, Listener, Reactor, Semaphore};
+use crate::io::{Accepted, Listener, Reactor, Semaphore, Watchdog};
 use crate::metrics::ShardCounter;
 use crate::shard::{Incoming, Shard};
 use crate::types::{Monotonic, ShardId};
@@ -53,6 +53,7 @@ pub(super) struct Acceptor {
     pub(super) throttled: Semaphore,
     /// What the listeners have in common.
     pub(super) descriptors: Rc<DescriptorShare>,
+    pub(super) watchdog: Option<Watchdog>,
     /// What is not said again until it has ended.
     pub(super) told: Told,
 }
@@ -166,7 +167,13 @@ impl Acceptor {
         }
     }
 
-    fn place(&self, accepted: Accepted) {
+    fn place(&self, mut accepted: Accepted) {
+        if let Some(watchdog) = &self.watchdog {
+            if watchdog.is_disconnecting() {
+                return self.shard.metrics().count_one(ShardCounter::ConnectionsRefused);
+            }
+            watchdog.watch(&mut accepted);
+        }
         // One that is gone already is found out by its shard.
         let Some(peer) = accepted.peer_address() else {
             return;

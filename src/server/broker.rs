@@ -103,7 +103,9 @@ impl Broker {
         };
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report));
         let plan = plan.with_page_cache(memory.page_cache_bytes());
-        let plan = plan.with_authorizer(authorizer);
+        let watchdog = io::Watchdog::start(shard_count)
+            .map_err(|error| StartError::Machine(format!("cannot start a thread: {error}")))?;
+        let plan = plan.with_authorizer(authorizer).with_watchdog(watchdog);
         let snapshot_requests = plan.snapshot_requests();
         let shards = io::start(options, move |reactor| run_shard(reactor, plan.clone()))
             .map_err(|error| StartError::Machine(error.to_string()))?;

@@ -9,18 +9,41 @@ use std::rc::Rc;
 use super::activity::Measurements;
 use super::monitor::Monitor;
 use crate::http::{self, Request, Response, Status};
-use crate::io::{Listener, Notify, Reactor};
+use crate::io::{Listener, Notify, Reactor, Semaphore, Watchdog};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
-#[derive(Default)]
 pub(super) struct Pages {
     monitor: OnceCell<Rc<Monitor>>,
     has_started: Notify,
     measurements: Measurements,
+    /// Requests that wait for the startup leave half of the connections to the probes.
+    early_requests: Semaphore,
+    watchdog: Option<Watchdog>,
+}
+
+/// Responds while a shard is blocked. The process stays alive, because a restart would not help.
+fn blocked_page(request: &Request) -> Response {
+    match request.path.as_str() {
+        "/healthz" => Response::ok(TEXT, "ok\n"),
+        _ => Response::refused(
+            Status::Unavailable,
+            "a shard is blocked; check for a frozen file system or a hung disk",
+        ),
+    }
 }
 
 impl Pages {
+    pub(super) fn new(watchdog: Option<Watchdog>) -> Pages {
+        Pages {
+            monitor: OnceCell::new(),
+            has_started: Notify::new(),
+            measurements: Measurements::default(),
+            early_requests: Semaphore::new(http::CONNECTIONS_MAX / 2),
+            watchdog,
+        }
+    }
+
     pub(super) fn started(&self, monitor: Rc<Monitor>) {
         self.monitor.get_or_init(|| monitor);
         self.has_started.notify_all();
@@ -28,6 +51,9 @@ impl Pages {
 
     /// Serves until dropped.
     pub(super) async fn serve(self: Rc<Self>, reactor: Reactor, listener: Listener) {
+        if let Some(watchdog) = &self.watchdog {
+            watchdog.serve_health(&listener, |head| http::respond_at_once(head, blocked_page));
+        }
         let handler = Rc::new(move |request: Request, query: String, peer| {
             let pages = Rc::clone(&self);
             let response = async move { pages.respond(&request, &query, peer).await };
@@ -47,8 +73,19 @@ impl Pages {
     }
 
     async fn respond(&self, request: &Request, query: &str, peer: Option<SocketAddr>) -> Response {
+        if self
+            .watchdog
+            .as_ref()
+            .is_some_and(Watchdog::has_blocked_shard)
+        {
+            return blocked_page(request);
+        }
+        let permit = self.early_requests.try_acquire(1);
         match request.path.as_str() {
             "/healthz" => Response::ok(TEXT, "ok\n"),
+            _ if permit.is_none() && self.monitor.get().is_none() => {
+                Response::refused(Status::Unavailable, "the node is starting")
+            }
             "/readyz" => {
                 let monitor = self.monitor.get().ok_or("the node is starting");
                 match monitor.and_then(|it| it.shard.check_ready()) {

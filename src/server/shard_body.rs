@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 
-use super::acceptor::{Acceptor, THROTTLED_COUNT_MAX, Told};
+use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told};
 use super::authentication::Gate;
 use super::authorization::Authorizer;
 use super::broker::BrokerInfo;
@@ -26,7 +26,9 @@ use super::request_memory::RequestMemory;
 use super::security::{BrokerSecurity, SecurityLoader};
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
-use crate::io::{Listener, OneshotSender, Reactor, Semaphore, SocketBuffers, StopSignal, oneshot};
+use crate::io::{
+    Listener, OneshotSender, Reactor, Semaphore, SocketBuffers, StopSignal, Watchdog, oneshot,
+};
 use crate::log::{BrokenCleaning, BrokenJournal, Landmarks};
 use crate::metadata::Endpoint;
 use crate::metrics::ShardCounter;
@@ -40,6 +42,9 @@ use crate::types::{Monotonic, ShardId};
 
 /// How long connections may take to send their last answers at a stop.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A broker with a blocked shard disconnects its clients after this time or its session timeout.
+const BLOCKED_TIME_MAX: Duration = Duration::from_secs(10);
 
 type Report = Arc<dyn Fn(Result<BrokerInfo, ShardError>) + Send + Sync>;
 
@@ -59,6 +64,8 @@ pub struct BrokerPlan {
     security: Arc<OnceLock<BrokerSecurity>>,
     /// Set like `security`.
     metrics_address: Arc<OnceLock<Option<SocketAddr>>>,
+    /// A simulation has none.
+    watchdog: Option<Watchdog>,
 }
 
 impl BrokerPlan {
@@ -81,6 +88,7 @@ impl BrokerPlan {
             authorizer: None,
             security: Arc::default(),
             metrics_address: Arc::default(),
+            watchdog: None,
         }
     }
 
@@ -144,6 +152,11 @@ impl BrokerPlan {
         BrokerPlan { authorizer, ..self }
     }
 
+    pub(super) fn with_watchdog(mut self, watchdog: Watchdog) -> BrokerPlan {
+        self.watchdog = Some(watchdog);
+        self
+    }
+
     /// Where other threads ask for metrics.
     pub(super) fn snapshot_requests(&self) -> SnapshotRequests {
         self.snapshot_requests.clone()
@@ -153,6 +166,9 @@ impl BrokerPlan {
 /// Runs one shard until the plan's stop signal is set or the shard fails.
 pub async fn run_shard(reactor: Reactor, plan: BrokerPlan) -> Result<(), ShardError> {
     let shard = Shard::join(&reactor, plan.shards.clone()).await;
+    if let Some(watchdog) = plan.watchdog.clone() {
+        reactor.spawn(watchdog.report(reactor.clone())).detach();
+    }
     if reactor.shard() == ShardId(0) {
         let outcome = run_first_shard(&reactor, &plan, &shard).await;
         shard.end_all().await;
@@ -181,7 +197,7 @@ async fn run_first_shard(
     let listener = listener.inspect_err(failed)?;
     let metrics_address = listener.as_ref().map(Listener::local_address);
     plan.metrics_address.get_or_init(|| metrics_address);
-    let pages = Rc::new(Pages::default());
+    let pages = Rc::new(Pages::new(plan.watchdog.clone()));
     let serving = async {
         let started = start(reactor, plan, shard, (bound, metrics_address), started).await;
         let Started {
@@ -321,6 +337,26 @@ async fn start(
         started,
         profiling: Profiling::default(),
     };
+    Ok(Started {
+        acceptors: acceptors(reactor, plan, shard, bound, overrides),
+        monitor: Rc::new(monitor),
+        info,
+    })
+}
+
+fn acceptors(
+    reactor: &Reactor,
+    plan: &BrokerPlan,
+    shard: &Shard,
+    bound: Vec<Listener>,
+    overrides: IpLimits,
+) -> Vec<Rc<Acceptor>> {
+    // The clients of a single node have nowhere else to go, and their retries could be duplicates.
+    let watchdog = plan.watchdog.clone().filter(|_| shard.is_cluster());
+    if let Some(watchdog) = &watchdog {
+        let patience = plan.config.cluster().session_timeout.min(BLOCKED_TIME_MAX);
+        watchdog.disconnect_after(patience, &bound);
+    }
     let security = plan.security.get().expect("loaded before the logs open");
     let ip_limits = Rc::new(overrides);
     let descriptors = Rc::new(DescriptorShare::default());
@@ -336,14 +372,11 @@ async fn start(
             descriptors: Rc::clone(&descriptors),
             quotas: Arc::clone(&security.quotas),
             throttled: Semaphore::new(THROTTLED_COUNT_MAX),
+            watchdog: watchdog.clone(),
             told: Told::default(),
         })
     });
-    Ok(Started {
-        acceptors: acceptors.collect(),
-        monitor: Rc::new(monitor),
-        info,
-    })
+    acceptors.collect()
 }
 
 fn is_for_brokers(config: &BrokerConfig, index: usize) -> bool {

@@ -2,12 +2,14 @@
 
 use std::io::{Error, ErrorKind, Result};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::Arc;
 
 use nix::poll::PollFlags;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::handle::Handle;
+use super::watchdog::Watched;
 use crate::io::SocketBuffers;
 
 /// Connections that may wait to be accepted. The kernel caps this at `net.core.somaxconn`.
@@ -17,7 +19,7 @@ const LISTEN_BACKLOG: i32 = i32::MAX;
 pub struct UringListener {
     handle: Handle,
     address: SocketAddr,
-    socket: Socket,
+    pub(super) socket: Arc<Socket>,
     /// The ring waits for this. A wait for the socket itself would keep the port bound for a while
     /// after the process was killed.
     epoll: Epoll,
@@ -25,6 +27,8 @@ pub struct UringListener {
 
 /// An accepted connection that no executor knows yet: plain, so that it may cross threads.
 pub struct UringSocket {
+    /// Before `stream`, so that it is dropped first.
+    pub(super) watched: Option<Watched>,
     pub(super) stream: TcpStream,
     pub(super) peer: SocketAddr,
     pub(in crate::io) has_moved: bool,
@@ -66,7 +70,7 @@ impl Handle {
         Ok(UringListener {
             handle: self.clone(),
             address: bound,
-            socket,
+            socket: Arc::new(socket),
             epoll,
         })
     }
@@ -110,6 +114,7 @@ impl UringListener {
             peer: stream.peer_addr()?,
             stream,
             has_moved: false,
+            watched: None,
         })
     }
 

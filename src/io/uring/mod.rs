@@ -16,6 +16,7 @@
 //! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
 //! | `descriptors` | how many there are |
 //! | `listener`, `stream` | connections |
+//! | `watchdog` | health checks and disconnects while a shard is blocked |
 //! | `mesh` | messages between shards |
 //! | `scheduler_clock`, `cpu_profile` | a thread's CPU and run queue time; stack sampling |
 //!
@@ -64,6 +65,7 @@ mod thread_usage;
 mod threads;
 mod timers;
 mod wakes;
+mod watchdog;
 mod workers;
 
 pub(crate) use cpu_profile::CpuProfile;
@@ -85,4 +87,5 @@ pub(crate) use scheduler_clock::SchedulerClock;
 pub use start::{ShardError, Shards, StartError, start};
 pub use stream::{UringCloser, UringReader, UringStream, UringWriter};
 pub(crate) use thread_usage::ThreadUsage;
+pub(crate) use watchdog::Watchdog;
 pub(crate) use workers::set_worker_limit;

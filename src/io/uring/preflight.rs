@@ -103,7 +103,8 @@ pub fn preflight() -> Result<(), PreflightError> {
 /// What else the user or the cgroup runs counts, too, and is not known here.
 pub fn preflight_threads(shard_count: usize, directory_count: usize) -> Result<(), PreflightError> {
     let of_shard = blocking_thread_count(directory_count) + OTHER_THREADS_PER_SHARD;
-    let needed = 1 + (of_shard * shard_count) as u64;
+    // The main thread and the watchdog.
+    let needed = 2 + (of_shard * shard_count) as u64;
     // SAFETY: it only returns a number.
     let user = unsafe { libc::getuid() };
     // The kernel does not hold root to it.

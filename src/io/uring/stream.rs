@@ -20,6 +20,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::handle::Handle;
 use super::listener::UringSocket;
 use super::ring::Operation;
+use super::watchdog::Watched;
 use crate::io::SentBytes;
 
 /// A buffer with less free space than this, and than was asked for, is filled through the shard's
@@ -53,6 +54,8 @@ pub struct UringStream {
 }
 
 struct Connection {
+    /// Before `socket`, so that it is dropped first.
+    watched: Option<Watched>,
     socket: Socket,
     handle: Handle,
     /// Another shard serves the socket through its own descriptor.
@@ -92,12 +95,13 @@ pub struct UringCloser {
 
 impl Handle {
     pub(in crate::io) fn adopt(&self, socket: UringSocket) -> Result<UringStream> {
-        let (peer, socket) = (socket.peer, Socket::from(socket.stream));
+        let stream = UringStream::new(self, socket.stream.into(), socket.peer, socket.watched);
+        let socket = &stream.connection.socket;
         socket.set_tcp_nodelay(true)?;
         socket.set_tcp_notsent_lowat(UNSENT_SIZE_MAX)?;
         // As Kafka does: a peer may vanish without a word.
         socket.set_keepalive(true)?;
-        Ok(UringStream::new(self, socket, peer))
+        Ok(stream)
     }
 
     pub(in crate::io) async fn connect(
@@ -122,14 +126,20 @@ impl Handle {
         };
         futures_lite::future::or(ended, timed_out).await?;
         socket.take_error()?.map_or(Ok(()), Err)?;
-        Ok(UringStream::new(self, socket, address))
+        Ok(UringStream::new(self, socket, address, None))
     }
 }
 
 impl UringStream {
-    fn new(handle: &Handle, socket: Socket, peer: SocketAddr) -> UringStream {
+    fn new(
+        handle: &Handle,
+        socket: Socket,
+        peer: SocketAddr,
+        watched: Option<Watched>,
+    ) -> UringStream {
         UringStream {
             connection: Rc::new(Connection {
+                watched,
                 socket,
                 handle: handle.clone(),
                 is_detached: Cell::new(false),
@@ -307,7 +317,9 @@ impl UringReader {
     pub(in crate::io) fn detach(&mut self, peer: SocketAddr) -> Option<UringSocket> {
         let descriptor = self.connection.socket.try_clone().ok()?;
         self.connection.is_detached.set(true);
+        let watched = self.connection.watched.as_ref();
         Some(UringSocket {
+            watched: watched.map(|it| it.duplicate(&descriptor)),
             stream: descriptor.into(),
             peer,
             has_moved: true,

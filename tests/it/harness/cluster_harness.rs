@@ -267,10 +267,13 @@ impl TestCluster {
         status
     }
 
-    pub(crate) fn signal(&self, id: i32, signal: Signal) {
+    pub(crate) fn pid(&self, id: i32) -> Pid {
         let process = self.nodes[&id].process.as_ref();
-        let pid = process.expect("the node is running").id();
-        kill(Pid::from_raw(pid.cast_signed()), signal).unwrap();
+        Pid::from_raw(process.expect("the node is running").id().cast_signed())
+    }
+
+    pub(crate) fn signal(&self, id: i32, signal: Signal) {
+        kill(self.pid(id), signal).unwrap();
     }
 
     pub(crate) fn kill(&mut self, id: i32) {
