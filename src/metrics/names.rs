@@ -147,6 +147,8 @@ metrics! {
             "Uploads, downloads and other work on the store that failed.";
         RemoteCorruptions, "remote_corruptions", Count,
             "Reads that found an object missing or corrupt.";
+        ShareDeadLettersIncomplete, "share_dead_letter_incomplete_records", Count,
+            "Dead letters without their record's value, which was too large or corrupt.";
     }
 }
 

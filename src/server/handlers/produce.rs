@@ -197,9 +197,16 @@ fn find_topic(
     }
 }
 
-fn check_writable(call: &Call, name: &str) -> Result<(), KafkaErrorCode> {
-    if !call.is_authorized(AclOperation::Write, Resource::Topic(name)) {
-        Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED)
+/// Returns whether another broker writes to a dead-letter topic. Brokers need only CLUSTER_ACTION.
+fn is_dead_letter(call: &Call, name: &str) -> bool {
+    call.header.client_id.as_deref() == Some(crate::shard::REPLICA_CLIENT_ID)
+        && call.node.shard.accepts_dead_letters(name)
+        && call.is_permitted(AclOperation::ClusterAction, Resource::Cluster)
+}
+
+fn check_writable(call: &Call, name: &str) -> Result<(), ErrorCode> {
+    if !is_dead_letter(call, name) && !call.is_authorized(AclOperation::Write, Resource::Topic(name)) {
+        Err(ErrorCode::TopicAuthorizationFailed)
     } else if is_internal_topic(name) {
         Err(KafkaErrorCode::INVALID_TOPIC_EXCEPTION)
     } else {

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::batch::{
-    BatchBuilder, BatchError, BatchOptions, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, Header,
-    Record, RecordIter,
+    BatchBuilder, BatchError, BatchOptions, BatchView, Codec, DECOMPRESSED_SIZE_MAX, Decompressor,
+    Header, Record, RecordIter,
 };
 use crate::share_partition::DeadRange;
 use crate::types::{Offset, PartitionIndex, Timestamp};
@@ -22,6 +22,44 @@ pub(super) struct Context {
     pub(super) now: Timestamp,
     /// The dead-letter topic's `max.message.bytes`. The first record may exceed it.
     pub(super) size_max: usize,
+    /// The dead-letter topic is compacted, so each record needs a key.
+    pub(super) is_compacted: bool,
+}
+
+/// How dead letters are written. All forms but the first have a single record.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Form {
+    Batch,
+    Alone,
+    /// With gzip, which every client can read.
+    Compressed,
+    WithoutValue,
+    WithoutCopy,
+    /// Without a copy, because the source batch is corrupt.
+    Unreadable,
+}
+
+impl Form {
+    /// Returns the form to try if the topic rejects this one.
+    pub(super) fn smaller(self) -> Option<Form> {
+        match self {
+            Form::Batch => Some(Form::Alone),
+            Form::Alone => Some(Form::Compressed),
+            Form::Compressed => Some(Form::WithoutValue),
+            Form::WithoutValue => Some(Form::WithoutCopy),
+            Form::WithoutCopy | Form::Unreadable => None,
+        }
+    }
+
+    /// Returns what the dead letter lacks, and why.
+    pub(super) fn omission(self) -> Option<&'static str> {
+        match self {
+            Form::Batch | Form::Alone | Form::Compressed => None,
+            Form::WithoutValue => Some("value too large"),
+            Form::WithoutCopy => Some("record too large"),
+            Form::Unreadable => Some("record corrupt"),
+        }
+    }
 }
 
 /// The records to copy. An offset below `end_offset` that they lack gets only the headers.
@@ -32,6 +70,7 @@ pub(super) struct Originals {
 
 struct Letters<'a> {
     context: &'a Context,
+    form: Form,
     builder: BatchBuilder,
     /// The offset after that of the last dead letter.
     end_offset: Offset,
@@ -44,10 +83,16 @@ pub(super) fn build(
     context: &Context,
     ranges: &[DeadRange],
     originals: &Originals,
+    form: Form,
 ) -> Result<(Bytes, Offset), BatchError> {
+    let mut options = BatchOptions::default();
+    if form == Form::Compressed {
+        options.compression = Codec::Gzip.into();
+    }
     let mut letters = Letters {
         context,
-        builder: BatchBuilder::new(BatchOptions::default(), 0),
+        form,
+        builder: BatchBuilder::new(options, 0),
         end_offset: 0,
         is_full: false,
     };
@@ -56,7 +101,7 @@ pub(super) fn build(
         .flat_map(|range| range.offsets.clone().map(move |it| (it, range)));
     let mut due = due.take_while(|it| it.0 < originals.end_offset).peekable();
     let (mut rest, mut decompressor) = (&originals.batches[..], Decompressor::new());
-    while !rest.is_empty() && !letters.is_full {
+    while form < Form::WithoutCopy && !rest.is_empty() && !letters.is_full {
         let batch = BatchView::parse(rest)?;
         rest = &rest[batch.bytes().len()..];
         if due
@@ -74,6 +119,9 @@ pub(super) fn build(
                 && let Some((offset, range)) = due.next_if(|it| it.0 <= record.offset)
             {
                 letters.add(offset, range, (offset == record.offset).then_some(&record));
+            }
+            if letters.is_full {
+                break;
             }
         }
     }
@@ -109,6 +157,10 @@ impl Letters<'_> {
             key: key.as_bytes(),
             value: Some(value.as_bytes()),
         }));
+        headers.extend(self.form.omission().map(|reason| Header {
+            key: b"__dlq.errors.omitted",
+            value: Some(reason.as_bytes()),
+        }));
         if let Some(record) = original {
             // A producer must not be able to forge the context.
             for header in record
@@ -118,12 +170,26 @@ impl Letters<'_> {
                 headers.push(header);
             }
         }
-        let (key, value) = original.map_or((None, None), |it| (it.key, it.value));
+        let copied = original.filter(|_| self.form < Form::WithoutValue);
+        let (mut key, mut value) = (
+            original.and_then(|it| it.key),
+            copied.and_then(|it| it.value),
+        );
+        let source;
+        if context.is_compacted {
+            source = format!("{}-{}@{offset}", context.topic, context.partition);
+            key = key.or(Some(source.as_bytes()));
+            if copied.is_none() {
+                // A null value would be a tombstone.
+                value = Some(&[]);
+            }
+        }
         let size = self.builder.size_with(context.now, key, value, &headers);
         self.is_full = size > context.size_max.min(BATCH_SIZE_MAX) && !self.builder.is_empty();
         if !self.is_full {
             self.builder.append(context.now, key, value, &headers);
             self.end_offset = offset + 1;
+            self.is_full = self.form != Form::Batch;
         }
     }
 }

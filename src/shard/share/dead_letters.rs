@@ -2,23 +2,27 @@
 //!
 //! **Invariant:** while the group has a dead-letter topic, a record is archived only after that
 //! topic has acknowledged it with `acks=all`. A failure in between repeats the dead letter.
+//!
+//! Only a fault of the whole topic holds up the queue. A record that is too large or corrupt gets a
+//! smaller [`Form`] of dead letter.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::dead_letter_batch::{Context, Originals, build};
+use super::dead_letter_batch::{Context, Form, Originals, build};
 use super::registry::{Hosted, HostedState, lead};
 use super::scrape::REFRESH_AGE;
 use super::{persist, read};
-use crate::batch::{Decompressor, ValidatedBatch, validate_produce};
+use crate::batch::{Decompressor, ProduceLimits, ValidatedBatch, validate_within};
 use crate::client::Connection;
 use crate::config::DeadLetterTopic;
 use crate::controller::{CreateTopics, NewTopic};
 use crate::io::{Reactor, Semaphore};
 use crate::log::ReadRequest;
-use crate::metrics::StageClock;
+use crate::metrics::{ExtraCounter, StageClock};
 use crate::protocol::messages::ProduceRequest;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::to_uuid;
@@ -29,7 +33,7 @@ use crate::shard::hanging_disk::HANGS_AFTER;
 use crate::shard::message::ProduceItem;
 use crate::shard::transactions::links::{LinkCall, Links};
 use crate::share_partition::DeadRange;
-use crate::types::{Monotonic, Offset, TopicIdPartition, error_name};
+use crate::types::{ErrorCode, Monotonic, Offset, TopicIdPartition, error_name};
 
 /// The batches that a shard builds or writes at a time.
 const WRITES_MAX: usize = 8;
@@ -39,6 +43,9 @@ const RANGES_MAX: usize = 1000;
 
 /// Bytes that are read for one batch. The first source batch may exceed it.
 const READ_SIZE: usize = 256 << 10;
+
+/// More than the bytes of a Produce request beside its batch.
+const REQUEST_OVERHEAD: usize = 256;
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -82,6 +89,7 @@ pub(super) struct WriterState {
     is_running: bool,
     retry_at: Monotonic,
     warn_at: Monotonic,
+    warn_of_omission_at: Monotonic,
 }
 
 /// Returns the records to write next, if there are any and no pause applies.
@@ -163,40 +171,116 @@ async fn write(
     let (core, source) = (&shard.core, hosted.key.partition);
     let _permit = core.shares.dead_letters.writes.acquire(1).await;
     let view = find_or_create(shard, &topic.name).await?;
-    let first_offset = ranges[0].offsets.start;
+    let offset = ranges[0].offsets.start;
     let originals = if topic.copies_records {
-        read_originals(core, source, first_offset).await?
+        read_originals(core, source, offset).await?
     } else {
-        no_originals(Offset::MAX)
+        Some(no_originals(Offset::MAX))
     };
-    let limits = view.produce_limits(PRODUCE_VERSION, core.reactor.wall_clock());
+    let mut form = originals.as_ref().map_or(Form::Unreadable, |_| Form::Batch);
+    let mut limits = view.produce_limits(PRODUCE_VERSION, core.reactor.wall_clock());
+    // Another broker would close the connection of a larger request.
+    let request_size_max = core
+        .config
+        .socket_request_max_bytes
+        .saturating_sub(REQUEST_OVERHEAD);
+    limits.max_message_bytes = limits.max_message_bytes.min(request_size_max);
     let name = shard.with_topic_name(source.topic_id, str::to_owned);
-    let context = Context {
-        group_id: hosted.key.group_id.as_str().to_owned(),
-        topic: name.ok_or("the source topic has been deleted")?,
-        partition: source.partition,
-        now: limits.now,
-        size_max: limits.max_message_bytes,
-    };
+    let job = Arc::new(Job {
+        context: Context {
+            group_id: hosted.key.group_id.as_str().to_owned(),
+            topic: name.ok_or("the source topic has been deleted")?,
+            partition: source.partition,
+            now: limits.now,
+            size_max: limits.max_message_bytes,
+            is_compacted: limits.is_compacted,
+        },
+        ranges,
+        originals: originals.unwrap_or_else(|| no_originals(Offset::MAX)),
+        limits,
+        record_size_max: shard.decompressed_record_size_max(view.topic_id),
+        target: TopicIdPartition {
+            topic_id: view.topic_id,
+            partition: source.partition % view.partition_count.max(1),
+        },
+    });
+    loop {
+        form = match write_as(shard, Arc::clone(&job), form).await {
+            Ok(end_offset) => {
+                if let Some(omission) = form.omission() {
+                    report_omission(core, hosted, offset, omission);
+                }
+                return Ok(end_offset);
+            }
+            // The corrupt batch may be that of a later record.
+            Err(Failure::Corrupt) if form == Form::Batch => Form::Alone,
+            Err(Failure::Corrupt) => Form::Unreadable,
+            Err(Failure::Rejected(reason)) => form.smaller().ok_or_else(|| {
+                format!("it rejects even the context headers ({reason}); raise max.message.bytes")
+            })?,
+            Err(Failure::Unavailable(reason)) => return Err(reason),
+        };
+    }
+}
+
+/// The input of one batch of dead letters.
+struct Job {
+    context: Context,
+    ranges: Vec<DeadRange>,
+    originals: Originals,
+    limits: ProduceLimits,
+    /// The dead-letter topic's `max.decompressed.message.bytes`.
+    record_size_max: usize,
+    target: TopicIdPartition,
+}
+
+enum Failure {
+    /// A source batch cannot be decoded.
+    Corrupt,
+    /// The topic will never accept this batch.
+    Rejected(String),
+    /// The topic accepts no batch now.
+    Unavailable(String),
+}
+
+async fn write_as(shard: &Shard, job: Arc<Job>, form: Form) -> Result<Offset, Failure> {
+    let (core, partition) = (&shard.core, job.target);
     let building = core.shares.dead_letters.building.acquire(1).await;
     let built = core.reactor.beside(move || {
-        let (records, end_offset) = build(&context, &ranges, &originals)
-            .map_err(|error| format!("cannot copy from offset {first_offset}: {error}"))?;
-        let batch = validate_produce(&records, &limits, &mut Decompressor::new());
-        let advice = "check its max.message.bytes and cleanup.policy";
-        let batch = batch.map_err(|error| format!("the topic rejects them: {error}; {advice}"))?;
-        Ok::<_, String>((records, batch, end_offset))
+        let built = build(&job.context, &job.ranges, &job.originals, form);
+        let (records, end_offset) = built.map_err(|_| Failure::Corrupt)?;
+        let size_max = || job.record_size_max;
+        let batch = validate_within(&records, &job.limits, &size_max, &mut Decompressor::new());
+        let batch = batch.map_err(|error| Failure::Rejected(error.to_string()))?;
+        Ok((records, batch, end_offset))
     });
     let (records, batch, end_offset) = built.await?;
     drop(building);
-    let partition = TopicIdPartition {
-        topic_id: view.topic_id,
-        partition: source.partition % view.partition_count.max(1),
-    };
-    match produce(shard, ProduceCall { partition, records }, batch).await? {
-        0 => Ok(end_offset),
-        code => Err(format!("its leader returned {}", error_name(code))),
+    let produced = produce(shard, ProduceCall { partition, records }, batch).await;
+    let code = produced.map_err(Failure::Unavailable)?;
+    let reason = || format!("its leader returned {}", error_name(code));
+    match ErrorCode::from_code(code) {
+        ErrorCode::None => Ok(end_offset),
+        // The leader's static defaults may be lower than this broker's.
+        ErrorCode::MessageTooLarge => Err(Failure::Rejected(reason())),
+        ErrorCode::InvalidRecord if form == Form::Compressed => Err(Failure::Rejected(reason())),
+        _ => Err(Failure::Unavailable(reason())),
     }
+}
+
+fn report_omission(core: &Core, hosted: &Hosted, offset: Offset, reason: &str) {
+    core.metrics
+        .add_extra(ExtraCounter::ShareDeadLettersIncomplete, 1);
+    let now = core.reactor.now();
+    hosted.with(|state| {
+        let warn_at = &mut state.dead_letter_writer.warn_of_omission_at;
+        if now >= *warn_at {
+            *warn_at = now + WARNING_INTERVAL;
+            tracing::warn!(share_partition = ?hosted.key.to_string(), offset, reason,
+                "wrote a dead letter without its record's value; look for the record in the source \
+                 topic, and check the dead-letter topic's max.message.bytes");
+        }
+    });
 }
 
 /// Returns the topic if the operator allows dead letters in it. No ACL applies to the write itself.
@@ -230,11 +314,20 @@ async fn find_or_create(shard: &Shard, name: &str) -> Result<TopicView, String> 
     }
     let missing = || format!("it does not exist; create it with {TOPIC_SWITCH}=true");
     let view = shard.topic_by_name(name).ok_or_else(missing)?;
-    let settings = shard.core.topic_config(view.topic_id);
-    if !settings.is_some_and(|it| it.accepts_dead_letters) {
+    if !shard.accepts_dead_letters(name) {
         return Err(format!("set {TOPIC_SWITCH}=true on it"));
     }
     Ok(view)
+}
+
+impl Shard {
+    /// Returns whether a topic exists and is enabled for dead letters.
+    pub(crate) fn accepts_dead_letters(&self, name: &str) -> bool {
+        let settings = self
+            .topic_by_name(name)
+            .and_then(|it| self.core.topic_config(it.topic_id));
+        settings.is_some_and(|it| it.accepts_dead_letters)
+    }
 }
 
 fn no_originals(end_offset: Offset) -> Originals {
@@ -244,17 +337,17 @@ fn no_originals(end_offset: Offset) -> Originals {
     }
 }
 
-/// Returns originals that end after `offset`.
+/// Returns originals that end after `offset`, or `None` if its batch is corrupt.
 async fn read_originals(
     core: &Rc<Core>,
     source: TopicIdPartition,
     offset: Offset,
-) -> Result<Originals, String> {
+) -> Result<Option<Originals>, String> {
     let (replica, _) = lead(core, source).map_err(|error| error.to_string())?;
     let log = replica.log();
     let log_start_offset = replica.known_start();
     if offset < log_start_offset {
-        return Ok(no_originals(log_start_offset));
+        return Ok(Some(no_originals(log_start_offset)));
     }
     let request = ReadRequest {
         offset,
@@ -266,10 +359,11 @@ async fn read_originals(
         return Err(unreadable());
     }
     match read::read(core, source, log, request, false).await {
-        Ok(Some(found)) if found.next_offset > offset => Ok(Originals {
+        Ok(Some(found)) if found.next_offset > offset => Ok(Some(Originals {
             batches: found.pieces[0].clone(),
             end_offset: found.next_offset,
-        }),
+        })),
+        Err(ErrorCode::CorruptMessage) => Ok(None),
         Err(error) => Err(format!("cannot read offset {offset}: {error}")),
         _ => Err(unreadable()),
     }

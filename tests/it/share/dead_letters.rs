@@ -1,24 +1,30 @@
 //! Dead-letter topics of share groups: their records, their guards, and failures on the way.
 
-use ringlog::batch::{BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, Header, RecordIter};
+use kafka_protocol::messages::CreateAclsRequest;
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use ringlog::batch::{
+    BatchBuilder, BatchIter, BatchOptions, Codec, CrcCheck, Decompressor, Header, RecordIter,
+};
+use ringlog::types::ErrorCode;
 
 use crate::broker::TestBroker;
-use crate::cluster::replication::{NO_TIMEOUTS, with_own_controller};
-use crate::cluster_harness::wait_for;
-use crate::config::apis::{TOPIC, set};
+use crate::cluster_harness::{Roles, TestCluster, wait_for};
+use crate::configs::{TOPIC, set};
+use crate::corruption::flip;
 use crate::latest::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic,
 };
-use crate::records::{compressed, now};
-use crate::share::failover::create_queue;
+use crate::records::{batch, compressed, now};
+use crate::replication::{NO_TIMEOUTS, with_own_controller};
+use crate::share_failover::create_queue;
 use crate::share_worker::{
     ACCEPT, GAP, GROUP_RESOURCE, NOTHING, REJECT, RELEASE, SETTINGS, Worker, figures, fill,
     group_id, start,
 };
 use crate::topics::{
-    FetchOptions, Topic, create, delete_records_in, end_offset, fetch_in, produce, topic_name,
-    values,
+    FetchOptions, Topic, create, delete_records_in, end_offset, fetch_in, produce, produce_in,
+    text, topic_name, values,
 };
 use crate::wire::Wire;
 
@@ -59,7 +65,8 @@ fn letters(wire: &mut Wire, topic: &Topic) -> Vec<String> {
         .unwrap();
     let mut lines = Vec::new();
     for batch in BatchIter::new(&records, CrcCheck::Verify) {
-        for record in RecordIter::new(batch.header(), batch.payload()).map(Result::unwrap) {
+        let payload = Decompressor::new().records(&batch, 1 << 20).unwrap();
+        for record in RecordIter::new(batch.header(), &payload).map(Result::unwrap) {
             let mut fields = vec![text(record.key), text(record.value)];
             for header in record.headers {
                 fields.push(format!("{}={}", text(Some(header.key)), text(header.value)));
@@ -202,4 +209,127 @@ fn a_new_leader_writes_the_dead_letters_of_a_killed_one_to_another_broker() {
         letters(wire, &dead),
         [1, 2, 3].map(|it| format!("- x {}", rejected(it)))
     );
+}
+
+/// Returns text that gzip cannot fit into 1,000 bytes.
+fn noise() -> String {
+    let mut random = fastrand::Rng::with_seed(1);
+    (0..3000).map(|_| random.alphanumeric()).collect()
+}
+
+#[test]
+fn a_large_record_is_compressed_or_loses_its_value_and_then_its_key() {
+    let (broker, mut wire, topic) = start(&[], &[]);
+    let (size, decompressed) = (
+        ("max.message.bytes", "1000"),
+        ("max.decompressed.message.bytes", "4000"),
+    );
+    let dead = create(&mut wire, "dlq.t", 1, &[ENABLED, size, decompressed]);
+    copy_to(&mut wire, "dlq.t");
+    let (long, longer, noise) = ("x".repeat(2000), "x".repeat(5000), noise());
+    let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
+    for (key, value) in [
+        ("a", "1"),
+        ("b", &long),
+        ("c", &longer),
+        ("d", &noise),
+        (&noise, "2"),
+        ("f", "3"),
+    ] {
+        builder.append(now(), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
+    }
+    produce(&mut wire, &topic, 0, &builder.close());
+    reject_all(&broker, &topic, 5);
+    wait_for_progress(&mut wire, (6, 0));
+    let expected = [
+        format!("a 1 {}", rejected(0)),
+        format!("b {long} {}", rejected(1)),
+        format!("c - {} .omitted=value too large", rejected(2)),
+        format!("d - {} .omitted=value too large", rejected(3)),
+        format!("- - {} .omitted=record too large", rejected(4)),
+        format!("f 3 {}", rejected(5)),
+    ];
+    assert_eq!(letters(&mut wire, &dead), expected);
+    let metrics = crate::metrics::get(broker.info().metrics_address.unwrap(), "/metrics");
+    let counts = metrics
+        .lines()
+        .filter(|it| it.starts_with("ringlog_share_dead_letter_incomplete"));
+    let counts = counts.map(|it| it.rsplit(' ').next().unwrap().parse::<u64>().unwrap());
+    assert_eq!(counts.sum::<u64>(), 3);
+}
+
+#[test]
+fn a_compacted_topic_gets_a_key_for_each_record_and_no_tombstone() {
+    let (broker, mut wire, topic) = start(&[], &[]);
+    let configs = [
+        ENABLED,
+        ("cleanup.policy", "compact"),
+        ("max.message.bytes", "1000"),
+    ];
+    let dead = create(&mut wire, "dlq.t", 1, &configs);
+    copy_to(&mut wire, "dlq.t");
+    produce(&mut wire, &topic, 0, &batch(&["a", &noise()]));
+    reject_all(&broker, &topic, 1);
+    wait_for_progress(&mut wire, (2, 0));
+    let expected = [
+        format!("t-0@0 a {}", rejected(0)),
+        format!("t-0@1  {} .omitted=value too large", rejected(1)),
+    ];
+    assert_eq!(letters(&mut wire, &dead), expected);
+}
+
+#[test]
+fn only_the_records_of_a_corrupt_batch_lose_their_copies() {
+    let (mut broker, mut wire, topic) = start(&[], &[]);
+    copy_to(&mut wire, "dlq.t");
+    fill(&mut wire, &topic, 0..6, 2);
+    reject_all(&broker, &topic, 5);
+    broker.stop();
+    let segment = broker.directory().join("t-0/00000000000000000000.log");
+    flip(&segment, 2 * batch(&["0", "1"]).len() as u64 - 2);
+    broker.start_again(&SETTINGS);
+    let wire = &mut broker.connect();
+    wait_for_progress(wire, (0, 6));
+    let dead = create(wire, "dlq.t", 1, &[ENABLED]);
+    assert_eq!(
+        Worker::new(broker.connect(), "b", &topic).take_now(),
+        NOTHING
+    );
+    wait_for_progress(wire, (6, 0));
+    assert_eq!(values(wire, &dead, 0), ["0", "1", "", "", "4", "5"]);
+    assert!(letters(wire, &dead)[3].ends_with(".omitted=record corrupt"));
+}
+
+#[test]
+fn another_broker_applies_its_own_size_limit_and_needs_no_write_permission() {
+    let acls = [
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ];
+    let nodes = [(1, Roles::Combined), (2, Roles::Broker)];
+    let mut cluster = TestCluster::new(&nodes, &[&SETTINGS[..], &NO_TIMEOUTS, &acls].concat());
+    cluster.configure(2, "message.max.bytes=1000");
+    cluster.format_and_start(&[1, 2]);
+    let wire = &mut cluster.connect(2);
+    copy_to(wire, "dlq.t");
+    let topic = create_queue(&cluster, &[1], &[]);
+    let dead = cluster.create_topic("dlq.t", &[&[2]], &[ENABLED]);
+    // Allowing READ denies all other operations.
+    let read = AclCreation::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("dlq.t"))
+        .with_principal(text("User:*"))
+        .with_host(text("*"))
+        .with_operation(3)
+        .with_permission_type(3);
+    wire.call(3, &CreateAclsRequest::default().with_creations(vec![read]));
+    let denied = produce_in(wire, 13, 1, &dead, 0, &batch(&["x"])).error_code;
+    assert_eq!(denied, ErrorCode::TopicAuthorizationFailed.code());
+    cluster.produce(&topic, 0, &batch(&[noise()]));
+    let mut worker = Worker::new(cluster.connect(1), "a", &topic);
+    assert_eq!(worker.take(100), [(0, 10, 1)]);
+    worker.acknowledge(0, 8, ACCEPT);
+    worker.acknowledge(9, 10, REJECT);
+    wait_for_progress(wire, (11, 0));
+    assert_eq!(values(wire, &dead, 0), ["x", ""]);
 }

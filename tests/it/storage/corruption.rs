@@ -54,7 +54,7 @@ fn first_segment(directory: &Path, partition: &str) -> PathBuf {
 }
 
 /// Flips a bit of the byte at `position`; twice is not at all.
-fn flip(path: &Path, position: u64) {
+pub(crate) fn flip(path: &Path, position: u64) {
     let file = OpenOptions::new().read(true).write(true).open(path);
     let file = file.expect("the segment is there");
     let mut byte = [0];
