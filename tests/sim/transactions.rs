@@ -80,6 +80,8 @@ fn a_share_group_finishes_every_record_once() {
         PRUNED,
         "queue: record delivered again",
         "queue: acceptance or rejection confirmed",
+        "queue: dead letter with its record",
+        "queue: dead letter without a value that was too large",
         "queue: every committed record processed",
     ] {
         let has_occurred = tally.iter().any(|it| it.0 == event && it.1 > 0);

@@ -254,7 +254,7 @@ impl Plan {
             is_power_safe: transactions.is_internal_power_safe,
             ..self.offsets_topic().clone()
         };
-        let topics = transactions.topics.iter().map(|topic| TopicPlan {
+        let topics = transactions.all_topics().map(|topic| TopicPlan {
             name: topic.name,
             cleanup: match topic.policy {
                 Policy::Keep => Cleanup::Never,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::history::Verdict;
+use super::history::{RecordId, Verdict};
 use super::world::Partition;
 use crate::sim::Invariant;
 use crate::types::Offset;
@@ -20,6 +20,11 @@ struct Delivery {
     is_processed: bool,
     /// The number of confirmations before the one that finished this record.
     confirmed_at: Option<u64>,
+    /// Whether a broker has confirmed its acceptance, and its rejection.
+    is_accepted: bool,
+    is_rejected: bool,
+    id: Option<RecordId>,
+    has_dead_letter: bool,
 }
 
 #[derive(Default)]
@@ -61,10 +66,54 @@ impl Deliveries {
     }
 
     /// Notes that a broker has confirmed the acceptance or rejection of a record.
-    pub(super) fn confirmed(&mut self, record: (Partition, Offset)) {
+    pub(super) fn confirmed(&mut self, record: (Partition, Offset), is_rejected: bool) {
         let delivery = self.records.entry(record).or_default();
         delivery.confirmed_at.get_or_insert(self.confirmation_count);
+        delivery.is_accepted |= !is_rejected;
+        delivery.is_rejected |= is_rejected;
         self.confirmation_count += 1;
+    }
+
+    /// Records which record a worker received at an offset.
+    pub(super) fn identify(&mut self, record: (Partition, Offset), id: RecordId) {
+        self.records.entry(record).or_default().id = Some(id);
+    }
+
+    /// Checks a dead letter, which has a copy of record `copied`.
+    pub(super) fn dead_lettered(
+        &mut self,
+        record: (Partition, Offset),
+        copied: Option<RecordId>,
+    ) -> Verdict {
+        let delivery = self.records.entry(record).or_default();
+        delivery.has_dead_letter = true;
+        if delivery.is_accepted {
+            return Err(
+                Invariant::Once.broken(format!("{record:?} is accepted and has a dead letter"))
+            );
+        }
+        if copied
+            .zip(delivery.id)
+            .is_some_and(|(copied, id)| copied != id)
+        {
+            return Err(
+                Invariant::Sent.broken(format!("the dead letter of {record:?} has another value"))
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the records that were rejected, or delivered for the last time and never processed,
+    /// and whose dead letter has not been read.
+    pub(super) fn without_dead_letter(&self) -> impl Iterator<Item = (Partition, Offset)> {
+        let is_dead = |it: &Delivery| {
+            it.is_rejected || (it.count_max == DELIVERY_COUNT_MAX && !it.is_processed)
+        };
+        let missing = self
+            .records
+            .iter()
+            .filter(move |(_, it)| is_dead(it) && !it.has_dead_letter);
+        missing.map(|(record, _)| *record)
     }
 
     /// Returns whether the broker must still deliver a record.
@@ -84,11 +133,24 @@ mod tests {
     fn only_a_fetch_sent_after_the_confirmation_must_not_return_the_record() {
         let mut deliveries = Deliveries::default();
         let before = deliveries.now();
-        deliveries.confirmed(RECORD);
+        deliveries.confirmed(RECORD, false);
         assert_eq!(deliveries.delivered(RECORD, 2, before), Ok(()));
         let after = deliveries.now();
         let violation = deliveries.delivered(RECORD, 2, after).unwrap_err();
         assert_eq!(violation.invariant, Invariant::Once);
+    }
+
+    #[test]
+    fn a_rejected_record_needs_its_own_dead_letter_and_an_accepted_one_has_none() {
+        let (mut deliveries, accepted) = (Deliveries::default(), (RECORD.0, 8));
+        deliveries.identify(RECORD, 1);
+        deliveries.confirmed(RECORD, true);
+        deliveries.confirmed(accepted, false);
+        assert!(deliveries.without_dead_letter().eq([RECORD]));
+        assert_eq!(deliveries.dead_lettered(RECORD, Some(1)), Ok(()));
+        assert_eq!(deliveries.without_dead_letter().count(), 0);
+        assert!(deliveries.dead_lettered(RECORD, Some(2)).is_err());
+        assert!(deliveries.dead_lettered(accepted, None).is_err());
     }
 
     #[test]

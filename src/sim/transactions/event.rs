@@ -29,6 +29,8 @@ events! {
     Finished, "queue: acceptance or rejection confirmed";
     AcknowledgementFailed, "queue: acknowledgement failed";
     WorkerRestarted, "queue: worker restarted";
+    DeadLetterCopy, "queue: dead letter with its record";
+    DeadLetterOmission, "queue: dead letter without a value that was too large";
     QueueDrained, "queue: every committed record processed";
     LossPermitted, "transaction: partition that may lose records";
 }

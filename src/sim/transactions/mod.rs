@@ -11,6 +11,7 @@
 //! | `reader` | `read_committed` fetches and OffsetFetch |
 //! | `history` | The checker: every observation must agree about a transaction's outcome |
 //! | `worker`, `deliveries` | A share group that consumes the same topics, and its checker |
+//! | `dead_letters` | Reads and checks that group's dead-letter topic |
 //! | `inspection` | The conditions that must hold after the faults |
 //!
 //! # Non-obvious
@@ -18,6 +19,7 @@
 //!   end the next one (KAFKA-17754). A producer that may have such a request in flight therefore
 //!   bumps its epoch before its next transaction. With `transaction.version=2` it does not.
 
+mod dead_letters;
 mod deliveries;
 mod event;
 mod history;

@@ -11,6 +11,7 @@ pub(super) const ID_COUNT: usize = 3;
 pub(super) const GROUP_COUNT: usize = 2;
 
 pub(super) const SHARE_GROUP: &str = "workers";
+pub(super) const DEAD_LETTER_TOPIC: &str = "dlq.workers";
 
 /// The lowest `retention.ms` of a topic.
 const RETENTION_MS_MIN: u64 = 200;
@@ -36,7 +37,9 @@ pub(in crate::sim) struct Topic {
 
 #[derive(Clone, Debug)]
 pub(in crate::sim) struct TransactionPlan {
+    /// The topics that producers write.
     pub(in crate::sim) topics: Vec<Topic>,
+    pub(super) dead_letter_topic: Option<Topic>,
     /// The number of partitions of each internal topic.
     pub(in crate::sim) internal_partition_count: i32,
     pub(in crate::sim) is_internal_power_safe: bool,
@@ -77,6 +80,7 @@ impl TransactionPlan {
         }
         TransactionPlan {
             topics,
+            dead_letter_topic: dead_letter_topic(seed),
             internal_partition_count: random.between(1, 2) as i32,
             is_internal_power_safe: random.below(8) > 0,
             has_rival: [false, random.coin(), true],
@@ -124,8 +128,36 @@ impl TransactionPlan {
 
     /// Returns `None` for an internal topic.
     pub(in crate::sim) fn topic(&self, name: &str) -> Option<&Topic> {
-        self.topics.iter().find(|topic| topic.name == name)
+        self.all_topics().find(|topic| topic.name == name)
     }
+
+    /// Returns the topics that the clients create.
+    pub(in crate::sim) fn all_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.topics.iter().chain(&self.dead_letter_topic)
+    }
+}
+
+/// Two of three share groups have a dead-letter topic. Large values must be omitted or compressed.
+fn dead_letter_topic(seed: u64) -> Option<Topic> {
+    let (size_max, compression) = match seed % 12 {
+        3 => ("340", "uncompressed"),
+        7 => ("450", "producer"),
+        _ => return None,
+    };
+    let configs = [
+        ("errors.deadletterqueue.group.enable", "true"),
+        ("flush.before.ack", "true"),
+        ("max.message.bytes", size_max),
+        ("compression.type", compression),
+    ];
+    Some(Topic {
+        name: DEAD_LETTER_TOPIC,
+        policy: Policy::Keep,
+        partition_count: 1,
+        is_power_safe: true,
+        local_retention: None,
+        configs: configs.map(|(key, value)| (key, value.to_owned())).into(),
+    })
 }
 
 /// Short locks and sessions, and frequent snapshots and pruning.

@@ -15,11 +15,12 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
+use super::dead_letters::DeadLetters;
 use super::deliveries::DELIVERY_COUNT_MAX;
 use super::event::Event;
 use super::history::RecordId;
 use super::link::{Link, Target};
-use super::plan::{Policy, SHARE_GROUP};
+use super::plan::{DEAD_LETTER_TOPIC, Policy, SHARE_GROUP};
 use super::reader::identify;
 use super::world::Partition;
 use crate::batch::{BatchIter, CrcCheck, RecordIter};
@@ -63,22 +64,27 @@ pub(super) struct Worker {
     topics: BTreeMap<Uuid, &'static str>,
     assignment: Vec<Partition>,
     sessions: BTreeMap<NodeId, Session>,
+    dead_letters: DeadLetters,
 }
 
 /// Sets the group's options. A broker that knows a topic created afterwards also knows them.
 pub(super) async fn configure(mut link: Link) {
-    let options = [
+    let mut options = vec![
         ("share.auto.offset.reset", "earliest"),
         ("share.isolation.level", "read_committed"),
     ];
-    let configs = options.map(|(key, value)| {
+    if let Some(topic) = &link.world.plan.dead_letter_topic {
+        options.push(("errors.deadletterqueue.topic.name", topic.name));
+        options.push(("errors.deadletterqueue.copy.record.enable", "true"));
+    }
+    let configs = options.into_iter().map(|(key, value)| {
         let config = AlterableConfig::default().with_name(text(key));
         config.with_value(Some(text(value)))
     });
     let resource = AlterConfigsResource::default()
         .with_resource_type(GROUP_RESOURCE)
         .with_resource_name(text(SHARE_GROUP))
-        .with_configs(configs.into());
+        .with_configs(configs.collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     loop {
         let response = link.call(link.any_broker(), 1, &request).await;
@@ -128,6 +134,7 @@ impl Worker {
             topics: BTreeMap::new(),
             assignment: Vec::new(),
             sessions: BTreeMap::new(),
+            dead_letters: DeadLetters::default(),
         }
     }
 
@@ -159,6 +166,12 @@ impl Worker {
             return Err(format!(
                 "the share group lacks offset {offset} of {partition:?}"
             ));
+        }
+        if let Err(reason) = self.dead_letters.inspect(&mut self.link).await {
+            // A new leader resumes the dead letters with the group's next fetch.
+            self.poll().await;
+            self.acknowledge(false).await;
+            return Err(reason);
         }
         if has_records {
             world.count(Event::QueueDrained);
@@ -192,7 +205,7 @@ impl Worker {
             let response = self.link.call(self.link.any_broker(), 12, &request).await?;
             let known = response.topics.iter().filter_map(|topic| {
                 let planned = world.plan.topic(topic.name.as_ref()?.as_str())?;
-                Some((topic.topic_id, planned.name))
+                (planned.name != DEAD_LETTER_TOPIC).then_some((topic.topic_id, planned.name))
             });
             self.topics.extend(known);
         }
@@ -327,6 +340,7 @@ impl Worker {
                 {
                     world.fail(violation);
                 }
+                deliveries.identify((partition, offset), id);
                 world.count(match count {
                     1 => Event::Delivered,
                     DELIVERY_COUNT_MAX => Event::LastDelivery,
@@ -406,7 +420,10 @@ impl Worker {
         ));
         for offset in finishing(types) {
             world.count(Event::Finished);
-            world.deliveries.borrow_mut().confirmed((partition, offset));
+            world
+                .deliveries
+                .borrow_mut()
+                .confirmed((partition, offset), types[&offset] == REJECT);
         }
     }
 

@@ -21,7 +21,7 @@ pub(in crate::sim) async fn run_workload(reactor: Reactor, world: Rc<World>) {
     if world.plan.has_share_group() {
         worker::configure(link()).await;
     }
-    for topic in &world.plan.topics {
+    for topic in world.plan.all_topics() {
         create_topic(link(), topic).await;
     }
     let mut tasks = vec![reactor.spawn(producer::run_plain(link()))];
