@@ -1,5 +1,7 @@
 //! Producers that have pipelined requests in flight while a partition's leader moves.
 
+use std::collections::VecDeque;
+
 use kafka_protocol::messages::{DescribeLogDirsRequest, ProduceRequest};
 use nix::sys::signal::Signal;
 use ringlog::types::ErrorCode;
@@ -133,4 +135,25 @@ fn only_the_batches_that_the_new_leader_has_are_acknowledged() {
     let pipelines = [copied].into_iter().chain(later);
     let acknowledged: Vec<_> = pipelines.flat_map(Pipeline::acknowledged).collect();
     assert_eq!(acknowledged, Vec::from_iter(0..end));
+}
+
+#[test]
+fn a_sole_replica_that_stops_stores_no_batch_whose_request_it_fails() {
+    let mut cluster = TestCluster::start(1, &NO_TIMEOUTS);
+    let topic = cluster.create_topic("t", &[&[1]], &[]);
+    let request = produce_request(13, ACKS_ALL, &topic, 0, Some(batch(&["x"])));
+    let mut wire = cluster.connect(1);
+    let mut sent: VecDeque<_> = (0..100).map(|_| wire.send(13, &request)).collect();
+    let acknowledged = (0..1_000_000).take_while(|count| {
+        if *count == 100 {
+            cluster.signal(1, Signal::SIGTERM);
+        }
+        sent.push_back(wire.send(13, &request));
+        let response = wire.try_receive(sent.pop_front().unwrap());
+        response.is_some_and(|it| it.responses[0].partition_responses[0].error_code == 0)
+    });
+    let count = acknowledged.count() as i64;
+    assert!(cluster.wait_for_exit(1).success());
+    cluster.start_nodes(&[1]);
+    assert_eq!(end_offset(&mut cluster.leader(&topic, 0), &topic, 0), count);
 }

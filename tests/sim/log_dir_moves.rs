@@ -228,3 +228,41 @@ fn a_failed_rename_or_flush_during_a_move_loses_nothing() {
         }
     }
 }
+
+#[test]
+fn a_move_stores_no_batch_whose_request_it_fails() {
+    for seed in 0..4 {
+        let sim = world(seed, &["/second"]);
+        start(&sim);
+        let topic_id = sim.run(MachineId::FIRST, |reactor| async move {
+            create(&mut Frames::connect(&reactor).await, "t", 1).await
+        });
+        let target = 1 - copies(&sim)[0].0;
+        sim.run(MachineId::FIRST, move |reactor| async move {
+            let mut client = Client::over(Frames::connect(&reactor).await, topic_id, 1);
+            client.frames.call(2, &move_request(target)).await;
+            let (mut next_offset, mut was_closed) = (0, false);
+            for round in 0..100_000 {
+                let request = client.produce_request(0, 10);
+                let frame = client.frames.frame(13, &request);
+                client.frames.writer.send(&[frame]).await.unwrap();
+                if round < 8 {
+                    continue;
+                }
+                let response = client.frames.receive::<ProduceRequest>(13).await.unwrap();
+                let result = &response.responses[0].partition_responses[0];
+                if result.error_code != 0 {
+                    was_closed = true;
+                    reactor.sleep(Duration::from_millis(1)).await;
+                    continue;
+                }
+                assert_eq!(result.base_offset, next_offset, "seed {seed}");
+                next_offset += 1;
+                if was_closed {
+                    return;
+                }
+            }
+            panic!("seed {seed}: the move did not end");
+        });
+    }
+}
