@@ -65,9 +65,9 @@ struct Waiter {
 }
 
 impl Waiter {
-    fn success(&self, log: &LogState) -> ProduceOutcome {
-        ProduceOutcome {
-            error: ErrorCode::None,
+    fn success(&self, log: &LogState) -> ProduceResult {
+        ProduceResult {
+            error: KafkaErrorCode::NONE,
             error_message: None,
             base_offset: self.base_offset,
             log_append_time: self.log_append_time,
@@ -82,7 +82,7 @@ pub(crate) struct Uncommitted {
     /// The epoch in which it was appended.
     pub(crate) leader_epoch: LeaderEpoch,
     /// The response if it gets committed.
-    pub(crate) outcome: ProduceOutcome,
+    pub(crate) outcome: ProduceResult,
     pub(crate) deadline: Monotonic,
 }
 
@@ -528,7 +528,7 @@ impl Leader {
         batches.collect()
     }
 
-    fn wake_by(&mut self, deadline: Monotonic, effects: &mut Vec<Effect>) {
+    fn wake_by(&mut self, deadline: Monotonic, effects: &mut Vec<LeaderEffect>) {
         if deadline < self.timer.unwrap_or(Monotonic::MAX) {
             self.timer = Some(deadline);
             effects.push(LeaderEffect::SetTimer(deadline));

@@ -170,7 +170,10 @@ impl Acceptor {
     fn place(&self, mut accepted: Accepted) {
         if let Some(watchdog) = &self.watchdog {
             if watchdog.is_disconnecting() {
-                return self.shard.metrics().count_one(ShardCounter::ConnectionsRefused);
+                return self
+                    .shard
+                    .metrics()
+                    .count_one(ShardCounter::ConnectionsRefused);
             }
             watchdog.watch(&mut accepted);
         }

@@ -259,8 +259,8 @@ fn across_leaders(lengths: &[i32]) -> ProducerState {
 }
 
 fn recognized(state: &ProducerState) -> Vec<i32> {
-    let is_known = |sequence: &i32| match state.check(&batch(0, *sequence, 1)) {
-        SequenceCheck::Duplicate(found) => {
+    let is_known = |sequence: &i32| match state.check_sequence(&batch(0, *sequence, 1)) {
+        SequenceVerdict::Duplicate(found) => {
             assert_eq!(found.base_offset(), i64::from(*sequence));
             true
         }
@@ -303,8 +303,8 @@ fn earlier_batches_are_limited_by_count_time_and_producer_epoch() {
     let mut bumped = state.clone();
     bumped.apply(&batch(1, 0, 1), 80, 0);
     assert!(matches!(
-        bumped.check(&batch(1, 69, 1)),
-        SequenceCheck::Refused(_)
+        bumped.check_sequence(&batch(1, 69, 1)),
+        SequenceVerdict::Refused(_)
     ));
     for (minutes, count) in [(0, 25), (14, 25), (15, 5)] {
         let now = Monotonic(0) + Duration::from_mins(minutes);
@@ -317,9 +317,9 @@ fn earlier_batches_are_limited_by_count_time_and_producer_epoch() {
 fn a_sequence_that_has_wrapped_around_is_no_retry_of_an_earlier_batch() {
     let mut state = across_leaders(&[5, 10]);
     state.apply_in_epoch(&batch(0, 15, i32::MAX - 14), 15, 0, 5);
-    assert_eq!(state.check(&batch(0, 0, 1)), SequenceCheck::New);
+    assert_eq!(state.check_sequence(&batch(0, 0, 1)), SequenceVerdict::New);
     assert!(matches!(
-        state.check(&batch(0, 1, 1)),
-        SequenceCheck::Refused(_)
+        state.check_sequence(&batch(0, 1, 1)),
+        SequenceVerdict::Refused(_)
     ));
 }

@@ -204,9 +204,11 @@ fn is_dead_letter(call: &Call, name: &str) -> bool {
         && call.is_permitted(AclOperation::ClusterAction, Resource::Cluster)
 }
 
-fn check_writable(call: &Call, name: &str) -> Result<(), ErrorCode> {
-    if !is_dead_letter(call, name) && !call.is_authorized(AclOperation::Write, Resource::Topic(name)) {
-        Err(ErrorCode::TopicAuthorizationFailed)
+fn check_writable(call: &Call, name: &str) -> Result<(), KafkaErrorCode> {
+    if !is_dead_letter(call, name)
+        && !call.is_authorized(AclOperation::Write, Resource::Topic(name))
+    {
+        Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED)
     } else if is_internal_topic(name) {
         Err(KafkaErrorCode::INVALID_TOPIC_EXCEPTION)
     } else {

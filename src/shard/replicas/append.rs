@@ -42,7 +42,7 @@ const NOT_LEADER: Rejection = (
 );
 
 const DRAINING: Rejection = (
-    ErrorCode::NotLeaderOrFollower,
+    KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
     "The partition is closing for a shutdown or a move to another log directory; retry.",
 );
 

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::append::Completion;
-use super::replica::{ProduceOutcome, Replica};
+use super::replica::{ProduceResult, Replica};
 use crate::batch::BatchHeader;
 use crate::client::Connection;
 use crate::io::Reactor;
@@ -22,9 +22,10 @@ use crate::partition::Uncommitted;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::to_uuid;
+use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Core;
 use crate::shard::transactions::links::{LinkCall, Links};
-use crate::types::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// By default, a silent follower that holds back the new leader is fenced within this time.
 pub(super) const HANDOVER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -184,7 +185,7 @@ impl Handover {
 
     fn fail(&mut self, is_chosen: impl Fn(&Uncommitted) -> bool) {
         for waiter in self.waiters.extract_if(.., |it| is_chosen(&it.batch)) {
-            let outcome = ProduceOutcome::failed(ErrorCode::NotLeaderOrFollower, None);
+            let outcome = ProduceResult::failed(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER, None);
             waiter.completion.complete(&self.core, waiter.slot, outcome);
         }
     }
@@ -239,9 +240,11 @@ impl Found {
     fn of(response: &FetchResponse) -> Option<Found> {
         let data = response.responses.first()?.partitions.first()?;
         let (epoch, end_offset) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
-        match ErrorCode::from_code(data.error_code) {
-            ErrorCode::None if end_offset >= 0 => Some(Found::Divergence { epoch, end_offset }),
-            ErrorCode::None => {
+        match KafkaErrorCode::from_code(data.error_code) {
+            KafkaErrorCode::NONE if end_offset >= 0 => {
+                Some(Found::Divergence { epoch, end_offset })
+            }
+            KafkaErrorCode::NONE => {
                 let header = BatchHeader::parse(data.records.as_deref().unwrap_or_default()).ok();
                 let header = header.filter(|it| it.last_offset() < data.high_watermark);
                 Some(Found::Log {
@@ -249,9 +252,9 @@ impl Found {
                     first_batch: header.map(|it| (it.base_offset, it.partition_leader_epoch)),
                 })
             }
-            ErrorCode::NotLeaderOrFollower
-            | ErrorCode::UnknownLeaderEpoch
-            | ErrorCode::FencedLeaderEpoch => Some(Found::NoLeaderYet),
+            KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
+            | KafkaErrorCode::UNKNOWN_LEADER_EPOCH
+            | KafkaErrorCode::FENCED_LEADER_EPOCH => Some(Found::NoLeaderYet),
             _ => None,
         }
     }
@@ -266,7 +269,7 @@ impl LinkCall for Probe {
         reactor: &Reactor,
         connection: &Connection,
         probes: Vec<Probe>,
-    ) -> Result<Vec<Option<Found>>, String> {
+    ) -> Result<Vec<Option<Found>>, BrokerCallError> {
         let send = |probe: &Probe| {
             let (connection, request) = (connection.clone(), probe.request());
             reactor.spawn(async move {
@@ -277,7 +280,7 @@ impl LinkCall for Probe {
         let tasks: Vec<_> = probes.iter().map(send).collect();
         let mut outcomes = Vec::with_capacity(tasks.len());
         for task in tasks {
-            outcomes.push(task.await.map_err(|error| error.to_string())?);
+            outcomes.push(task.await?);
         }
         Ok(outcomes)
     }

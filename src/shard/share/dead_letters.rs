@@ -22,7 +22,7 @@ use crate::config::DeadLetterTopic;
 use crate::controller::{CreateTopics, NewTopic};
 use crate::io::{Reactor, Semaphore};
 use crate::log::ReadRequest;
-use crate::metrics::{ExtraCounter, StageClock};
+use crate::metrics::{ShardCounter, StageClock};
 use crate::protocol::messages::ProduceRequest;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::to_uuid;
@@ -33,7 +33,7 @@ use crate::shard::hanging_disk::HANGS_AFTER;
 use crate::shard::message::ProduceItem;
 use crate::shard::transactions::links::{LinkCall, Links};
 use crate::share_partition::DeadRange;
-use crate::types::{ErrorCode, Monotonic, Offset, TopicIdPartition, error_name};
+use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition, error_name};
 
 /// The batches that a shard builds or writes at a time.
 const WRITES_MAX: usize = 8;
@@ -259,18 +259,20 @@ async fn write_as(shard: &Shard, job: Arc<Job>, form: Form) -> Result<Offset, Fa
     let produced = produce(shard, ProduceCall { partition, records }, batch).await;
     let code = produced.map_err(Failure::Unavailable)?;
     let reason = || format!("its leader returned {}", error_name(code));
-    match ErrorCode::from_code(code) {
-        ErrorCode::None => Ok(end_offset),
+    match KafkaErrorCode::from_code(code) {
+        KafkaErrorCode::NONE => Ok(end_offset),
         // The leader's static defaults may be lower than this broker's.
-        ErrorCode::MessageTooLarge => Err(Failure::Rejected(reason())),
-        ErrorCode::InvalidRecord if form == Form::Compressed => Err(Failure::Rejected(reason())),
+        KafkaErrorCode::MESSAGE_TOO_LARGE => Err(Failure::Rejected(reason())),
+        KafkaErrorCode::INVALID_RECORD if form == Form::Compressed => {
+            Err(Failure::Rejected(reason()))
+        }
         _ => Err(Failure::Unavailable(reason())),
     }
 }
 
 fn report_omission(core: &Core, hosted: &Hosted, offset: Offset, reason: &str) {
     core.metrics
-        .add_extra(ExtraCounter::ShareDeadLettersIncomplete, 1);
+        .count_one(ShardCounter::ShareDeadLettersIncomplete);
     let now = core.reactor.now();
     hosted.with(|state| {
         let warn_at = &mut state.dead_letter_writer.warn_of_omission_at;
@@ -363,7 +365,7 @@ async fn read_originals(
             batches: found.pieces[0].clone(),
             end_offset: found.next_offset,
         })),
-        Err(ErrorCode::CorruptMessage) => Ok(None),
+        Err(KafkaErrorCode::CORRUPT_MESSAGE) => Ok(None),
         Err(error) => Err(format!("cannot read offset {offset}: {error}")),
         _ => Err(unreadable()),
     }

@@ -1,9 +1,11 @@
 //! Clusters of processes: formation, replication, failures and upgrades.
 
 pub(crate) mod admin;
+pub(crate) mod blocked_shards;
 pub(crate) mod controller_listener;
 pub(crate) mod failures;
 pub(crate) mod format;
+pub(crate) mod leader_moves;
 pub(crate) mod metrics;
 pub(crate) mod procedures;
 pub(crate) mod replication;

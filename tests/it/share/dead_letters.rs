@@ -8,20 +8,20 @@ use ringlog::batch::{
 use ringlog::types::ErrorCode;
 
 use crate::broker::TestBroker;
+use crate::cluster::replication::{NO_TIMEOUTS, with_own_controller};
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
-use crate::configs::{TOPIC, set};
-use crate::corruption::flip;
+use crate::config::apis::{TOPIC, set};
 use crate::latest::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic,
 };
 use crate::records::{batch, compressed, now};
-use crate::replication::{NO_TIMEOUTS, with_own_controller};
-use crate::share_failover::create_queue;
+use crate::share::failover::create_queue;
 use crate::share_worker::{
     ACCEPT, GAP, GROUP_RESOURCE, NOTHING, REJECT, RELEASE, SETTINGS, Worker, figures, fill,
     group_id, start,
 };
+use crate::storage::corruption::flip;
 use crate::topics::{
     FetchOptions, Topic, create, delete_records_in, end_offset, fetch_in, produce, produce_in,
     text, topic_name, values,
@@ -250,7 +250,8 @@ fn a_large_record_is_compressed_or_loses_its_value_and_then_its_key() {
         format!("f 3 {}", rejected(5)),
     ];
     assert_eq!(letters(&mut wire, &dead), expected);
-    let metrics = crate::metrics::get(broker.info().metrics_address.unwrap(), "/metrics");
+    let metrics =
+        crate::monitoring::metrics::get(broker.info().metrics_address.unwrap(), "/metrics");
     let counts = metrics
         .lines()
         .filter(|it| it.starts_with("ringlog_share_dead_letter_incomplete"));

@@ -8,8 +8,8 @@ use nix::libc;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
+use crate::cluster::start::status;
 use crate::cluster_harness::{TestCluster, wait_for};
-use crate::cluster_start::status;
 use crate::records::batch;
 use crate::wire::{Outcome, Wire};
 

@@ -6,10 +6,10 @@ use kafka_protocol::messages::{DescribeLogDirsRequest, ProduceRequest};
 use nix::sys::signal::Signal;
 use ringlog::types::ErrorCode;
 
-use crate::cluster_admin::{elect, reassign};
+use crate::cluster::admin::{elect, reassign};
+use crate::cluster::replication::{NO_TIMEOUTS, with_own_controller};
 use crate::cluster_harness::{TestCluster, wait_for};
 use crate::records::{batch, sequenced};
-use crate::replication::{NO_TIMEOUTS, with_own_controller};
 use crate::topics::{ACKS_ALL, Topic, code, end_offset, new_producer, produce_in, produce_request};
 use crate::wire::{Sent, Wire};
 
