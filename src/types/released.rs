@@ -120,13 +120,6 @@ impl From<KafkaErrorCode> for ErrorCode {
     }
 }
 
-impl KafkaErrorCode {
-    /// Returns UNKNOWN_SERVER_ERROR for a code that [`ErrorCode`] lacks, and otherwise this code.
-    pub(crate) fn narrowed(self) -> KafkaErrorCode {
-        ErrorCode::from(self).into()
-    }
-}
-
 impl Serialize for ErrorCode {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_i16(self.code())

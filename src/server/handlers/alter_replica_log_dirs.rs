@@ -75,7 +75,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         }
         for (result, directories) in results.iter().zip(wanted.values()) {
             for (entry, directory) in result.partitions.iter().zip(directories.values()) {
-                call.count_error(KafkaErrorCode::from_code(entry.error_code).narrowed());
+                call.count_error(KafkaErrorCode::from_code(entry.error_code));
                 call.audit_change(
                     Resource::Topic(&result.topic_name),
                     entry.error_code,

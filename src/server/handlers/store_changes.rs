@@ -74,9 +74,7 @@ impl Call {
         let request = ClusterRequest::AlterListenerStores { node_id, request };
         Some(match shard.control_cluster(request).await? {
             Ok(ClusterReply::Base(ControllerResponse::AlterConfigs(results))) => Ok(results),
-            Ok(ClusterReply::Rejected { code, .. }) => {
-                Err(KafkaErrorCode::from_code(code).narrowed())
-            }
+            Ok(ClusterReply::Rejected { code, .. }) => Err(KafkaErrorCode::from_code(code)),
             Ok(_) => Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR),
             Err(error) => Err(error),
         })

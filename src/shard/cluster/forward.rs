@@ -115,9 +115,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, job: Job) {
                 let reply = node.control(&asking, ClusterRequest::Base(request)).await;
                 Reply::Controller(reply.and_then(|reply| match reply {
                     ClusterReply::Base(reply) => Ok(reply),
-                    ClusterReply::Rejected { code, .. } => {
-                        Err(KafkaErrorCode::from_code(code).narrowed())
-                    }
+                    ClusterReply::Rejected { code, .. } => Err(KafkaErrorCode::from_code(code)),
                     _ => Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR),
                 }))
             }

@@ -217,7 +217,7 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
     };
     let response = response.map_err(BrokerCallError::from)?;
     fetcher.heard_at.set(core.reactor.now());
-    match KafkaErrorCode::from_code(response.error_code).narrowed() {
+    match KafkaErrorCode::from_code(response.error_code) {
         KafkaErrorCode::NONE => link.session.responded(response.session_id),
         error => return Err(RoundError::Rejected(error)),
     }

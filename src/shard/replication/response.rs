@@ -95,7 +95,7 @@ async fn change_log(
     data: PartitionData,
 ) -> Result<(), ApplyError> {
     let replica = &followed.replica;
-    match KafkaErrorCode::from_code(data.error_code).narrowed() {
+    match KafkaErrorCode::from_code(data.error_code) {
         KafkaErrorCode::NONE => {}
         KafkaErrorCode::OFFSET_OUT_OF_RANGE => {
             return Box::pin(out_of_range(

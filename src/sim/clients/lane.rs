@@ -291,7 +291,7 @@ impl Lane {
                 );
                 return None;
             };
-            let code = KafkaErrorCode::from_code(part.error_code).narrowed();
+            let code = KafkaErrorCode::from_code(part.error_code);
             if was_gone && !code.is_error() {
                 let id = target.topic_id;
                 let ledger = &self.cast.ledger;
