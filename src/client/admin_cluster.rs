@@ -11,8 +11,8 @@ use crate::protocol::StrBytes;
 use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use crate::protocol::messages::describe_quorum_response::{Node, ReplicaState};
 use crate::protocol::messages::{
-    AddRaftVoterRequest, DescribeClusterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest,
-    UnregisterBrokerRequest, add_raft_voter_request,
+    AddRaftVoterRequest, DescribeClusterRequest, DescribeQuorumRequest, FindCoordinatorRequest,
+    RemoveRaftVoterRequest, UnregisterBrokerRequest, add_raft_voter_request,
 };
 use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Offset, Timestamp};
 
@@ -23,6 +23,13 @@ const FENCED_BROKERS_FROM: i16 = 2;
 
 /// Marks the DescribeCluster response of an impaired broker. Kafka's clients skip unknown tags.
 pub(crate) const IMPAIRED_TAG: i32 = 10_000;
+
+/// In a FindCoordinator request, asks the coordinator itself for its shard. The response then has a
+/// uint16 under the same tag.
+pub(crate) const OWNER_SHARD_TAG: i32 = 10_000;
+
+/// The first version of FindCoordinator with a list of keys.
+const COORDINATOR_KEYS_FROM: i16 = 4;
 
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,6 +107,24 @@ impl Admin {
             .request(version, &DescribeClusterRequest::default())
             .await?;
         Ok(response.unknown_tagged_fields.contains_key(&IMPAIRED_TAG))
+    }
+
+    /// Asks a group's coordinator once on which shard it runs. Releases before 0.4.0 do not say.
+    pub(crate) async fn coordinator_shard(
+        &self,
+        coordinator: NodeId,
+        group: &str,
+    ) -> Result<Option<u16>, ClientError> {
+        let connection = self.client.connection(coordinator).await?;
+        let request = FindCoordinatorRequest::default()
+            .with_coordinator_keys(vec![StrBytes::from_string(group.to_owned())])
+            .with_unknown_tagged_field(OWNER_SHARD_TAG, bytes::Bytes::new());
+        let response = connection.request(COORDINATOR_KEYS_FROM, &request).await?;
+        let found = response.coordinators.first();
+        let shard = found.and_then(|it| it.unknown_tagged_fields.get(&OWNER_SHARD_TAG));
+        Ok(shard
+            .and_then(|it| it.first_chunk::<2>())
+            .map(|it| u16::from_be_bytes(*it)))
     }
 
     /// Describes the metadata quorum. Fails while it has no leader.

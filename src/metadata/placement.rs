@@ -2,7 +2,8 @@
 
 use crate::types::{PartitionIndex, ShardId, TopicId};
 
-/// The shard of this node that owns a partition: its log, its leader, its coordinator.
+/// Returns the shard that owns a partition on a single node. A node of a cluster balances its
+/// replicas by role instead, so ask its `Shard::owner`.
 ///
 /// A pure function of its arguments, so that every core knows without asking. Consecutive
 /// partitions of a topic go to consecutive shards, so they spread as evenly as they can; where a

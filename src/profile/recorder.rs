@@ -3,6 +3,7 @@
 use std::cell::{Cell, LazyCell, RefCell};
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::slowest::{Kept, Minutes};
 use super::timeline::{Sample, Timelines};
 use super::window::{WINDOW_GRACE, WindowId, WindowPart};
 use crate::io::{Reactor, ThreadClock};
-use crate::metadata::owner_shard;
+use crate::metadata::OwnerTable;
 use crate::metrics::{RequestStage, ShardMetrics, StageClock};
 use crate::protocol::Api;
 use crate::types::{Monotonic, ShardId};
@@ -96,6 +97,7 @@ pub(crate) struct Recorder {
     metrics: ShardMetrics,
     thread: ThreadClock,
     timelines: Timelines,
+    owners: Rc<RefCell<OwnerTable>>,
     next_sample_at: Cell<Monotonic>,
     thresholds: [Cell<Threshold>; KIND_COUNT],
     minutes: RefCell<[Minutes; KIND_COUNT]>,
@@ -112,6 +114,7 @@ impl Recorder {
         reactor: &Reactor,
         metrics: ShardMetrics,
         timelines: Timelines,
+        owners: Rc<RefCell<OwnerTable>>,
         is_enabled: bool,
     ) -> Recorder {
         let start = match is_enabled {
@@ -123,6 +126,7 @@ impl Recorder {
             metrics,
             thread: ThreadClock::new(reactor),
             timelines,
+            owners,
             next_sample_at: Cell::new(start),
             thresholds: [Threshold {
                 us: u64::MAX,
@@ -238,8 +242,7 @@ impl Recorder {
     fn owner_of(&self, clock: &StageClock) -> Option<ShardId> {
         clock.owner().or_else(|| {
             let (first, _) = clock.subject()?;
-            let shard_count = u16::try_from(self.reactor.shard_count()).ok()?;
-            Some(owner_shard(first.topic_id, first.partition, shard_count))
+            Some(self.owners.borrow().owner(first))
         })
     }
 

@@ -17,7 +17,7 @@ use super::fetch::state::Fetches;
 use super::fetch::{partition_reads, ranges, sessions};
 use super::gauges::Probe;
 use super::image_log::ImageLog;
-use super::message::{self, Command, Incoming, Message, Reply, Request, ServerEvent};
+use super::message::{Command, Incoming, Message, Reply, Request, ServerEvent};
 use super::metadata::state::MetadataState;
 use super::peers::{Peers, ReturnAddress};
 use super::plan::ShardPlan;
@@ -36,6 +36,7 @@ use crate::batch::Decompressor;
 use crate::config::BrokerConfig;
 use crate::io::{OneshotReceiver, OneshotSender, Reactor, oneshot};
 use crate::log::{DamageReport, Journals, Landmarks, LogError, TailBudget};
+use crate::metadata::OwnerTable;
 use crate::metrics::ShardMetrics;
 use crate::profile::Recorder;
 use crate::types::{ShardId, TopicIdPartition};
@@ -56,6 +57,8 @@ pub(super) struct Core {
     pub(super) inter_broker: InterBrokerSecurity,
     pub(super) metrics: ShardMetrics,
     pub(super) recorder: Recorder,
+    /// Empty on a single node. Shared with the recorder.
+    pub(super) owners: Rc<RefCell<OwnerTable>>,
     pub(super) directories: RefCell<Directories>,
     /// Shared by all directories.
     pub(super) tail_budget: TailBudget,
@@ -92,7 +95,10 @@ impl Shard {
         let mesh = plan.mesh.join(reactor).await;
         let metrics = ShardMetrics::new();
         let is_tracking = plan.config.tracks_slow_requests();
-        let recorder = Recorder::new(reactor, metrics.clone(), plan.timelines, is_tracking);
+        let owners = OwnerTable::new(plan.config.node_id, reactor.shard_count());
+        let owners = Rc::new(RefCell::new(owners));
+        let (timelines, counts) = (plan.timelines, metrics.clone());
+        let recorder = Recorder::new(reactor, counts, timelines, Rc::clone(&owners), is_tracking);
         let cache_size = plan.config.shard_tail_cache_bytes;
         let tail_budget =
             TailBudget::of_shard(cache_size, reactor.shard_count(), plan.produced_bytes);
@@ -108,6 +114,7 @@ impl Shard {
                 peers: Peers::new(mesh, metrics.clone()),
                 metrics,
                 recorder,
+                owners,
                 directories: RefCell::default(),
                 tail_budget,
                 journals: plan.journals,
@@ -174,7 +181,7 @@ impl Core {
     }
 
     pub(super) fn owner(&self, partition: TopicIdPartition) -> ShardId {
-        message::owner(partition, self.reactor.shard_count())
+        self.owners.borrow().owner(partition)
     }
 
     /// Whether a simulation has this promise broken.

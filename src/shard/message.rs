@@ -38,7 +38,7 @@ use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::{GroupScrape, Snapshot, StageClock};
 use crate::partition::{Isolation, OffsetSpec};
 use crate::quorum::{QuorumReply, QuorumRequest};
-use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, ShardId, Timestamp, TopicIdPartition};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp, TopicIdPartition};
 
 /// Between two shards, FIFO.
 pub(super) enum Message {
@@ -374,10 +374,4 @@ pub struct EpochEndItem {
     /// -1: the client does not know.
     pub current_leader_epoch: LeaderEpoch,
     pub leader_epoch: LeaderEpoch,
-}
-
-/// Which shard of this node owns a partition.
-pub(super) fn owner(partition: TopicIdPartition, shard_count: usize) -> ShardId {
-    let shard_count = u16::try_from(shard_count).expect("as many shards as fit a ShardId");
-    crate::metadata::owner_shard(partition.topic_id, partition.partition, shard_count)
 }

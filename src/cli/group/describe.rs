@@ -136,7 +136,11 @@ impl Report {
         if let Some(topic) = cache.offsets_topic(admin).await {
             let index = coordinator_partition(id, topic.partitions.len() as i32);
             partition = Some(index);
-            core = shard_count.map(|count| owner_shard(topic.topic_id, index, count).0);
+            if let Some(count) = shard_count {
+                let computed = owner_shard(topic.topic_id, index, count).0;
+                let reported = admin.coordinator_shard(group.coordinator, id).await;
+                core = reported.ok().map(|it| it.unwrap_or(computed));
+            }
         }
         Ok(Report {
             group,

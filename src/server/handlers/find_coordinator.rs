@@ -7,8 +7,11 @@
 //! instead. Ringlog returns that error if the topic cannot be created, which it logs, or if the
 //! partition has no leader that the client can reach. From v4, a request can carry several keys
 //! (KIP-699). The key of a share partition is `group:topicId:partition`.
+//!
+//! A coordinator also names its shard if the request has the tagged field 10000.
 
 use super::topology::{BrokerNode, NO_BROKER, Topology};
+use crate::client::OWNER_SHARD_TAG;
 use crate::coordinator::share::SharePartitionKey;
 use crate::metadata::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::protocol::messages::find_coordinator_response::Coordinator;
@@ -32,6 +35,7 @@ const SHARE: i8 = 2;
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: FindCoordinatorRequest = call.decode(body)?;
     let key_type = request.key_type;
+    let wants_shard = request.unknown_tagged_fields.contains_key(&OWNER_SHARD_TAG);
     let keys = match call.header.api_version < KEY_LIST_VERSION_MIN {
         true => vec![request.key],
         false => request.coordinator_keys,
@@ -44,7 +48,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             let created = shard.auto_create_topics(vec![topic.to_owned()]);
             created.await.ok_or(CloseReason::Stopping)?;
         }
-        respond(&call, key_type, keys)
+        respond(&call, key_type, keys, wants_shard)
     }))
 }
 
@@ -108,13 +112,26 @@ fn locate<'a>(
     leader(topology, topic_of(key_type), key).ok_or(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)
 }
 
-fn respond(call: &Call, key_type: i8, keys: Vec<StrBytes>) -> Result<Answer, CloseReason> {
+fn respond(
+    call: &Call,
+    key_type: i8,
+    keys: Vec<StrBytes>,
+    wants_shard: bool,
+) -> Result<Answer, CloseReason> {
     let topology = Topology::new(call);
     let message = (!matches!(key_type, GROUP | TRANSACTION | SHARE))
         .then(|| StrBytes::from_string(format!("unknown coordinator type {key_type}")));
     let coordinators = keys.into_iter().map(|key| {
         let located = locate(call, &topology, key_type, &key);
-        let coordinator = Coordinator::default()
+        let mut coordinator = Coordinator::default();
+        if wants_shard
+            && located.is_ok_and(|it| it.id.0 == call.node.config.node_id)
+            && let Some(partition) = call.node.shard.partition_of_key(topic_of(key_type), &key)
+        {
+            let owner = call.node.shard.owner(partition).0.to_be_bytes().to_vec();
+            coordinator = coordinator.with_unknown_tagged_field(OWNER_SHARD_TAG, owner.into());
+        }
+        let coordinator = coordinator
             .with_key(key)
             .with_error_message(message.clone());
         match located {

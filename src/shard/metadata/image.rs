@@ -54,10 +54,11 @@ impl Core {
     ) -> Result<OpenedLogs, ShardError> {
         self.apply_broker_configs(&image);
         self.resolve_configs(&image, &all_topics(&image));
-        let mine = image.topics().flat_map(|topic| partitions(topic));
-        let mine: Vec<_> = mine
-            .filter(|&partition| self.serves(&image, partition))
-            .collect();
+        let mut mine = Vec::from_iter(image.topics().flat_map(|topic| partitions(topic)));
+        if self.is_cluster() {
+            self.owners.borrow_mut().update(&image, &mine);
+        }
+        mine.retain(|&partition| self.serves(&image, partition));
         self.open_partitions(&image, &mine).await?;
         let opened = OpenedLogs {
             partition_count: mine.len(),
@@ -100,6 +101,7 @@ impl Core {
         let mut _applying = None;
         if self.is_cluster() {
             _applying = Some(self.metadata.applying.acquire(1).await);
+            self.update_owners(&image, delta);
             let deleting = self.delete_reassigned(&image, delta);
             self.unless_it_hangs(all_ended(deleting)).await;
         }
@@ -126,6 +128,17 @@ impl Core {
         self.assign_roles(delta.partitions_changed.iter().copied());
         self.update_coordinators(delta);
         outcome
+    }
+
+    fn update_owners(&self, image: &MetadataImage, delta: &MetadataDelta) {
+        let mut owners = self.owners.borrow_mut();
+        for &topic_id in delta.topics_deleted.keys() {
+            owners.remove_topic(topic_id);
+        }
+        owners.update(
+            image,
+            &Vec::from_iter(delta.partitions_changed.iter().copied()),
+        );
     }
 
     /// In a cluster, before any shard applies the image.

@@ -7,6 +7,7 @@ pub(crate) mod failures;
 pub(crate) mod format;
 pub(crate) mod leader_moves;
 pub(crate) mod metrics;
+pub(crate) mod owners;
 pub(crate) mod procedures;
 pub(crate) mod replication;
 pub(crate) mod replication_regressions;
