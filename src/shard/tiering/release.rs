@@ -145,6 +145,6 @@ pub(super) fn corrupt_segment(error: &LogError, offsets: std::ops::Range<Offset>
     Failure::Blocked(format!(
         "cannot upload offsets {offsets:?}, so they and all later ones stay on the disk: {error}. \
          Move the leadership to another replica, or stop the broker and restore the file. To give \
-         up its records, delete the file instead"
+         up its records, delete the file instead, once it is the oldest segment on the disk"
     ))
 }

@@ -399,7 +399,9 @@ fn a_corrupt_segment_stays_on_the_disk_while_later_ones_are_uploaded() {
         node.start(&store, &[]);
         node.wait_for(LATEST_TIERED, 11);
         node.wait_for_log("cannot upload offsets 6..9");
-        node.wait_for(EARLIEST_LOCAL, 6);
+        let earlier = file.with_file_name("00000000000000000003.log");
+        eventually("it is the oldest", || (!earlier.exists()).then_some(()));
+        assert_eq!(node.offset(EARLIEST_LOCAL), 6);
         node.end(SIGTERM);
         bytes[5000] ^= 1;
         if is_restored {
