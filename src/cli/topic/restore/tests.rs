@@ -97,13 +97,23 @@ fn the_generation_rises_even_if_the_clock_is_behind() {
 
 #[test]
 fn the_size_of_the_setting_limits_the_partition_count() {
-    for (count, fits) in [(2500, true), (2600, false), (u32::MAX, false)] {
+    for (count, take_over, fits) in [
+        (2500, true, true),
+        (2480, false, true),
+        (2600, true, false),
+        (u32::MAX, false, false),
+    ] {
         let mut topic = stored("");
+        let args = RestoreArgs {
+            take_over,
+            ..RestoreArgs::default()
+        };
+        topic.name = "x".repeat(249);
         topic.directory = "x".repeat(223);
         topic.description.partition_count = count;
         let manifests = (0..2600).map(|it| (it, Manifest::empty(999_999_999_999)));
         topic.manifests = manifests.collect();
-        let error = Plan::new(topic, &RestoreArgs::default(), 1_800_000_000_000, UNIQUE).err();
+        let error = Plan::new(topic, &args, 1_800_000_000_000, UNIQUE).err();
         assert_eq!(error.is_none(), fits, "{count}");
         assert!(error.is_none_or(|it| it.to_string().contains("32767 bytes")));
     }
