@@ -469,10 +469,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 image,
                 missing,
                 broker_epoch,
-            } => {
-                serving.set_missing(missing);
-                Reply::Opened(open_logs(&serving, image, broker_epoch).await)
-            }
+            } => Reply::Opened(open_logs(&serving, image, missing, broker_epoch).await),
             Command::AwaitFaultReports => {
                 serving.faults_reported().await;
                 Reply::FaultsReported
@@ -535,8 +532,10 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
 async fn open_logs(
     core: &Rc<Core>,
     image: Arc<MetadataImage>,
+    missing: Arc<BTreeSet<TopicIdPartition>>,
     broker_epoch: Option<i64>,
 ) -> Result<OpenedLogs, ShardError> {
+    core.set_missing(missing);
     if let Some(broker_epoch) = broker_epoch {
         core.join_cluster(broker_epoch);
     }
