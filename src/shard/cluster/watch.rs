@@ -24,6 +24,11 @@ use crate::types::NodeId;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A starting broker refuses connections too. A controller that is itself starting gives brokers
+/// this long to register, because after a crash of all nodes, fencing them one by one would leave
+/// complete replicas out of the ELR.
+const REGISTRATION_TIME: Duration = Duration::from_secs(5);
+
 /// The pause between connections doubles while they end early.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -65,13 +70,16 @@ async fn watch(core: Rc<Core>, node: Rc<ClusterNode>, broker: Arc<BrokerImage>) 
     // A live broker whose address is wrong for this node would otherwise be fenced again and again.
     let mut is_reported = false;
     let mut pause = PAUSE_MIN;
+    let mut may_be_starting = !node.loader.has_caught_up.get();
+    let registration_end = core.reactor.now() + REGISTRATION_TIME;
     loop {
         let began = core.reactor.now();
         match connect(&core, &broker).await {
             Ok(stream) => {
-                is_reported = false;
+                (is_reported, may_be_starting) = (false, false);
                 closed(stream).await;
             }
+            Err(_) if may_be_starting && began < registration_end => {}
             Err(ErrorKind::ConnectionRefused) if !is_reported => {
                 is_reported = true;
                 let request = NodeRequest::Control(ClusterRequest::Unreachable {
