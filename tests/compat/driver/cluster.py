@@ -49,7 +49,7 @@ def eventually(attempt: Callable[[], T], timeout_s: float = TIMEOUT_S) -> T:
 
 def add_target_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--target", choices=("ringlog", "kafka"), default="ringlog")
-    parser.add_argument("--binary", help="this ringlog instead of that of tests/programs")
+    parser.add_argument("--binary", help="this ringlog instead of building one")
 
 
 class Connection:

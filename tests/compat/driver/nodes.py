@@ -42,7 +42,7 @@ SETTINGS = {
 def add_cluster_arguments(parser: argparse.ArgumentParser) -> None:
     target = parser.add_mutually_exclusive_group()
     target.add_argument("--kafka", action="store_true", help="run Kafka, to validate the test")
-    target.add_argument("--binary", help="this ringlog instead of that of tests/programs")
+    target.add_argument("--binary", help="this ringlog instead of building one")
     parser.add_argument(
         "-o", dest="overrides", action="append", default=[], metavar="KEY=VALUE",
         help="a setting for every node",
