@@ -6,9 +6,10 @@
 //! Only a confirmed manifest justifies deleting anything, in the store or on a local disk.
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::sync::Arc;
 
-use super::keys::{ManifestName, PartitionKeys, SegmentId, Term};
+use super::keys::{ManifestName, PartitionKeys, SegmentId, Term, parse_gap};
 use super::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use super::store::{RemoteError, Store};
 use crate::io::store::{Lane, StoreError, StoreErrorKind};
@@ -45,6 +46,7 @@ pub(crate) struct Listing {
     names: Vec<ManifestName>,
     /// See [`PartitionKeys::dispute`].
     pub(crate) is_disputed: bool,
+    gaps: Vec<Range<Offset>>,
 }
 
 impl Listing {
@@ -52,8 +54,16 @@ impl Listing {
         let listed = store.list_all(&keys.manifests()).await?;
         let mut names = Vec::from_iter(listed.iter().filter_map(|key| ManifestName::parse(key)));
         names.sort_unstable();
-        let is_disputed = listed.contains(&keys.dispute());
-        Ok(Listing { names, is_disputed })
+        Ok(Listing {
+            names,
+            is_disputed: listed.contains(&keys.dispute()),
+            gaps: listed.iter().filter_map(|key| parse_gap(key)).collect(),
+        })
+    }
+
+    /// See [`PartitionKeys::gap`].
+    pub(crate) fn is_in_gap(&self, offset: Offset) -> bool {
+        self.gaps.iter().any(|gap| gap.contains(&offset))
     }
 
     pub(crate) fn latest_term(&self) -> Option<Term> {

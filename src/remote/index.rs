@@ -61,9 +61,14 @@ impl SegmentIndex {
         (bytes, crc)
     }
 
-    /// Decodes the index of `segment`, and rejects that of any other.
-    pub(crate) fn decode(bytes: &[u8], segment: &RemoteSegment) -> Result<Self, FormatError> {
-        let index = envelope::open(MAGIC, bytes, |payload| {
+    /// Returns where the segment of a valid index ends.
+    pub(crate) fn end_offset_in(bytes: &[u8]) -> Option<Offset> {
+        let index = SegmentIndex::parse(bytes).ok()?;
+        index.chunks.last().map(|it| it.end_offset)
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, FormatError> {
+        envelope::open(MAGIC, bytes, |payload| {
             let chunks = list(payload, |it| {
                 Ok(Chunk {
                     end_offset: it.try_get_i64()?,
@@ -83,7 +88,12 @@ impl SegmentIndex {
                 })
             })?;
             Ok(SegmentIndex { chunks, aborted })
-        })?;
+        })
+    }
+
+    /// Decodes the index of `segment`, and rejects that of any other.
+    pub(crate) fn decode(bytes: &[u8], segment: &RemoteSegment) -> Result<Self, FormatError> {
+        let index = SegmentIndex::parse(bytes)?;
         if envelope::stored_crc(bytes) != Some(segment.index_crc) {
             return Err(invalid("it is not the index that the manifest lists"));
         }

@@ -1,6 +1,7 @@
 //! The names of objects. Numbers have a fixed width, so that listings return them in order.
 
 use std::fmt;
+use std::ops::Range;
 
 use crate::config::Lender;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -52,6 +53,12 @@ pub(crate) fn topic_directory(name: &str, topic_id: TopicId) -> String {
 
 pub(super) fn topic_id_of(directory: &str) -> Option<TopicId> {
     TopicId::parse(directory.rsplit_once('.')?.1)
+}
+
+/// Parses a key of [`PartitionKeys::gap`].
+pub(crate) fn parse_gap(key: &str) -> Option<Range<Offset>> {
+    let (from, to) = key.rsplit_once("/manifests/gap-")?.1.split_once('-')?;
+    Some(from.parse().ok()?..to.parse().ok()?)
 }
 
 impl Term {
@@ -135,6 +142,12 @@ impl PartitionKeys {
     /// An empty object, which says that a leader's log lacks records of the manifest.
     pub(crate) fn dispute(&self) -> String {
         format!("{}disputed", self.manifests())
+    }
+
+    /// An empty object, which says that a leader found `offsets` neither in the store nor in its
+    /// log. A manifest's start does not prove that they were deleted.
+    pub(crate) fn gap(&self, offsets: Range<Offset>) -> String {
+        format!("{}gap-{}-{}", self.manifests(), offsets.start, offsets.end)
     }
 
     pub(crate) fn quarantined(&self, name: ManifestName) -> String {

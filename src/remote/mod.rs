@@ -18,7 +18,7 @@
 //! - No key is written twice with different contents, so a delayed request overwrites nothing and
 //!   the store needs no conditional writes.
 //! - A manifest that omits an object does not justify deleting it, because operators copy and
-//!   restore stores. Its records must also be deleted, or be in another segment or the local log.
+//!   restore stores. Nor do other records at its offsets, because a backup reuses offsets.
 //! - A topic that a cluster does not know is left alone.
 
 pub(crate) mod catalog;
@@ -38,7 +38,7 @@ mod tests;
 pub(crate) use claim::{Claim, Listing, read_manifest, read_newest, superseded};
 pub(crate) use index::{Chunk, INDEX_SIZE_MAX, SegmentIndex};
 pub(crate) use inventory::{find_fault, read_index, read_producers};
-pub(crate) use keys::{ManifestName, PartitionKeys, SegmentId, Term, topic_directory};
+pub(crate) use keys::{ManifestName, PartitionKeys, SegmentId, Term, parse_gap, topic_directory};
 pub(crate) use lease::{LEASES, Lease};
 pub(crate) use manifest::{Manifest, RemoteSegment, SEGMENTS_MAX, TopicDescription};
 pub(crate) use orphans::{Scan, read_quarantine};

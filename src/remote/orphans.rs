@@ -1,13 +1,13 @@
 //! Deletes the objects of segments that have expired, or whose upload was never confirmed.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use super::claim::{Claim, read_manifest};
-use super::keys::{ManifestName, PartitionKeys, SegmentId};
+use super::index::{INDEX_SIZE_MAX, SegmentIndex};
+use super::keys::{ManifestName, PartitionKeys, SegmentId, parse_gap};
 use super::manifest::Manifest;
 use super::store::{RemoteError, Store};
-use crate::io::store::{StoreError, StoreErrorKind};
+use crate::io::store::{Lane, StoreError, StoreErrorKind};
 use crate::types::Offset;
 
 /// Where to look. Keys sort by offset, so neither choice has to list a whole partition.
@@ -34,16 +34,16 @@ pub(crate) async fn read_quarantine(
 }
 
 impl Claim {
-    /// Deletes the segments of this and earlier terms that `manifest` does not list, if they
-    /// begin below its start, in one of its segments, or in the `local` log. It fails while there
-    /// are [`Claim::strays`], which may list them.
+    /// Deletes the segments that `manifest` does not list: those of this term, and those of earlier
+    /// terms if they have expired or the history is being purged. It fails while there are
+    /// [`Claim::strays`], which may list them.
     ///
     /// **Invariant:** `manifest` is confirmed, no later one lists more, and this term uploads
     /// nothing meanwhile.
     pub(crate) async fn collect(
         &self,
         manifest: &Manifest,
-        local: &Range<Offset>,
+        is_purging: bool,
         scan: Scan,
     ) -> Result<(), RemoteError> {
         let (mut start_after, end) = match scan {
@@ -54,27 +54,35 @@ impl Claim {
             Scan::From(offset) => (Some(self.keys.before_segments(offset)), None),
         };
         let is_beyond = |id: SegmentId| end.is_some_and(|end| id.base_offset >= end);
-        let is_redundant = |offset| {
-            offset < manifest.start_offset()
-                || manifest.segment_of(offset).is_some()
-                || local.contains(&offset)
-        };
-        let is_orphan = |id: SegmentId| {
-            id.term <= self.term && !manifest.contains(id) && is_redundant(id.base_offset)
-        };
-        let mut quarantined = None;
+        let is_orphan = |id: &SegmentId| id.term <= self.term && !manifest.contains(*id);
+        let (mut protected, mut previous, mut first_kept) = (None, None, None);
+        // A segment may continue on the next page, after its index has been deleted.
+        let mut is_deleted = false;
         loop {
             let mut page = self.store.list(&self.keys.segments(), start_after).await?;
             start_after = page.keys.last().cloned();
             let last = start_after.as_deref().and_then(SegmentId::parse);
-            page.keys
-                .retain(|key| SegmentId::parse(key).is_some_and(is_orphan));
-            if !page.keys.is_empty() && quarantined.is_none() {
-                quarantined = Some(self.quarantined_segments().await?);
-            }
-            if let Some(kept) = &quarantined {
-                page.keys
-                    .retain(|key| SegmentId::parse(key).is_some_and(|id| !kept.contains(&id)));
+            for key in std::mem::take(&mut page.keys) {
+                let Some(id) = SegmentId::parse(&key).filter(is_orphan) else {
+                    continue;
+                };
+                if protected.is_none() {
+                    protected = Some((self.quarantined_segments().await?, self.check().await?));
+                }
+                let Some((_, listing)) = protected.as_ref().filter(|it| !it.0.contains(&id)) else {
+                    continue;
+                };
+                if previous.replace(id) != Some(id) {
+                    is_deleted = is_purging
+                        || id.term == self.term
+                        || (!listing.is_in_gap(id.base_offset)
+                            && self.has_expired(manifest, id).await?);
+                }
+                if is_deleted {
+                    page.keys.push(key);
+                } else if first_kept.is_none() && scan != Scan::Expired {
+                    first_kept = Some(self.store.url_of(&key));
+                }
             }
             if !page.keys.is_empty() && !self.strays(&self.check().await?).is_empty() {
                 let url = self.store.url_of(&self.keys.manifests());
@@ -83,8 +91,33 @@ impl Claim {
             }
             self.store.delete(&page.keys).await?;
             if page.is_last || last.is_some_and(is_beyond) {
-                return Ok(());
+                break;
             }
+        }
+        if let Some(first) = first_kept {
+            tracing::warn!(%first,
+                "keeping segments that no manifest lists; an earlier leader's upload was \
+                 interrupted, or a copy of the store is unfinished");
+        }
+        Ok(())
+    }
+
+    /// Returns whether the manifest's start has passed all records of an unlisted segment.
+    async fn has_expired(&self, manifest: &Manifest, id: SegmentId) -> Result<bool, RemoteError> {
+        let start = manifest.start_offset();
+        if id.base_offset >= start {
+            return Ok(false);
+        }
+        // An interrupted upload has no index, but its records precede those of later leaders.
+        let uploader = (id.term.generation, id.term.leader_epoch);
+        let expired_epoch = manifest.epochs.epoch_for_offset(start - 1);
+        if expired_epoch.is_some_and(|epoch| (self.term.generation, epoch) > uploader) {
+            return Ok(true);
+        }
+        let key = self.keys.index(id);
+        match self.store.get(Lane::Metadata, &key, INDEX_SIZE_MAX).await {
+            Err(error) if error.is_bad_object() => Ok(false),
+            read => read.map(|it| SegmentIndex::end_offset_in(&it).is_some_and(|end| end <= start)),
         }
     }
 
@@ -95,10 +128,13 @@ impl Claim {
         Ok(ids)
     }
 
-    /// Deletes the manifests of earlier terms and those in quarantine, so that their segments can
-    /// be collected.
+    /// Deletes the gaps, the manifests of earlier terms and those in quarantine, so that their
+    /// segments can be collected.
     pub(crate) async fn forget_history(&self) -> Result<(), RemoteError> {
-        let is_earlier = |key: &str| ManifestName::parse(key).is_some_and(|it| it.term < self.term);
+        let is_earlier = |key: &str| {
+            parse_gap(key).is_some()
+                || ManifestName::parse(key).is_some_and(|it| it.term < self.term)
+        };
         for prefix in [self.keys.manifests(), self.keys.quarantine()] {
             self.store.delete_where(&prefix, is_earlier).await?;
         }

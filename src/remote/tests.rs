@@ -295,9 +295,7 @@ async fn lead(store: Store, keys: PartitionKeys, leader_epoch: LeaderEpoch) -> O
         if claim.commit(&Arc::new(next.clone())).await.is_ok() {
             (confirmed_end, manifest, may_upload) = (next.end_offset(), next, true);
             let _ = claim.forget_history().await;
-            let _ = claim
-                .collect(&manifest, &(0..Offset::MAX), Scan::From(0))
-                .await;
+            let _ = claim.collect(&manifest, true, Scan::From(0)).await;
         }
     }
     confirmed_end

@@ -101,7 +101,7 @@ pub(super) const STORE_KEYS: &[Key] = &[
         .own()
         .default("86400000")
         .valid(Valid::AtLeast(1))
-        .doc("The time between scans for objects that no manifest lists, which are deleted."),
+        .doc("The time between scans for objects that no manifest lists."),
     Key::broker("remote.log.manager.copy.max.bytes.per.second", Kind::Long)
         .dynamic()
         .default(LONG_MAX)

@@ -44,8 +44,7 @@ impl Leadership {
                 .await?;
         }
         self.policy()?;
-        let empty = || (Term::default(), Manifest::empty(self.replica.local_start()));
-        let (term, stored) = newest.unwrap_or_else(empty);
+        let (term, stored) = newest.unwrap_or_default();
         let mut kept = stored.clone();
         if term.generation < self.session.descriptor.generation {
             // Another cluster's leader epochs mean nothing here.
@@ -241,14 +240,15 @@ impl Leadership {
         claim: &Claim,
         current: &Manifest,
     ) -> Result<(), Failure> {
-        for name in claim.strays(&claim.check().await?) {
+        let listing = claim.check().await?;
+        for name in claim.strays(&listing) {
             let key = self.session.keys.manifest(name);
             let mut stray = read_manifest(&self.store, &key).await.map_err(|error| {
                 Failure::Blocked(format!(
                     "no object is deleted until an earlier manifest is readable or removed: {error}"
                 ))
             })?;
-            if let Some(from) = self.first_unknown(claim, current, &stray).await? {
+            if let Some(from) = self.first_unknown(claim, &listing, current, &stray).await? {
                 stray.raise_start(from, &Default::default());
                 let url = claim.quarantine(&Arc::new(stray.clone())).await?;
                 tracing::warn!(partition = %self.replica.log().partition(), from,
@@ -265,6 +265,7 @@ impl Leadership {
     async fn first_unknown(
         &self,
         claim: &Claim,
+        listing: &Listing,
         current: &Manifest,
         stray: &Manifest,
     ) -> Result<Option<Offset>, Failure> {
@@ -272,7 +273,9 @@ impl Leadership {
             let listed = current.segment_of(it.end_offset - 1);
             !it.is_placeholder() && listed.map(RemoteSegment::fingerprint) != Some(it.fingerprint())
         };
-        let live = stray.segments_from(current.start_offset()).iter();
+        let live = stray.segments().iter().filter(|it| {
+            it.end_offset > current.start_offset() || listing.is_in_gap(it.end_offset - 1)
+        });
         let mut unlisted = live.filter(is_unlisted).peekable();
         if unlisted.peek().is_none() {
             return Ok(None);

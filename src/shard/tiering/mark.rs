@@ -103,10 +103,14 @@ impl Leadership {
             self.replica.log().tiered_mark().await?,
             self.replica.local_start(),
         );
-        let end = match (&mark, self.restored_end()?) {
-            (Some(_), _) => local_start,
-            (None, Some(end)) => end.min(local_start),
-            (None, None) => return Ok(()),
+        // Stored segments stand in for a lost mark, unless tiering may have been off since.
+        let has_history = stored.is_some_and(|it| !it.segments().is_empty())
+            && !self.policy()?.config.deletes_on_disable
+            && !listing.is_in_gap(local_start - 1);
+        let end = match self.restored_end()? {
+            _ if mark.is_some() || has_history => local_start,
+            Some(end) => end.min(local_start),
+            None => return Ok(()),
         };
         let fault = match stored.filter(|_| mark.is_none() || listing.newest().is_some()) {
             None => Some("it has no manifest".to_owned()),

@@ -249,18 +249,16 @@ impl Leadership {
         self.policy()?;
         let (claim, manifest) =
             (session.claim().zip(session.confirmed())).ok_or(Failure::Interrupted)?;
-        let local = if self.is_purging() {
-            0..Offset::MAX
-        } else {
+        let is_purging = self.is_purging();
+        if !is_purging {
             self.settle_strays(&claim, &manifest).await?;
-            self.replica.local_start()..self.replica.log().written_end()
-        };
+        }
         if schedule.has_expired.take() {
-            let collected = claim.collect(&manifest, &local, Scan::Expired).await;
+            let collected = claim.collect(&manifest, is_purging, Scan::Expired).await;
             collected.inspect_err(|_| schedule.has_expired.set(true))?;
         }
         if let Some(offset) = schedule.orphans_from.get() {
-            (claim.collect(&manifest, &local, Scan::From(offset))).await?;
+            (claim.collect(&manifest, is_purging, Scan::From(offset))).await?;
             schedule.orphans_from.set(None);
         }
         Ok(())

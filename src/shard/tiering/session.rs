@@ -9,6 +9,7 @@ use super::agreement::Inheritance;
 use super::rounds::Schedule;
 use super::state::Policy;
 use crate::config::RESTORED_FROM;
+use crate::io::store::Lane;
 use crate::io::{Notify, Semaphore};
 use crate::log::LogError;
 use crate::log_state::AbortedTransaction;
@@ -192,6 +193,13 @@ impl Leadership {
                      offsets. Their objects stay in the store until you delete the manifests in \
                      quarantine");
             }
+        }
+        if to < local_start && !self.is_purging() {
+            // A log that has lost its mark looks like one that is new to tiering.
+            let key = session.keys.gap(to..local_start);
+            self.store.put(Lane::Metadata, key, Vec::new()).await?;
+            tracing::info!(%partition, from = to, to = local_start,
+                "the store lacks offsets before the local log; it keeps them if they arrive later");
         }
         if manifest.end_offset() < local_start && !manifest.segments().is_empty() {
             tracing::error!(%partition, from = manifest.end_offset(), to = local_start,

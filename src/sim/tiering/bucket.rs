@@ -52,8 +52,6 @@ pub(super) struct Partition {
     latest_claim: Option<Term>,
     /// The highest base offset of a segment whose data was downloaded.
     downloaded: Option<Offset>,
-    /// The end of the leader's log after the faults, if it has been checked.
-    pub(super) log_end: Option<Offset>,
 }
 
 pub(super) struct Bucket {

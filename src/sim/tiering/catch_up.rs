@@ -1,5 +1,5 @@
 //! What must become true after the faults, once clients have stopped writing: uploads catch up,
-//! local logs shrink, and the store holds nothing that no manifest lists.
+//! local logs shrink, and the store holds no expired segment and no orphan of the last leader.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::bucket::Bucket;
 use super::layout::{self, Object};
 use super::plan::LocalRetention;
 use super::store::Store;
-use crate::remote::{Manifest, SegmentId, topic_directory};
+use crate::remote::{Manifest, SegmentId, SegmentIndex, parse_gap, topic_directory};
 use crate::sim::segments::{Replica, Segment};
 use crate::types::TopicIdPartition;
 
@@ -57,10 +57,6 @@ impl Store {
         retention: LocalRetention,
         leader: &Replica,
     ) -> Pending {
-        self.with_bucket(|bucket| {
-            let partition = bucket.partitions.entry(directory_of(topic, of));
-            partition.or_default().log_end = Some(leader.end_offset());
-        });
         let sealed_end = leader.segments.last().map_or(0, |it| it.base_offset);
         let copied_end = self.manifest(topic, of).map_or(0, |it| it.end_offset());
         if copied_end < sealed_end && leader.segments.len() > 1 {
@@ -86,6 +82,10 @@ impl Store {
 
     /// Succeeds if a partition whose tiering is off has no remote segments.
     pub(in crate::sim) fn check_disabled(&self, topic: &str, of: TopicIdPartition) -> Pending {
+        let prefix = format!("{}segments/", directory_of(topic, of));
+        if self.with_bucket(|bucket| bucket.below(&prefix).count()) > 0 {
+            return Err(format!("tiering is off, but {prefix} has objects"));
+        }
         match self.manifest(topic, of).map_or(0, |it| it.segments().len()) {
             0 => Ok(()),
             count => Err(format!(
@@ -136,17 +136,26 @@ fn check_partition(bucket: &Bucket, directory: &str) -> Pending {
         quarantined.extend(manifest.segments().iter().map(|it| it.id));
     }
     let newest = bucket.partitions[directory].newest.as_ref();
-    // An object beyond the log, or in a gap, may be the only copy of its records.
-    let is_redundant = |manifest: &Manifest, offset| {
-        let local = manifest.end_offset()..bucket.partitions[directory].log_end.unwrap_or(0);
-        offset < manifest.start_offset()
-            || manifest.segment_of(offset).is_some()
-            || local.contains(&offset)
+    let gaps = Vec::from_iter(bucket.below(directory).filter_map(|it| parse_gap(it.0)));
+    // A predecessor's orphan must go only when it expires, since its manifest might be late.
+    let has_expired = |manifest: &Manifest, id: SegmentId, key: &str| {
+        let (start, segment) = (
+            manifest.start_offset(),
+            key.trim_end_matches(|it: char| it != '/'),
+        );
+        let index = bucket.objects.get(&format!("{segment}index"));
+        let end = index.and_then(|it| SegmentIndex::end_offset_in(it));
+        id.base_offset < start
+            && !gaps.iter().any(|gap| gap.contains(&id.base_offset))
+            && (end.is_some_and(|end| end <= start)
+                || manifest.epochs.epoch_for_offset(start - 1) > Some(id.term.leader_epoch))
     };
     for (key, _) in bucket.below(directory) {
         if let Some(Object::Segment(id)) = Object::of(key)
             && !quarantined.contains(&id)
-            && newest.is_none_or(|(_, it)| !it.contains(id) && is_redundant(it, id.base_offset))
+            && newest.is_none_or(|(name, it)| {
+                !it.contains(id) && (id.term == name.term || has_expired(it, id, key))
+            })
         {
             return Err(format!("the store still has the orphan {key}"));
         }

@@ -1,7 +1,7 @@
 //! Takes the keys of [`crate::remote`] apart.
 
 use crate::io::store::StoreRequest;
-use crate::remote::{LEASES, ManifestName, SegmentId, Term};
+use crate::remote::{LEASES, ManifestName, SegmentId, Term, parse_gap};
 use crate::types::{PartitionIndex, TopicId};
 
 /// The kind of an object.
@@ -13,13 +13,13 @@ pub(super) enum Object {
     Segment(SegmentId),
     /// An object of the whole topic.
     Descriptor,
-    /// A lease or a dispute.
+    /// A lease, or an empty object that keeps others from being deleted.
     Notice,
 }
 
 impl Object {
     pub(super) fn of(key: &str) -> Option<Object> {
-        if key.starts_with(LEASES) || is_dispute(key) {
+        if key.starts_with(LEASES) || is_dispute(key) || parse_gap(key).is_some() {
             return Some(Object::Notice);
         }
         let within = key.strip_prefix(directory_of(key))?;

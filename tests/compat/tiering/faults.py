@@ -163,13 +163,16 @@ class Faults:
 
     def remote_only_size(self, topic: str, bounds: Bounds) -> int:
         """Returns the size of a topic's batches below the local log starts."""
-        # An orphan may have the same base offset as a segment until it is collected.
-        sizes: dict[tuple[int, int], int] = {}
+        parts = []
         for key, size in (self.nodes.objects(topic) if self.nodes.store else {}).items():
-            if found := re.search(r"/(\d+)/segments/(\d+)-.*\.log$", key):
-                index, base_offset = segment = int(found[1]), int(found[2])
-                if base_offset < bounds[topic, index][0]:
-                    sizes[segment] = min(size, sizes.get(segment, size))
+            if found := re.search(r"/(\d+)/segments/(\d+)-(.*)-\d+/\d+\.log$", key):
+                parts.append((int(found[1]), int(found[2]), found[3], size))
+        sizes: dict[tuple[int, int], int] = {}
+        for index, base, term, size in parts:
+            # A later leader has uploaded the offsets of an orphan again.
+            is_orphan = any(it[0] == index and it[1] <= base and it[2] > term for it in parts)
+            if base < bounds[topic, index][0] and not is_orphan:
+                sizes[index, base] = min(size, sizes.get((index, base), size))
         check(sizes or not self.nodes.store, f"the store has no segment of {topic}")
         return sum(sizes.values())
 

@@ -349,10 +349,51 @@ fn objects_that_arrive_after_a_backup_has_reused_their_offsets_are_kept() {
         node.upload(offsets);
         node.end(SIGKILL);
     }
-    copy(&store.path(), &copied.path());
+    let [from, to] = [&store, &copied].map(|it| it.objects("/topic.json")[0].with_file_name("0"));
+    copy(&from.join("segments"), &to.join("segments"));
     let segments = copied.objects("/segments/");
     node.start(&copied, &[]);
     // The search for orphans precedes the first upload.
+    node.upload(7..10);
+    assert!(all_exist(&segments));
+    node.wait_for_log("keeping segments that no manifest lists");
+    node.end(SIGKILL);
+    copy(&store.path(), &copied.path());
+    node.start(&copied, &[]);
+    node.upload(10..13);
+    assert!(all_exist(&segments));
+    node.wait_for_log("a manifest arrived late");
+}
+
+#[test]
+fn a_log_without_its_mark_waits_for_a_store_that_is_behind() {
+    let (old, new) = (TestStore::new(), TestStore::new());
+    let mut node = Node::new(&old);
+    node.end(SIGKILL);
+    copy(&old.path(), &new.path());
+    node.start(&old, &[]);
+    node.upload(4..7);
+    node.end(SIGKILL);
+    fs::remove_file(node.data.path().join("t-0/ringlog-tiered")).unwrap();
+    node.start(&new, &[]);
+    node.wait_for_log("it ends at offset 3, but had confirmed offsets up to 6");
+    copy(&old.path(), &new.path());
+    node.upload(7..10);
+    node.assert_serves(0..10);
+}
+
+#[test]
+fn a_log_without_its_mark_keeps_the_history_that_reaches_an_empty_store() {
+    let (old, new) = (TestStore::new(), TestStore::new());
+    let mut node = Node::new(&old);
+    node.end(SIGKILL);
+    fs::remove_file(node.data.path().join("t-0/ringlog-tiered")).unwrap();
+    node.start(&new, &[]);
+    node.upload(4..7);
+    node.end(SIGKILL);
+    copy(&old.path(), &new.path());
+    let segments = new.objects("/segments/");
+    node.start(&new, &[]);
     node.upload(7..10);
     assert!(all_exist(&segments));
     node.wait_for_log("a manifest arrived late");
