@@ -122,20 +122,20 @@ async fn partitions(store: &Store, directory: &str) -> Result<Vec<PartitionIndex
     }
 }
 
-/// Returns the highest generation that has claimed any of `partitions`, and the key of a dispute.
+/// Returns the highest generation that has claimed any of `partitions`, and the key of a hold.
 async fn ownership(
     store: &Store,
     directory: &str,
     partitions: &[PartitionIndex],
 ) -> Result<(u64, Option<String>), RemoteError> {
-    let (mut latest, mut dispute) = (0, None);
+    let (mut latest, mut hold) = (0, None);
     for &partition in partitions {
         let keys = PartitionKeys::new(directory, partition);
         let listing = Listing::read(store, &keys).await?;
         latest = latest.max(listing.latest_term().map_or(0, |it| it.generation));
-        dispute = dispute.or_else(|| listing.is_disputed.then(|| keys.dispute()));
+        hold = hold.or_else(|| listing.holds.first().cloned());
     }
-    Ok((latest, dispute))
+    Ok((latest, hold))
 }
 
 /// Returns the store's topics, or those with the name `wanted`. Of the topics that have shared a
@@ -196,6 +196,25 @@ async fn read_topic(
     }))
 }
 
+/// Holds back the deletion of the selected topics until their leaders confirm a manifest.
+pub(crate) async fn hold_topics(
+    store: &Store,
+    is_selected: impl Fn(TopicId) -> bool,
+) -> Result<(), RemoteError> {
+    let all = directories(store).await?.into_iter();
+    for (_, own) in all.filter(|it| is_selected(it.0)) {
+        let directory = match Descriptor::read(store, &own).await {
+            Err(error) if error.is_bad_object() => own,
+            descriptor => descriptor?.map_or(own, |it| it.directory),
+        };
+        for partition in partitions(store, &directory).await? {
+            let key = PartitionKeys::new(&directory, partition).unverified();
+            store.put(Lane::Metadata, key, Vec::new()).await?;
+        }
+    }
+    Ok(())
+}
+
 /// The result of [`delete_topic`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Deletion {
@@ -217,10 +236,9 @@ impl Borrowers {
         if self.0.is_none() {
             let mut found = BTreeMap::new();
             for (_, directory) in directories(store).await? {
-                let lenders = match Descriptor::read(store, &directory).await {
-                    Err(error) if error.is_bad_object() => continue,
-                    descriptor => descriptor?.into_iter().flat_map(|it| it.lenders),
-                };
+                // A corrupt descriptor may be that of a borrower.
+                let descriptor = Descriptor::read(store, &directory).await?;
+                let lenders = descriptor.into_iter().flat_map(|it| it.lenders);
                 found.extend(lenders.map(|it| (it.directory, descriptor_key(&directory))));
             }
             self.0 = Some(found);
@@ -243,12 +261,12 @@ pub(crate) async fn delete_topic(
     let (directory, generation) =
         descriptor.map_or((own.to_owned(), 0), |it| (it.directory, it.generation));
     let partitions = partitions(store, &directory).await?;
-    let (latest, dispute) = ownership(store, &directory, &partitions).await?;
+    let (latest, hold) = ownership(store, &directory, &partitions).await?;
     let is_owner = latest <= generation;
     if is_owner {
-        if let Some(key) = dispute {
+        if let Some(key) = hold {
             return Ok(Deletion::Held(format!(
-                "a broker lacked some of the stored records, so the deleted topic may have been a \
+                "a broker's disk was older than the store, so the deleted topic may have been a \
                  backup. Restore the topic, or delete {} to free them",
                 store.url_of(&key)
             )));

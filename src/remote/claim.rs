@@ -46,6 +46,8 @@ pub(crate) struct Listing {
     names: Vec<ManifestName>,
     /// See [`PartitionKeys::dispute`].
     pub(crate) is_disputed: bool,
+    /// The keys that hold back the deletion of the topic, until the next commit.
+    pub(super) holds: Vec<String>,
     gaps: Vec<Range<Offset>>,
 }
 
@@ -54,8 +56,10 @@ impl Listing {
         let listed = store.list_all(&keys.manifests()).await?;
         let mut names = Vec::from_iter(listed.iter().filter_map(|key| ManifestName::parse(key)));
         names.sort_unstable();
+        let holds = [keys.dispute(), keys.unverified()].into_iter();
         Ok(Listing {
             names,
+            holds: holds.filter(|key| listed.contains(key)).collect(),
             is_disputed: listed.contains(&keys.dispute()),
             gaps: listed.iter().filter_map(|key| parse_gap(key)).collect(),
         })
@@ -254,7 +258,7 @@ impl Claim {
         let old_claims = claims.filter(|it| it.term < self.term).copied();
         let outdated = known.skip(KEPT_MANIFEST_COUNT).chain(old_claims);
         let mut keys: Vec<_> = outdated.map(|it| self.keys.manifest(it)).collect();
-        keys.extend(listing.is_disputed.then(|| self.keys.dispute()));
+        keys.extend_from_slice(&listing.holds);
         if let Err(error) = self.store.delete(&keys).await {
             tracing::debug!(%error, "failed to delete old manifests; the next commit will retry");
         }

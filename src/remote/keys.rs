@@ -144,6 +144,12 @@ impl PartitionKeys {
         format!("{}disputed", self.manifests())
     }
 
+    /// An empty object, which says that a backup of a node has started, and that no leader has
+    /// confirmed a manifest since.
+    pub(super) fn unverified(&self) -> String {
+        format!("{}unverified", self.manifests())
+    }
+
     /// An empty object, which says that a leader found `offsets` neither in the store nor in its
     /// log. A manifest's start does not prove that they were deleted.
     pub(crate) fn gap(&self, offsets: Range<Offset>) -> String {

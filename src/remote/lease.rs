@@ -3,6 +3,9 @@
 //! The two have the same IDs, and may have the same records. So a node keeps replacing an empty
 //! object, `ringlog-leases/DIRECTORY_ID/LOCATION-LIFETIME_MS-RANDOM`. A process that finds one from
 //! another location waits until that has stayed unchanged for its lifetime. No clocks are compared.
+//!
+//! The node persists each `RANDOM` before it uses it. A lease with an unknown one therefore shows
+//! that the log directories are a backup, whose original ran after it was taken.
 
 use std::time::Duration;
 
@@ -18,6 +21,9 @@ const LIVE_CHANGE_COUNT: u32 = 3;
 
 const LIFETIME_MAX: Duration = Duration::from_mins(10);
 
+/// Renewals that are remembered, since a failed request may still arrive.
+const KNOWN_COUNT_MAX: usize = 64;
+
 /// One process's view of its node's lease.
 pub(crate) struct Lease {
     store: Store,
@@ -27,11 +33,14 @@ pub(crate) struct Lease {
     /// The keys of the latest listing, and when they first appeared.
     seen: (Vec<String>, Monotonic),
     change_count: u32,
+    /// The `RANDOM` of the latest renewals, oldest first.
+    known: Vec<String>,
 }
 
 impl Lease {
-    /// Two processes must never run with the same `location` at once.
-    pub(crate) fn new(store: Store, id: DirectoryId, location: &str) -> Lease {
+    /// Two processes must never run with the same `location` at once. `known` is the last result
+    /// of [`Lease::prepare`] in these log directories.
+    pub(crate) fn new(store: Store, id: DirectoryId, location: &str, known: &str) -> Lease {
         let prefix = format!("{LEASES}{id}/");
         Lease {
             store,
@@ -39,6 +48,7 @@ impl Lease {
             prefix,
             seen: Default::default(),
             change_count: 0,
+            known: known.lines().map(str::to_owned).collect(),
         }
     }
 
@@ -72,13 +82,35 @@ impl Lease {
         )))
     }
 
+    /// Returns whether [`Lease::check`] has found a renewal that these log directories do not know.
+    pub(crate) fn has_unknown_renewal(&self) -> bool {
+        let is_known = |key: &String| self.known.iter().any(|it| it == random_of(key));
+        !self.seen.0.iter().all(is_known)
+    }
+
+    /// Accepts the renewals that were found, and draws the next. Returns the text to persist.
+    pub(crate) fn prepare(&mut self) -> String {
+        let seen = Vec::from_iter(self.seen.0.iter().map(|key| random_of(key).to_owned()));
+        self.known.retain(|it| !seen.contains(it));
+        let excess = self.known.len().saturating_sub(KNOWN_COUNT_MAX);
+        self.known.drain(..excess);
+        self.known.extend(seen);
+        let random = self.store.reactor().random();
+        self.known.push(format!("{random:016x}"));
+        self.known.join("\n")
+    }
+
     /// Replaces the objects that a successful [`Lease::check`] has just found.
     pub(crate) async fn renew(&self, lifetime: Duration) -> Result<(), RemoteError> {
-        let random = self.store.reactor().random();
-        let key = format!("{}{}-{random:016x}", self.own, lifetime.as_millis());
+        let random = self.known.last().expect("the renewal is prepared");
+        let key = format!("{}{}-{random}", self.own, lifetime.as_millis());
         self.store.put(Lane::Metadata, key, Vec::new()).await?;
         self.store.delete(&self.seen.0).await
     }
+}
+
+fn random_of(key: &str) -> &str {
+    key.rsplit_once('-').map_or(key, |it| it.1)
 }
 
 fn lifetime_of(key: &str) -> Option<Duration> {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use super::rounds::backoff;
 use crate::config::is_tiered;
 use crate::metadata::ConfigResource;
-use crate::remote::{Lease, RemoteError, Store};
+use crate::remote::{Lease, RemoteError, Store, catalog};
 use crate::shard::core::Core;
-use crate::types::Monotonic;
+use crate::types::{DirectoryId, Monotonic};
 
 /// The lease is renewed after this many task intervals, within the limits below.
 const RENEWAL_INTERVALS: u32 = 8;
@@ -22,6 +22,11 @@ const LIFETIME_PAUSES: u32 = 3;
 
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
+/// The known renewals, in the log directory that names the lease. Losing it only holds back
+/// deletions.
+const LEASE_FILE: &str = "ringlog-lease";
+const LEASE_FILE_SIZE_MAX: usize = 1 << 20;
+
 /// Shared by the shards of a node.
 #[derive(Clone, Default)]
 pub(super) struct Standing(Arc<Mutex<State>>);
@@ -30,7 +35,7 @@ pub(super) struct Standing(Arc<Mutex<State>>);
 struct State {
     /// A shard has asked for the lease.
     is_wanted: bool,
-    /// `None` until the first attempt has ended.
+    /// `None` until the first attempt has ended, and during [`hold_deletions`].
     lease: Option<Result<(), RemoteError>>,
     /// The node has applied all metadata that the controller had at this time.
     current_at: Monotonic,
@@ -84,7 +89,7 @@ fn has_tiered_topic(core: &Core) -> bool {
 
 /// Waits until the cluster uses the store. A node that leads nothing needs the lease too, because
 /// its copy might lead.
-async fn new_lease(core: &Core, store: Store) -> Lease {
+async fn new_lease(core: &Core, store: Store) -> (Lease, DirectoryId) {
     let (standing, mut seen) = (&core.tiering.node.standing, Arc::default());
     loop {
         if !Arc::ptr_eq(&seen, &core.image()) {
@@ -102,26 +107,62 @@ async fn new_lease(core: &Core, store: Store) -> Lease {
                 &facts.boot_id
             };
             let (device, inode) = facts.directory;
-            return Lease::new(store, *id, &format!("{boot_id}-{device}-{inode}"));
+            let location = format!("{boot_id}-{device}-{inode}");
+            let path = directory.path().join(LEASE_FILE);
+            let read = core
+                .reactor
+                .disk()
+                .read_file(&path, LEASE_FILE_SIZE_MAX)
+                .await;
+            let known = String::from_utf8(read.unwrap_or_default()).unwrap_or_default();
+            return (Lease::new(store, *id, &location, &known), *id);
         }
         core.reactor.sleep(poll_interval(core)).await;
     }
 }
 
+/// Protects the cluster's topics from a node that may be a backup. A topic may be deleted before
+/// its leader has compared its log with the store, and then no log is left to compare.
+async fn hold_deletions(core: &Core, store: &Store) -> Result<(), RemoteError> {
+    let standing = &core.tiering.node.standing;
+    standing.state().lease = None;
+    // The image must have all topics.
+    while core.image().brokers().next().is_none()
+        || (core.is_cluster() && standing.current_at() == Monotonic::default())
+    {
+        core.reactor.sleep(poll_interval(core)).await;
+    }
+    let image = core.image();
+    let deleted = image.deleted_topics();
+    catalog::hold_topics(store, |id| {
+        image.topic(id).is_some() || deleted.contains(&id)
+    })
+    .await
+}
+
 /// Runs on shard 0.
 pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
-    let mut lease = new_lease(&core, store).await;
+    let (mut lease, directory_id) = new_lease(&core, store.clone()).await;
     let (standing, mut failure_count) = (&core.tiering.node.standing, 0_u32);
     while !core.tiering.is_draining.get() {
         let settings = core.tiering.settings.get();
         let pause = settings.task_interval.saturating_mul(RENEWAL_INTERVALS);
         let mut pause = pause.clamp(RENEWAL_PAUSE_MIN, RENEWAL_PAUSE_MAX);
         let mut outcome = lease.check().await;
+        if outcome.is_ok() && lease.has_unknown_renewal() {
+            outcome = hold_deletions(&core, &store).await;
+        }
         // An outage ends no lease: claims protect the objects if a copy takes over meanwhile.
         if !(matches!(outcome, Err(RemoteError::Store(_))) && standing.holds_lease()) {
             standing.state().lease = Some(outcome.clone());
         }
-        if outcome.is_ok() {
+        if outcome.is_ok() && !core.tiering.is_draining.get() {
+            let known = lease.prepare();
+            if let Some(directory) = core.log_directory(directory_id)
+                && let Err(error) = directory.replace_file(LEASE_FILE, known).await
+            {
+                tracing::debug!(%error, "failed to persist the lease; the next renewal will retry");
+            }
             outcome = lease.renew(pause * LIFETIME_PAUSES).await;
         }
         if let Err(RemoteError::Store(error)) = outcome {

@@ -23,12 +23,13 @@ impl Store {
     /// `has_lost` selects, it gives up a disputed manifest, and it frees deleted topics.
     pub(in crate::sim) fn settle_disputes(&self, has_lost: impl Fn(TopicIdPartition) -> bool) {
         self.with_bucket(|bucket| {
-            let disputes = bucket.objects.keys().filter(|key| layout::is_dispute(key));
-            for key in Vec::from_iter(disputes.cloned()) {
+            let holds = bucket.objects.keys().filter(|key| layout::is_hold(key));
+            for key in Vec::from_iter(holds.cloned()) {
                 let directory = layout::directory_of(&key);
                 if bucket.is_removable(&key) {
                     bucket.objects.remove(&key);
-                } else if let Some((_, topic_id)) = layout::topic_of(&key)
+                } else if layout::is_dispute(&key)
+                    && let Some((_, topic_id)) = layout::topic_of(&key)
                     && let Some(partition) = layout::partition_of(&key)
                     && has_lost(TopicIdPartition {
                         topic_id,

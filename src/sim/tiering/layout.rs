@@ -19,7 +19,7 @@ pub(super) enum Object {
 
 impl Object {
     pub(super) fn of(key: &str) -> Option<Object> {
-        if key.starts_with(LEASES) || is_dispute(key) || parse_gap(key).is_some() {
+        if key.starts_with(LEASES) || is_hold(key) || parse_gap(key).is_some() {
             return Some(Object::Notice);
         }
         let within = key.strip_prefix(directory_of(key))?;
@@ -75,4 +75,9 @@ pub(super) fn is_segment_data(key: &str) -> bool {
 
 pub(super) fn is_dispute(key: &str) -> bool {
     key.ends_with("/disputed")
+}
+
+/// Returns whether the object holds back the deletion of its topic.
+pub(super) fn is_hold(key: &str) -> bool {
+    is_dispute(key) || key.ends_with("/unverified")
 }

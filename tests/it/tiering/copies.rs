@@ -17,8 +17,8 @@ use crate::program::ringlog;
 use crate::storage::formats::{copy, copy_of};
 use crate::tiering::failures::tiered_cluster;
 use crate::tiering::single_node::{
-    EARLIEST_LOCAL, LATEST_TIERED, TIERED, TestStore, assert_filled, delete_topic, exchange, fill,
-    lookup, read, wait_for_local_start,
+    EARLIEST_LOCAL, LATEST_TIERED, TIERED, TestStore, assert_filled, delete_topic, exchange,
+    files_below, fill, lookup, read, wait_for_local_start,
 };
 use crate::topics::{EARLIEST, Topic, create};
 
@@ -311,6 +311,44 @@ fn an_older_backup_continues_from_the_store_by_a_restore() {
         node.upload(9..13);
         node.assert_serves(0..13);
     }
+}
+
+#[test]
+fn a_backup_that_deletes_a_topic_before_it_reaches_the_store_keeps_the_objects() {
+    let store = TestStore::new();
+    let leases = || files_below(&store.path().join("ringlog-leases"));
+    let mut node = Node::new(&store);
+    node.end(SIGKILL);
+    let (backup, known) = (copy_of(node.data.path()), leases());
+    node.start(&store, &[]);
+    node.upload(4..7);
+    eventually("a renewal", || {
+        leases().into_iter().find(|it| !known.contains(it))
+    });
+    node.end(SIGKILL);
+    put_back(backup.path(), node.data.path());
+    let objects = store.objects("");
+    store.fail();
+    node.start(&store, &[]);
+    node.delete_topic();
+    node.end(SIGKILL);
+    store.repair();
+    node.start(&store, &[]);
+    node.wait_for_log("may have been a backup");
+    assert!(all_exist(&objects));
+}
+
+#[test]
+fn a_corrupt_descriptor_does_not_free_borrowed_objects() {
+    let store = TestStore::new();
+    let mut node = Node::new(&store);
+    let segments = store.objects("/segments/");
+    node.restore(&store, "u", &[]);
+    node.upload(3..7);
+    fs::write(&store.objects("/store/u.")[0], "x").unwrap();
+    node.delete_topic();
+    node.wait_for_log("topic.json is corrupt");
+    assert!(all_exist(&segments));
 }
 
 #[test]
