@@ -3,7 +3,7 @@
 
 use super::broker::dynamic::alterable_broker_key;
 use super::key::Kind;
-use super::tiering::{REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource};
+use super::tiering::REMOTE_STORAGE_ENABLE;
 use super::{kafka_names, table};
 use crate::types::Release;
 
@@ -21,10 +21,6 @@ pub(crate) fn requirement(name: &str, value: &str) -> (Release, String) {
     let release = first_release(unprefixed).unwrap_or(Release::CURRENT);
     if name == REMOTE_STORAGE_ENABLE && value.trim().eq_ignore_ascii_case("true") {
         return (Release::V0_3, "Tiered storage".to_owned());
-    }
-    let borrows = |source: RestoreSource| !source.lenders.is_empty();
-    if name == RESTORED_FROM && value.parse().is_ok_and(borrows) {
-        return (Release::V0_4, "A restore without --take-over".to_owned());
     }
     let key = table::topic_key(name).or_else(|| alterable_broker_key(name));
     let is_double = key.is_some_and(|key| key.kind == Kind::Double);

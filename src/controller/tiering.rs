@@ -10,6 +10,7 @@ use crate::config::{
     check_tiering, is_tiered,
 };
 use crate::metadata::{ConfigResource, MetadataRecord, is_internal_topic};
+use crate::types::Release;
 
 impl Controller {
     /// Checks the overrides that the topic `name` would have instead of `current`. Like the other
@@ -57,6 +58,12 @@ impl Controller {
             return Err(invalid(&format!(
                 "Value must have one end offset for each of the {partition_count} partitions"
             )));
+        }
+        if !source.lenders.is_empty() {
+            // Release 0.3.0 ignores this value, so its replicas would start at offset 0.
+            self.check_node_releases(Release::V0_4).map_err(|reason| {
+                format!("A restore without --take-over is not possible yet: {reason}")
+            })?;
         }
         match self.user_of(&source, earlier) {
             None => Ok(()),

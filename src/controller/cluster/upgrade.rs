@@ -28,9 +28,10 @@ impl Controller {
         if self.image.finalized_release() >= release {
             return Ok(());
         }
-        if self.cluster.is_some() {
-            self.check_node_releases(release)?;
-        }
+        self.check_node_releases(release).map_err(|reason| {
+            let message = format!("The upgrade cannot be finalized: {reason}");
+            Rejection(KafkaErrorCode::INVALID_UPDATE_VERSION, message)
+        })?;
         if validate_only {
             return Ok(());
         }
@@ -42,8 +43,12 @@ impl Controller {
             .try_for_each(|record| draft.apply(AnyRecord::Base(MetadataRecord::Feature(record))))
     }
 
-    /// A node that is down counts against the upgrade, because it may return with either release.
-    fn check_node_releases(&self, wanted: Release) -> Result<(), Rejection> {
+    /// Fails with the reason and the remedy unless every node runs `wanted`. A node that is down
+    /// counts against that, because it may return with either release.
+    pub(in crate::controller) fn check_node_releases(&self, wanted: Release) -> Result<(), String> {
+        if self.cluster.is_none() || self.image.finalized_release() >= wanted {
+            return Ok(());
+        }
         let mut releases = self.soft.node_releases.clone();
         for broker in self.image.brokers() {
             let release = releases.entry(broker.node_id).or_default();
@@ -60,11 +65,10 @@ impl Controller {
         if obstacles.is_empty() {
             return Ok(());
         }
-        let message = format!(
-            "The upgrade cannot be finalized: {}. Start every node with this release, or remove it \
-             with `ringlog cluster decommission`.",
+        Err(format!(
+            "{}. Start every node with this release, or remove it with `ringlog cluster \
+             decommission`.",
             obstacles.join(", ")
-        );
-        Err(Rejection(KafkaErrorCode::INVALID_UPDATE_VERSION, message))
+        ))
     }
 }

@@ -179,7 +179,9 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
     controller.set_voter_count(node.quorum.voter_count());
     if matches!(
         request,
-        ClusterRequest::FinalizeUpgrade { .. } | ClusterRequest::FinalizeRelease { .. }
+        ClusterRequest::FinalizeUpgrade { .. }
+            | ClusterRequest::FinalizeRelease { .. }
+            | ClusterRequest::Base(ControllerRequest::CreateTopics(_))
     ) {
         controller.set_node_releases(node.quorum.releases());
     }

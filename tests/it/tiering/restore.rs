@@ -482,9 +482,8 @@ fn a_corrupt_manifest_hides_no_other_topic() {
     store.restored(&broker, &format!("t --topic-id {good}"));
 }
 
-/// Release 0.3.0 would ignore the setting of a topic that borrows.
 #[test]
-fn only_a_takeover_is_possible_before_the_upgrade_is_finalized() {
+fn a_topic_is_restored_before_the_upgrade_is_finalized() {
     let store = Store::new();
     store.fill(&TIERED, &[1]);
     let mut cluster = TestCluster::new(&[(1, Roles::Combined)], &store.0.settings(&[]));
@@ -494,11 +493,7 @@ fn only_a_takeover_is_possible_before_the_upgrade_is_finalized() {
     let mut command = ringlog();
     command.args(["topic", "restore", "t", "-r", "1", "--url", &store.url()]);
     command.args(["-b", &cluster.address(1).to_string()]);
-    let error = String::from_utf8(command.output().unwrap().stderr).unwrap();
-    assert!(
-        error.contains("without --take-over needs a finalized"),
-        "{error}"
-    );
-    let output = command.arg("--take-over").output().unwrap();
+    let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("only reads the stored objects"));
 }

@@ -10,6 +10,31 @@ fn every_broker_voter_and_observer_must_run_this_release() {
     check_upgrade(Release::V0_3, Release::V0_4);
 }
 
+#[test]
+fn a_topic_borrows_segments_only_if_every_node_runs_this_release() {
+    let mut cluster = Cluster::around(Controller::for_cluster(config(&[])));
+    cluster.controller.set_first_release(Release::V0_3);
+    cluster.send(ClusterRequest::Tick);
+    cluster.restart(1, &[]);
+    let id = TopicId([1; 16]);
+    let configs = crate::config::Overrides::from([
+        ("remote.storage.enable".to_owned(), "true".to_owned()),
+        (
+            crate::config::RESTORED_FROM.to_owned(),
+            format!("u.{id}:1:5:t.{id}@1"),
+        ),
+    ]);
+    let mut check = |release: Release| {
+        cluster
+            .controller
+            .set_node_releases([(1, Some(release))].into());
+        cluster.controller.check_restore(&configs, 1, &[])
+    };
+    let error = check(Release::V0_3).unwrap_err();
+    assert!(error.contains("node 1 runs an older release"), "{error}");
+    assert_eq!(check(Release::V0_4), Ok(()));
+}
+
 fn check_upgrade(from: Release, release: Release) {
     let mut cluster = Cluster::around(Controller::for_cluster(config(&[])));
     cluster.controller.set_first_release(from);
