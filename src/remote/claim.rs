@@ -47,7 +47,7 @@ pub(crate) struct Listing {
     /// See [`PartitionKeys::dispute`].
     pub(crate) is_disputed: bool,
     /// The keys that hold back the deletion of the topic, until the next commit.
-    pub(super) holds: Vec<String>,
+    pub(crate) holds: Vec<String>,
     gaps: Vec<Range<Offset>>,
 }
 

@@ -176,6 +176,13 @@ impl Leadership {
             *inheritance = self.inherit(&listing).await?;
             self.check_log(&listing, inheritance).await?;
         }
+        let (kept, local_start) = (&mut inheritance.kept, self.replica.local_start());
+        let is_unproven = !listing.holds.is_empty() && kept.segments().is_empty();
+        if is_unproven && kept.start_offset() > local_start {
+            // A backup may have new records where its original deleted others, and no segment is
+            // left to compare.
+            *kept = Manifest::empty(local_start);
+        }
         Ok(claim)
     }
 

@@ -20,7 +20,7 @@ use crate::tiering::single_node::{
     EARLIEST_LOCAL, LATEST_TIERED, TIERED, TestStore, assert_filled, delete_topic, exchange,
     files_below, fill, lookup, read, wait_for_local_start,
 };
-use crate::topics::{EARLIEST, Topic, create};
+use crate::topics::{EARLIEST, Topic, create, delete_records_in};
 
 const ENDINGS: [Signal; 2] = [SIGTERM, SIGKILL];
 const LOCAL_BYTES: &str = "local.retention.bytes";
@@ -313,20 +313,43 @@ fn an_older_backup_continues_from_the_store_by_a_restore() {
     }
 }
 
-#[test]
-fn a_backup_that_deletes_a_topic_before_it_reaches_the_store_keeps_the_objects() {
-    let store = TestStore::new();
+/// Returns a stopped node whose log ends at offset 4. Its original went on to offset 7, renewed its
+/// lease, and ran `last`.
+fn superseded(store: &TestStore, last: impl FnOnce(&Node)) -> Node {
     let leases = || files_below(&store.path().join("ringlog-leases"));
-    let mut node = Node::new(&store);
+    let mut node = Node::new(store);
     node.end(SIGKILL);
     let (backup, known) = (copy_of(node.data.path()), leases());
-    node.start(&store, &[]);
+    node.start(store, &[]);
     node.upload(4..7);
+    last(&node);
     eventually("a renewal", || {
         leases().into_iter().find(|it| !known.contains(it))
     });
     node.end(SIGKILL);
     put_back(backup.path(), node.data.path());
+    node
+}
+
+#[test]
+fn a_backup_keeps_new_records_at_offsets_that_its_original_deleted() {
+    let store = TestStore::new();
+    let mut node = superseded(&store, |original| {
+        let deleted = delete_records_in(&mut original.process.connect(), 2, "t", 0, 7);
+        assert_eq!(deleted, (0, 7));
+    });
+    store.fail();
+    node.start(&store, &[]);
+    node.fill(4..10);
+    store.repair();
+    node.wait_for(EARLIEST_LOCAL, 9);
+    node.assert_serves(4..10);
+}
+
+#[test]
+fn a_backup_that_deletes_a_topic_before_it_reaches_the_store_keeps_the_objects() {
+    let store = TestStore::new();
+    let mut node = superseded(&store, |_| {});
     let objects = store.objects("");
     store.fail();
     node.start(&store, &[]);
