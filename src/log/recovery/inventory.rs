@@ -37,6 +37,12 @@ impl Opening<'_> {
                     self.leftovers
                         .push((self.path.join(&entry.name), entry.size));
                 }
+                // `mv` and `cp -r` put a directory inside an existing one of the same name.
+                None if entry.is_dir && self.path.ends_with(&entry.name) => {
+                    tracing::warn!(path = %self.path.join(&entry.name).display(),
+                        "ignoring this directory inside a partition's directory; to serve its \
+                         records, stop the broker, move the outer one away and put it there");
+                }
                 _ => {}
             }
         }

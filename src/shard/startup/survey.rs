@@ -28,6 +28,10 @@ use crate::types::{DirectoryId, PartitionIndex, TopicId, TopicIdPartition, Topic
 /// kept: whoever is sure may remove it.
 const STRAY_SUFFIX: &str = "-stray";
 
+const PUT_BACK: &str = "If you have the original directory, stop the broker, move the new one out \
+    of the log directory and put the original back. Keep the new one: only it has the records \
+    that were produced meanwhile";
+
 const PARTITION_METADATA: &str = "partition.metadata";
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 
@@ -423,36 +427,44 @@ impl Core {
         }
     }
 
-    /// On shard 0: says which partitions had records and are made anew, empty, since somebody has
-    /// taken their directories away. A crash leaves them without only before the first record.
+    /// On shard 0: logs the partitions that will be created empty, as in Kafka, because their
+    /// directories are missing.
     pub(in crate::shard) async fn report_vanished(&self, survey: &Survey, image: &MetadataImage) {
         for (directory_id, directory) in self.online_directories() {
             let own = own_partitions(image, self.config.node_id);
             let vanished = own
-                .filter(|(partition, recorded)| {
-                    *recorded == directory_id && !survey.found.contains_key(partition)
+                .filter(|(of, recorded)| {
+                    *recorded == directory_id && !survey.found.contains_key(of)
                 })
-                .filter_map(|(partition, _)| {
-                    let topic = Arc::clone(&image.topic(partition.topic_id)?.name);
-                    Some(TopicPartition::new(topic, partition.partition))
+                .filter_map(|(of, _)| {
+                    let topic = Arc::clone(&image.topic(of.topic_id)?.name);
+                    Some((of, TopicPartition::new(topic, of.partition)))
                 });
             let vanished: Vec<_> = vanished.collect();
             if vanished.is_empty() {
                 continue;
             }
             let known = directory.read_checkpoints().await;
-            for partition in vanished {
+            for (of, partition) in vanished {
                 let path = directory.path().join(partition.to_string());
+                let is_replicated = image.partition(of).is_some_and(|it| it.replicas.len() > 1);
                 let offsets = known.get(&partition).filter(|offsets| !offsets.is_empty());
-                let Some(offsets) = offsets else { continue };
+                let Some(offsets) = offsets else {
+                    // The checkpoint files are up to a minute old, and omit offline partitions.
+                    if !is_replicated {
+                        tracing::warn!(%partition, directory = %path.display(),
+                            "the partition's directory is missing or incomplete. This is normal if \
+                             the broker was down before it could create it; otherwise the \
+                             partition restarts at offset 0. {PUT_BACK}");
+                    }
+                    continue;
+                };
                 let segments = self.segments(&path).await;
                 if segments.is_ok_and(|segments| !segments.is_empty()) {
-                    // It is not made anew: its log says what is wrong.
+                    // It is not recreated, and opening it reports the cause.
                     continue;
                 }
-                let topic = image.topic_by_name(&partition.topic);
-                let state = topic.and_then(|it| it.partitions.get(partition.partition as usize));
-                if state.is_some_and(|it| it.replicas.len() > 1) {
+                if is_replicated {
                     tracing::warn!(%partition, directory = %path.display(),
                         "the replica's directory is missing or empty; copying it from its leader");
                     continue;
@@ -460,8 +472,7 @@ impl Core {
                 tracing::error!(%partition, from = offsets.start, to = offsets.end,
                     directory = %path.display(),
                     "records are lost: the partition's directory is missing or empty, so the \
-                     partition restarts at offset 0. If you have a copy of the directory, stop \
-                     the broker and replace the new directory with it");
+                     partition restarts at offset 0. {PUT_BACK}");
             }
         }
     }

@@ -162,6 +162,24 @@ fn a_partition_that_was_absent_gets_its_own_records_back() {
     }
 }
 
+#[test]
+fn an_absent_partition_is_reported_and_so_is_its_return_to_the_wrong_place() {
+    for ending in ENDINGS {
+        let node = Node::filled(ending);
+        for (from, to, report) in [
+            ("b/t-0", "aside", "the partition's directory is missing"),
+            ("aside", "b/t-0/t-0", "inside a partition's directory"),
+        ] {
+            node.rename(from, to);
+            assert!(node.read("t").is_empty());
+            assert!(node.logged().contains(report), "{}", node.logged());
+        }
+        node.rename("b/t-0", "new");
+        node.rename("new/t-0", "b/t-0");
+        assert_eq!(node.read("t"), VALUES, "{ending}");
+    }
+}
+
 /// `RINGLOG_SAMPLE` keeps a copy.
 #[test]
 fn unclaimed_batches_are_reported_until_their_partition_returns() {
