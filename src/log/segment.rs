@@ -33,6 +33,8 @@ pub mod extension {
     pub(crate) const MANIFEST: &str = "manifest";
     /// Commits a restart of the log at this offset, until it is complete.
     pub(crate) const RESTART: &str = "restart";
+    /// Records that the log start offset rose to this offset because segments were missing.
+    pub(crate) const MISSING: &str = "missing";
     /// Added to the name of a file that is out of use and about to be removed.
     pub const DELETED: &str = "deleted";
 

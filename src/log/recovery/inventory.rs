@@ -33,6 +33,9 @@ impl Opening<'_> {
                     self.txn_indexes.insert(base_offset, entry.size);
                 }
                 Some((offset, extension::SNAPSHOT)) => self.snapshots.push(offset),
+                Some((offset, extension::MISSING)) => {
+                    self.missing_end = self.missing_end.max(offset);
+                }
                 Some((_, other)) if other.ends_with(extension::DELETED) => {
                     self.leftovers
                         .push((self.path.join(&entry.name), entry.size));
@@ -48,6 +51,15 @@ impl Opening<'_> {
         }
         self.manifests = cleaner::load_manifests(self.directory, &self.path, &entries).await?;
         Ok(())
+    }
+
+    /// Records missing first segments, before a checkpoint makes them look deleted.
+    pub(in crate::log) async fn record_missing(&self) -> Result<(), LogError> {
+        let Some((_, end)) = self.report.missing else {
+            return Ok(());
+        };
+        let path = segment_path(&self.path, end, extension::MISSING);
+        self.directory.space_wait().write_file(&path, &[]).await
     }
 
     /// Returns the offset at which the cleaned segments end, or 0.

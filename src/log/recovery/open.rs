@@ -63,6 +63,8 @@ pub(in crate::log) struct Opening<'a> {
     pub(in crate::log) leftovers: Vec<(PathBuf, u64)>,
     /// The offset of a restart that a crash interrupted.
     pub(in crate::log) restart: Option<Offset>,
+    /// Segments below this offset were missing at an earlier startup, and are never deleted by one.
+    pub(in crate::log) missing_end: Offset,
     /// Something on disk was changed or has to be: the checkpoint is written anew.
     pub(in crate::log) is_changed: bool,
     pub(in crate::log) claim: Claim,
@@ -104,6 +106,7 @@ pub(in crate::log) async fn open_at(
         before.time_index_entry_count = 0;
     }
     let (state, mut core) = opening.recover(start).await?;
+    opening.record_missing().await?;
     let unused_manifests = cleaner::attach_manifests(&opening.manifests, &core.segments);
     let is_new = opening.report.created && state.log_end_offset == before.state.log_end_offset;
     let checkpoint_file = match (file, slot) {
@@ -208,6 +211,7 @@ impl<'a> Opening<'a> {
             manifests: BTreeMap::new(),
             leftovers: Vec::new(),
             restart: None,
+            missing_end: 0,
             is_changed: false,
             claim: Claim::default(),
         }
@@ -399,14 +403,22 @@ impl<'a> Opening<'a> {
         segments: &mut BTreeMap<Offset, Rc<Segment>>,
         newest: &RecoveryCheckpoint,
     ) -> Result<(), LogError> {
-        let mut dropped = Vec::new();
+        let mut dropped: Vec<Rc<Segment>> = Vec::new();
         while let Some(first) = segments.first_entry()
             && *first.key() < newest.segment_base_offset
             && first.get().end_offset.get() <= newest.state.log_start_offset
         {
             dropped.push(first.remove());
         }
-        let renamed = log_start::rename_files(self.directory, &self.path, &dropped).await?;
+        let kept_count = dropped.partition_point(|it| it.base_offset < self.missing_end);
+        if kept_count > 0 {
+            tracing::warn!(path = %self.path.display(), below = self.missing_end,
+                "keeping segments that were missing at an earlier startup, and are now below the \
+                 log start offset. To serve them, stop the broker, check the directory with \
+                 `ringlog log verify` and move {CHECKPOINT_FILE} out of it; otherwise delete them");
+        }
+        let deleted = &dropped[kept_count..];
+        let renamed = log_start::rename_files(self.directory, &self.path, deleted).await?;
         self.leftovers.extend(renamed.into_iter().flatten());
         Ok(())
     }

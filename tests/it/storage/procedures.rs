@@ -317,3 +317,28 @@ fn the_remains_of_a_move_are_kept_if_the_partition_lacks_their_records() {
     node.replace("b/t-0", remains.to_str().unwrap());
     assert_eq!(node.read("t"), VALUES);
 }
+
+#[test]
+fn a_first_segment_that_was_absent_is_kept_when_it_returns() {
+    let segment = "b/t-0/00000000000000000000.log";
+    let large = ["x", "y"].map(|it| it.repeat(600_000));
+    for ending in ENDINGS {
+        let node = Node::at(directory());
+        let broker = node.start();
+        let wire = &mut broker.connect();
+        let topic = create(wire, "t", 1, &[("segment.bytes", "1048576")]);
+        for value in &large {
+            produce(wire, &topic, 0, &batch(&[value]));
+        }
+        end(broker, Signal::SIGTERM);
+        node.rename(segment, "aside");
+        end(node.start(), Signal::SIGTERM);
+        node.rename("aside", segment);
+        end(node.start(), ending);
+        end(node.start(), Signal::SIGTERM);
+        assert!(node.path(segment).exists(), "{ending}");
+        assert!(node.logged().contains("missing at an earlier startup"));
+        node.rename("b/t-0/ringlog-checkpoint", "checkpoint");
+        assert!(node.read("t") == large, "{ending}");
+    }
+}
