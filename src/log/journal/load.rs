@@ -148,13 +148,16 @@ fn incomplete(present: &File, missing: Ring, shard: u16) -> LogError {
     let name = missing.file_name(shard);
     unusable(
         present,
-        &format!("the journal's other file, {name}, is missing"),
+        &format!(
+            "the journal's other file, {name}, is missing. If this file came from another log \
+             directory, move it back and list that directory in log.dirs"
+        ),
     )
 }
 
 fn unusable(file: &File, cause: &str) -> LogError {
     let text = format!(
-        "{cause}; restore the file, or move this journal's .direct and .cached files away to start \
+        "{cause}. You can restore the journal, or move its .direct and .cached files away to start \
          without the records that were acknowledged in the last seconds before the crash"
     );
     LogError::io(file.path(), Error::new(ErrorKind::InvalidData, text))

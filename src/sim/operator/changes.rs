@@ -49,17 +49,21 @@ impl World {
                 self.check_changed(Some("hold the same partition"), |_| false)?;
                 self.take(&self.pick(&[path, clone]));
             }
-            Event::JournalsMoved => self.put_journals(&other, self.take_files(&root, is_journal)),
-            Event::JournalsCloned => self.put_journals(&other, self.copy_files(&root, is_journal)),
+            Event::JournalsMoved => {
+                self.put_journals(&other, self.take_files(&root, is_journal))?
+            }
+            Event::JournalsCloned => {
+                self.put_journals(&other, self.copy_files(&root, is_journal))?
+            }
             Event::JournalsOmitted => {
                 let journals = self.take_files(&root, is_journal);
                 self.check_changed(None, |_| false)?;
-                self.put_journals(&root, journals);
+                self.put_journals(&root, journals)?;
             }
             Event::JournalsRestored => {
                 let journals = self.copy_files(&root, is_journal);
                 self.check_changed(None, |_| false)?;
-                self.put_journals(&root, journals);
+                self.put_journals(&root, journals)?;
             }
             Event::RingOmitted => self.omit_ring(&root)?,
             Event::DirectoryMoved => {

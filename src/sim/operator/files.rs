@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::broker::{MACHINE, World};
+use super::run::Verdict;
 use crate::log::RESERVE_FILE;
 use crate::log_state::journal::{JournalHeader, parse_ring_name};
 
@@ -67,23 +68,38 @@ impl World {
     }
 
     /// Adds journals to a log directory, under numbers that it does not use.
-    pub(super) fn put_journals(&self, directory: &Path, mut journals: Tree) {
+    pub(super) fn put_journals(&self, directory: &Path, mut journals: Tree) -> Verdict {
         let names = self.sim.files(MACHINE, directory);
         let used = names.iter().filter_map(|it| parse_ring_name(it));
         let first = used.map(|(shard, _)| shard + 1).max().unwrap_or(0);
-        // Startup would reject what a crash has left of a retired journal from another directory.
-        let paths: Vec<_> = journals.iter().map(|(path, _)| path.clone()).collect();
-        journals.retain(|(path, contents)| {
-            let header = JournalHeader::decode(contents);
-            header.is_none_or(|it| it.has_cached_ring != Some(true))
-                || paths.contains(&path.with_extension("cached"))
-        });
         for (path, _) in &mut journals {
             if let Some((shard, ring)) = parse_ring_name(&path.to_string_lossy()) {
                 *path = ring.file_name(first + shard).into();
             }
         }
         self.put(directory, &journals);
+        self.settle_half_removed(directory, journals)
+    }
+
+    /// Follows the broker's advice for journals whose removal a crash has interrupted. Only their
+    /// own log directory knows that they are retired.
+    fn settle_half_removed(&self, directory: &Path, mut journals: Tree) -> Verdict {
+        let paths: Vec<_> = journals.iter().map(|(path, _)| path.clone()).collect();
+        journals.retain(|(path, contents)| {
+            let header = JournalHeader::decode(contents);
+            header.is_some_and(|it| it.has_cached_ring == Some(true))
+                && !paths.contains(&path.with_extension("cached"))
+        });
+        if !journals.is_empty() {
+            self.check_changed(Some("the journal's other file"), |_| false)?;
+        }
+        for (path, contents) in journals {
+            // Otherwise the broker has removed the file, and may have reused its name.
+            if self.sim.file_contents(MACHINE, &directory.join(&path)) == Some(contents) {
+                self.take_files(directory, |name| Path::new(name) == path.as_path());
+            }
+        }
+        Ok(())
     }
 
     /// Returns the directory of a partition, if one of the log directories has it.

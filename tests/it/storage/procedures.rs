@@ -342,3 +342,22 @@ fn a_first_segment_that_was_absent_is_kept_when_it_returns() {
         assert!(node.read("t") == large, "{ending}");
     }
 }
+
+#[test]
+fn a_journal_is_replayed_from_another_directory_and_half_of_it_is_moved_back() {
+    let node = Node::filled(Signal::SIGKILL);
+    fs::copy(node.path("b/ringlog-journal-0.direct"), node.path("half")).unwrap();
+    for ring in ["cached", "direct"] {
+        node.rename(
+            &format!("b/ringlog-journal-0.{ring}"),
+            &format!("a/ringlog-journal-7.{ring}"),
+        );
+    }
+    assert_eq!(node.read("t"), VALUES);
+    // A crash during the journal's removal would have left this file in `a`.
+    node.rename("half", "b/ringlog-journal-7.direct");
+    node.assert_offline("move it back", Signal::SIGTERM);
+    node.rename("b/ringlog-journal-7.direct", "a/ringlog-journal-7.direct");
+    assert_eq!(node.read("t"), VALUES);
+    assert!(!node.path("a/ringlog-journal-7.direct").exists());
+}
