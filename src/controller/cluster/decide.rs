@@ -95,7 +95,8 @@ impl Controller {
             ClusterRequest::Unreachable {
                 node_id,
                 broker_epoch,
-            } => self.fence_unreachable(draft, node_id, broker_epoch)?,
+                may_be_starting,
+            } => self.fence_unreachable(draft, node_id, broker_epoch, may_be_starting)?,
             ClusterRequest::AlterIsr {
                 node_id,
                 broker_epoch,

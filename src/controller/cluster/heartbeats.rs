@@ -51,11 +51,20 @@ impl Controller {
         draft: &mut Draft,
         node_id: NodeId,
         broker_epoch: i64,
+        may_be_starting: bool,
     ) -> Result<(), Rejection> {
         let is_current = self.check_broker_epoch(node_id, broker_epoch).is_ok();
         if is_current && self.image.is_unfenced(node_id) {
             let notice = format!("fenced broker {node_id}: it refuses connections");
             draft.notices.push(notice);
+            if may_be_starting {
+                // Fencing the members one by one would leave the first out of the ELR.
+                for (of, state) in all_partitions(&self.image) {
+                    if self.soft.may_all_be_down(&state.isr, node_id) {
+                        draft.change(of, |change, _| change.set_isr(Vec::new()));
+                    }
+                }
+            }
             self.set_broker_state(draft, &[node_id], BrokerState::Fenced)?;
         }
         Ok(())

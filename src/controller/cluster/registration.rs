@@ -119,8 +119,7 @@ impl Controller {
                 }
             }
             lost_count += usize::from(faults.contains(&ReplicaFault::Lost));
-            let is_running = |id: &NodeId| *id != node_id && self.soft.has_heard(*id);
-            let may_all_be_down = state.isr.contains(&node_id) && !state.isr.iter().any(is_running);
+            let may_all_be_down = self.soft.may_all_be_down(&state.isr, node_id);
             draft.change(of, |change, image| {
                 change.set_directory(node_id, directory);
                 if may_all_be_down {

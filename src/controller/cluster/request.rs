@@ -29,6 +29,9 @@ pub(crate) enum ClusterRequest {
     Unreachable {
         node_id: NodeId,
         broker_epoch: i64,
+        /// It has refused them since the controller started, so all nodes may have crashed.
+        #[serde(default)]
+        may_be_starting: bool,
     },
     /// The leader learns the outcome from the metadata: a proposal with the current epochs always
     /// raises the partition epoch, even if it is invalid.

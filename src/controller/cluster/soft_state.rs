@@ -92,6 +92,11 @@ impl SoftState {
         session.is_some_and(|session| session.directories.is_some())
     }
 
+    /// Returns whether the broker `down` is in `isr`, and no other member has sent a heartbeat.
+    pub(super) fn may_all_be_down(&self, isr: &[NodeId], down: NodeId) -> bool {
+        isr.contains(&down) && !isr.iter().any(|&id| id != down && self.has_heard(id))
+    }
+
     pub(super) fn is_live(&self, now: Monotonic, node_id: NodeId, timeout: Duration) -> bool {
         let session = self.sessions.get(&node_id);
         session.is_some_and(|session| now.since(session.last_contact) <= timeout)

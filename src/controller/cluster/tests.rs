@@ -246,6 +246,7 @@ impl Cluster {
         self.send(ClusterRequest::Unreachable {
             node_id,
             broker_epoch,
+            may_be_starting: false,
         });
     }
 

@@ -25,8 +25,8 @@ use crate::types::NodeId;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A starting broker refuses connections too. A controller that is itself starting gives brokers
-/// this long to register, because after a crash of all nodes, fencing them one by one would leave
-/// complete replicas out of the ELR.
+/// this long to register or send a heartbeat, after which an ISR without a running member becomes
+/// the ELR.
 const REGISTRATION_TIME: Duration = Duration::from_secs(5);
 
 /// The pause between connections doubles while they end early.
@@ -85,6 +85,7 @@ async fn watch(core: Rc<Core>, node: Rc<ClusterNode>, broker: Arc<BrokerImage>) 
                 let request = NodeRequest::Control(ClusterRequest::Unreachable {
                     node_id: broker.node_id,
                     broker_epoch: broker.broker_epoch,
+                    may_be_starting,
                 });
                 let caller = None;
                 node.loader.enqueue(Queued { request, caller });

@@ -26,6 +26,7 @@ fn heartbeats_of_other_registrations_are_rejected() {
     cluster.send(ClusterRequest::Unreachable {
         node_id: 1,
         broker_epoch: old.broker_epoch,
+        may_be_starting: false,
     });
     assert!(cluster.image().is_active(1));
     let stale = cluster.send(ClusterRequest::Heartbeat(old));

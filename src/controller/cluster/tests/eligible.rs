@@ -131,3 +131,39 @@ fn a_later_log_that_may_have_diverged_makes_the_election_unclean() {
     assert_eq!(cluster.show(of), "leader 1 isr [1] unclean");
     assert!(cluster.notices[0].contains("quarantine"));
 }
+
+/// A controller has started, and only the `running` brokers have contacted it in time.
+fn with_late_brokers(running: &[NodeId]) -> (Cluster, TopicIdPartition) {
+    let mut cluster = Cluster::of(3);
+    let of = cluster.partition_on(&[1, 2, 3]);
+    cluster.fail_over();
+    cluster.run(5, running);
+    for node_id in (1..=3).filter(|id| !running.contains(id)) {
+        let broker_epoch = cluster.epoch(node_id);
+        cluster.send(ClusterRequest::Unreachable {
+            node_id,
+            broker_epoch,
+            may_be_starting: true,
+        });
+    }
+    (cluster, of)
+}
+
+#[test]
+fn any_two_replicas_elect_a_leader_after_a_starting_controller_has_fenced_them() {
+    for [longer, shorter] in [[1, 2], [2, 3], [3, 1]] {
+        let (mut cluster, of) = with_late_brokers(&[]);
+        for (id, end) in [(shorter, 100), (longer, 200)] {
+            cluster.restart(id, &[]);
+            cluster.report_unverified(id, of, end, 0);
+        }
+        assert_eq!(cluster.state(of).leader, longer);
+        assert!(!cluster.image().partition_extra(of).has_unclean_history);
+    }
+}
+
+#[test]
+fn a_starting_controller_keeps_the_running_members_of_an_isr() {
+    let (cluster, of) = with_late_brokers(&[2, 3]);
+    assert_eq!(cluster.show(of), "leader 2 isr [2, 3]");
+}
