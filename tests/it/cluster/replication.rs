@@ -199,7 +199,34 @@ fn check_truncated_replica(setting: &str, corrupt: impl Fn(&TestCluster)) {
     wait_until_leaderless(&cluster, &topic);
     cluster.start_nodes(&[2]);
     cluster.wait_for_isr(&topic, 0, &[1, 2]);
-    assert_eq!(all_values(&cluster, &topic), ["committed"]);
+    // Either may lead if both logs are complete.
+    for id in [1, 2] {
+        wait_for_copy(&cluster, id, &topic, &["committed"]);
+    }
+}
+
+#[test]
+fn a_replica_that_recovery_left_without_a_committed_record_loses_the_election() {
+    let mut cluster = with_own_controller(&[&NO_TIMEOUTS[..], &["shard.journal.bytes=0"]].concat());
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[MIN_ISR_2]);
+    let checkpoint = cluster.data(1).join("t-0/ringlog-checkpoint");
+    let first_checkpoint = wait_for("the log", || fs::read(&checkpoint).ok());
+    cluster.produce(&topic, 0, &batch(&["committed"]));
+    cluster.kill(2);
+    cluster.kill(1);
+    wait_until_leaderless(&cluster, &topic);
+    // Recovery would not truncate a batch that a later checkpoint covers.
+    fs::write(&checkpoint, first_checkpoint).unwrap();
+    let mut bytes = fs::read(segment(&cluster, 1)).unwrap();
+    let position = bytes.windows(9).position(|it| it == b"committed").unwrap();
+    bytes[position] ^= 1;
+    fs::write(segment(&cluster, 1), bytes).unwrap();
+    cluster.start_nodes(&[1]);
+    cluster.wait_for_log(1, "recovery is truncating the log");
+    cluster.start_nodes(&[2]);
+    cluster.wait_for_isr(&topic, 0, &[1, 2]);
+    assert_eq!(cluster.wait_for_leader(&topic, 0), 2);
+    wait_for_copy(&cluster, 1, &topic, &["committed"]);
 }
 
 #[test]
