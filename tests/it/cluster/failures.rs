@@ -4,6 +4,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use ringlog::types::ErrorCode;
 
+use crate::cluster::procedures::ENDINGS;
 use crate::cluster::replication::{MIN_ISR_2, NO_TIMEOUTS};
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
 use crate::groups::coordinator::{commit, committed};
@@ -90,7 +91,12 @@ fn a_leader_whose_address_leads_to_another_broker_is_replaced() {
 
 #[test]
 fn one_survivor_rebuilds_the_quorum_with_its_topics_and_groups() {
-    let mut cluster = TestCluster::start(3, &NO_TIMEOUTS);
+    ENDINGS.into_iter().for_each(rebuild_quorum);
+}
+
+fn rebuild_quorum(end_survivor: fn(&mut TestCluster, i32)) {
+    let settings = [&NO_TIMEOUTS[..], &["controlled.shutdown.enable=false"]].concat();
+    let mut cluster = TestCluster::start(3, &settings);
     let topic = cluster.create_topic("t", &[&[2, 3, 1]], &[MIN_ISR_2]);
     cluster.create_topic("u", &[&[2, 3]], &[]);
     cluster.produce(&topic, 0, &batch(&["a"]));
@@ -106,7 +112,9 @@ fn one_survivor_rebuilds_the_quorum_with_its_topics_and_groups() {
         !recover(&cluster, 1, &["--yes"]).status.success(),
         "it runs"
     );
-    (1..=3).for_each(|id| cluster.kill(id));
+    (2..=3).for_each(|id| cluster.pause(id));
+    (2..=3).for_each(|id| cluster.kill(id));
+    end_survivor(&mut cluster, 1);
     (2..=3).for_each(|id| cluster.wipe(id));
     assert!(
         !recover(&cluster, 2, &["--yes"]).status.success(),

@@ -8,7 +8,7 @@ use crate::cluster_harness::{TestCluster, wait_for};
 use crate::records::batch;
 use crate::storage::formats::{copy, copy_of};
 
-const ENDINGS: [fn(&mut TestCluster, i32); 2] = [TestCluster::kill, TestCluster::stop];
+pub(super) const ENDINGS: [fn(&mut TestCluster, i32); 2] = [TestCluster::kill, TestCluster::stop];
 
 fn count_entries(cluster: &TestCluster, id: i32, suffix: &str) -> usize {
     let entries = fs::read_dir(cluster.data(id)).unwrap().map(Result::unwrap);

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{BrokerId, DeleteTopicsRequest, FindCoordinatorReq
 use ringlog::types::ErrorCode;
 
 use crate::cluster::admin::{reassign, reassignments};
+use crate::cluster::procedures::ENDINGS;
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
 use crate::groups::coordinator::{commit, committed};
 use crate::records::{batch, sequenced};
@@ -308,10 +309,14 @@ fn a_cluster_resumes_after_all_nodes_are_killed_in_either_mode() {
 
 #[test]
 fn a_replaced_disk_is_filled_again_and_its_node_votes_again() {
+    ENDINGS.into_iter().for_each(replace_disk);
+}
+
+fn replace_disk(end: fn(&mut TestCluster, i32)) {
     let mut cluster = TestCluster::start(3, &[]);
     let topic = cluster.create_topic("t", &[&[1, 2, 3]], &[MIN_ISR_2]);
     cluster.produce(&topic, 0, &batch(&["a"]));
-    cluster.kill(1);
+    end(&mut cluster, 1);
     cluster.wipe(1);
     cluster.format(1, CLUSTER_ID);
     cluster.start_nodes(&[1]);

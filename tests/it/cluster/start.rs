@@ -292,6 +292,11 @@ fn a_format_2_node_grows_to_three_replicas() {
     grow("format-2-killed");
 }
 
+#[test]
+fn a_killed_node_whose_records_are_in_its_journals_grows_to_three_replicas() {
+    grow("format-4");
+}
+
 /// Ends with node 3 killed and one record behind, node 1 stopped cleanly, and node 2 killed.
 fn fill_format_3(to: &Path) {
     let mut cluster = TestCluster::start(3, &[]);

@@ -483,6 +483,27 @@ fn verify_finds_a_missing_batch_and_understands_an_interrupted_swap() {
 }
 
 #[test]
+fn the_originals_of_a_corrupt_swap_are_put_back() {
+    for suffix in ["-killed", "-clean"] {
+        let directory = copy_of(Path::new(&format!("{FORMAT_2}{suffix}")));
+        let file = |extension: &str| {
+            let name = format!("compacted-0/00000000000000000000.{extension}");
+            directory.path().join(name)
+        };
+        let original = file("log.0123456789abcdef.deleted");
+        std::fs::rename(file("log"), &original).unwrap();
+        std::fs::write(file("log.cleaned"), "").unwrap();
+        std::fs::copy(file("manifest"), file("manifest.swap")).unwrap();
+        let mut broker = BrokerProcess::start(directory.path(), &SETTINGS);
+        broker.signal(Signal::SIGTERM);
+        assert!(broker.wait().success());
+        std::fs::rename(&original, file("log")).unwrap();
+        std::fs::remove_file(file("manifest.swap")).unwrap();
+        check_sample(directory.path());
+    }
+}
+
+#[test]
 fn committed_offsets_are_compacted_and_loaded_again() {
     let settings = [
         EAGER,

@@ -15,6 +15,7 @@ use crate::commands::log_files::log;
 use crate::config::apis::set;
 use crate::eventually;
 use crate::groups::coordinator::{commit, committed};
+use crate::process::BrokerProcess;
 use crate::records::{batch, sequenced};
 use crate::topics::{code, create, new_producer, produce, text, topic_name, values};
 use crate::wire::Wire;
@@ -153,6 +154,34 @@ fn bad_requests_are_rejected_and_a_deletion_or_a_restart_removes_the_copy() {
             assert_eq!(values(&mut wire, &topic, 0).len(), 3);
         }
         eventually("the copy is removed", || (!has_copy(&target)).then_some(()));
+    }
+}
+
+#[test]
+fn a_kill_during_a_move_or_after_it_loses_no_record() {
+    let above = directory();
+    let (directories, setting) = two_directories(above.path());
+    let mut broker = BrokerProcess::start(above.path(), &[&setting]);
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &[]);
+    let target = other_directory(&mut wire, "t", &directories);
+    let mut expected = vec!["x".repeat(10_000); 3];
+    for value in &expected {
+        produce(&mut wire, &topic, 0, &batch(&[value]));
+    }
+    for (rate, completes) in [("1", false), ("1000000000", true)] {
+        set(&mut wire, THIS_BROKER, RATE, rate);
+        assert_eq!(request_move(&mut wire, ("t", 0), &target), 0);
+        if completes {
+            wait_until_in(&mut wire, "t", &target);
+        }
+        produce(&mut wire, &topic, 0, &batch(&[rate]));
+        expected.push(rate.to_owned());
+        broker.kill();
+        broker = BrokerProcess::start(above.path(), &[&setting]);
+        wire = broker.connect();
+        assert!(values(&mut wire, &topic, 0) == expected, "{rate}");
+        assert_eq!(target.join("t-0").exists(), completes);
     }
 }
 
