@@ -33,7 +33,7 @@ use crate::shard::hanging_disk::HANGS_AFTER;
 use crate::shard::message::ProduceItem;
 use crate::shard::transactions::links::{LinkCall, Links};
 use crate::share_partition::DeadRange;
-use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition, error_name};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, PartitionIndex, TopicIdPartition};
 
 /// The batches that a shard builds or writes at a time.
 const WRITES_MAX: usize = 8;
@@ -59,7 +59,34 @@ const TOPIC_SWITCH: &str = "errors.deadletterqueue.group.enable";
 const NAME_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
 
-const STOPPING: &str = "the broker is stopping";
+/// Why no dead letter can be written now. "It" is the dead-letter topic.
+#[derive(Debug, thiserror::Error)]
+enum WriteError {
+    #[error("the broker is stopping")]
+    Stopping,
+    #[error("its name must start with `{0}` ({NAME_PREFIX})")]
+    WrongPrefix(String),
+    #[error("it cannot be created: {0}")]
+    NotCreated(String),
+    #[error("it does not exist; create it with {TOPIC_SWITCH}=true")]
+    Missing,
+    #[error("set {TOPIC_SWITCH}=true on it")]
+    NotEnabled,
+    #[error("it rejects even the context headers ({0}); raise max.message.bytes")]
+    HeadersRejected(String),
+    #[error("partition {0} has no leader")]
+    NoLeader(PartitionIndex),
+    #[error("its leader, broker {0}, does not respond")]
+    NoResponse(NodeId),
+    #[error("its leader returned {0}")]
+    Response(KafkaErrorCode),
+    #[error("the source topic has been deleted")]
+    SourceDeleted,
+    #[error("offset {0} of the source partition is not readable yet")]
+    NotReadableYet(Offset),
+    #[error("cannot read offset {0}: {1}")]
+    Read(Offset, KafkaErrorCode),
+}
 
 /// What the share partitions of a shard share.
 pub(super) struct DeadLetters {
@@ -122,7 +149,7 @@ async fn run(shard: Shard, hosted: Rc<Hosted>) {
         match topic {
             Some(topic) => match write(&shard, &hosted, &topic, ranges.clone()).await {
                 Ok(end_offset) => archive(&hosted, &ranges, Some(end_offset)),
-                Err(reason) => pause(core, &hosted, &topic, &reason),
+                Err(reason) => pause(core, &hosted, &topic, &reason.to_string()),
             },
             None => archive(&hosted, &ranges, None),
         }
@@ -167,7 +194,7 @@ async fn write(
     hosted: &Hosted,
     topic: &DeadLetterTopic,
     ranges: Vec<DeadRange>,
-) -> Result<Offset, String> {
+) -> Result<Offset, WriteError> {
     let (core, source) = (&shard.core, hosted.key.partition);
     let _permit = core.shares.dead_letters.writes.acquire(1).await;
     let view = find_or_create(shard, &topic.name).await?;
@@ -189,7 +216,7 @@ async fn write(
     let job = Arc::new(Job {
         context: Context {
             group_id: hosted.key.group_id.as_str().to_owned(),
-            topic: name.ok_or("the source topic has been deleted")?,
+            topic: name.ok_or(WriteError::SourceDeleted)?,
             partition: source.partition,
             now: limits.now,
             size_max: limits.max_message_bytes,
@@ -215,9 +242,9 @@ async fn write(
             // The corrupt batch may be that of a later record.
             Err(Failure::Corrupt) if form == Form::Batch => Form::Alone,
             Err(Failure::Corrupt) => Form::Unreadable,
-            Err(Failure::Rejected(reason)) => form.smaller().ok_or_else(|| {
-                format!("it rejects even the context headers ({reason}); raise max.message.bytes")
-            })?,
+            Err(Failure::Rejected(reason)) => {
+                form.smaller().ok_or(WriteError::HeadersRejected(reason))?
+            }
             Err(Failure::Unavailable(reason)) => return Err(reason),
         };
     }
@@ -240,7 +267,7 @@ enum Failure {
     /// The topic will never accept this batch.
     Rejected(String),
     /// The topic accepts no batch now.
-    Unavailable(String),
+    Unavailable(WriteError),
 }
 
 async fn write_as(shard: &Shard, job: Arc<Job>, form: Form) -> Result<Offset, Failure> {
@@ -257,16 +284,16 @@ async fn write_as(shard: &Shard, job: Arc<Job>, form: Form) -> Result<Offset, Fa
     let (records, batch, end_offset) = built.await?;
     drop(building);
     let produced = produce(shard, ProduceCall { partition, records }, batch).await;
-    let code = produced.map_err(Failure::Unavailable)?;
-    let reason = || format!("its leader returned {}", error_name(code));
-    match KafkaErrorCode::from_code(code) {
+    let code = KafkaErrorCode::from_code(produced.map_err(Failure::Unavailable)?);
+    let reason = || WriteError::Response(code).to_string();
+    match code {
         KafkaErrorCode::NONE => Ok(end_offset),
         // The leader's static defaults may be lower than this broker's.
         KafkaErrorCode::MESSAGE_TOO_LARGE => Err(Failure::Rejected(reason())),
         KafkaErrorCode::INVALID_RECORD if form == Form::Compressed => {
             Err(Failure::Rejected(reason()))
         }
-        _ => Err(Failure::Unavailable(reason())),
+        _ => Err(Failure::Unavailable(WriteError::Response(code))),
     }
 }
 
@@ -286,13 +313,11 @@ fn report_omission(core: &Core, hosted: &Hosted, offset: Offset, reason: &str) {
 }
 
 /// Returns the topic if the operator allows dead letters in it. No ACL applies to the write itself.
-async fn find_or_create(shard: &Shard, name: &str) -> Result<TopicView, String> {
+async fn find_or_create(shard: &Shard, name: &str) -> Result<TopicView, WriteError> {
     let broker = shard.core.dynamic();
     let prefix = broker.settings().text(NAME_PREFIX);
     if !name.starts_with(prefix) {
-        return Err(format!(
-            "its name must start with `{prefix}` ({NAME_PREFIX})"
-        ));
+        return Err(WriteError::WrongPrefix(prefix.to_owned()));
     }
     if shard.topic_by_name(name).is_none() && broker.settings().boolean(AUTO_CREATE) {
         let mut topic = NewTopic::with_defaults(name, shard.new_topic_id());
@@ -306,18 +331,21 @@ async fn find_or_create(shard: &Shard, name: &str) -> Result<TopicView, String> 
             topics: vec![topic],
             validate_only: false,
         };
-        let reason = match shard.submit_create_topics(request).await.ok_or(STOPPING)? {
+        let reason = match shard
+            .submit_create_topics(request)
+            .await
+            .ok_or(WriteError::Stopping)?
+        {
             Ok(mut results) => results.pop().and_then(|it| it.message),
             Err(error) => Some(error.to_string()),
         };
         if let Some(reason) = reason.filter(|_| shard.topic_by_name(name).is_none()) {
-            return Err(format!("it cannot be created: {reason}"));
+            return Err(WriteError::NotCreated(reason));
         }
     }
-    let missing = || format!("it does not exist; create it with {TOPIC_SWITCH}=true");
-    let view = shard.topic_by_name(name).ok_or_else(missing)?;
+    let view = shard.topic_by_name(name).ok_or(WriteError::Missing)?;
     if !shard.accepts_dead_letters(name) {
-        return Err(format!("set {TOPIC_SWITCH}=true on it"));
+        return Err(WriteError::NotEnabled);
     }
     Ok(view)
 }
@@ -344,8 +372,8 @@ async fn read_originals(
     core: &Rc<Core>,
     source: TopicIdPartition,
     offset: Offset,
-) -> Result<Option<Originals>, String> {
-    let (replica, _) = lead(core, source).map_err(|error| error.to_string())?;
+) -> Result<Option<Originals>, WriteError> {
+    let (replica, _) = lead(core, source).map_err(|error| WriteError::Read(offset, error))?;
     let log = replica.log();
     let log_start_offset = replica.known_start();
     if offset < log_start_offset {
@@ -356,9 +384,8 @@ async fn read_originals(
         size_max: READ_SIZE,
         end_bound: replica.high_watermark(),
     };
-    let unreadable = || format!("offset {offset} of the source partition is not readable yet");
     if offset >= request.end_bound || !log.may_read_cold(HANGS_AFTER) {
-        return Err(unreadable());
+        return Err(WriteError::NotReadableYet(offset));
     }
     match read::read(core, source, log, request, false).await {
         Ok(Some(found)) if found.next_offset > offset => Ok(Some(Originals {
@@ -366,27 +393,31 @@ async fn read_originals(
             end_offset: found.next_offset,
         })),
         Err(KafkaErrorCode::CORRUPT_MESSAGE) => Ok(None),
-        Err(error) => Err(format!("cannot read offset {offset}: {error}")),
-        _ => Err(unreadable()),
+        Err(error) => Err(WriteError::Read(offset, error)),
+        _ => Err(WriteError::NotReadableYet(offset)),
     }
 }
 
 /// Appends a batch on this broker or another, and returns the error code.
-async fn produce(shard: &Shard, call: ProduceCall, batch: ValidatedBatch) -> Result<i16, String> {
+async fn produce(
+    shard: &Shard,
+    call: ProduceCall,
+    batch: ValidatedBatch,
+) -> Result<i16, WriteError> {
     let (core, partition) = (&shard.core, call.partition);
     match shard.leader_of(partition) {
         Some((node, _)) if node == core.config.node_id => {
             let items = (vec![ProduceItem { partition, batch }], call.records.len());
             let clock = StageClock::start(PRODUCE_KEY, core.reactor.now());
             let produced = shard.produce_in(None, items, ACKS_ALL, WRITE_TIMEOUT, clock);
-            let outcomes = produced.await.ok_or(STOPPING)?.outcomes;
+            let outcomes = produced.await.ok_or(WriteError::Stopping)?.outcomes;
             Ok(outcomes[0].error.code())
         }
         Some((node @ 0.., _)) if core.is_cluster() => {
             let code = core.shares.dead_letters.links.call(core, node, call).await;
-            code.ok_or_else(|| format!("its leader, broker {node}, does not respond"))
+            code.ok_or(WriteError::NoResponse(node))
         }
-        _ => Err(format!("partition {} has no leader", partition.partition)),
+        _ => Err(WriteError::NoLeader(partition.partition)),
     }
 }
 
