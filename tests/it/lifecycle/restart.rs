@@ -515,3 +515,16 @@ fn idle_partitions_are_led_in_later_epochs_than_clients_know_with_an_old_copy_of
         broker.kill();
     }
 }
+
+#[test]
+fn a_checkpoint_of_release_0_4_identifies_retries_from_an_earlier_leader_epoch() {
+    let directory = copy_of(Path::new(&format!("{FORMAT_1}-earlier-batches")));
+    let broker = BrokerProcess::start(directory.path(), &[]);
+    let wire = &mut broker.connect();
+    let topic = crate::storage::formats::topic(wire, "t", 1);
+    for sequence in 0..10 {
+        let retry = sequenced((1_798_545_076_154_000, 0), sequence, &["x"]);
+        assert_eq!(produce(wire, &topic, 0, &retry), i64::from(sequence));
+    }
+    assert_eq!(values(wire, &topic, 0), ["x"; 10]);
+}
