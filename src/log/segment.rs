@@ -16,7 +16,7 @@ use crate::io::{File, Notify, WRITE_UNIT};
 use crate::log_state::SegmentManifest;
 use crate::types::{Offset, Timestamp};
 
-/// How long the writes of a killed process are waited for (measured: up to 108 ms).
+/// How long the writes of a killed process are waited for.
 pub(super) const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 
 const UNIT: u64 = WRITE_UNIT as u64;
