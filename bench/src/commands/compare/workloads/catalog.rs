@@ -1,0 +1,424 @@
+//! The named workloads.
+
+use super::{AckClass, Client, Figure, Load, Scenario, Setup, Workload};
+
+pub(super) const POWER_SAFE: Workload = Workload {
+    name: "power-safe",
+    title: "Power-safe",
+    load: Load::Produce,
+    class: AckClass::P,
+    setup: Setup::Open,
+    options: "--partitions 16",
+    ramp_share: 1.0 / 3.0,
+    figures: &[Figure::MbPerS, Figure::CpuMsPerMb, Figure::DiskBytesPerByte],
+    reference: None,
+    is_default: false,
+};
+
+pub(super) const KILL_SAFE: Workload = Workload {
+    name: "kill-safe",
+    title: "Kill-safe",
+    class: AckClass::K,
+    ..POWER_SAFE
+};
+
+pub(super) const SMALL_BATCHES: Workload = Workload {
+    name: "kill-safe-16k",
+    title: "Kill-safe, 16 KiB batches",
+    options: "--partitions 16 --batch-size 16384",
+    ..KILL_SAFE
+};
+
+pub(super) const ONE_RECORD: Workload = Workload {
+    name: "kill-safe-single",
+    title: "Kill-safe, one record at a time",
+    load: Load::Latency,
+    options: "--record-size 100",
+    figures: &[Figure::AcknowledgedP50Ms, Figure::AcknowledgedP99Ms],
+    ..KILL_SAFE
+};
+
+/// 19,532 records of 1 KiB are 20 MB.
+const AT_20_MB_PER_S: &str = "--partitions 16 --rate 19532";
+
+const AT_FIXED_RATE: &[Figure] = &[
+    Figure::BatchP50Ms,
+    Figure::BatchP99Ms,
+    Figure::CpuMsPerMb,
+    Figure::RecordP50Ms,
+    Figure::RecordP99Ms,
+    Figure::DiskBytesPerByte,
+];
+
+const POWER_SAFE_KEYED: Workload = Workload {
+    name: "power-safe-keyed",
+    title: "Power-safe, keyed, 10,000 records/s",
+    options: "--partitions 100 --keys 100000 --rate 10000 --linger-ms 1",
+    figures: AT_FIXED_RATE,
+    ..POWER_SAFE
+};
+
+pub(super) const END_TO_END: Workload = Workload {
+    name: "e2e",
+    title: "Kill-safe, 20 MB/s to a consumer group",
+    load: Load::EndToEnd,
+    options: AT_20_MB_PER_S,
+    figures: &[
+        Figure::EndToEndP50Ms,
+        Figure::EndToEndP99Ms,
+        Figure::CpuMsPerMb,
+    ],
+    ..KILL_SAFE
+};
+
+pub(super) const FETCH: Workload = Workload {
+    name: "fetch",
+    title: "Fetch",
+    load: Load::Fetch,
+    figures: &[Figure::FetchMbPerS, Figure::FetchCpuMsPerMb],
+    ..KILL_SAFE
+};
+
+const LIBRDKAFKA: Workload = Workload {
+    name: "librdkafka-kill-safe",
+    title: "librdkafka, kill-safe",
+    load: Load::Client(Client::Librdkafka),
+    options: "--partitions 16 -X batch.size=131072 -X linger.ms=5",
+    ..KILL_SAFE
+};
+
+pub(super) const QUEUE: Workload = Workload {
+    name: "queue",
+    title: "Queue, kill-safe",
+    load: Load::Queue,
+    setup: Setup::Queues,
+    options: "--partitions 1 --record-size 100 --batch-size 2048 -X max.poll.records=100",
+    figures: &[Figure::AcceptedPerS, Figure::AcceptedCpuUs],
+    ..KILL_SAFE
+};
+
+pub(super) const TRANSACTIONS: Workload = Workload {
+    name: "transactions",
+    title: "Transactions, kill-safe",
+    load: Load::Transactions,
+    setup: Setup::Coordinators,
+    options: "--transaction-records 10 --record-size 100 --partitions 3 --spread",
+    figures: &[Figure::TransactionsPerS, Figure::TransactionP99Ms],
+    ..KILL_SAFE
+};
+
+pub(super) const MANY_TRANSACTIONS: Workload = Workload {
+    name: "transactions-16",
+    title: "Transactions, kill-safe, 16 producers",
+    options: "--transaction-records 10 --record-size 100 --partitions 3 --spread --producers 16",
+    ..TRANSACTIONS
+};
+
+pub(super) const COMMITS: Workload = Workload {
+    name: "commits",
+    title: "Offset commits, kill-safe",
+    load: Load::Commits,
+    setup: Setup::Coordinators,
+    options: "--groups 64",
+    figures: &[Figure::CommitsPerS, Figure::CommitP99Ms],
+    ..KILL_SAFE
+};
+
+const COMPACTION: Workload = Workload {
+    name: "compaction",
+    title: "Compaction, kill-safe",
+    load: Load::Compaction,
+    options: "--megabytes 1000",
+    figures: &[
+        Figure::AloneP99Ms,
+        Figure::CompactingP99Ms,
+        Figure::CompactionS,
+    ],
+    ..COMMITS
+};
+
+const REPLICATED: Workload = Workload {
+    name: "replicated",
+    title: "Kill-safe, three replicas",
+    setup: Setup::Cluster,
+    options: "--partitions 18",
+    ..KILL_SAFE
+};
+
+pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
+    Workload {
+        is_default: true,
+        ..POWER_SAFE
+    },
+    Workload {
+        name: "power-safe-16k",
+        title: "Power-safe, 16 KiB batches",
+        class: AckClass::P,
+        ..SMALL_BATCHES
+    },
+    Workload {
+        name: "power-safe-1000",
+        title: "Power-safe, 1,000 partitions",
+        options: "--partitions 1000",
+        // The first append to each partition is slow.
+        ramp_share: 1.0,
+        reference: Some(POWER_SAFE.name),
+        ..POWER_SAFE
+    },
+    Workload {
+        is_default: true,
+        ..KILL_SAFE
+    },
+    SMALL_BATCHES,
+    // It directly follows its reference, so that the host changes little between the two.
+    Workload {
+        name: "kill-safe-16k-acls",
+        title: "Kill-safe, 16 KiB batches, 10,000 ACLs",
+        setup: Setup::Acls,
+        reference: Some(SMALL_BATCHES.name),
+        ..SMALL_BATCHES
+    },
+    Workload {
+        name: "kill-safe-tls",
+        title: "Kill-safe, TLS",
+        setup: Setup::Tls,
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "kill-safe-100b",
+        title: "Kill-safe, 100-byte records",
+        options: "--partitions 16 --record-size 100",
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "kill-safe-20mb",
+        title: "Kill-safe, 20 MB/s",
+        options: AT_20_MB_PER_S,
+        figures: AT_FIXED_RATE,
+        is_default: true,
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "kill-safe-keyed",
+        title: "Kill-safe, keyed, 20,000 records/s",
+        options: "--partitions 100 --keys 100000 --rate 20000 --linger-ms 1",
+        figures: AT_FIXED_RATE,
+        ..KILL_SAFE
+    },
+    POWER_SAFE_KEYED,
+    Workload {
+        name: "replicated-keyed",
+        title: "Power-safe, keyed, 10,000 records/s, three replicas",
+        setup: Setup::Cluster,
+        ..POWER_SAFE_KEYED
+    },
+    END_TO_END,
+    FETCH,
+    Workload {
+        name: "fetch-tls",
+        title: "Fetch, TLS",
+        setup: Setup::Tls,
+        ..FETCH
+    },
+    Workload {
+        name: "java-round-robin",
+        title: "Java client, round robin, 10,000 records/s",
+        load: Load::Client(Client::Java),
+        options: "--partitions 100 --spread --rate 10000",
+        // Each run starts a JVM, which must compile the client.
+        ramp_share: 2.0,
+        figures: &[
+            Figure::CpuMsPerMb,
+            Figure::RecordP50Ms,
+            Figure::RecordP99Ms,
+            Figure::DiskBytesPerByte,
+        ],
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "librdkafka-round-robin",
+        title: "librdkafka, round robin, 3,000 records/s",
+        options: "--partitions 100 --spread --rate 3000",
+        figures: &[Figure::CpuMsPerMb, Figure::DiskBytesPerByte],
+        ..LIBRDKAFKA
+    },
+    LIBRDKAFKA,
+    Workload {
+        name: "librdkafka-100b",
+        title: "librdkafka, kill-safe, 100-byte records",
+        options: "--partitions 16 --record-size 100 -X batch.size=131072 -X linger.ms=5",
+        ..LIBRDKAFKA
+    },
+    Workload {
+        name: "librdkafka-power-safe",
+        title: "librdkafka, power-safe",
+        class: AckClass::P,
+        ..LIBRDKAFKA
+    },
+    Workload {
+        name: "librdkafka-backlog",
+        title: "librdkafka, backlog",
+        load: Load::Backlog,
+        figures: &[
+            Figure::FirstReadMbPerS,
+            Figure::FirstReadCpuMsPerMb,
+            Figure::SecondReadMbPerS,
+            Figure::SecondReadCpuMsPerMb,
+            Figure::ProduceAndReadCpuMsPerMb,
+            Figure::DiskBytesPerByte,
+        ],
+        ..LIBRDKAFKA
+    },
+    Workload {
+        name: "power-safe-single",
+        title: "Power-safe, one record at a time",
+        class: AckClass::P,
+        ..ONE_RECORD
+    },
+    ONE_RECORD,
+    QUEUE,
+    Workload {
+        name: "queue-power-safe",
+        title: "Queue, power-safe",
+        class: AckClass::P,
+        setup: Setup::PowerSafeQueues,
+        ..QUEUE
+    },
+    Workload {
+        name: "queue-idle",
+        title: "1,000 idle queue workers",
+        load: Load::IdleWorkers,
+        setup: Setup::IdleQueues,
+        options: "",
+        figures: &[Figure::ResidentExtraMb],
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "idle",
+        title: "Idle",
+        load: Load::Idle,
+        figures: &[Figure::IdleCpuPercent],
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "cold-backlog",
+        title: "Backlog and restart",
+        load: Load::Scenario(Scenario::ColdBacklog),
+        setup: Setup::New,
+        options: "--megabytes 1500",
+        figures: &[
+            Figure::FirstReadMbPerS,
+            Figure::FirstReadCpuMsPerMb,
+            Figure::SecondReadMbPerS,
+            Figure::SecondReadCpuMsPerMb,
+            Figure::FourReadersMbPerS,
+            Figure::FourReadersCpuMsPerMb,
+            Figure::ColdReadMbPerS,
+            Figure::ColdReadCpuMsPerMb,
+            Figure::AfterColdReadMbPerS,
+            Figure::AfterColdReadCpuMsPerMb,
+            Figure::KillSafeAloneP99Ms,
+            Figure::KillSafeReadingP99Ms,
+            Figure::PowerSafeAloneP99Ms,
+            Figure::PowerSafeReadingP99Ms,
+        ],
+        ..KILL_SAFE
+    },
+    COMMITS,
+    Workload {
+        name: "commits-power-safe",
+        title: "Offset commits, power-safe",
+        class: AckClass::P,
+        ..COMMITS
+    },
+    COMPACTION,
+    Workload {
+        name: "compaction-power-safe",
+        title: "Compaction, power-safe",
+        class: AckClass::P,
+        ..COMPACTION
+    },
+    Workload {
+        name: "group-members",
+        title: "1,000 groups of 3 members",
+        load: Load::Members,
+        setup: Setup::New,
+        options: "--groups 1000",
+        figures: &[Figure::ResidentExtraMb],
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "offsets-load",
+        title: "A million committed offsets",
+        load: Load::Scenario(Scenario::OffsetsLoad),
+        setup: Setup::New,
+        options: "--groups 10000",
+        figures: &[Figure::EmptyStartS, Figure::OffsetsStartS],
+        ..KILL_SAFE
+    },
+    TRANSACTIONS,
+    MANY_TRANSACTIONS,
+    Workload {
+        name: "transactions-power-safe",
+        title: "Transactions, power-safe",
+        class: AckClass::P,
+        ..TRANSACTIONS
+    },
+    Workload {
+        name: "transactions-16-power-safe",
+        title: "Transactions, power-safe, 16 producers",
+        class: AckClass::P,
+        ..MANY_TRANSACTIONS
+    },
+    REPLICATED,
+    Workload {
+        name: "replicated-power-safe",
+        title: "Power-safe, three replicas",
+        class: AckClass::P,
+        ..REPLICATED
+    },
+    Workload {
+        name: "replicated-transactions",
+        title: "Transactions, kill-safe, three replicas",
+        setup: Setup::Cluster,
+        ..TRANSACTIONS
+    },
+    Workload {
+        name: "replicated-transactions-16",
+        title: "Transactions, kill-safe, 16 producers, three replicas",
+        setup: Setup::Cluster,
+        ..MANY_TRANSACTIONS
+    },
+    Workload {
+        name: "replicated-transactions-power-safe",
+        title: "Transactions, power-safe, three replicas",
+        class: AckClass::P,
+        setup: Setup::Cluster,
+        ..TRANSACTIONS
+    },
+    Workload {
+        name: "replicated-transactions-16-power-safe",
+        title: "Transactions, power-safe, 16 producers, three replicas",
+        class: AckClass::P,
+        setup: Setup::Cluster,
+        ..MANY_TRANSACTIONS
+    },
+    Workload {
+        name: "failover",
+        title: "kill -9 of one of three nodes",
+        load: Load::Scenario(Scenario::Failover),
+        setup: Setup::Failover,
+        options: "--partitions 12 --rate 1000 --spread",
+        figures: &[Figure::MedianPauseS, Figure::LongestPauseS],
+        ..KILL_SAFE
+    },
+    Workload {
+        name: "replicated-idle",
+        title: "3,000 idle partitions, three replicas",
+        load: Load::Scenario(Scenario::IdlePartitions),
+        setup: Setup::NewCluster,
+        options: "--partitions 3000",
+        figures: &[Figure::NodeCpuPercent, Figure::NodeResidentMb],
+        ..KILL_SAFE
+    },
+];
