@@ -17,6 +17,7 @@ use ringlog::client::ClientProperties;
 use crate::agents::{AgentArgs, DriverArgs};
 use crate::commands::groups::GroupsArgs;
 use crate::commands::sweep::SweepArgs;
+use crate::environment::relay::RTT_MS_MAX;
 use crate::load::backlog::Backlog;
 use crate::load::transactions::TransactionSize;
 use crate::measurement::disk_bytes::DiskArgs;
@@ -64,6 +65,7 @@ pub(crate) enum Command {
 pub(crate) const CLIENT_COUNT_MAX: usize = 4096;
 /// The most threads for each of the two on one machine.
 pub(crate) const THREAD_COUNT_MAX: usize = 256;
+const IDLE_PARTITION_COUNT_MAX: u64 = 100_000;
 
 /// The options that can name an external cluster.
 const EXTERNAL: [&str; 3] = ["bootstrap_server", "command_config", "command_property"];
@@ -229,6 +231,13 @@ pub(crate) struct LoadArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
     #[arg(conflicts_with_all = ["bootstrap_server", "broker_pid", "metrics_url"])]
     pub(crate) brokers: Option<u8>,
+    /// Pass the traffic between --brokers through a relay that adds this round-trip time
+    #[arg(long, value_name = "TIME", value_parser = rtt_ms, requires = "brokers")]
+    #[arg(conflicts_with_all = ["bootstrap_server", "broker_pid", "metrics_url"])]
+    pub(crate) broker_rtt_ms: Option<u64>,
+    /// Also create this many partitions that get no records
+    #[arg(long, value_name = "N", value_parser = idle_partition_count)]
+    pub(crate) idle_partitions: Option<usize>,
     #[command(flatten)]
     pub(crate) driver: DriverArgs,
     /// Acknowledgements required for each batch [default: all]
@@ -339,7 +348,7 @@ pub(crate) struct ProduceArgs {
     #[arg(value_parser = quantity::parse::<u64>)]
     pub(crate) records: Option<u64>,
     /// Keep the data, or the topic on an external cluster, for `bench consume`
-    #[arg(long, conflicts_with = "brokers")]
+    #[arg(long, conflicts_with_all = ["brokers", "broker_rtt_ms"])]
     pub(crate) keep: bool,
     #[command(flatten)]
     pub(crate) disk: DiskArgs,
@@ -540,6 +549,18 @@ pub(crate) fn thread_count() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..=THREAD_COUNT_MAX as u64)
 }
 
+pub(crate) fn rtt_ms(text: &str) -> Result<u64, String> {
+    let rtt_ms = parse_milliseconds(text)?;
+    if rtt_ms > RTT_MS_MAX {
+        return Err(format!("must be at most {RTT_MS_MAX} ms"));
+    }
+    Ok(rtt_ms)
+}
+
+pub(crate) fn idle_partition_count(text: &str) -> Result<usize, String> {
+    quantity::within(text, 0..=IDLE_PARTITION_COUNT_MAX)
+}
+
 pub(crate) fn record_size(text: &str) -> Result<usize, String> {
     let size: usize = quantity::parse(text)?;
     match size >= PAYLOAD_SIZE_MIN {
@@ -595,6 +616,10 @@ mod tests {
         for bad in [
             "bench produce --record-size 27",
             "bench produce --acks 2",
+            "bench produce --broker-rtt-ms 4",
+            "bench produce --broker-rtt-ms 4 -b h:1",
+            "bench produce --brokers 3 --broker-rtt-ms 2s",
+            "bench produce --idle-partitions 1M",
             "bench produce --brokers 3 --bootstrap-server h:1",
             "bench produce --shards 2 --bootstrap-server h:1",
             "bench produce --keys 4 --spread",

@@ -166,10 +166,13 @@ fn a_group_reads_every_record_once() {
 #[test]
 fn three_brokers_store_three_copies_and_verify_after_a_restart() {
     let directory = directory();
-    let arguments = format!("{SHORT_RUN} --acks all --brokers 3 --verify cold");
+    let cluster = "--brokers 3 --broker-rtt-ms 2 --idle-partitions 1";
+    let arguments = format!("{SHORT_RUN} --acks all {cluster} --verify cold");
     let replicated = report(&mut bench(directory.path(), &arguments));
     assert_eq!(replicated["verified"]["rate"]["records"], 1000);
     assert_eq!(replicated["replication_factor"], 3);
+    assert_eq!(replicated["settings"]["idle_partitions"], 1);
+    assert_eq!(replicated["settings"]["broker_rtt_ms"], 2);
     assert!(replicated["cpu"]["broker_ms_per_mb"].is_number());
     let single = report(&mut bench(directory.path(), SHORT_RUN));
     assert!(single.get("replication_factor").is_none());

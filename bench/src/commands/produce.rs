@@ -134,11 +134,13 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
         args.flame.is_none() || !target.metrics_urls().is_empty(),
         "--flame found no metrics listener of a Ringlog broker; specify --metrics-url"
     );
-    run.create_topics(target)?;
+    run.create_topics(target, interrupt)?;
     let outcome = run.load(target, interrupt).and_then(|loaded| {
         let verified = run.verify(target, &loaded, false, interrupt)?;
         Ok((loaded, verified))
     });
+    let idle = Vec::from_iter(run.idle_topics().into_iter().map(|(name, _)| name));
+    let outcome = delete_topics_after(outcome, target, &idle);
     let (loaded, verified) = match args.keep {
         true => outcome.with_context(|| format!("the run failed; topic `{topic}` is kept"))?,
         false => delete_topics_after(outcome, target, &run.topics)?,
@@ -221,7 +223,7 @@ fn run_embedded(
         );
         baselines = Some(DiskBaselines::start(workspace.path(), duration, plan)?);
     }
-    run.create_topics(&target)?;
+    run.create_topics(&target, interrupt)?;
     let loaded = run.load(&target, interrupt)?;
     let is_cold = read_back == ReadBack::Afterwards(Verify::Cold);
     if is_cold {
@@ -411,7 +413,7 @@ impl<'a> Run<'a> {
         let (load, cpus) = (&self.args.load, &self.sizing.broker_cpus);
         on_cpus(cpus, || {
             if let Some(count) = load.brokers {
-                let cluster = Cluster::start(count, &load.broker, properties, data, interrupt)?;
+                let cluster = Cluster::start(count, load, properties, data, interrupt)?;
                 return Ok(Target::Cluster(Box::new(cluster)));
             }
             let mut broker = load.broker.clone();
@@ -427,15 +429,27 @@ impl<'a> Run<'a> {
         })
     }
 
+    fn idle_topics(&self) -> Vec<(String, usize)> {
+        clients::idle_topics(&self.topics[0], self.args.load.idle_partitions.unwrap_or(0))
+    }
+
     /// Creates all topics, or none.
-    fn create_topics(&self, target: &Target) -> Result<()> {
+    fn create_topics(&self, target: &Target, interrupt: &Interrupt) -> Result<()> {
         let _phase = Phase::start("creating the topic");
         let (partitions, class) = (self.settings.partitions, self.args.load.class);
-        for (index, name) in self.topics.iter().enumerate() {
-            let created = clients::create_topic(target.properties(), name, partitions, class);
+        let idle = self
+            .idle_topics()
+            .into_iter()
+            .take_while(|_| !interrupt.is_set());
+        let loaded = self.topics.iter().map(|name| (name.clone(), partitions));
+        let mut names: Vec<String> = Vec::new();
+        // The idle topics come first, so that the followers have opened them before the load.
+        for (name, count) in idle.chain(loaded) {
+            let created = clients::create_topic(target.properties(), &name, count, class);
             if created.is_err() {
-                return delete_topics_after(created, target, &self.topics[..index]);
+                return delete_topics_after(created, target, &names);
             }
+            names.push(name);
         }
         Ok(())
     }
@@ -656,6 +670,8 @@ fn settings(
         transaction_ms: args.transaction_ms,
         transaction_records: args.transaction_records,
         backlog_bytes: args.backlog_size.filter(|size| *size > 0),
+        idle_partitions: args.load.idle_partitions.filter(|count| *count > 0),
+        broker_rtt_ms: args.load.broker_rtt_ms,
         warmup_s: args.load.warmup_seconds(),
     })
 }

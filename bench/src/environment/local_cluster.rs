@@ -1,14 +1,17 @@
 //! The cluster of `--brokers`: child processes that run this program as `ringlog`.
 
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use ringlog::cli::{LocalCluster, LocalOptions, convert_durations};
 use ringlog::client::ClientProperties;
 
+use crate::environment::ports::free_addresses;
+use crate::environment::relay::Relay;
 use crate::environment::target;
 use crate::load::interrupt::Interrupt;
-use crate::options::{AckClass, BrokerArgs};
+use crate::options::{AckClass, BrokerArgs, LoadArgs};
 use crate::output::progress::Phase;
 
 /// A running cluster. Dropping it stops the brokers.
@@ -17,6 +20,7 @@ pub(crate) struct Cluster {
     pub(crate) properties: ClientProperties,
     pub(crate) class: AckClass,
     pub(crate) description: String,
+    _relays: Vec<Relay>,
 }
 
 /// Returns how many copies of each record a cluster of `broker_count` stores.
@@ -36,19 +40,36 @@ fn settings(broker_count: u8, args: &BrokerArgs) -> Vec<String> {
     settings
 }
 
+/// Starts a relay for each node, and makes it the node's inter-broker listener.
+fn start_relays(options: &LocalOptions, rtt_ms: u64) -> Result<Vec<Relay>> {
+    let files = options.prepare()?;
+    let mut relays = Vec::new();
+    for (file, address) in files.iter().zip(free_addresses(files.len())?) {
+        let relay = Relay::start(&address)?;
+        relay.set_rtt_ms(rtt_ms);
+        let text = fs::read_to_string(file)?;
+        // Appended settings override earlier ones, so after a restart the first is the original.
+        let listeners = text.lines().find_map(|it| it.strip_prefix("listeners="));
+        let added = relay.broker_settings(listeners.context("a node has no listeners")?);
+        fs::write(file, format!("{text}{}\n", added.join("\n")))?;
+        relays.push(relay);
+    }
+    Ok(relays)
+}
+
 impl Cluster {
     /// Starts the brokers in `directory`, on the data that they left there, if any.
     pub(crate) fn start(
         broker_count: u8,
-        args: &BrokerArgs,
+        args: &LoadArgs,
         properties: &ClientProperties,
         directory: &Path,
         interrupt: &Interrupt,
     ) -> Result<Cluster> {
         let _phase = Phase::start("starting the brokers");
-        let overrides = settings(broker_count, args);
+        let overrides = settings(broker_count, &args.broker);
         let class = target::default_class(&target::load_config(&overrides)?);
-        let description = format!("{broker_count} local brokers, {}", overrides.join(" "));
+        let mut description = format!("{broker_count} local brokers, {}", overrides.join(" "));
         let options = LocalOptions {
             directory: directory.to_owned(),
             node_count: Some(broker_count),
@@ -56,6 +77,11 @@ impl Cluster {
             overrides: convert_durations(&overrides)?,
             ..LocalOptions::default()
         };
+        let mut relays = Vec::new();
+        if let Some(rtt_ms) = args.broker_rtt_ms {
+            relays = start_relays(&options, rtt_ms)?;
+            description += &format!(", {rtt_ms} ms round trip");
+        }
         let nodes = LocalCluster::start(&options, || interrupt.is_set());
         let nodes = nodes.context("cannot start the local cluster")?;
         let mut properties = properties.clone();
@@ -65,6 +91,7 @@ impl Cluster {
             properties,
             class,
             description,
+            _relays: relays,
         })
     }
 }

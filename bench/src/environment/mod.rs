@@ -2,6 +2,8 @@
 
 pub(crate) mod local_cluster;
 pub(crate) mod machine;
+pub(crate) mod ports;
+pub(crate) mod relay;
 pub(crate) mod target;
 pub(crate) mod tuning;
 pub(crate) mod workspace;

@@ -19,6 +19,8 @@ use crate::options::AckClass;
 pub(crate) const THREAD_NAME: &str = "client";
 /// How long a run waits for a broker that does not answer.
 const API_TIMEOUT: Duration = Duration::from_secs(30);
+/// Small enough to be created within [`API_TIMEOUT`].
+const IDLE_TOPIC_PARTITIONS: usize = 100;
 
 /// Starts `count` client threads. They are not pinned: on a small machine they share the cores with
 /// an embedded broker, and the kernel places them best.
@@ -78,6 +80,18 @@ pub(crate) fn options(
         ..ClientOptions::default()
     };
     Ok(properties.connection_options(role, defaults)?)
+}
+
+/// Divides idle partitions into topics. Returns the name and partition count of each.
+pub(crate) fn idle_topics(prefix: &str, partition_count: usize) -> Vec<(String, usize)> {
+    let topic = |first: usize| {
+        let count = IDLE_TOPIC_PARTITIONS.min(partition_count - first);
+        (format!("{prefix}-idle-{first}"), count)
+    };
+    (0..partition_count)
+        .step_by(IDLE_TOPIC_PARTITIONS)
+        .map(topic)
+        .collect()
 }
 
 /// Creates the topic of a run and waits until its leaders accept requests. If that fails, deletes

@@ -184,6 +184,10 @@ pub(crate) struct ProduceSettings {
     pub(crate) transaction_records: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backlog_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) idle_partitions: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) broker_rtt_ms: Option<u64>,
     pub(crate) warmup_s: f64,
 }
 
@@ -494,10 +498,14 @@ fn loopback_line(f: &mut Formatter<'_>, limit: Option<f64>, mb_per_s: f64) -> fm
 impl ProduceSettings {
     fn partitions_text(&self) -> String {
         let topics = self.topics.map(|count| format!("{count} topics of "));
+        let idle = self
+            .idle_partitions
+            .map(|count| format!(" beside {count} idle ones"));
         format!(
-            "{}{} partitions",
+            "{}{} partitions{}",
             topics.unwrap_or_default(),
-            self.partitions
+            self.partitions,
+            idle.unwrap_or_default()
         )
     }
 }

@@ -73,6 +73,13 @@ pub(super) struct NodeFiles {
 }
 
 impl LocalOptions {
+    /// Sets up the directory if it is new, and returns each node's properties file. The caller may
+    /// edit them before it starts the cluster.
+    pub fn prepare(&self) -> Result<Vec<PathBuf>> {
+        let (_, nodes) = self.open()?;
+        Ok(nodes.into_iter().map(|node| node.properties).collect())
+    }
+
     /// Sets up the directory if it is new. Returns the cluster ID and the nodes.
     pub(super) fn open(&self) -> Result<(String, Vec<NodeFiles>)> {
         self.check()?;

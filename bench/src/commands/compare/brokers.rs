@@ -171,6 +171,14 @@ fn ringlog_program(chosen: Option<&Path>) -> Result<PathBuf> {
 }
 
 impl Candidate {
+    pub(super) fn supports(&self, setup: Setup) -> bool {
+        match self.source {
+            Source::Started(Program::Ringlog(_)) => true,
+            Source::Started(Program::Kafka(_)) => !setup.needs_ringlog(),
+            Source::Running { .. } => setup == Setup::Open,
+        }
+    }
+
     /// Starts the broker in the new `directory`, unless it is already running.
     pub(super) fn start(
         &self,

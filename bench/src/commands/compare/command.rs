@@ -42,7 +42,8 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
 
 fn measure(args: &CompareArgs) -> Result<Comparison> {
     let selected = workloads::select(&args.workloads, args.update.is_some())?;
-    let selected = workloads::with_options(&selected, &args.options)?;
+    let mut selected = workloads::with_options(&selected, &args.options)?;
+    workloads::set_conditions(&mut selected, args)?;
     ensure!(
         args.strict.is_none() || args.seconds >= RUN_SECONDS_MIN,
         "--strict needs --seconds {RUN_SECONDS_MIN} or more"
@@ -79,6 +80,9 @@ fn check_client(args: &CompareArgs, workload: &Workload, interrupt: &Interrupt) 
     );
     match workload.load {
         Load::Client(Client::Java) => Kafka::tools(args.kafka_jars.as_deref(), interrupt).map(drop),
+        Load::Client(_) if workload.options.contains("--tail") => {
+            find_kcat().and(Library::load()).map(drop)
+        }
         Load::Backlog => find_kcat().and(Library::load()).map(drop),
         Load::Scenario(_) => find_kcat().map(drop),
         _ => Library::load().map(drop),

@@ -54,6 +54,9 @@ pub(super) enum Figure {
     LongestPauseS,
     NodeCpuPercent,
     NodeResidentMb,
+    ClientCpuMsPerMb,
+    ShardLeadersMax,
+    ShardLeadersMean,
 }
 
 impl Figure {
@@ -102,6 +105,9 @@ impl Figure {
             Figure::LongestPauseS => "Longest write pause (s)",
             Figure::NodeCpuPercent => "CPU per node (% of a core)",
             Figure::NodeResidentMb => "Resident memory per node (MB)",
+            Figure::ClientCpuMsPerMb => "Client CPU (ms/MB)",
+            Figure::ShardLeadersMax => "Leaders on the busiest shard",
+            Figure::ShardLeadersMean => "Mean leaders per shard",
         }
     }
 
@@ -197,6 +203,9 @@ impl Figure {
             Figure::LongestPauseS => ("/pause_s/max", 1.0),
             Figure::NodeCpuPercent => ("/node_cpu_percent", 1.0),
             Figure::NodeResidentMb => ("/node_resident_mb", 1.0),
+            Figure::ClientCpuMsPerMb => ("/cpu/client_ms_per_mb", 1.0),
+            Figure::ShardLeadersMax => ("/shard_leaders_max", 1.0),
+            Figure::ShardLeadersMean => ("/shard_leaders_mean", 1.0),
         };
         Some(report.pointer(pointer)?.as_f64()? / divisor)
     }

@@ -1,30 +1,33 @@
 //! The processes of one started broker: a single node, or a cluster of combined nodes.
 
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use ringlog::cli::LocalCluster;
 
+use super::brokers::merge;
 use super::kafka::{self, Kafka};
 use super::process::{Process, wait_for};
 use super::setup::Setup;
+use crate::environment::ports::free_addresses;
+use crate::environment::relay::Relay;
 use crate::load::interrupt::Interrupt;
 
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(180);
+const SCRAPE_TIME_MAX: Duration = Duration::from_secs(30);
 /// A node's log directory, relative to its working directory.
 const DATA: &str = "data";
 /// Any valid ID will do, because the clusters never meet.
 const CLUSTER_ID: &str = "cmluZ2xvZy1iZW5jaC0wMQ";
 /// Follows the version in the first line that Ringlog prints.
 const BANNER_INFIX: &str = " listens on ";
-/// Below Linux's ephemeral range, so that no connection takes the port of a node that is down.
-const PORTS: std::ops::Range<u16> = 10_000..20_000;
 
 #[derive(Clone)]
 pub(super) enum Program {
@@ -36,6 +39,8 @@ pub(super) enum Program {
 pub(super) struct Nodes {
     program: Program,
     nodes: Vec<Node>,
+    /// One for each node of [`Setup::Relayed`].
+    pub(super) relays: Vec<Relay>,
 }
 
 struct Node {
@@ -64,11 +69,13 @@ impl Nodes {
         settings: &[String],
         interrupt: &Interrupt,
     ) -> Result<Nodes> {
-        let addresses = free_addresses(2 * setup.node_count())?;
-        let (clients, controllers) = addresses.split_at(setup.node_count());
+        let addresses = free_addresses(3 * setup.node_count())?;
+        let (clients, others) = addresses.split_at(setup.node_count());
+        let (controllers, relayed) = others.split_at(setup.node_count());
         let mut started = Nodes {
             program: program.clone(),
             nodes: Vec::new(),
+            relays: Vec::new(),
         };
         let has_quorum = started.is_kafka() || clients.len() > 1;
         for (index, address) in clients.iter().enumerate() {
@@ -79,18 +86,28 @@ impl Nodes {
                 process: None,
             };
             fs::create_dir(&node.directory)?;
-            let listeners = format!("listeners={}://{address}", setup.listener());
+            let listeners = format!("{}://{address}", setup.listener());
             if has_quorum {
                 let listeners = format!("{listeners},CONTROLLER://{}", controllers[index]);
-                node.settings.push(listeners);
+                node.settings.push(format!("listeners={listeners}"));
                 (node.settings).extend(quorum_settings(setup, index, controllers));
+                if setup == Setup::Relayed {
+                    let relay = Relay::start(&relayed[index])?;
+                    let direct = Vec::from_iter(node.settings.iter().map(String::as_str));
+                    node.settings = merge(&direct, &relay.broker_settings(&listeners));
+                    started.relays.push(relay);
+                }
                 let mut format = started.spawn_format(&node, setup)?;
                 let formatted = format.finish(START_TIME_MAX, interrupt);
                 formatted.context("cannot format its log directory")?;
             } else {
-                node.settings.push(listeners);
+                node.settings.push(format!("listeners={listeners}"));
             }
             node.settings.extend_from_slice(settings);
+            // This follows `-o shards`, which would otherwise defeat the comparison.
+            if let Some(count) = setup.compared_shards() {
+                node.settings.push(format!("shards={count}"));
+            }
             started.nodes.push(node);
         }
         started.launch()?;
@@ -193,6 +210,23 @@ impl Nodes {
         parts.unwrap_or_default().0.to_owned()
     }
 
+    /// Returns the response of a Ringlog node to `GET /metrics`.
+    pub(super) fn scrape(&self, index: usize) -> Result<String> {
+        let banner = self.nodes[index].process.as_ref().map(Process::stdout);
+        let url = banner
+            .as_ref()
+            .and_then(|it| it.split_once("metrics at http://"));
+        let parts = url.and_then(|(_, rest)| rest.split_once('/'));
+        let (address, _) = parts.context("the node has no plaintext metrics listener")?;
+        let mut stream = TcpStream::connect(address)?;
+        stream.set_read_timeout(Some(SCRAPE_TIME_MAX))?;
+        let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
+        stream.write_all(request.as_bytes())?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
+    }
+
     /// Returns the partition directories of all nodes whose names start with `prefix`.
     pub(super) fn partitions(&self, prefix: &str) -> Result<Vec<PathBuf>> {
         let mut found = Vec::new();
@@ -237,15 +271,4 @@ fn quorum_settings(setup: Setup, index: usize, controllers: &[String]) -> Vec<St
         Vec::from_iter(voters).join(",")
     );
     settings.split(' ').map(str::to_owned).collect()
-}
-
-/// Returns loopback addresses that were free a moment ago.
-fn free_addresses(count: usize) -> Result<Vec<String>> {
-    // Concurrent comparisons start at different ports.
-    let first = SystemTime::UNIX_EPOCH.elapsed()?.subsec_micros() as usize % PORTS.len();
-    let ports = PORTS.cycle().skip(first).take(PORTS.len());
-    let free = ports.filter(|&port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok());
-    let free = Vec::from_iter(free.take(count).map(|port| format!("127.0.0.1:{port}")));
-    ensure!(free.len() == count, "too few ports in {PORTS:?} are free");
-    Ok(free)
 }

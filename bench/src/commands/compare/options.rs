@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 
 use crate::measurement::disk_bytes::DRAIN_SECONDS;
 use crate::options::quantity;
-use crate::options::seconds;
+use crate::options::{idle_partition_count, rtt_ms, seconds};
 
 const BROKERS: &str = "Brokers";
 const LOAD: &str = "Load";
@@ -16,7 +16,9 @@ const NAME_LENGTH_MAX: usize = 32;
 /// Keys that keep a started broker on loopback and its data in the run's directory.
 const RESERVED_KEYS: [&str; 4] = ["listeners", "advertised.listeners", "log.dirs", "log.dir"];
 /// The options that only apply to a new measurement.
-const MEASURING: [&str; 22] = [
+const MEASURING: [&str; 24] = [
+    "broker_rtt_ms",
+    "idle_partitions",
     "options",
     "strict",
     "seconds_max",
@@ -89,6 +91,12 @@ pub(crate) struct CompareArgs {
     /// (repeatable; a workload runs once for each)
     #[arg(long, value_name = "NAME=OPTIONS", value_parser = setting, help_heading = LOAD)]
     pub(super) options: Vec<String>,
+    /// Round-trip time between the brokers of the `-delay` workloads [default: 20]
+    #[arg(long, value_name = "TIME", value_parser = rtt_ms, help_heading = LOAD)]
+    pub(super) broker_rtt_ms: Option<u64>,
+    /// Number of idle partitions in `replicated-light-idle` [default: 3000]
+    #[arg(long, value_name = "N", value_parser = idle_partition_count, help_heading = LOAD)]
+    pub(super) idle_partitions: Option<usize>,
     /// Repeat a run for up to TIME while it is shorter than 3 s or Kafka's JIT compiler is busy,
     /// and then leave it out of the figures [default TIME: 300]
     #[arg(long, value_name = "TIME", value_parser = seconds, help_heading = LOAD)]

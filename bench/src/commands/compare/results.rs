@@ -56,11 +56,17 @@ pub(super) struct WorkloadResult {
     pub(super) seconds: f64,
     /// The durability mode, if the throughput is compared with the disk limit.
     pub(super) disk_mode: Option<String>,
-    /// The workload whose throughput on the same broker this one is also divided by.
+    /// The workload whose figures on the same broker this one's are also divided by.
     pub(super) reference: Option<String>,
-    /// The feature that the reference lacks. `None` if it differs by having 16 partitions.
+    /// The feature that the reference lacks. `None` if it has fewer shards, or 16 partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) difference: Option<String>,
+    /// The number of shards, if the workload sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) shards: Option<u8>,
+    /// The round-trip time that was added between the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) broker_rtt_ms: Option<u64>,
     pub(super) figures: Vec<Figure>,
     /// The JSON report of each round, by broker name.
     pub(super) reports: BTreeMap<String, Vec<Value>>,
@@ -158,6 +164,9 @@ impl Comparison {
             rows.extend(self.disk_row(workload));
             let figures = workload.figures.iter();
             rows.extend(figures.filter_map(|figure| self.reference_row(workload, *figure)));
+            for figure in [Figure::BatchP50Ms, Figure::RecordP50Ms] {
+                rows.extend(self.round_trip_row(workload, figure));
+            }
         }
         rows.retain(|row| !row.values.is_empty());
         rows
@@ -184,21 +193,46 @@ impl Comparison {
         Some(row(workload, "Share of the disk limit (%)", shares))
     }
 
+    /// Divides a latency by the round-trip time between the brokers.
+    fn round_trip_row(&self, workload: &WorkloadResult, figure: Figure) -> Option<Row> {
+        let rtt_ms = workload
+            .broker_rtt_ms
+            .filter(|_| workload.figures.contains(&figure))?;
+        let counts = spreads(self.names(), |name| {
+            let latencies = workload.values(name, figure).into_iter();
+            latencies.map(|ms| Some(ms? / rtt_ms as f64)).collect()
+        });
+        let label = format!("{} (round trips)", short_label(figure)?);
+        Some(row(workload, &label, counts))
+    }
+
     /// Divides a figure by the same broker's in the reference workload.
     fn reference_row(&self, workload: &WorkloadResult, figure: Figure) -> Option<Row> {
         let name = workload.reference.as_deref()?;
         let reference = self.workloads.iter().find(|other| other.name == name)?;
-        let label = match (&workload.difference, figure) {
-            (None, Figure::MbPerS) => "Throughput / own with 16 partitions".to_owned(),
-            (Some(difference), Figure::MbPerS) => format!("Throughput / own without {difference}"),
-            (Some(difference), Figure::CpuMsPerMb) => format!("CPU / own without {difference}"),
-            _ => return None,
+        let own = match (&workload.difference, reference.shards) {
+            (Some(difference), _) => format!("without {difference}"),
+            (None, Some(count)) => format!("with {count} shards"),
+            (None, None) if figure == Figure::MbPerS => "with 16 partitions".to_owned(),
+            (None, None) => return None,
         };
+        let label = format!("{} / own {own}", short_label(figure)?);
         let shares = spreads(self.names(), |broker| {
             let values = |of: &WorkloadResult| of.values(broker, figure);
             ratios(&values(workload), &values(reference))
         });
         Some(row(workload, &label, shares))
+    }
+}
+
+/// Returns the name of a figure in derived rows, if it has any.
+fn short_label(figure: Figure) -> Option<&'static str> {
+    match figure {
+        Figure::MbPerS => Some("Throughput"),
+        Figure::CpuMsPerMb => Some("CPU"),
+        Figure::BatchP50Ms => Some("Batch p50"),
+        Figure::RecordP50Ms => Some("Record p50"),
+        _ => None,
     }
 }
 

@@ -99,18 +99,20 @@ pub(super) fn without_credentials(settings: &[String]) -> Vec<String> {
     settings.iter().map(published).collect()
 }
 
-fn empty_result(workload: &Workload, seconds: f64) -> WorkloadResult {
+pub(super) fn empty_result(workload: &Workload, seconds: f64) -> WorkloadResult {
     let mode = workload.class.name();
     WorkloadResult {
         name: workload.name.to_owned(),
-        title: workload.title.to_owned(),
+        title: workload.full_title(),
         command: workload.command(seconds),
         steps: workload.steps(),
         replication_factor: Some(workload.setup.node_count()).filter(|count| *count > 1),
         seconds,
         disk_mode: workload.is_at_full_speed().then(|| mode.to_owned()),
         reference: workload.reference.map(str::to_owned),
-        difference: (workload.setup == Setup::Acls).then(|| "ACLs".to_owned()),
+        difference: workload.difference().map(str::to_owned),
+        shards: workload.setup.compared_shards(),
+        broker_rtt_ms: workload.broker_rtt_ms,
         figures: workload.figures.to_vec(),
         ..WorkloadResult::default()
     }
@@ -205,13 +207,17 @@ impl<'a> Session<'a> {
 
     /// Returns the columns whose brokers can have this setup, and warns of the others.
     fn columns(&mut self, setup: Setup) -> Vec<usize> {
-        let is_suitable =
-            |column: &usize| setup == Setup::Open || self.candidates[*column].facts.is_started;
+        let is_suitable = |column: &usize| self.candidates[*column].supports(setup);
+        let started = if setup.needs_ringlog() {
+            "Ringlog"
+        } else {
+            "a broker"
+        };
         let (suitable, others): (Vec<_>, _) = (0..self.candidates.len()).partition(is_suitable);
         for column in others {
             let (name, with) = (&self.candidates[column].facts.name, setup.suffix());
             self.warn(format!(
-                "{name} skips the workloads{with}, which start a broker"
+                "{name} skips the workloads{with}, which start {started}"
             ));
         }
         suitable
@@ -349,6 +355,9 @@ impl<'a> Session<'a> {
             && broker.setup.follows_mode_of_run()
         {
             admin::set_mode(&broker.address, nodes.is_kafka(), workload.class)?;
+        }
+        for relay in broker.nodes.iter().flat_map(|it| &it.relays) {
+            relay.set_rtt_ms(workload.broker_rtt_ms.unwrap_or(0));
         }
         self.settle()?;
         let mut runner = Runner {

@@ -51,7 +51,8 @@ impl Runner<'_> {
             command.arg("--disk-bytes").arg(self.directory);
             command.arg(format!("--drain-seconds={}", self.args.drain_seconds));
         }
-        let is_replicated = self.broker.setup.node_count() > 1;
+        // `bench latency` only warms up a cluster, and cannot keep its topic.
+        let is_replicated = self.broker.setup.node_count() > 1 && workload.load != Load::Latency;
         command.args(is_replicated.then_some("--keep"));
         let compiler = CompilerMeter::start(self.broker.process_ids());
         let mut report = self.finish(Process::spawn(command, self.directory)?)?;

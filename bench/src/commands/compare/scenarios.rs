@@ -1,8 +1,8 @@
-//! Workloads of several steps, which kill or restart their broker or watch it while it is idle.
+//! Workloads of several steps, which kill or restart their broker or inspect it.
 
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ use crate::load::clients;
 use crate::options::AckClass;
 
 const RECORD_SIZE: u64 = 1024;
-const IDLE_TOPIC_PARTITIONS: usize = 100;
+const PRODUCED_RECORDS: &str = "ringlog_produced_records_total{";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scenario {
@@ -26,6 +26,7 @@ pub(super) enum Scenario {
     OffsetsLoad,
     Failover,
     IdlePartitions,
+    ShardLeaders,
 }
 
 impl Scenario {
@@ -35,6 +36,7 @@ impl Scenario {
             Scenario::OffsetsLoad => "a restart between bench groups store and load",
             Scenario::Failover => "kill -9 of each node during bench produce",
             Scenario::IdlePartitions => "empty partitions without clients",
+            Scenario::ShardLeaders => "one record to each partition, counted by shard",
         }
     }
 }
@@ -51,8 +53,8 @@ struct BacklogOptions {
 }
 
 #[derive(Parser)]
-#[command(name = "replicated-idle", no_binary_name = true)]
-struct IdleOptions {
+#[command(name = "workload", no_binary_name = true)]
+struct PartitionOptions {
     #[arg(long)]
     partitions: usize,
 }
@@ -68,6 +70,7 @@ impl Runner<'_> {
         match scenario {
             Scenario::ColdBacklog => self.cold_backlog(&Parser::try_parse_from(words)?),
             Scenario::OffsetsLoad => self.offsets_load(options),
+            Scenario::ShardLeaders => self.shard_leaders(&Parser::try_parse_from(words)?),
             Scenario::Failover => self.failover(options),
             Scenario::IdlePartitions => self.idle_partitions(&Parser::try_parse_from(words)?),
         }
@@ -104,11 +107,10 @@ impl Runner<'_> {
         waited.context("the partitions were not created or removed")
     }
 
-    fn idle_partitions(&mut self, options: &IdleOptions) -> Result<Value> {
+    fn idle_partitions(&mut self, options: &PartitionOptions) -> Result<Value> {
         let properties = admin::properties(&self.broker.address);
-        for first in (0..options.partitions).step_by(IDLE_TOPIC_PARTITIONS) {
-            let count = IDLE_TOPIC_PARTITIONS.min(options.partitions - first);
-            clients::create_topic(&properties, &format!("{TOPIC_PREFIX}-{first}"), count, None)?;
+        for (name, count) in clients::idle_topics(TOPIC_PREFIX, options.partitions) {
+            clients::create_topic(&properties, &name, count, None)?;
         }
         let node_count = self.broker.setup.node_count();
         self.wait_for_partitions(|count| count == options.partitions * node_count)?;
@@ -123,6 +125,32 @@ impl Runner<'_> {
         let resident = self.broker.process_ids().into_iter().map(resident_mb);
         report["node_resident_mb"] = json!(resident.sum::<Result<f64>>()? / node_count as f64);
         Ok(report)
+    }
+
+    /// Writes one record to each partition, so that a shard's count of records is that of its
+    /// leaders. Every release has that metric.
+    fn shard_leaders(&mut self, options: &PartitionOptions) -> Result<Value> {
+        let count = options.partitions;
+        self.bench(&format!(
+            "produce --keep --spread --partitions {count} --records {count} --warmup-seconds 0"
+        ))?;
+        let mut counts: Vec<usize> = Vec::new();
+        for index in 0..self.broker.setup.node_count() {
+            let metrics = self.nodes()?.scrape(index)?;
+            for line in metrics
+                .lines()
+                .filter(|it| it.starts_with(PRODUCED_RECORDS))
+            {
+                counts.push(line.rsplit(' ').next().unwrap_or_default().parse()?);
+            }
+        }
+        let total: usize = counts.iter().sum();
+        ensure!(
+            total == count,
+            "the shards report {total} of {count} records"
+        );
+        let (max, mean) = (counts.iter().max(), total as f64 / counts.len() as f64);
+        Ok(json!({ "shard_leaders_max": max, "shard_leaders_mean": mean }))
     }
 
     fn offsets_load(&mut self, options: &str) -> Result<Value> {

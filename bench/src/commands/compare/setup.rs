@@ -15,6 +15,8 @@ use super::admin;
 use super::brokers::TOPIC_PREFIX;
 use crate::load::clients;
 
+/// The number of shards with which larger numbers are compared.
+pub(super) const FEW_SHARD_COUNT: u8 = 8;
 const ACL_COUNT: usize = 10_000;
 /// How many of the ACLs are on the prefix of the runs' topics.
 const MATCHING_ACL_COUNT: usize = 100;
@@ -55,6 +57,16 @@ pub(super) enum Setup {
     Failover,
     /// A new cluster for each run.
     NewCluster,
+    /// A cluster without internal topics, whose partitions would count as idle ones.
+    EmptyCluster,
+    /// A cluster for consumer groups, whose internal topic would slow other workloads.
+    GroupCluster,
+    /// A cluster whose brokers reach each other through relays.
+    Relayed,
+    /// One Ringlog node with this many shards.
+    Shards(u8),
+    /// A new Ringlog cluster for each run, by default with three shards on each node.
+    ShardedCluster,
 }
 
 impl Setup {
@@ -69,19 +81,34 @@ impl Setup {
             Setup::IdleQueues => " with idle queues",
             Setup::Coordinators => " with coordinators",
             Setup::New => " with a new directory",
-            Setup::Cluster | Setup::Failover | Setup::NewCluster => " with three nodes",
+            Setup::Cluster
+            | Setup::Failover
+            | Setup::NewCluster
+            | Setup::EmptyCluster
+            | Setup::GroupCluster
+            | Setup::Relayed => " with three nodes",
+            Setup::Shards(_) | Setup::ShardedCluster => " with several shards",
         }
     }
 
     pub(super) fn node_count(self) -> usize {
         match self {
-            Setup::Cluster | Setup::Failover | Setup::NewCluster => 3,
+            Setup::Cluster
+            | Setup::Failover
+            | Setup::NewCluster
+            | Setup::EmptyCluster
+            | Setup::GroupCluster
+            | Setup::Relayed
+            | Setup::ShardedCluster => 3,
             _ => 1,
         }
     }
 
     pub(super) fn is_new_for_each_run(self) -> bool {
-        matches!(self, Setup::IdleQueues | Setup::New | Setup::NewCluster)
+        matches!(
+            self,
+            Setup::IdleQueues | Setup::New | Setup::NewCluster | Setup::ShardedCluster
+        )
     }
 
     pub(super) fn follows_mode_of_run(self) -> bool {
@@ -90,11 +117,23 @@ impl Setup {
 
     /// Returns the setup in whose rounds this one runs. Only their brokers are up meanwhile.
     pub(super) fn phase(self) -> Setup {
-        // The ACL workload is divided by an open one of the same round.
-        if self == Setup::Acls {
-            Setup::Open
-        } else {
-            self
+        // A workload is divided by its reference of the same round.
+        match self {
+            Setup::Acls => Setup::Open,
+            Setup::Shards(_) => Setup::Shards(FEW_SHARD_COUNT),
+            _ => self,
+        }
+    }
+
+    pub(super) fn needs_ringlog(self) -> bool {
+        matches!(self, Setup::Shards(_) | Setup::ShardedCluster)
+    }
+
+    /// Returns the number of shards, if it is what the workloads compare.
+    pub(super) fn compared_shards(self) -> Option<u8> {
+        match self {
+            Setup::Shards(count) => Some(count),
+            _ => None,
         }
     }
 
@@ -123,13 +162,23 @@ impl Setup {
             Setup::Cluster if is_kafka => {
                 format!("{CLUSTER_SETTINGS} {KAFKA_TRANSACTION_SETTINGS}")
             }
-            Setup::Cluster | Setup::Failover | Setup::NewCluster => CLUSTER_SETTINGS.to_owned(),
+            Setup::Cluster
+            | Setup::Failover
+            | Setup::NewCluster
+            | Setup::EmptyCluster
+            | Setup::GroupCluster
+            | Setup::Relayed => CLUSTER_SETTINGS.to_owned(),
+            Setup::ShardedCluster => format!("{CLUSTER_SETTINGS} shards=3"),
             Setup::Queues | Setup::IdleQueues if is_kafka => KAFKA_SHARE_SETTINGS.to_owned(),
             Setup::PowerSafeQueues if is_kafka => {
                 format!("{KAFKA_SHARE_SETTINGS} log.flush.interval.messages=1")
             }
             Setup::Queues => "log.flush.before.ack=false".to_owned(),
-            Setup::Open | Setup::PowerSafeQueues | Setup::IdleQueues | Setup::New => String::new(),
+            Setup::Open
+            | Setup::PowerSafeQueues
+            | Setup::IdleQueues
+            | Setup::New
+            | Setup::Shards(_) => String::new(),
             Setup::Tls => {
                 write_certificates(directory).context("cannot create its certificate")?;
                 format!(

@@ -149,7 +149,7 @@ pub(super) fn list(seconds: f64) -> String {
         };
         let command = describe(workload.command(seconds).as_deref(), seconds);
         let command = workload.steps().unwrap_or(command);
-        vec![name, Cell::new(workload.title), Cell::new(command)]
+        vec![name, Cell::new(workload.full_title()), Cell::new(command)]
     });
     let table = Table {
         headings: Vec::from(["Name", "Workload", "Each run"].map(str::to_owned)),

@@ -317,3 +317,42 @@ fn credentials_stay_out_of_the_result() {
     let published = rounds::without_credentials(&settings);
     assert_eq!(published, ["linger.ms=1", "ssl.key.password=[hidden]"]);
 }
+
+#[test]
+fn a_condition_is_divided_by_the_same_load_without_it() {
+    let line = "--workloads shards-32,replicated-light-idle,relayed-delay --broker-rtt-ms 4 \
+                --idle-partitions 7";
+    let args = parse(line).unwrap();
+    let mut selected = workloads::select(&args.workloads, false).unwrap();
+    assert!(workloads::set_conditions(&mut selected[..2], &args).is_err());
+    workloads::set_conditions(&mut selected, &args).unwrap();
+    assert!(
+        selected[3]
+            .command(3.0)
+            .unwrap()
+            .ends_with(" --idle-partitions 7")
+    );
+    let mut comparison = sample("own");
+    comparison.workloads.clear();
+    for pair in selected.chunks(2) {
+        assert_eq!(pair[0].setup.phase(), pair[1].setup.phase());
+        for (workload, p50_us) in pair.iter().zip([2000, 6000]) {
+            let mut result = rounds::empty_result(workload, 3.0);
+            let report = json!({"record_us": {"p50": p50_us}});
+            result.reports.insert("own".to_owned(), vec![report]);
+            comparison.workloads.push(result);
+        }
+    }
+    let derived = comparison
+        .rows()
+        .into_iter()
+        .filter(|it| it.figure.is_none());
+    let derived = Vec::from_iter(derived.map(|it| format!("{} {}", it.label, it.values["own"])));
+    let expected = [
+        "Record p50 / own with 8 shards 3.00",
+        "Record p50 / own without idle partitions 3.00",
+        "Record p50 / own without delay 3.00",
+        "Record p50 (round trips) 1.50",
+    ];
+    assert_eq!(derived, expected);
+}

@@ -11,6 +11,7 @@ use self::catalog::{
 };
 use super::client::Client;
 use super::figures::Figure;
+use super::options::CompareArgs;
 use super::scenarios::Scenario;
 use super::setup::Setup;
 use crate::options::AckClass;
@@ -56,12 +57,31 @@ pub(super) struct Workload {
     /// The unmeasured start of each run, as a share of the measured time.
     ramp_share: f64,
     pub(super) figures: &'static [Figure],
-    /// The workload whose throughput on the same broker this one is also divided by.
+    /// The workload whose figures on the same broker this one's are also divided by.
     pub(super) reference: Option<&'static str>,
     pub(super) is_default: bool,
+    /// The round-trip time that the relays of [`Setup::Relayed`] add.
+    pub(super) broker_rtt_ms: Option<u64>,
+    idle_partitions: Option<usize>,
 }
 
 impl Workload {
+    /// Returns the title, followed by the conditions that options can change.
+    pub(super) fn full_title(&self) -> String {
+        match (self.broker_rtt_ms, self.idle_partitions) {
+            (Some(rtt_ms), _) => format!("{}, {rtt_ms} ms round trip", self.title),
+            (_, Some(count)) => format!("{}, {count} idle partitions", self.title),
+            _ => self.title.to_owned(),
+        }
+    }
+
+    /// Returns the feature that the reference lacks.
+    pub(super) fn difference(&self) -> Option<&'static str> {
+        ((self.setup == Setup::Acls).then_some("ACLs"))
+            .or(self.broker_rtt_ms.and(Some("delay")))
+            .or(self.idle_partitions.and(Some("idle partitions")))
+    }
+
     pub(super) fn is_at_full_speed(&self) -> bool {
         self.figures.contains(&Figure::MbPerS)
     }
@@ -127,7 +147,13 @@ impl Workload {
             }
             Load::Idle | Load::Scenario(_) => return None,
         };
-        Some(format!("{subcommand} --class {class} {options} {length}"))
+        let idle = self
+            .idle_partitions
+            .map(|count| format!(" --idle-partitions {count}"));
+        let idle = idle.unwrap_or_default();
+        Some(format!(
+            "{subcommand} --class {class} {options} {length}{idle}"
+        ))
     }
 }
 
@@ -176,6 +202,24 @@ pub(super) fn with_options(selected: &[Workload], values: &[String]) -> Result<V
         }));
     }
     Ok(workloads)
+}
+
+/// Applies `--broker-rtt-ms` and `--idle-partitions` to the workloads that have that condition.
+pub(super) fn set_conditions(selected: &mut [Workload], args: &CompareArgs) -> Result<()> {
+    ensure!(
+        args.broker_rtt_ms.is_none() || selected.iter().any(|it| it.broker_rtt_ms.is_some()),
+        "--broker-rtt-ms: add `relayed-delay` or `relayed-bulk-delay` to --workloads"
+    );
+    ensure!(
+        args.idle_partitions.is_none() || selected.iter().any(|it| it.idle_partitions.is_some()),
+        "--idle-partitions: add `replicated-light-idle` to --workloads"
+    );
+    for workload in selected {
+        let (rtt_ms, idle_count) = (workload.broker_rtt_ms, workload.idle_partitions);
+        workload.broker_rtt_ms = rtt_ms.map(|it| args.broker_rtt_ms.unwrap_or(it));
+        workload.idle_partitions = idle_count.map(|it| args.idle_partitions.unwrap_or(it));
+    }
+    Ok(())
 }
 
 /// Returns the unmeasured runs that warm up a broker for `selected`, with the seconds of each.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::kcat::{Backlog, find_kcat};
 use super::meter::{Interval, Meter};
+use super::tail::Tail;
 use super::{java, librdkafka};
 use crate::commands::compare::brokers::TOPIC_PREFIX;
 use crate::commands::compare::options::setting;
@@ -33,10 +34,10 @@ pub(crate) enum Client {
 pub(crate) struct ClientArgs {
     /// The producer
     #[arg(value_enum)]
-    client: Client,
+    pub(super) client: Client,
     /// Brokers with a plaintext listener, separated by commas
     #[arg(short, long, value_name = "HOST:PORT")]
-    bootstrap_server: String,
+    pub(super) bootstrap_server: String,
     /// Process IDs of the brokers, separated by commas, to report their total CPU time
     #[arg(long, value_name = "PID", value_delimiter = ',')]
     pub(super) broker_pid: Vec<u32>,
@@ -77,6 +78,10 @@ pub(crate) struct ClientArgs {
     /// Afterwards, read all records twice with kcat
     #[arg(long)]
     read_twice: bool,
+    /// Read meanwhile with Kafka's console consumer (java) or kcat (librdkafka). The load runs
+    /// twice, and the second run is measured
+    #[arg(long, conflicts_with = "read_twice", requires = "rate")]
+    tail: bool,
     /// Take ProducerPerformance from this Kafka installation if it has the required version
     #[arg(long, value_name = "DIR")]
     pub(super) kafka_jars: Option<PathBuf>,
@@ -114,12 +119,21 @@ pub(crate) fn run(args: &ClientArgs) -> Result<()> {
 }
 
 fn measure(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Value> {
+    let produce = || match args.client {
+        Client::Java => java::produce(args, topic, interrupt),
+        Client::Librdkafka => librdkafka::produce(args, topic, interrupt),
+    };
+    let mut tail = (args.tail.then(|| Tail::start(args, topic, interrupt))).transpose()?;
+    if let Some(tail) = &mut tail {
+        // The consumer's startup and first fetches must not be measured.
+        tail.catch_up(produce()?.record_count, interrupt)?;
+    }
     let disk = args.disk.start()?;
     let whole = Meter::start(&args.broker_pid);
-    let produced = match args.client {
-        Client::Java => java::produce(args, topic, interrupt)?,
-        Client::Librdkafka => librdkafka::produce(args, topic, interrupt)?,
-    };
+    let produced = produce()?;
+    if let Some(tail) = &mut tail {
+        tail.catch_up(produced.record_count, interrupt)?;
+    }
     let (count, Interval { rate, cpu }) = (produced.record_count, produced.measured);
     ensure!(
         rate.records > 0,

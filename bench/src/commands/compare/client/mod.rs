@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `command` | the command line, the topic, the reads and the report |
 //! | `java`, `librdkafka` | the producers |
-//! | `kcat` | the reader |
+//! | `kcat`, `tail` | the consumers of a backlog and of new records |
 //! | `meter` | the rate and the broker's CPU time of an interval |
 
 mod command;
@@ -12,6 +12,7 @@ mod java;
 mod kcat;
 mod librdkafka;
 mod meter;
+mod tail;
 #[cfg(test)]
 mod tests;
 

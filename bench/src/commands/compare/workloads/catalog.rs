@@ -1,6 +1,7 @@
 //! The named workloads.
 
 use super::{AckClass, Client, Figure, Load, Scenario, Setup, Workload};
+use crate::commands::compare::setup::FEW_SHARD_COUNT;
 
 pub(super) const POWER_SAFE: Workload = Workload {
     name: "power-safe",
@@ -13,6 +14,8 @@ pub(super) const POWER_SAFE: Workload = Workload {
     figures: &[Figure::MbPerS, Figure::CpuMsPerMb, Figure::DiskBytesPerByte],
     reference: None,
     is_default: false,
+    broker_rtt_ms: None,
+    idle_partitions: None,
 };
 
 pub(super) const KILL_SAFE: Workload = Workload {
@@ -145,6 +148,85 @@ const REPLICATED: Workload = Workload {
     ..KILL_SAFE
 };
 
+const LATENCY_AND_CPU: &[Figure] = &[
+    Figure::BatchP50Ms,
+    Figure::BatchP99Ms,
+    Figure::RecordP50Ms,
+    Figure::RecordP99Ms,
+    Figure::CpuMsPerMb,
+];
+
+const TAIL: Workload = Workload {
+    name: "tail-16",
+    title: "A consumer on 16 partitions",
+    options: "--partitions 16 --rate 500 --keys 100000 --linger-ms 1",
+    figures: &[
+        Figure::EndToEndP50Ms,
+        Figure::EndToEndP99Ms,
+        Figure::RecordP50Ms,
+        Figure::CpuMsPerMb,
+        Figure::ClientCpuMsPerMb,
+    ],
+    ..END_TO_END
+};
+
+const LIBRDKAFKA_TAIL: Workload = Workload {
+    name: "librdkafka-tail",
+    title: "librdkafka, a consumer on 1,000 partitions",
+    options: "--partitions 1000 --spread --rate 500 --tail -X linger.ms=1",
+    figures: &[Figure::CpuMsPerMb],
+    ..LIBRDKAFKA
+};
+
+const FEW_SHARDS: Workload = Workload {
+    name: "shards-8",
+    title: "A consumer, 8 shards",
+    setup: Setup::Shards(FEW_SHARD_COUNT),
+    options: "--partitions 128 --rate 500 --keys 100000 --linger-ms 1",
+    ..TAIL
+};
+
+const LZ4: Workload = Workload {
+    name: "kill-safe-lz4",
+    title: "Kill-safe, lz4, 50,000 records/s",
+    options: "--partitions 16 --rate 50000 --compression lz4 --compressibility 0.7",
+    figures: LATENCY_AND_CPU,
+    ..KILL_SAFE
+};
+
+const REPLICATED_KEYED: Workload = Workload {
+    name: "replicated-5k",
+    title: "Kill-safe, keyed, 5,000 records/s, three replicas",
+    options: "--partitions 100 --rate 5000 --keys 100000 --linger-ms 1",
+    figures: LATENCY_AND_CPU,
+    ..REPLICATED
+};
+
+const LIGHT: Workload = Workload {
+    name: "replicated-light",
+    title: "200 records/s, three replicas",
+    setup: Setup::EmptyCluster,
+    options: "--partitions 3 --rate 200 --linger-ms 0",
+    ramp_share: 1.0,
+    ..REPLICATED_KEYED
+};
+
+const RELAYED: Workload = Workload {
+    name: "relayed",
+    title: "500 records/s, three replicas, relayed",
+    setup: Setup::Relayed,
+    options: "--partitions 1 --rate 500 --linger-ms 0",
+    ..REPLICATED_KEYED
+};
+
+const RELAYED_BULK: Workload = Workload {
+    name: "relayed-bulk",
+    title: "One partition, three replicas, relayed",
+    options: "--partitions 1 --producers 4 --batch-size 1000000",
+    figures: &[Figure::MbPerS, Figure::CpuMsPerMb],
+    ..RELAYED
+};
+
 pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     Workload {
         is_default: true,
@@ -212,7 +294,36 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
         setup: Setup::Cluster,
         ..POWER_SAFE_KEYED
     },
+    LZ4,
+    Workload {
+        name: "kill-safe-zstd",
+        title: "Kill-safe, zstd, 50,000 records/s",
+        options: "--partitions 16 --rate 50000 --compression zstd --compressibility 0.7",
+        ..LZ4
+    },
     END_TO_END,
+    Workload {
+        name: "e2e-keyed",
+        title: "Keyed, 10,000 records/s to four consumers",
+        options: "--partitions 100 --rate 10000 --consumers 4 --keys 100000 --linger-ms 1",
+        ..TAIL
+    },
+    TAIL,
+    Workload {
+        name: "tail-1000",
+        title: "A consumer on 1,000 partitions",
+        options: "--partitions 1000 --rate 500 --keys 100000 --linger-ms 1",
+        ramp_share: 1.0,
+        ..TAIL
+    },
+    FEW_SHARDS,
+    Workload {
+        name: "shards-32",
+        title: "A consumer, 32 shards",
+        setup: Setup::Shards(32),
+        reference: Some(FEW_SHARDS.name),
+        ..FEW_SHARDS
+    },
     FETCH,
     Workload {
         name: "fetch-tls",
@@ -242,6 +353,14 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
         figures: &[Figure::CpuMsPerMb, Figure::DiskBytesPerByte],
         ..LIBRDKAFKA
     },
+    Workload {
+        name: "java-tail",
+        title: "Java client, a consumer on 1,000 partitions",
+        load: Load::Client(Client::Java),
+        ramp_share: 2.0,
+        ..LIBRDKAFKA_TAIL
+    },
+    LIBRDKAFKA_TAIL,
     LIBRDKAFKA,
     Workload {
         name: "librdkafka-100b",
@@ -376,6 +495,50 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
         title: "Power-safe, three replicas",
         class: AckClass::P,
         ..REPLICATED
+    },
+    REPLICATED_KEYED,
+    Workload {
+        name: "replicated-5k-power-safe",
+        title: "Power-safe, keyed, 5,000 records/s, three replicas",
+        class: AckClass::P,
+        ..REPLICATED_KEYED
+    },
+    Workload {
+        name: "replicated-e2e",
+        title: "1,000 records/s to a consumer, three replicas",
+        setup: Setup::GroupCluster,
+        options: "--partitions 1 --rate 1000 --linger-ms 0",
+        ..TAIL
+    },
+    LIGHT,
+    Workload {
+        name: "replicated-light-idle",
+        idle_partitions: Some(3000),
+        reference: Some(LIGHT.name),
+        ..LIGHT
+    },
+    RELAYED,
+    Workload {
+        name: "relayed-delay",
+        broker_rtt_ms: Some(20),
+        reference: Some(RELAYED.name),
+        ..RELAYED
+    },
+    RELAYED_BULK,
+    Workload {
+        name: "relayed-bulk-delay",
+        broker_rtt_ms: Some(20),
+        reference: Some(RELAYED_BULK.name),
+        ..RELAYED_BULK
+    },
+    Workload {
+        name: "shard-leaders",
+        title: "Leaders of 36 partitions on three nodes",
+        load: Load::Scenario(Scenario::ShardLeaders),
+        setup: Setup::ShardedCluster,
+        options: "--partitions 36",
+        figures: &[Figure::ShardLeadersMax, Figure::ShardLeadersMean],
+        ..KILL_SAFE
     },
     Workload {
         name: "replicated-transactions",
