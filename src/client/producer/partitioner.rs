@@ -8,6 +8,10 @@ use super::producer_handle::ProducerRecord;
 use crate::client::released::TopicView;
 use crate::types::PartitionIndex;
 
+/// From this many partitions on, sampling is cheaper than weighing all of them.
+pub(super) const SAMPLED_PARTITION_COUNT_MIN: usize = 64;
+const SAMPLE_COUNT_MAX: usize = 16;
+
 /// Chooses the partition of each record that names none. Closures implement it too.
 pub trait Partitioner {
     /// Returns the partition, or `None` to use the built-in partitioner. Runs once for each record
@@ -137,6 +141,26 @@ impl StickyPartitioner {
         chosen as PartitionIndex
     }
 
+    /// Switches with the probabilities of [`StickyPartitioner::switch`], by rejection sampling.
+    /// `longest` is the largest result of `queued`. Returns `None` if every sample was rejected.
+    pub(super) fn switch_by_sampling(
+        &mut self,
+        mut random: impl FnMut() -> u64,
+        partition_count: usize,
+        longest: usize,
+        queued: impl Fn(usize) -> Option<usize>,
+    ) -> Option<PartitionIndex> {
+        let mut below = |limit: usize| (random() % limit as u64) as usize;
+        for _ in 0..SAMPLE_COUNT_MAX {
+            let index = below(partition_count);
+            if queued(index).is_some_and(|count| below(longest + 1) >= count) {
+                (self.bytes, self.current) = (0, Some(index as PartitionIndex));
+                return self.current;
+            }
+        }
+        None
+    }
+
     /// A record was appended to the current partition.
     pub(super) fn count(&mut self, size: usize) {
         self.bytes += size;
@@ -167,6 +191,21 @@ mod tests {
         // Without a leader only when nobody has one.
         assert_eq!(chosen(&[None, Some(5), None]), [0, 60, 0]);
         assert_eq!(chosen(&[None, None]), [30, 30]);
+    }
+
+    #[test]
+    fn sampling_has_the_same_probabilities() {
+        let queued = [Some(2), None, Some(1), Some(0)];
+        let (mut partitioner, mut counts) = (StickyPartitioner::new(100), [0_usize; 4]);
+        // Each pair of a partition and a threshold is drawn once. Later draws hit partition 1.
+        for ticket in 0..12_u64 {
+            let mut draws = [ticket / 3, ticket % 3].into_iter();
+            let random = || draws.next().filter(|_| ticket / 3 != 1).unwrap_or(1);
+            if let Some(index) = partitioner.switch_by_sampling(random, 4, 2, |it| queued[it]) {
+                counts[index as usize] += 10;
+            }
+        }
+        assert_eq!(chosen(&queued), counts);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use super::batch::{Batch, Delivery, Number, RecordMetadata};
 use super::builder::{Extensions, ProducerBuilder};
 use super::interceptor::PendingRecord;
 use super::options::ProducerOptions;
-use super::partitioner::partition_for_key;
+use super::partitioner::{SAMPLED_PARTITION_COUNT_MIN, partition_for_key};
 use super::sender::{Shared, TopicState};
 use super::transaction_error::TransactionError;
 use super::transaction_state::Transactions;
@@ -379,15 +379,31 @@ impl TopicProducer {
         }
         let shared = &self.handle.shared;
         let now = shared.reactor.now();
-        sticky.switch(shared.reactor.random(), partitions.len(), |index| {
-            let partition = &partitions[index];
+        let queued = |index: usize| -> Option<usize> {
+            let partition = partitions.get(index)?;
             let leader = partition.leader.get()?;
             match shared.options.is_adaptive {
                 true if !shared.takes_batches(leader, now) => None,
                 true => Some(partition.queue.borrow().batches.len()),
                 false => Some(0),
             }
-        })
+        };
+        let (count, random) = (partitions.len(), || shared.reactor.random());
+        if count >= SAMPLED_PARTITION_COUNT_MIN {
+            // Only active partitions have queued batches.
+            let active = shared.active.borrow();
+            let own = active
+                .iter()
+                .filter(|it| Rc::ptr_eq(&it.topic, &self.state.identity));
+            let longest = own
+                .filter_map(|it| queued(it.index as usize))
+                .max()
+                .unwrap_or(0);
+            if let Some(chosen) = sticky.switch_by_sampling(random, count, longest, queued) {
+                return chosen;
+            }
+        }
+        sticky.switch(random(), count, queued)
     }
 
     fn count_sticky(&self, is_sticky: bool, size: usize) {
