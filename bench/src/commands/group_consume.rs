@@ -107,7 +107,7 @@ pub(crate) async fn read(
     while !is_finished() && !plan.state.must_stop() {
         let records = consumer.poll(POLL_TIMEOUT).await?;
         check(plan, partitions, &records)?;
-        note_ends(plan, partitions, consumer).await?;
+        note_ends(plan, partitions, consumer, &records).await?;
         if plan.state.records() != progress.0 {
             progress = (plan.state.records(), reactor.now());
         } else if reactor.now() - progress.1 >= timeout {
@@ -195,14 +195,29 @@ fn check(
 }
 
 /// Marks the member's partitions that are read to their end and lack no written record.
+///
+/// Checks those of `records`. A partition can also reach its end without a record, so a poll that
+/// brings none of the awaited records checks all.
 async fn note_ends(
     plan: &ReaderPlan,
     partitions: &[Mutex<Partition>],
     consumer: &Consumer,
+    records: &[ConsumerRecord],
 ) -> Result<()> {
     let written = plan.reading.written.as_ref();
     let written = written.filter(|_| !plan.reading.args.no_check);
-    for key in consumer.assignment() {
+    let is_after_end = |record: &ConsumerRecord| {
+        let partition = partitions.get(record.partition as usize);
+        partition.is_none_or(|it| record.offset >= lock(it).end)
+    };
+    let keys: Vec<TopicPartition> = if records.iter().all(is_after_end) {
+        consumer.assignment()
+    } else {
+        let runs = records.chunk_by(|a, b| a.partition == b.partition);
+        runs.map(|run| TopicPartition::new(run[0].topic.clone(), run[0].partition))
+            .collect()
+    };
+    for key in keys {
         // A partition with a lag has a position, so the lookup below does not wait.
         let partition = partitions.get(key.partition as usize);
         let Some((partition, _)) = partition.zip(consumer.lag(&key)) else {

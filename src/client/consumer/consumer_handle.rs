@@ -200,7 +200,7 @@ impl Consumer {
         access: impl FnOnce(&mut Partition) -> T,
     ) -> Result<T, ConsumerError> {
         let mut state = self.shared.state.borrow_mut();
-        let partition = state.partitions.get_mut(key).map(access);
+        let partition = state.change(key, access);
         partition.ok_or_else(|| ConsumerError::NotAssigned(key.clone()))
     }
 

@@ -117,6 +117,9 @@ impl Consumer {
             return Err(ConsumerError::invalid(reason));
         }
         let error = state.failure.clone().or_else(|| {
+            if !state.needs_scan {
+                return None;
+            }
             let mut active = state.partitions.values_mut().filter(|it| !it.is_paused);
             active.find_map(|partition| partition.error.take())
         });
@@ -139,9 +142,15 @@ impl Consumer {
         self.next_commit.get()
     }
 
+    /// Passes the partitions that are ready to the fetcher. This is the last step of a scan.
     fn start_fetching(&self) {
+        let mut state = self.shared.state.borrow_mut();
+        if !std::mem::take(&mut state.needs_scan) {
+            debug_assert!(!state.partitions.values().any(Partition::needs_poll));
+            return;
+        }
         let view = self.shared.client.view();
-        for (key, partition) in &mut self.shared.state.borrow_mut().partitions {
+        for (key, partition) in &mut state.partitions {
             let is_held = partition.is_paused || partition.error.is_some();
             let Position::Known(offset) = partition.position else {
                 continue;
@@ -169,9 +178,7 @@ impl Consumer {
     }
 
     fn change(&self, key: &TopicPartition, change: impl FnOnce(&mut Partition)) {
-        if let Some(partition) = self.shared.state.borrow_mut().partitions.get_mut(key) {
-            change(partition);
-        }
+        self.shared.state.borrow_mut().change(key, change);
     }
 
     /// Takes the records that have arrived, and advances the positions past them.

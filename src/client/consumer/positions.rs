@@ -25,6 +25,9 @@ pub(super) fn start_lookups(shared: &Rc<Shared>) {
     let mut lookups: Vec<Lookup> = Vec::new();
     let mut guard = shared.state.borrow_mut();
     let state = &mut *guard;
+    if !state.needs_scan {
+        return;
+    }
     for (key, partition) in &mut state.partitions {
         let wanted = partition.position;
         if partition.error.is_some() || matches!(wanted, Position::Known(_) | Position::Pending(_))
@@ -69,11 +72,11 @@ impl Lookup {
     fn finish(&self, shared: &Shared, mut change: impl FnMut(&TopicPartition, &mut Partition)) {
         shared.update(|state| {
             for key in &self.partitions {
-                if let Some(partition) = state.partitions.get_mut(key)
-                    && partition.position == Position::Pending(self.number)
-                {
-                    change(key, partition);
-                }
+                state.change(key, |partition| {
+                    if partition.position == Position::Pending(self.number) {
+                        change(key, partition);
+                    }
+                });
             }
         });
     }

@@ -109,6 +109,7 @@ impl Consumer {
         self.shared.client.want(&key.topic);
         let mut state = self.shared.state.borrow_mut();
         state.partitions.entry(key.clone()).or_default();
+        state.needs_scan = true;
     }
 
     pub(super) fn remove(&self, key: &TopicPartition) {

@@ -34,6 +34,9 @@ pub(super) struct Shared {
 pub(super) struct State {
     /// The current assignment.
     pub(super) partitions: BTreeMap<TopicPartition, Partition>,
+    /// Whether some partition may need `poll`, which otherwise scans none of them. Change
+    /// partitions through [`State::change`], which sets it.
+    pub(super) needs_scan: bool,
     pub(super) subscription: Option<Rc<Subscription>>,
     /// The sorted names that the subscription selects. `None` until a regex has been evaluated.
     pub(super) topics: Option<Vec<String>>,
@@ -114,7 +117,31 @@ pub(super) enum Position {
     Known(Offset),
 }
 
+impl Partition {
+    /// Returns whether `poll` must report its error, look up its position or start fetching it.
+    pub(super) fn needs_poll(&self) -> bool {
+        match self.position {
+            _ if self.error.is_some() => !self.is_paused,
+            Position::Committed | Position::Start(_) => true,
+            Position::Pending(_) => false,
+            Position::Known(_) => !self.is_fetching && !self.is_paused,
+        }
+    }
+}
+
 impl State {
+    /// Changes a partition. Returns `None` if it is not assigned.
+    pub(super) fn change<T>(
+        &mut self,
+        key: &TopicPartition,
+        change: impl FnOnce(&mut Partition) -> T,
+    ) -> Option<T> {
+        let partition = self.partitions.get_mut(key)?;
+        let result = change(partition);
+        self.needs_scan |= partition.needs_poll();
+        Some(result)
+    }
+
     /// Returns whether `poll` has applied everything that the membership task asked for.
     pub(super) fn is_settled(&self) -> bool {
         self.proposal.is_none() && !self.is_lost

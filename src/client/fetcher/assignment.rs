@@ -13,7 +13,9 @@ use crate::types::{Monotonic, Offset, TopicId, TopicPartition};
 pub(super) struct Assignment {
     pub(super) partitions: BTreeMap<TopicPartition, Assigned>,
     next_number: u64,
-    /// Where the next poll starts, so that a large partition does not starve the others.
+    /// Raised by every change to which partitions may be fetched, and by a seek.
+    pub(super) version: u64,
+    /// Where the next scan starts, so that a large partition does not starve the others.
     turn: usize,
 }
 
@@ -60,7 +62,14 @@ impl Assignment {
             end_reported: None,
         };
         self.next_number += 1;
+        self.version += 1;
         self.partitions.insert(partition, assigned);
+    }
+
+    pub(super) fn remove(&mut self, partition: &TopicPartition) {
+        if self.partitions.remove(partition).is_some() {
+            self.version += 1;
+        }
     }
 
     /// The partition, if this is still the assignment of that number.

@@ -69,7 +69,7 @@ impl Fetcher {
     /// Stops reading a partition; what is buffered of it is dropped.
     pub fn unassign(&self, topic: &str, partition: PartitionIndex) {
         let key = TopicPartition::new(topic, partition);
-        self.shared.assignment.borrow_mut().partitions.remove(&key);
+        self.shared.assignment.borrow_mut().remove(&key);
         self.shared.forget(&key);
     }
 

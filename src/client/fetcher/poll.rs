@@ -11,6 +11,7 @@ use super::assignment::Assignment;
 use super::fetched::{Aborted, FetchedPartition};
 use super::fetcher_handle::start_position;
 use super::options::{FetchOptions, Isolation, OffsetReset, StartOffset};
+use super::selection::{Selection, Stamp};
 use super::session::{Plan, Session, Told};
 use crate::batch::CrcCheck;
 use crate::client::backoff::Backoff;
@@ -40,6 +41,10 @@ pub(super) struct Shared {
     pub(super) options: FetchOptions,
     pub(super) assignment: RefCell<Assignment>,
     brokers: RefCell<BTreeMap<NodeId, Broker>>,
+    /// The stamp of the last scan, or `None` if a broker needs a new selection.
+    scanned: Cell<Option<Stamp>>,
+    /// The earliest end of a partition's backoff.
+    rescan_at: Cell<Option<Monotonic>>,
     /// Answers that nobody has taken yet.
     arrivals: RefCell<VecDeque<Arrival>>,
     buffered_size: Cell<usize>,
@@ -58,6 +63,8 @@ struct Arrival {
 struct Broker {
     connection: Option<Connection>,
     session: Session,
+    /// The partitions of the next fetch. `None` if there are none, or a fetch is in flight.
+    selection: Option<Selection>,
     /// A poll is under way, or the session is being ended.
     is_busy: bool,
     retry_at: Monotonic,
@@ -81,6 +88,8 @@ impl Shared {
             options,
             assignment: RefCell::default(),
             brokers: RefCell::default(),
+            scanned: Cell::new(None),
+            rescan_at: Cell::new(None),
             arrivals: RefCell::default(),
             buffered_size: Cell::new(0),
             arrived: Notify::new(),
@@ -180,31 +189,74 @@ impl Shared {
         if self.buffered_size.get() >= self.options.buffered_size_max {
             return None;
         }
-        let mut wakes_at: Option<Monotonic> = None;
-        let mut wake = |at: Monotonic| wakes_at = Some(wakes_at.map_or(at, |known| known.min(at)));
-        for (leader, wanted) in self.wanted(now, &mut wake) {
-            let mut brokers = self.brokers.borrow_mut();
-            let broker = brokers.entry(leader).or_insert_with(|| Broker {
+        if self.rescan_at.get().is_some_and(|at| at <= now) {
+            self.assignment.borrow_mut().version += 1;
+        }
+        let stamp = self.stamp();
+        if self.scanned.replace(Some(stamp)) != Some(stamp) {
+            self.scan(stamp, now);
+        }
+        // The scan itself can postpone or reset a partition, which causes another scan.
+        debug_assert!(self.stamp() != stamp || self.selections_are_current(now));
+        let mut wakes_at = self.rescan_at.get();
+        for (&leader, broker) in &mut *self.brokers.borrow_mut() {
+            if broker.selection.is_some() && broker.retry_at > now {
+                wakes_at = Some(earlier(wakes_at, broker.retry_at));
+            } else if let Some(selection) = broker.selection.take() {
+                broker.is_busy = true;
+                let connection = broker.connection.take();
+                let session = std::mem::take(&mut broker.session);
+                let poll = poll(Rc::clone(self), leader, (connection, session), selection);
+                self.reactor.spawn(poll).detach();
+            }
+        }
+        wakes_at
+    }
+
+    fn stamp(&self) -> Stamp {
+        Stamp {
+            assignment: self.assignment.borrow().version,
+            metadata: self.client.generation(),
+        }
+    }
+
+    /// Replaces the selections of the brokers that have no fetch in flight.
+    fn scan(self: &Rc<Self>, stamp: Stamp, now: Monotonic) {
+        let mut rescan_at = None;
+        let mut by_leader = self.wanted(now, &mut |at| rescan_at = Some(earlier(rescan_at, at)));
+        self.rescan_at.set(rescan_at);
+        let mut brokers = self.brokers.borrow_mut();
+        for &leader in by_leader.keys() {
+            brokers.entry(leader).or_insert_with(|| Broker {
                 connection: None,
                 session: Session::default(),
+                selection: None,
                 is_busy: false,
                 retry_at: now,
                 backoff: self.client.reconnect_backoff(),
             });
-            if broker.is_busy {
-                continue;
-            }
-            if broker.retry_at > now {
-                wake(broker.retry_at);
-                continue;
-            }
-            broker.is_busy = true;
-            let connection = broker.connection.take();
-            let session = std::mem::take(&mut broker.session);
-            let poll = poll(Rc::clone(self), leader, (connection, session), wanted);
-            self.reactor.spawn(poll).detach();
         }
-        wakes_at
+        for (node, broker) in brokers.iter_mut().filter(|(_, broker)| !broker.is_busy) {
+            broker.selection = by_leader.remove(node).map(|it| Selection::new(stamp, it));
+        }
+    }
+
+    /// Returns whether a scan would select the same partitions and positions again.
+    fn selections_are_current(&self, now: Monotonic) -> bool {
+        let (view, assignment) = (self.client.view(), self.assignment.borrow());
+        let brokers = self.brokers.borrow();
+        let mut idle = brokers.iter().filter(|(_, broker)| !broker.is_busy);
+        idle.all(|(&node, broker)| {
+            let is_due = |key: &TopicPartition| {
+                let assigned = &assignment.partitions[key];
+                let is_leader = view.leader(&key.topic, key.partition) == Some(node);
+                is_leader && !assigned.is_resetting && assigned.retry_at <= now
+            };
+            let due = assignment.partitions.keys().filter(|key| is_due(key));
+            let mut wanted = broker.selection.iter().flat_map(|it| &it.wanted);
+            due.count() == wanted.clone().count()
+                && wanted.all(|part| assignment.awaits(part) && is_due(&part.partition))
+        })
     }
 
     /// The partitions to ask for now, by leader.
@@ -294,25 +346,23 @@ impl Shared {
         self: &Rc<Self>,
         version: i16,
         session: &mut Session,
-        wanted: &[Wanted],
+        selection: &mut Selection,
         response: FetchResponse,
     ) {
-        let mut is_answered = vec![false; wanted.len()];
+        let mut named = Vec::new();
         for topic in response.responses {
-            let id = from_uuid(topic.topic_id);
+            let name = if version >= TOPIC_IDS_FROM {
+                selection.topic_name(from_uuid(topic.topic_id))
+            } else {
+                Some(topic.topic.0.as_str())
+            };
             for data in topic.partitions {
-                let place = wanted.iter().position(|part| {
-                    part.partition.partition == data.partition_index
-                        && match version >= TOPIC_IDS_FROM {
-                            true => part.topic_id == id,
-                            false => *part.partition.topic == *topic.topic.0,
-                        }
-                });
-                let Some(place) = place else {
+                let Some(index) = name.and_then(|it| selection.find(it, data.partition_index))
+                else {
                     continue;
                 };
-                let part = &wanted[place];
-                is_answered[place] = true;
+                let part = &selection.wanted[index];
+                named.push(index);
                 let told = Told {
                     end_offset: self.end_offset(&data),
                     log_start_offset: data.log_start_offset,
@@ -324,9 +374,25 @@ impl Shared {
                 }
             }
         }
-        let silent = wanted.iter().zip(is_answered).filter(|(_, is)| !is);
-        for (part, _) in silent {
-            if !self.assignment.borrow().awaits(part) {
+        named.sort_unstable();
+        if selection.advanced.is_none() {
+            self.received_nothing(session, &selection.wanted, &named);
+        }
+        let assignment = self.assignment.borrow();
+        named.retain(|&index| {
+            let part = &mut selection.wanted[index];
+            let assigned = assignment.partitions.get(&part.partition);
+            let position = assigned.map_or(part.position, |it| it.position);
+            std::mem::replace(&mut part.position, position) != position
+        });
+        selection.advanced = Some(named);
+    }
+
+    /// Applies the session's last offsets to the partitions whose index is not in the sorted
+    /// `named`. This reports the end after a seek; repeating it would change nothing.
+    fn received_nothing(&self, session: &Session, wanted: &[Wanted], named: &[usize]) {
+        for (index, part) in wanted.iter().enumerate() {
+            if named.binary_search(&index).is_ok() || !self.assignment.borrow().awaits(part) {
                 continue;
             }
             if let Some(told) = session.holds(&part.partition) {
@@ -428,6 +494,7 @@ impl Shared {
         {
             assigned.is_resetting = true;
         }
+        self.assignment.borrow_mut().version += 1;
         let shared = Rc::clone(self);
         let task = async move {
             match shared.new_position(&part, reset).await {
@@ -501,6 +568,7 @@ impl Shared {
             return self.fail(part, error);
         }
         assigned.retry_at = now + assigned.backoff.next(&self.reactor);
+        assignment.version += 1;
         drop(assignment);
         self.client.start_refresh();
         self.work.notify_all();
@@ -510,7 +578,7 @@ impl Shared {
     fn fail(&self, part: &Wanted, error: CallError) {
         let mut assignment = self.assignment.borrow_mut();
         if assignment.get(&part.partition, part.number).is_some() {
-            assignment.partitions.remove(&part.partition);
+            assignment.remove(&part.partition);
             drop(assignment);
             self.arrive(&part.partition, Err(error));
         }
@@ -532,6 +600,7 @@ impl Shared {
         self: &Rc<Self>,
         leader: NodeId,
         mut session: Session,
+        selection: Selection,
         result: Result<Connection, CallError>,
     ) {
         if result.is_err() {
@@ -547,6 +616,16 @@ impl Shared {
             return self.part_from(leader, connection.clone(), session);
         }
         broker.is_busy = false;
+        if selection.stamp.metadata != self.client.generation() {
+            // A former leader may have advanced a position in the new leader's selection.
+            self.assignment.borrow_mut().version += 1;
+        }
+        if selection.stamp == self.stamp() && session.is_open() {
+            broker.selection = Some(selection);
+        } else {
+            // The scan also rotates the partitions of full requests, so that none starves.
+            self.scanned.set(None);
+        }
         broker.session = session;
         match result {
             Ok(connection) => {
@@ -579,6 +658,10 @@ impl Arrival {
             .as_ref()
             .map_or(0, |fetched| fetched.records.len())
     }
+}
+
+fn earlier(known: Option<Monotonic>, at: Monotonic) -> Monotonic {
+    known.map_or(at, |known| known.min(at))
 }
 
 fn aborted(transactions: Option<Vec<AbortedTransaction>>) -> Vec<Aborted> {
@@ -624,7 +707,7 @@ async fn poll(
     shared: Rc<Shared>,
     leader: NodeId,
     (connection, mut session): (Option<Connection>, Session),
-    wanted: Vec<Wanted>,
+    mut selection: Selection,
 ) {
     let session = &mut session;
     let result = async {
@@ -632,15 +715,18 @@ async fn poll(
             Some(connection) => connection,
             None => shared.client.open_node(leader).await?,
         };
-        let has_ids = wanted.iter().all(|part| part.topic_id != TopicId::ZERO);
-        let max = if has_ids {
+        let max = if selection.has_topic_ids() {
             i16::MAX
         } else {
             TOPIC_IDS_FROM - 1
         };
         let version = connection.negotiate(Api::Fetch, max)?;
-        let plan = session.plan(version, version >= TOPIC_IDS_FROM, &wanted);
-        let request = shared.request(version, &plan, &wanted);
+        let (by_id, wanted) = (version >= TOPIC_IDS_FROM, &selection.wanted);
+        let plan = match &selection.advanced {
+            Some(advanced) => session.plan_advanced(version, by_id, wanted, advanced),
+            None => session.plan(version, by_id, wanted),
+        };
+        let request = shared.request(version, &plan, wanted);
         let timeout = shared.client.options().request_timeout + shared.options.max_wait;
         let response = connection
             .request_within(version, &request, timeout)
@@ -651,18 +737,18 @@ async fn poll(
         }
         CallError::check(response.error_code, || "Fetch request".into(), None)?;
         session.answered(response.session_id);
-        shared.received(version, session, &wanted, response);
+        shared.received(version, session, &mut selection, response);
         Ok(connection)
     };
     let result: Result<Connection, CallError> = result.await;
     if let Err(error) = &result
         && error.is_authentication_failure()
     {
-        for part in &wanted {
+        for part in &selection.wanted {
             shared.fail(part, error.clone());
         }
     }
-    shared.polled(leader, std::mem::take(session), result);
+    shared.polled(leader, std::mem::take(session), selection, result);
 }
 
 /// What a request says that is not wanted any more.

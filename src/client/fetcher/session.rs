@@ -106,6 +106,45 @@ impl Session {
         }
     }
 
+    /// As [`Session::plan`], if `wanted` differs from the last plan's only in the positions at the
+    /// indexes `advanced`.
+    pub(super) fn plan_advanced(
+        &mut self,
+        version: i16,
+        names_by_id: bool,
+        wanted: &[Wanted],
+        advanced: &[usize],
+    ) -> Plan {
+        if version < SESSIONS_FROM || self.names_by_id != names_by_id || !self.is_open() {
+            return self.plan(version, names_by_id, wanted);
+        }
+        for part in advanced.iter().map(|&index| &wanted[index]) {
+            if let Some(known) = self.partitions.get_mut(&part.partition) {
+                known.position = part.position;
+            }
+        }
+        debug_assert!(self.has_exactly(wanted), "the session missed a change");
+        Plan {
+            session_id: self.id,
+            session_epoch: self.epoch,
+            named: advanced.to_vec(),
+            forgotten: Vec::new(),
+        }
+    }
+
+    fn has_exactly(&self, wanted: &[Wanted]) -> bool {
+        let is_known = |part: &Wanted| {
+            let known = self.partitions.get(&part.partition);
+            known.is_some_and(|it| (it.topic_id, it.position) == (part.topic_id, part.position))
+        };
+        self.partitions.len() == wanted.len() && wanted.iter().all(is_known)
+    }
+
+    /// Returns whether the next request can be incremental.
+    pub(super) fn is_open(&self) -> bool {
+        self.epoch != INITIAL_EPOCH
+    }
+
     /// Takes out what is not wanted any more, and topics that were made anew.
     fn forget_others(&mut self, wanted: &[Wanted]) -> Vec<(TopicPartition, TopicId)> {
         let kept: BTreeSet<_> = wanted
@@ -148,7 +187,7 @@ impl Session {
             _ => return false,
         }
         // A full request that is refused as such is somebody else's matter.
-        let was_within = self.epoch != INITIAL_EPOCH;
+        let was_within = self.is_open();
         self.restart();
         was_within
     }

@@ -45,6 +45,40 @@ fn automatic_commits_cover_only_returned_records() {
     });
 }
 
+/// Debug builds also compare the client's incremental state with a full scan at every step.
+#[test]
+fn tailing_two_topics_between_seeks_returns_each_record_once() {
+    with_broker(&[], async |client| {
+        let topics = [new_topic(&client, 2).await, new_topic(&client, 2).await];
+        let key = |index: usize| TopicPartition::new(topics[index / 2].as_str(), index as i32 % 2);
+        let keys: Vec<TopicPartition> = (0..4).map(key).collect();
+        let member = Member::new(&client, &topics[0], &["enable.auto.commit=false"]);
+        member.consumer.assign(&keys).unwrap();
+        let (mut positions, mut ends) = ([0_i64; 4], [0_i64; 4]);
+        for round in 0..12_usize {
+            let topic = round % 2;
+            fill(&client, &topics[topic], &["v"]).await;
+            ends[2 * topic] += 1;
+            ends[2 * topic + 1] += 1;
+            if round % 3 == 2 {
+                member
+                    .consumer
+                    .seek(&keys[round % 4], StartOffset::Offset(0))
+                    .unwrap();
+                positions[round % 4] = 0;
+            }
+            while positions != ends {
+                for record in member.consumer.poll(POLL_TIMEOUT).await.unwrap() {
+                    let key = TopicPartition::new(record.topic.clone(), record.partition);
+                    let index = keys.iter().position(|it| *it == key).unwrap();
+                    assert_eq!(record.offset, positions[index], "{key}");
+                    positions[index] += 1;
+                }
+            }
+        }
+    });
+}
+
 #[test]
 fn commits_keep_their_order_and_metadata() {
     with_broker(&[], async |client| {

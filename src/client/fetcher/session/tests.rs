@@ -120,3 +120,23 @@ fn what_was_told_once_holds() {
     assert_eq!(asked(&mut session, &[]).3, [0]);
     assert_eq!(session.holds(&part.partition), None);
 }
+
+#[test]
+fn planning_from_the_advanced_partitions_equals_a_full_scan() {
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut all: Vec<Wanted> = (0..8).map(|index| wanted(1, index, 0)).collect();
+    let (mut scanning, mut incremental) = (Session::default(), Session::default());
+    for _ in 0..500 {
+        let advanced: Vec<usize> = (0..all.len()).filter(|_| random.bool()).collect();
+        for &index in &advanced {
+            all[index].position += 1;
+        }
+        let version = [6, 12, VERSION][random.usize(..20).min(2)];
+        let by_id = version == VERSION;
+        let plan = incremental.plan_advanced(version, by_id, &all, &advanced);
+        assert_eq!(plan, scanning.plan(version, by_id, &all));
+        let has_session = version >= SESSIONS_FROM && random.usize(..10) > 0;
+        scanning.answered(i32::from(has_session));
+        incremental.answered(i32::from(has_session));
+    }
+}
