@@ -4,7 +4,7 @@ pub(super) mod cordon;
 pub(super) mod dynamic;
 pub(super) mod fetch_path;
 pub(super) mod ineffective;
-mod io_budgets;
+pub(super) mod io_budgets;
 pub(super) mod listener;
 pub(super) mod memory;
 mod profiling;

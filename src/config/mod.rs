@@ -55,6 +55,7 @@ pub(crate) use broker::cordon::CORDONED_LOG_DIRS;
 pub(crate) use broker::dynamic::alterable_broker_key;
 pub use broker::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
 pub use broker::fetch_path::FetchPath;
+pub(crate) use broker::io_budgets::{FULL_BUDGET_SHARDS_MAX, IoBudgets};
 pub use broker::listener::{HostPort, Listener};
 pub use broker::memory::MemoryBudget;
 pub(crate) use broker::shard_cpus::ShardCpus;

@@ -3,7 +3,7 @@
 mod cached;
 mod mapped;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::io::Result;
@@ -15,7 +15,8 @@ use bytes::Bytes;
 
 use super::buffer::{BufferFiller, BufferSide};
 use super::reactor::Side;
-use super::{Reactor, Semaphore, Task, WriteBuffer, sim, uring};
+use super::shared_semaphore::{SharedPermit, SharedSemaphore};
+use super::{Permit, Reactor, Semaphore, Task, WriteBuffer, sim, uring};
 use crate::metrics::{BackgroundWork, Distribution, ShardCounter, ShardGauge, ShardMetrics};
 use crate::types::Monotonic;
 
@@ -125,6 +126,8 @@ pub struct DiskSpace {
 pub struct Disk {
     reactor: Reactor,
     background: Semaphore,
+    /// Limits the background bytes of all shards together.
+    shared_background: Rc<OnceCell<SharedSemaphore>>,
     metrics: ShardMetrics,
     /// Of zeros, as large as [`ZERO_WRITE_SIZE`].
     zero_buffers: Rc<RefCell<Vec<WriteBuffer>>>,
@@ -146,6 +149,7 @@ impl Disk {
         Disk {
             reactor,
             background,
+            shared_background: Rc::default(),
             metrics: ShardMetrics::new(),
             zero_buffers: Rc::default(),
             last_changed_at: Rc::new(Cell::new(Monotonic(0))),
@@ -160,11 +164,17 @@ impl Disk {
         Disk {
             reactor: self.reactor.for_directory(),
             background: Semaphore::new(self.background.capacity()),
+            shared_background: Rc::default(),
             metrics,
             last_changed_at: Rc::new(Cell::new(Monotonic(0))),
             last_read_at: Rc::new(Cell::new(Monotonic(0))),
             ..self
         }
+    }
+
+    /// Makes the background traffic of this disk and its clones also wait for `budget`.
+    pub(crate) fn share_background(&self, budget: &SharedSemaphore) {
+        self.shared_background.get_or_init(|| budget.clone());
     }
 
     /// A zeroed buffer for one write; `size` is a multiple of [`WRITE_UNIT`].
@@ -565,18 +575,22 @@ impl Disk {
         }
     }
 
-    async fn budget(&self, class: IoClass, size: usize) -> Option<super::Permit> {
+    async fn budget(&self, class: IoClass, size: usize) -> Option<(Permit, Option<SharedPermit>)> {
         if class == IoClass::Commit {
             return None;
         }
         let asked = self.reactor.now();
         self.metrics.adjust_gauge(ShardGauge::BackgroundWaiting, 1);
         let permit = self.background.acquire(size).await;
+        let shared = match self.shared_background.get() {
+            Some(shared) => Some(shared.acquire(permit.amount()).await),
+            None => None,
+        };
         self.metrics.adjust_gauge(ShardGauge::BackgroundWaiting, -1);
         let waited = self.reactor.now().since(asked);
         self.metrics
             .record_time(Distribution::BackgroundWaitTime, waited);
-        Some(permit)
+        Some((permit, shared))
     }
 
     /// Counts an operation as long as it is at the disk, and how long that is.

@@ -25,6 +25,7 @@ mod mesh;
 mod net;
 mod options;
 mod reactor;
+mod shared_semaphore;
 pub mod sim;
 pub(crate) mod store;
 mod sync;
@@ -47,6 +48,7 @@ pub(crate) use net::SendCall;
 pub use net::{Accepted, Closer, Listener, Reader, SentBytes, SocketBuffers, Stream, Writer};
 pub use options::{Descriptors, Mailbox, ReactorOptions, StopSignal};
 pub use reactor::{Reactor, ReactorLoad};
+pub(crate) use shared_semaphore::SharedSemaphore;
 pub use sync::{
     Acquire, Notified, Notify, OneshotReceiver, OneshotSender, Permit, Semaphore, oneshot,
 };

@@ -94,6 +94,7 @@ pub(crate) use space::space_monitor::RESERVE_FILE;
 pub(crate) use stop::is_deleted_name;
 pub use stop::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
 pub use write::append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
+pub(crate) use write::disk_budget::DiskBudget;
 pub(crate) use write::tail::COPIED_BODY_SIZE_MAX;
 pub(crate) use write::tail_budget::ProducedBytes;
 pub use write::tail_budget::TailBudget;

@@ -28,8 +28,9 @@ use super::replicas::replica::Replica;
 use super::startup::prepare::PreparedDirectory;
 use crate::controller::{DirectorySpace, ReplicaFault};
 use crate::log::{
-    DirectoryFault, DirectoryOptions, DirectoryState, FlushFault, Landmark, LogDirectory, LogError,
-    SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes, default_reserve,
+    DirectoryFault, DirectoryOptions, DirectoryState, DiskBudget, FlushFault, Landmark,
+    LogDirectory, LogError, SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes,
+    default_reserve,
 };
 use crate::metadata::PartitionImage;
 use crate::metrics::LogDirSpace;
@@ -82,6 +83,7 @@ pub(super) struct DirectoryPlan {
     pub(super) fault: DirectoryFault,
     pub(super) small_writes: SmallWrites,
     pub(super) unwritten: UnwrittenBytes,
+    disk_budget: Option<Arc<DiskBudget>>,
     pub(super) space: SpaceBudget,
     pub(super) log_changes: LogChanges,
     /// Why it could not be used at the start.
@@ -241,6 +243,7 @@ impl Core {
                 fault: DirectoryFault::on(flushes),
                 small_writes: small_writes.into_iter().next().unwrap_or_default(),
                 unwritten: UnwrittenBytes::default(),
+                disk_budget: DiskBudget::new(&self.config.io_budgets(), self.reactor.shard_count()),
                 space: self.space_budget(prepared, &mut claims),
                 log_changes: LogChanges::default(),
                 refused: prepared.refused.clone(),
@@ -355,6 +358,9 @@ impl Core {
         let opened = LogDirectory::open_shared(&self.reactor, options, space, journals);
         let directory = opened.await?;
         directory.set_flush_step(budgets.flush_step);
+        if let Some(budget) = &plan.disk_budget {
+            directory.share_budget(budget);
+        }
         Ok(directory)
     }
 

@@ -4,11 +4,16 @@ use std::fmt;
 
 use crate::config::{BrokerConfig, CleanerConfig};
 
+/// Up to this many shards each have the default I/O budgets and journal size. More shards share.
+pub(crate) const FULL_BUDGET_SHARDS_MAX: usize = 4;
+
 /// The I/O budgets in the static configuration. Sizes are in bytes, per shard and log directory.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct IoBudgets {
     pub(crate) write_window_max: usize,
+    pub(crate) is_write_window_set: bool,
     pub(crate) background_max: usize,
+    pub(crate) is_background_set: bool,
     pub(crate) flush_step: usize,
     /// Per shard, for all log directories.
     pub(crate) kernel_workers_max: u32,
@@ -24,7 +29,9 @@ impl BrokerConfig {
         let number = |name| self.settings.number(name) as u32;
         IoBudgets {
             write_window_max: number("shard.write.window.max.bytes") as usize,
+            is_write_window_set: self.settings.is_set("shard.write.window.max.bytes"),
             background_max: number("shard.background.io.max.bytes") as usize,
+            is_background_set: self.settings.is_set("shard.background.io.max.bytes"),
             flush_step: number("shard.flush.step.bytes") as usize,
             kernel_workers_max: number("shard.kernel.workers.max"),
             cleaner_rate: CleanerConfig::of(&self.settings).bytes_per_second,

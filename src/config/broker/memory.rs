@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, FULL_BUDGET_SHARDS_MAX, Value};
 
 const MIB: u64 = 1 << 20;
 
@@ -19,9 +19,16 @@ const REQUEST_DIVISOR: u64 = 8;
 const RESPONSE_DIVISOR: u64 = 16;
 const OVERHEAD_DIVISOR: u64 = 8;
 
+/// The journals of a node with many shards get a shard's share divided by this.
+const JOURNAL_DIVISOR: u64 = 4;
+
+/// A journal's memory in ring sizes: the cached ring, and batches that wait for their segments.
+const JOURNAL_MEMORY_FACTOR: u64 = 3;
+
 const REQUEST_BYTES_MIN: u64 = 16 * MIB;
 const RESPONSE_BYTES_MIN: u64 = 4 * MIB;
 
+const JOURNAL_KEY: &str = "shard.journal.bytes";
 const REQUEST_KEY: &str = "shard.request.memory.bytes";
 const RESPONSE_KEY: &str = "shard.response.memory.bytes";
 const TAIL_CACHE_KEY: &str = "shard.tail.cache.bytes";
@@ -73,6 +80,7 @@ impl MemoryBudget {
         );
         let others = request.saturating_mul(2).saturating_add(response);
         let others = others.saturating_add(share / OVERHEAD_DIVISOR);
+        let others = others.saturating_add(fit_journals(config, share, shard_count));
         let tail_cache = budget(
             config,
             TAIL_CACHE_KEY,
@@ -113,6 +121,22 @@ fn budget(config: &BrokerConfig, key: &str, field: usize, derive: impl Fn(u64) -
         true => field as u64,
         false => derive(default),
     }
+}
+
+/// Lowers the default ring size to fit a shard's `share`, and returns the bytes that its journals
+/// take from that share. Journals of an explicit size, or of few shards, are outside the total.
+fn fit_journals(config: &mut BrokerConfig, share: u64, shard_count: usize) -> u64 {
+    if shard_count <= FULL_BUDGET_SHARDS_MAX || config.settings.is_set(JOURNAL_KEY) {
+        return 0;
+    }
+    let factor = JOURNAL_MEMORY_FACTOR * config.log_dirs.len().max(1) as u64;
+    let fitting = (share / JOURNAL_DIVISOR / factor / MIB).max(1) * MIB;
+    let ring_size = fitting.min(config.settings.number(JOURNAL_KEY) as u64);
+    let setting = config.settings.get(JOURNAL_KEY);
+    let mut setting = setting.expect("the key is in the table").clone();
+    setting.value = Some(Value::Number(ring_size as i64));
+    config.settings.put(setting);
+    ring_size * factor
 }
 
 /// A size limit that the user has raised must still fit into the budget for requests.
@@ -164,13 +188,30 @@ mod tests {
     #[test]
     fn default_total_is_a_quarter_of_the_limit_for_any_shard_count() {
         assert_eq!(budgets(config(&[]), 24 * GIB, 2), [6144, 2112, 256, 64]);
-        assert_eq!(budgets(config(&[]), 16 * GIB, 32), [4096, 72, 16, 8]);
+        assert_eq!(budgets(config(&[]), 16 * GIB, 32), [4096, 42, 16, 8]);
         assert_eq!(budgets(config(&[]), 512 * MIB, 1), [128, 72, 16, 8]);
     }
 
     #[test]
     fn minimum_budgets_leave_no_tail_cache() {
-        assert_eq!(budgets(config(&[]), GIB, 32), [1184, 0, 16, 4]);
+        assert_eq!(budgets(config(&[]), GIB, 32), [1280, 0, 16, 4]);
+    }
+
+    #[test]
+    fn journals_of_many_shards_fit_into_the_total() {
+        // Total, ring size and tail cache in MiB.
+        let sizes = |setting: &str, shard_count| {
+            let mut config = config(&["log.dirs=/a,/b,/c,/d", setting]);
+            let budget = MemoryBudget::apply(&mut config, Some(64 * GIB), shard_count);
+            let ring_size = config.settings.number(JOURNAL_KEY) as u64;
+            [budget.total, ring_size, budget.shard_tail_cache_bytes].map(|bytes| bytes / MIB)
+        };
+        assert_eq!(sizes("memory.total.bytes=0", 64), [16384, 5, 84]);
+        assert_eq!(sizes("memory.total.bytes=0", 8), [16384, 32, 832]);
+        assert_eq!(sizes("memory.total.bytes=4294967296", 64), [4096, 1, 8]);
+        assert_eq!(sizes("memory.total.bytes=1073741824", 4), [1024, 32, 144]);
+        assert_eq!(sizes("shard.journal.bytes=33554432", 64), [16384, 32, 144]);
+        assert_eq!(sizes("shard.journal.bytes=0", 64), [16384, 0, 144]);
     }
 
     #[test]

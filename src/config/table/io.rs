@@ -37,7 +37,8 @@ pub(super) const KEYS: &[Key] = &[
             "The size of each of the two rings in a shard's journal, in each log directory. Small \
              appends are acknowledged from the journal, and their segments are written later. It \
              is rounded down to 64 KiB, and the shards together use at most 1/64 of the disk for \
-             each ring. 0 turns the journal off.",
+             each ring. 0 turns the journal off. With more than four shards, the default shrinks \
+             to fit `memory.total.bytes`.",
         ),
     Key::broker("shard.journal.cached.enable", Kind::Boolean)
         .own()

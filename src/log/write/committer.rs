@@ -4,9 +4,11 @@
 //! A flush of the device serves the logs whose writes went to already-written blocks inside a
 //! synced size (rule 5); the others sync their own files, several at a time.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
+use super::disk_budget::DiskBudget;
 use super::write_window::WindowShare;
 use crate::io::{Notify, OneshotSender, Semaphore, oneshot};
 use crate::log::log::{Core, LogInner};
@@ -57,6 +59,7 @@ pub(in crate::log) struct Committer {
     /// From when an early flush may start; `None` while the device is being flushed.
     rested_at: Cell<Option<Monotonic>>,
     wants_early_flush: Cell<bool>,
+    pub(super) shared: OnceCell<Arc<DiskBudget>>,
 }
 
 /// What a flush covers: the prefix of completed writes when it was submitted.
@@ -80,6 +83,7 @@ impl Committer {
             file_syncs: Semaphore::new(FILE_SYNCS_IN_FLIGHT_MAX),
             rested_at: Cell::new(Some(Monotonic(0))),
             wants_early_flush: Cell::new(false),
+            shared: OnceCell::new(),
         }
     }
 
@@ -104,7 +108,10 @@ impl Committer {
         let before = self.cached_bytes.get();
         self.cached_bytes.set(before + size);
         let limit = self.cached_bytes_max.get();
-        if before < limit && before + size >= limit {
+        if self.shared.get().is_some_and(|it| it.add_cached(size)) {
+            self.wants_early_flush.set(true);
+            self.changed.notify_all();
+        } else if before < limit && before + size >= limit {
             self.changed.notify_all();
         }
     }
@@ -112,7 +119,10 @@ impl Committer {
     /// Starts an early flush if enough is cached and the disk has rested since the last flush.
     pub(in crate::log) fn flush_early_if_rested(&self, now: Monotonic) {
         let has_rested = self.rested_at.get().is_some_and(|at| now >= at);
-        if has_rested && self.cached_bytes.get() >= EARLY_FLUSH_SIZE_MIN {
+        if has_rested
+            && self.cached_bytes.get() >= EARLY_FLUSH_SIZE_MIN
+            && self.shared.get().is_none_or(|it| it.claim_early_flush(now))
+        {
             self.wants_early_flush.set(true);
             self.changed.notify_all();
         }
@@ -183,6 +193,9 @@ async fn flush_device(
     let (committer, began) = (directory.committer(), directory.reactor().now());
     committer.cached_bytes.set(0);
     committer.rested_at.set(None);
+    if let Some(shared) = committer.shared.get() {
+        shared.flush_began();
+    }
     let mut flushed = directory.device_flush().flush().await;
     if flushed.is_err() && directory.breaks(BrokenRule::RetriesFailedFlush) {
         flushed = directory.device_flush().flush().await;
@@ -192,6 +205,9 @@ async fn flush_device(
             let now = directory.reactor().now();
             let pause = now.since(began) * EARLY_FLUSH_PAUSE_FACTOR;
             committer.rested_at.set(Some(now + pause));
+            if let Some(shared) = committer.shared.get() {
+                shared.flush_ended(now + pause);
+            }
             for (mark, log) in marks {
                 finish(&log, mark);
             }

@@ -3,6 +3,7 @@
 pub(super) mod allocate_ahead;
 pub(super) mod append_types;
 pub(super) mod committer;
+pub(super) mod disk_budget;
 pub(super) mod flush_file;
 pub(super) mod hardening;
 pub(super) mod roll;

@@ -5,14 +5,16 @@
 //! everybody wait (design decision 21). So there is a window: logs that find it closed wait their
 //! turn, and write in one piece what they have gathered by then.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::disk_budget::DiskBudget;
 use super::writer::WRITE_SIZE_MAX;
+use crate::config::FULL_BUDGET_SHARDS_MAX;
 use crate::log::log::LogInner;
 use crate::log::segment::align_down;
 use crate::types::Monotonic;
@@ -30,6 +32,9 @@ const SMALL_WRITES_EXPECTED: Duration = Duration::from_secs(1);
 /// Its size at first, and the least, bytes.
 const SIZE_INITIAL: usize = 4 << 20;
 const SIZE_MIN: usize = 1 << 20;
+
+/// The smallest part of a divided window, in bytes. Bulk writes must not pass for small ones.
+const DIVIDED_SIZE_MIN: usize = 2 * SMALL_WRITE_SIZE_MAX;
 
 /// It grows by so many bytes while it is turned over once, and shrinks by a part of itself:
 /// additive and multiplicative, so that the shards that share a disk come to have the same (Chiu
@@ -92,9 +97,13 @@ impl SmallWrites {
 /// A write is in it until it is as durable as its log's acknowledgements: until it was flushed in
 /// class P, until it has completed in class K.
 pub(in crate::log) struct WriteWindow {
+    /// Before it is divided among the writing shards.
     size: Cell<usize>,
     size_max: usize,
     used: Cell<usize>,
+    pub(super) shared: OnceCell<Arc<DiskBudget>>,
+    /// This shard is counted in [`DiskBudget::writer_count`].
+    is_writer: Cell<bool>,
     small_writes: SmallWrites,
     /// In the order in which they came, each once.
     waiting: RefCell<VecDeque<Weak<LogInner>>>,
@@ -110,37 +119,70 @@ impl WriteWindow {
             size: Cell::new(SIZE_INITIAL.min(size_max)),
             size_max,
             used: Cell::new(0),
+            shared: OnceCell::new(),
+            is_writer: Cell::new(false),
             small_writes,
             waiting: RefCell::default(),
         }
     }
 
+    /// Returns this shard's part of a per-shard size: all of it unless many shards are writing.
+    fn divided(&self, size: usize) -> usize {
+        self.shared.get().map_or(size, |shared| {
+            let count = shared.writer_count.load(Ordering::Relaxed);
+            size * FULL_BUDGET_SHARDS_MAX / count.max(FULL_BUDGET_SHARDS_MAX)
+        })
+    }
+
+    /// Returns the bytes that this shard may have outstanding now.
+    fn limit(&self) -> usize {
+        self.divided(self.size.get())
+            .clamp(DIVIDED_SIZE_MIN, self.size_max)
+    }
+
+    fn set_used(&self, used: usize) {
+        self.used.set(used);
+        let is_writer = used > SMALL_WRITE_SIZE_MAX;
+        if let Some(shared) = self.shared.get()
+            && self.is_writer.replace(is_writer) != is_writer
+        {
+            if is_writer {
+                shared.writer_count.fetch_add(1, Ordering::Relaxed);
+            } else {
+                shared.writer_count.fetch_sub(1, Ordering::Relaxed);
+            }
+        }
+    }
+
     /// Bytes of one write at most, so that others have room beside it.
     pub(in crate::log) fn write_size_max(&self) -> u64 {
-        align_down((self.size.get() / WRITES_MIN) as u64).min(WRITE_SIZE_MAX)
+        let limit = self.limit();
+        // A small part of a divided window holds fewer writes; other shards keep the disk busy.
+        let size = (limit.max(SIZE_MIN) / WRITES_MIN).min(limit);
+        align_down(size as u64).min(WRITE_SIZE_MAX)
     }
 
     /// Takes room for a write; `false` makes the log wait its turn. Small ones do not wait behind
     /// large ones of others.
     pub(in crate::log) fn take(&self, log: &Rc<LogInner>, size: usize) -> bool {
         let beyond = match size <= SMALL_WRITE_SIZE_MAX {
-            true => SMALL_WRITES_SIZE_MAX,
+            true => self.divided(SMALL_WRITES_SIZE_MAX),
             false => 0,
         };
         let used = self.used.get();
-        if used > 0 && used + size > self.size.get() + beyond {
+        if used > 0 && used + size > self.limit() + beyond {
             if !log.waits_for_window.replace(true) {
                 self.waiting.borrow_mut().push_back(Rc::downgrade(log));
             }
             return false;
         }
-        self.used.set(used + size);
+        self.set_used(used + size);
         true
     }
 
     /// Gives room back; whether it is somebody's turn now.
     pub(in crate::log) fn release(&self, share: WindowShare, now: Monotonic) -> bool {
-        self.used.set(self.used.get() - share.size);
+        self.set_used(self.used.get() - share.size);
         let is_wanted = !self.waiting.borrow().is_empty();
         let held = now.since(share.since);
         if share.is_of_small_log && held > HELD_TIME_BESIDE_SMALL {
@@ -157,6 +199,16 @@ impl WriteWindow {
 
     fn adapt(&self, released: usize, is_late: bool, is_wanted: bool) {
         let size = self.size.get();
+        let part = self.divided(size);
+        // A divided window adapts at the same relative pace as a whole one.
+        let released = released.saturating_mul(size) / part.max(DIVIDED_SIZE_MIN);
+        let size_max = match self.shared.get() {
+            Some(shared) if shared.is_window_max_set => {
+                let count = shared.writer_count.load(Ordering::Relaxed);
+                self.size_max * count.div_ceil(FULL_BUDGET_SHARDS_MAX).max(1)
+            }
+            _ => self.size_max,
+        };
         let size = if is_late {
             size.saturating_sub(released / SHRINKING)
         } else if is_wanted {
@@ -164,13 +216,13 @@ impl WriteWindow {
         } else {
             size
         };
-        self.size.set(size.clamp(SIZE_MIN, self.size_max));
+        self.size.set(size.clamp(SIZE_MIN, size_max));
     }
 
     /// Whether a write of any size has room, so that who waits is called only for something.
     fn has_room(&self) -> bool {
         let used = self.used.get();
-        used == 0 || used + self.write_size_max() as usize <= self.size.get()
+        used == 0 || used + self.write_size_max() as usize <= self.limit()
     }
 
     /// The logs whose turn it is: as many as would fill the room. To be called again afterwards,
@@ -180,7 +232,7 @@ impl WriteWindow {
         if !self.has_room() {
             return next;
         }
-        let mut room = self.size.get().saturating_sub(self.used.get()) as u64;
+        let mut room = self.limit().saturating_sub(self.used.get()) as u64;
         let mut waiting = self.waiting.borrow_mut();
         while room > 0
             && let Some(log) = waiting.pop_front()
@@ -192,5 +244,60 @@ impl WriteWindow {
             }
         }
         next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::write::disk_budget::tests::of_64_shards;
+
+    const MIB: usize = 1 << 20;
+
+    fn busy_windows(overrides: &[&str]) -> [WriteWindow; 64] {
+        let budget = of_64_shards(overrides);
+        std::array::from_fn(|_| {
+            let window = WriteWindow::new(16 * MIB, SmallWrites::default());
+            window.shared.get_or_init(|| Arc::clone(&budget));
+            window.set_used(MIB);
+            window
+        })
+    }
+
+    /// Adapts the windows to a slow or a fast disk, and returns the sum of their limits.
+    fn settle(windows: &[WriteWindow], is_late: bool) -> usize {
+        for window in windows {
+            for _ in 0..1100 {
+                window.adapt(window.limit(), is_late, true);
+            }
+        }
+        windows.iter().map(WriteWindow::limit).sum()
+    }
+
+    #[test]
+    fn the_windows_of_64_busy_shards_hold_8_to_64_mib() {
+        let windows = busy_windows(&[]);
+        assert_eq!(windows[0].limit() * 64, 16 * MIB);
+        assert_eq!(settle(&windows, true), 8 * MIB);
+        assert_eq!(windows[0].write_size_max(), 128 << 10);
+        assert_eq!(settle(&windows, false), 64 * MIB);
+        assert_eq!(windows[0].write_size_max(), 256 << 10);
+    }
+
+    #[test]
+    fn one_busy_shard_among_64_has_its_whole_window() {
+        let windows = busy_windows(&[]);
+        for window in &windows[1..] {
+            window.set_used(4096);
+        }
+        assert_eq!(settle(&windows[..1], false), 16 * MIB);
+        assert_eq!(settle(&windows[..1], true), MIB);
+    }
+
+    #[test]
+    fn every_shard_can_reach_an_explicit_maximum() {
+        let windows = busy_windows(&["shard.write.window.max.bytes=16777216"]);
+        assert_eq!(settle(&windows, false), 64 * 16 * MIB);
+        assert_eq!(settle(&windows, true), 8 * MIB);
     }
 }
