@@ -12,6 +12,9 @@
 //! `min_bytes`. While a share partition's state or records are being loaded, it waits for up to
 //! 500 ms even if `max_wait_ms` is lower.
 //!
+//! A request visits the partitions that it names and those that may have records or an error. It
+//! visits all after a change of the session or the metadata, and with an embedder's authorizer.
+//!
 //! From v2, acquire mode 1 never exceeds `max_records` (KIP-1206); the response still has whole
 //! batches. A request with `is_renew_ack` can renew locks (KIP-1222), and must set its limits and
 //! its wait to 0. With `max_bytes` or `max_records` 0, nothing is acquired.
@@ -89,9 +92,25 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         }
         call.lap(RequestStage::Handle);
         let settings = call.node.shard.share_group_settings(session.group_id());
-        let mut fetch = Fetch::new(&call, &request, &session, settings, &mut outcomes);
-        fetch.run(&session, began, wait_time(&request)).await?;
-        let memory = fetch.memory.take();
+        // An embedder's authorizer can change its decisions at any time.
+        let is_cacheable = call.node.authorizer.is_none();
+        let wait = session.begin_fetch(&update, is_cacheable, |key| {
+            let Err(failure) = check_partition(&call, key) else {
+                return true;
+            };
+            outcomes.entry(key).or_default().fetch_failure = Some(failure);
+            false
+        });
+        let mut memory = None;
+        if let Some(wait) = wait.filter(|it| it.partition_count > 0) {
+            let count = wait.partition_count;
+            call.set_subject(wait.subject, count);
+            let mut fetch = Fetch::new(&call, &request, count, settings, &mut outcomes);
+            fetch
+                .run(&session, wait, began, wait_time(&request))
+                .await?;
+            memory = fetch.memory.take();
+        }
         respond(&call, outcomes, settings, memory)
     }))
 }
@@ -166,17 +185,12 @@ async fn fail(call: Call, failure: Failure, wait_time: Duration) -> Result<Answe
     call.finish(&response)
 }
 
-struct Owner {
-    shard: ShardId,
-    partitions: Vec<TopicIdPartition>,
-    is_loading: bool,
-}
-
 /// The acquisition of a request's records. Owners are asked one after the other, because they share
 /// the limit on the number of records.
 struct Fetch<'a> {
     call: &'a Call,
-    owners: Vec<Owner>,
+    /// The owners that may have records as soon as a load ends.
+    loading: BTreeSet<ShardId>,
     terms: AcquireTerms,
     outcomes: &'a mut Outcomes,
     /// The charge for the records in `outcomes`.
@@ -187,33 +201,10 @@ impl<'a> Fetch<'a> {
     fn new(
         call: &'a Call,
         request: &ShareFetchRequest,
-        session: &ShareSession,
+        partition_count: usize,
         settings: ShareGroupSettings,
         outcomes: &'a mut Outcomes,
     ) -> Fetch<'a> {
-        let mut partitions = session.partitions();
-        partitions.retain(|&key| {
-            let Err(failure) = check_partition(call, key) else {
-                return true;
-            };
-            outcomes.entry(key).or_default().fetch_failure = Some(failure);
-            false
-        });
-        let count = partitions.len().max(1);
-        partitions.rotate_left(request.share_session_epoch.max(0) as usize % count);
-        call.set_subject(partitions.first().copied(), count);
-        let mut owners: Vec<Owner> = Vec::new();
-        for key in partitions {
-            let shard = call.node.shard.owner(key);
-            match owners.iter_mut().find(|owner| owner.shard == shard) {
-                Some(owner) => owner.partitions.push(key),
-                None => owners.push(Owner {
-                    shard,
-                    partitions: vec![key],
-                    is_loading: false,
-                }),
-            }
-        }
         let size = (request.max_bytes.max(0) as usize)
             .min(call.quota.fetch_size_max.unwrap_or(usize::MAX))
             .min(call.node.config.fetch_max_bytes)
@@ -234,12 +225,12 @@ impl<'a> Fetch<'a> {
             },
             batch_size: i64::from(request.batch_size),
             has_record_limit: request.share_acquire_mode == RECORD_LIMIT,
-            min_bytes: (request.min_bytes.max(0) as usize).min(size) / count,
+            min_bytes: (request.min_bytes.max(0) as usize).min(size) / partition_count,
             awaits_load: wait_time(request) < LOAD_WAIT_TIME_MAX,
         };
         Fetch {
             call,
-            owners,
+            loading: BTreeSet::new(),
             terms,
             outcomes,
             memory: None,
@@ -250,15 +241,15 @@ impl<'a> Fetch<'a> {
     async fn run(
         &mut self,
         session: &ShareSession,
+        mut wait: ShareWait<'_>,
         began: Monotonic,
         wait_time: Duration,
     ) -> Result<(), CloseReason> {
-        if self.owners.is_empty() || self.terms.capacity.is_exhausted() {
+        if self.terms.capacity.is_exhausted() {
             return Ok(());
         }
         let call = self.call;
         let (reactor, metrics) = (&call.node.reactor, call.node.shard.metrics());
-        let mut wait = session.begin_fetch();
         let (mut woken, mut stage) = (None, RequestStage::ReadMemory);
         loop {
             if reactor.now() >= began + wait_time {
@@ -267,9 +258,10 @@ impl<'a> Fetch<'a> {
             if self.ask_owners(&mut wait, woken.take()).await? {
                 break;
             }
-            let deadline = match self.owners.iter().any(|owner| owner.is_loading) {
-                true => began + wait_time.max(LOAD_WAIT_TIME_MAX),
-                false => began + wait_time,
+            let deadline = if self.loading.is_empty() {
+                began + wait_time
+            } else {
+                began + wait_time.max(LOAD_WAIT_TIME_MAX)
             };
             let next = future::or(async { Some(wait.woken().await) }, async {
                 interrupted(call).await;
@@ -308,15 +300,19 @@ impl<'a> Fetch<'a> {
         let mut granted = grant(&self.call.node.response_memory, terms.capacity.size);
         terms.capacity.memory_size = granted.size;
         let mut has_result = false;
-        for owner in &mut self.owners {
-            let is_woken = woken.as_ref().is_none_or(|it| it.contains(&owner.shard));
+        for (owner, rotation) in wait.owners(&terms) {
+            let is_woken = woken.as_ref().is_none_or(|it| it.contains(&owner));
             if terms.capacity.is_exhausted() || (terms.capacity.is_unused && !is_woken) {
                 continue;
             }
-            let acquired = wait.acquire(owner.shard, owner.partitions.clone(), terms);
+            let acquired = wait.acquire(owner, rotation, terms);
             let acquired = acquired.await.ok_or(CloseReason::Stopping)?;
             terms.capacity = acquired.capacity;
-            owner.is_loading = acquired.is_loading;
+            if acquired.is_loading {
+                self.loading.insert(owner);
+            } else {
+                self.loading.remove(&owner);
+            }
             for (key, result) in acquired.partitions {
                 has_result = true;
                 let outcome = self.outcomes.entry(key).or_default();

@@ -33,7 +33,10 @@ pub(super) fn acquire(core: &Rc<Core>, from: ShardId, query: &AcquireQuery) -> A
         is_watching: false,
     };
     let (mut visited, mut interrupted) = (Vec::new(), Vec::new());
-    for &partition in &query.partitions {
+    for partition in query
+        .watch
+        .begin_visit(core.reactor.shard(), query.rotation)
+    {
         let result = find_or_load(core, query, partition).and_then(|(replica, hosted)| {
             let mut scan = Scan::new(core, query, &replica, &mut acquired.capacity);
             let result = hosted.with(|state| scan.run(&hosted, state));
@@ -41,14 +44,17 @@ pub(super) fn acquire(core: &Rc<Core>, from: ShardId, query: &AcquireQuery) -> A
                 interrupted.push(Rc::clone(&hosted));
             }
             acquired.is_loading |= scan.is_loading || scan.steps >= STEPS_MAX;
-            visited.push(hosted);
+            if !hosted.park_if_drained(core, &replica, &query.watch) {
+                visited.push(hosted);
+            }
             scan.finish(result)
         });
         if !result.as_ref().is_ok_and(|it| it.ranges.is_empty()) {
             acquired.partitions.push((partition, result));
         }
     }
-    acquired.is_watching = acquired.capacity.is_unused && acquired.partitions.is_empty();
+    acquired.is_watching =
+        acquired.capacity.is_unused && acquired.partitions.is_empty() && !visited.is_empty();
     let with_more = match acquired.is_watching {
         true => {
             let waiter = Waiter {

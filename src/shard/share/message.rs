@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::registry::{self, Watcher};
+use super::watch::SessionWatch;
 use super::{acquire, persist, scrape};
 use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
@@ -85,7 +86,9 @@ pub(in crate::shard) struct AcquireQuery {
     pub(super) group_id: Arc<str>,
     pub(super) holder: Holder,
     pub(super) fetch: u64,
-    pub(super) partitions: Vec<TopicIdPartition>,
+    pub(super) watch: Arc<SessionWatch>,
+    /// The index of the owner's active partition to visit first.
+    pub(super) rotation: usize,
     pub(super) terms: AcquireTerms,
 }
 

@@ -3,6 +3,7 @@
 //! | File | Runs on | Contents |
 //! |---|---|---|
 //! | `session` | The connection's shard | Share sessions, and the calls that handlers make |
+//! | `watch` | Both | The partitions of a session that a fetch must visit |
 //! | `message` | | What the two shards exchange |
 //! | `registry` | The owner shard | The loaded share partitions, their timer and their waiters |
 //! | `acquire`, `read` | The owner shard | Finding and locking record batches |
@@ -28,3 +29,4 @@ mod read;
 pub(super) mod registry;
 mod scrape;
 pub(super) mod session;
+mod watch;

@@ -182,8 +182,9 @@ async fn write(shard: &Shard, hosted: &Hosted) {
             state.wants_read = true;
         }
     });
-    confirm_all(core, confirmations, &result.map_err(for_client));
+    // First, so that a fetch that follows the confirmation finds the released records.
     hosted.wake_next(core);
+    confirm_all(core, confirmations, &result.map_err(for_client));
 }
 
 async fn read(shard: &Shard, hosted: &Hosted) {

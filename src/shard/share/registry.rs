@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::dead_letters::{self, DeadLetters, WriterState};
@@ -11,6 +12,7 @@ use super::message::ShareNotice;
 use super::persist::{self, Confirmation};
 use super::read::{self, READ_AHEAD_MEMORY_SIZE, Reader};
 use super::session::{SessionTable, Wakeups};
+use super::watch::SessionWatch;
 use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
 use crate::coordinator::share::SharePartitionKey;
@@ -53,6 +55,7 @@ pub(super) struct Hosted {
     pub(super) key: SharePartitionKey,
     pub(super) leader_epoch: LeaderEpoch,
     state: RefCell<HostedState>,
+    this: std::rc::Weak<Hosted>,
 }
 
 #[derive(Default)]
@@ -72,9 +75,11 @@ pub(super) struct HostedState {
     /// The requests whose acknowledgements are in the next write.
     pub(super) confirmations: Vec<Confirmation>,
     pub(super) waiters: VecDeque<Waiter>,
+    /// The sessions whose fetches skip this share partition, oldest first.
+    parked: Vec<Weak<SessionWatch>>,
     pub(super) reader: Reader,
     pub(super) dead_letter_writer: WriterState,
-    /// The group's isolation level at the latest fetch.
+    /// The group's isolation level at the latest fetch or tick.
     pub(super) is_read_committed: bool,
     pub(super) fetched_at: Monotonic,
 }
@@ -167,7 +172,8 @@ impl Shares {
         for hosted in &watched {
             hosted.with(|state| state.waiters.push_back(waiter));
         }
-        self.watches.borrow_mut().insert(waiter.watcher, watched);
+        let mut watches = self.watches.borrow_mut();
+        watches.entry(waiter.watcher).or_default().extend(watched);
     }
 
     /// Removes a fetch from its queues, and returns the share partitions that had woken it.
@@ -193,15 +199,31 @@ impl HostedState {
         })
     }
 
-    /// Removes the longest-waiting fetch for which there are enough records.
-    fn take_ready_waiter(&mut self, replica: &Replica) -> Option<Waiter> {
+    /// Returns the first offset that a fetch can acquire.
+    fn first_available(&mut self, replica: &Replica) -> Option<i64> {
         let bound = self.read_bound(replica);
         let machine = self.machine.as_mut()?;
         machine.advance_to(replica.known_start());
         let offset = machine.next_available(machine.start_offset())?.start;
-        if offset >= bound {
-            return None;
-        }
+        (offset < bound).then_some(offset)
+    }
+
+    /// Returns whether a fetch would find no record, no error and no load to wait for.
+    fn is_drained(&mut self, replica: &Replica) -> bool {
+        let is_loaded = self.is_verified && self.machine.is_some() && !self.reader.is_loading;
+        let has_failed = self.failure.is_some() || self.reader.error.is_some();
+        is_loaded && !has_failed && self.first_available(replica).is_none()
+    }
+
+    /// Returns the number of waiting fetches, including those of parked sessions.
+    pub(super) fn waiting_count(&self) -> usize {
+        let parked = self.parked.iter().filter_map(Weak::upgrade);
+        self.waiters.len() + parked.filter(|it| it.lock().fetch.is_some()).count()
+    }
+
+    /// Removes the longest-waiting fetch for which there are enough records.
+    fn take_ready_waiter(&mut self, replica: &Replica) -> Option<Waiter> {
+        let (offset, bound) = (self.first_available(replica)?, self.read_bound(replica));
         let mut missed_size = usize::MAX;
         let index = self.waiters.iter().position(|waiter| {
             let is_ready = waiter.min_bytes < missed_size
@@ -221,7 +243,7 @@ impl HostedState {
 
     fn is_idle(&self) -> bool {
         let is_settled = self.machine.as_ref().is_none_or(SharePartition::is_idle);
-        is_settled && !self.is_busy && self.waiters.is_empty()
+        is_settled && !self.is_busy && self.waiting_count() == 0
     }
 }
 
@@ -230,13 +252,55 @@ impl Hosted {
         access(&mut self.state.borrow_mut())
     }
 
+    /// Ends a fetch's visit. Returns whether its session skips this share partition from now on.
+    pub(super) fn park_if_drained(
+        &self,
+        core: &Core,
+        replica: &Replica,
+        watch: &Arc<SessionWatch>,
+    ) -> bool {
+        let weak = Arc::downgrade(watch);
+        self.with(|state| {
+            state
+                .parked
+                .retain(|it| it.strong_count() > 0 && !it.ptr_eq(&weak));
+            let is_drained = state.is_drained(replica);
+            if is_drained {
+                state.parked.push(weak);
+                let key = (core.reactor.shard(), self.key.partition);
+                watch.lock().active.remove(&key);
+            }
+            is_drained
+        })
+    }
+
+    /// Makes all parked sessions visit this share partition again, and queues their fetches.
+    fn unpark(&self, core: &Core) {
+        let parked = self.with(|state| std::mem::take(&mut state.parked));
+        for watch in parked.iter().filter_map(Weak::upgrade) {
+            if let Some(waiter) = watch.activate(core.reactor.shard(), self.key.partition) {
+                core.shares
+                    .watch(waiter, Vec::from_iter(self.this.upgrade()));
+            }
+        }
+    }
+
     /// Wakes one fetch if there are records to acquire.
     pub(super) fn wake_next(&self, core: &Core) {
+        if self.with(|state| state.waiters.is_empty() && state.parked.is_empty()) {
+            return;
+        }
+        let Ok((replica, _)) = lead(core, self.key.partition) else {
+            return;
+        };
+        if self.with(|state| state.is_drained(&replica)) {
+            return;
+        }
+        self.unpark(core);
         let waiter = self.with(|state| {
             if state.waiters.is_empty() || !state.is_verified || state.reader.is_loading {
                 return None;
             }
-            let (replica, _) = lead(core, self.key.partition).ok()?;
             state.take_ready_waiter(&replica)
         });
         if let Some(waiter) = waiter {
@@ -246,6 +310,7 @@ impl Hosted {
 
     /// Wakes every fetch that `is_woken` selects.
     pub(super) fn wake_each(&self, core: &Core, is_woken: impl Fn(&Waiter) -> bool) {
+        self.unpark(core);
         let woken = self.with(|state| {
             let (woken, others): (VecDeque<_>, _) = state.waiters.drain(..).partition(is_woken);
             state.waiters = others;
@@ -333,7 +398,8 @@ pub(super) fn load(
         };
         unload(core, &oldest);
     }
-    let hosted = Rc::new(Hosted {
+    let hosted = Rc::new_cyclic(|this| Hosted {
+        this: std::rc::Weak::clone(this),
         key: SharePartitionKey {
             group_id: StrBytes::from_string(group_id.to_owned()),
             partition,
@@ -435,9 +501,12 @@ fn tick(core: &Rc<Core>, hosted: &Hosted) {
         return;
     };
     let (now, log_start_offset) = (core.reactor.now(), replica.known_start());
+    let settings = core.share_group_settings(&hosted.key.group_id);
     let has_failed = hosted.with(|state| {
+        state.is_read_committed = settings.is_read_committed;
+        state.parked.retain(|it| it.strong_count() > 0);
         if let Some(machine) = &mut state.machine {
-            machine.limits = limits_of(core.share_group_settings(&hosted.key.group_id));
+            machine.limits = limits_of(settings);
             machine.advance_to(log_start_offset);
             machine.expire(now);
         }

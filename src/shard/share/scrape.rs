@@ -48,7 +48,8 @@ pub(super) fn scrape(core: &Rc<Core>, group_id: Option<&str>) -> ShareScrape {
             });
         }
         hosted.with(|state| {
-            state.wants_read |= now.since(state.read_at.max(state.fetched_at)) > REFRESH_AGE;
+            let age = now.since(state.read_at.max(state.fetched_at));
+            state.wants_read |= age > REFRESH_AGE && state.waiting_count() == 0;
         });
         persist::resume(core, &hosted);
     }
@@ -70,7 +71,7 @@ fn figures(core: &Core, hosted: &Hosted) -> Option<SharePartitionMetrics> {
             backlog: machine.backlog(log_start_offset..high_watermark),
             in_flight: machine.in_flight_count(),
             dead_letters_pending: dead.map(|it| it.end.abs_diff(it.start)).sum(),
-            waiting_fetches: state.waiters.len() as u64,
+            waiting_fetches: state.waiting_count() as u64,
             counts: machine.counts,
             ..SharePartitionMetrics::default()
         })
@@ -94,7 +95,7 @@ impl Core {
         metrics.set_gauge(ShardGauge::ShareInFlight, gauge(in_flight));
         metrics.set_gauge(ShardGauge::ShareDeadLettersPending, gauge(pending));
         if self.reactor.shard().index() == 0 {
-            let session_count = self.shares.sessions.lock().count();
+            let session_count = self.shares.sessions.count();
             metrics.set_gauge(ShardGauge::ShareSessions, gauge(session_count));
         }
         for (counter, total) in [

@@ -1,17 +1,20 @@
 //! Share sessions on the shard of their connection, and the calls that handlers make through them.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use super::message::{
     self, AcknowledgeItem, AcquireQuery, AcquireTerms, Acquired, ShareNotice, ShareReply,
     ShareRequest,
 };
+use super::registry::{Waiter, Watcher};
+use super::watch::SessionWatch;
 use crate::coordinator::Failure;
 use crate::io::Notify;
+use crate::metadata::MetadataImage;
 use crate::shard::core::{Core, Shard};
 use crate::shard::message::{Message, Reply, Request};
 use crate::share_partition::{
@@ -22,14 +25,37 @@ use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
 /// The sessions of all shards. A member that reconnects may arrive on any shard, and must replace
 /// its earlier session there.
 #[derive(Clone)]
-pub(in crate::shard) struct SessionTable(Arc<Mutex<ShareSessions>>);
+pub(in crate::shard) struct SessionTable(Arc<Mutex<Table>>);
+
+struct Table {
+    sessions: ShareSessions,
+    /// At most one for each open session. It is removed when the session's partitions change.
+    plans: BTreeMap<Holder, Arc<FetchPlan>>,
+}
+
+/// What the fetches of a session reuse while their connection and the metadata stay the same. The
+/// metadata covers ACLs, topics, leaders and owners.
+struct FetchPlan {
+    connection: u64,
+    image: Weak<MetadataImage>,
+    /// The partitions that do not exist or that the client may not read.
+    rejected: OnceLock<BTreeSet<TopicIdPartition>>,
+    watch: Arc<SessionWatch>,
+}
 
 impl SessionTable {
     pub(in crate::shard) fn new(sessions_max: usize) -> SessionTable {
-        SessionTable(Arc::new(Mutex::new(ShareSessions::new(sessions_max))))
+        SessionTable(Arc::new(Mutex::new(Table {
+            sessions: ShareSessions::new(sessions_max),
+            plans: BTreeMap::new(),
+        })))
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, ShareSessions> {
+    pub(super) fn count(&self) -> usize {
+        self.lock().sessions.count()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -50,6 +76,7 @@ pub(crate) struct ShareSession {
     core: Rc<Core>,
     key: SessionKey,
     ids: SessionIds,
+    connection: u64,
     is_closing: bool,
 }
 
@@ -60,12 +87,18 @@ pub(super) struct Wakeups {
     pub(super) notify: Notify,
 }
 
-/// A ShareFetch that may wait for records. Dropping it removes its watches.
+/// A ShareFetch that may wait for records. Dropping it removes it from all queues.
 pub(crate) struct ShareWait<'a> {
     session: &'a ShareSession,
     fetch: u64,
     wakeups: Rc<Wakeups>,
     watched: BTreeSet<ShardId>,
+    watch: Arc<SessionWatch>,
+    epoch: usize,
+    /// The session's first partition.
+    pub(crate) subject: Option<TopicIdPartition>,
+    /// The session's readable partitions, including the idle ones.
+    pub(crate) partition_count: usize,
 }
 
 impl Shard {
@@ -77,12 +110,17 @@ impl Shard {
         request: &SessionRequest,
     ) -> Result<ShareSession, KafkaErrorCode> {
         let core = &self.core;
-        let (ids, added) = {
-            let mut sessions = core.shares.sessions.lock();
-            let id = connection.0.get().unwrap_or_else(|| sessions.new_id());
-            connection.0.set(Some(id));
-            sessions.begin_request(&key, id, request)?
-        };
+        let mut table = core.shares.sessions.lock();
+        let id = connection
+            .0
+            .get()
+            .unwrap_or_else(|| table.sessions.new_id());
+        connection.0.set(Some(id));
+        let (ids, added) = table.sessions.begin_request(&key, id, request)?;
+        if request.epoch <= 0 || !added.is_empty() || !request.forgotten.is_empty() {
+            table.plans.remove(&ids.holder);
+        }
+        drop(table);
         for partition in added.into_iter().filter(|&it| self.has_partition(it)) {
             // It must reach the owner before the request's other messages.
             let (owner, here) = (core.owner(partition), core.reactor.shard());
@@ -96,6 +134,7 @@ impl Shard {
             core: Rc::clone(core),
             key,
             ids,
+            connection: id,
             is_closing: request.is_final(),
         })
     }
@@ -103,8 +142,9 @@ impl Shard {
     /// Closes the sessions that a connection has opened, and releases their records.
     pub(crate) fn close_share_sessions(&self, connection: &ShareConnection) {
         if let Some(id) = connection.0.take() {
-            let closed = self.core.shares.sessions.lock().disconnect(id);
+            let closed = self.core.shares.sessions.lock().sessions.disconnect(id);
             for (group_id, holder) in closed {
+                self.core.shares.sessions.lock().plans.remove(&holder);
                 announce_closed(&self.core, &group_id, holder, SessionEnd::Lost);
             }
         }
@@ -124,16 +164,9 @@ impl ShareSession {
         &self.key.group_id
     }
 
-    /// Returns the session's partitions; none if it has been closed or replaced.
-    pub(crate) fn partitions(&self) -> Vec<TopicIdPartition> {
-        let sessions = self.core.shares.sessions.lock();
-        let partitions = sessions.partitions(&self.key, self.ids);
-        partitions.into_iter().flatten().copied().collect()
-    }
-
     pub(crate) fn is_open(&self) -> bool {
-        let sessions = self.core.shares.sessions.lock();
-        sessions.partitions(&self.key, self.ids).is_some()
+        let table = self.core.shares.sessions.lock();
+        table.sessions.partitions(&self.key, self.ids).is_some()
     }
 
     /// Sends acknowledgements to the owners before it returns. The future yields a result for each
@@ -160,14 +193,58 @@ impl ShareSession {
         )
     }
 
-    pub(crate) fn begin_fetch(&self) -> ShareWait<'_> {
-        let (fetch, wakeups) = self.core.shares.register_fetch();
-        ShareWait {
+    /// Starts a fetch, unless the session has been closed or replaced. The caller must call
+    /// [`ShareWait::owners`] before it awaits anything, because that reserves the session's watch.
+    ///
+    /// If `is_readable` depends only on the metadata (`is_cacheable`), it is not asked again about
+    /// a partition that it has accepted, unless the request names that partition.
+    pub(crate) fn begin_fetch(
+        &self,
+        request: &SessionRequest,
+        is_cacheable: bool,
+        mut is_readable: impl FnMut(TopicIdPartition) -> bool,
+    ) -> Option<ShareWait<'_>> {
+        let core = &self.core;
+        let image = Arc::downgrade(&core.image());
+        let mut table = core.shares.sessions.lock();
+        let Table { sessions, plans } = &mut *table;
+        let partitions = sessions.partitions(&self.key, self.ids)?;
+        let (subject, count) = (partitions.first().copied(), partitions.len());
+        let reusable = plans.get(&self.ids.holder).filter(|plan| {
+            let is_current = plan.connection == self.connection && plan.image.ptr_eq(&image);
+            is_cacheable && is_current && plan.watch.lock().fetch.is_none()
+        });
+        let (plan, unchecked) = if let Some(plan) = reusable.cloned() {
+            let mut unchecked = plan.rejected.get().cloned().unwrap_or_default();
+            unchecked.extend(request.added.intersection(partitions));
+            (plan, unchecked)
+        } else {
+            let plan = Arc::new(FetchPlan {
+                connection: self.connection,
+                image,
+                rejected: OnceLock::new(),
+                watch: Arc::default(),
+            });
+            plans.insert(self.ids.holder, Arc::clone(&plan));
+            (plan, partitions.clone())
+        };
+        drop(table);
+        let (readable, rejected): (BTreeSet<_>, BTreeSet<_>) =
+            unchecked.into_iter().partition(|&it| is_readable(it));
+        let partition_count = count - plan.rejected.get_or_init(|| rejected).len();
+        let active = readable.into_iter().map(|it| (core.owner(it), it));
+        plan.watch.lock().active.extend(active);
+        let (fetch, wakeups) = core.shares.register_fetch();
+        Some(ShareWait {
             session: self,
             fetch,
             wakeups,
             watched: BTreeSet::new(),
-        }
+            watch: Arc::clone(&plan.watch),
+            epoch: request.epoch.max(0) as usize,
+            subject,
+            partition_count,
+        })
     }
 }
 
@@ -185,12 +262,26 @@ impl Drop for ShareSession {
 }
 
 impl ShareWait<'_> {
+    /// Returns the owners that may have records or an error, in the order in which to ask them and
+    /// each with its rotation. The others wake this fetch when they have records on these terms.
+    pub(crate) fn owners(&self, terms: &AcquireTerms) -> Vec<(ShardId, usize)> {
+        let waiter = Waiter {
+            watcher: Watcher {
+                shard: self.session.core.reactor.shard(),
+                fetch: self.fetch,
+            },
+            min_bytes: terms.min_bytes,
+            awaits_load: terms.awaits_load,
+        };
+        self.watch.begin_pass(waiter, self.epoch)
+    }
+
     /// Acquires records from the partitions of one owner. If the response remains empty, the owner
     /// watches them for this fetch. Returns `None` if the broker stops.
     pub(crate) async fn acquire(
         &mut self,
         owner: ShardId,
-        partitions: Vec<TopicIdPartition>,
+        rotation: usize,
         terms: AcquireTerms,
     ) -> Option<Acquired> {
         let session = self.session;
@@ -198,7 +289,8 @@ impl ShareWait<'_> {
             group_id: Arc::clone(&session.key.group_id),
             holder: session.ids.holder,
             fetch: self.fetch,
-            partitions,
+            watch: Arc::clone(&self.watch),
+            rotation,
             terms,
         }));
         // The fetch may be cancelled before the reply arrives.
@@ -229,6 +321,10 @@ impl Drop for ShareWait<'_> {
     fn drop(&mut self) {
         let core = &self.session.core;
         core.shares.forget_fetch(self.fetch);
+        let mut state = self.watch.lock();
+        state.fetch = None;
+        self.watched.append(&mut state.queued_by);
+        drop(state);
         for &owner in &self.watched {
             let notice = ShareNotice::Unwatch(self.fetch);
             core.peers.tell(owner, Message::Share(notice));
