@@ -56,6 +56,8 @@ mod tests {
             missing.is_empty(),
             "add {missing:?} to previous_release_keys.txt"
         );
-        assert_eq!(KEYS.lines().count(), names.len());
+        let listed = KEYS.lines().filter_map(|line| line.split(' ').nth(1));
+        let unknown = Vec::from_iter(listed.filter(|it| !names.contains(it)));
+        assert!(unknown.is_empty(), "{unknown:?} cannot be stored");
     }
 }

@@ -58,6 +58,7 @@ fn op() -> impl Strategy<Value = Op> {
 /// A batch that was appended.
 #[derive(Clone, Copy, Debug)]
 struct Appended {
+    epoch: i32,
     base_sequence: i32,
     record_count: i32,
     base_offset: i64,
@@ -91,6 +92,8 @@ struct Model {
     /// The last five batches of each producer, and all of them.
     recent: BTreeMap<u8, VecDeque<Appended>>,
     history: BTreeMap<u8, Vec<Appended>>,
+    /// The last five of earlier leader epochs, once they have left `recent`.
+    earlier: BTreeMap<u8, Vec<Appended>>,
     open: BTreeMap<Ticket, Open>,
     answered: BTreeSet<Ticket>,
     ticket: Ticket,
@@ -112,6 +115,7 @@ impl Model {
             role: Ok(()),
             recent: BTreeMap::new(),
             history: BTreeMap::new(),
+            earlier: BTreeMap::new(),
             open: BTreeMap::new(),
             answered: BTreeSet::new(),
             ticket: 0,
@@ -201,14 +205,17 @@ impl Model {
     ) -> Result<Appended, KafkaErrorCode> {
         self.role?;
         let appended = Appended {
+            epoch: self.epoch,
             base_sequence,
             record_count,
             base_offset: self.next_offset,
         };
         if producer > 0 {
             let recent = self.recent.entry(producer).or_default();
+            let earlier = self.earlier.entry(producer).or_default();
             let known = recent
                 .iter()
+                .chain(earlier.iter().rev().take(20))
                 .find(|b| (b.base_sequence, b.record_count) == (base_sequence, record_count));
             if let Some(known) = known {
                 return Ok(*known);
@@ -219,7 +226,7 @@ impl Model {
             }
             recent.push_back(appended);
             if recent.len() > 5 {
-                recent.pop_front();
+                earlier.extend(recent.pop_front().filter(|it| it.epoch < self.epoch));
             }
             self.history.entry(producer).or_default().push(appended);
         }
