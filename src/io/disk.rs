@@ -508,7 +508,7 @@ impl File {
         })
     }
 
-    /// Whether nobody sees the file under another name, as in a copy that was made of hard links.
+    /// Returns whether the file has one hard link, and was not opened through a symbolic link.
     pub fn has_one_name(&self) -> Result<bool> {
         on_file!(&self.side, file => file.has_one_name())
     }

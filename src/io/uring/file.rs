@@ -30,6 +30,8 @@ pub struct UringFile {
     file: Rc<File>,
     /// What this handle knows: at open, then by its own writes and cuts.
     size: Cell<u64>,
+    /// It was opened through a symbolic link.
+    is_link_target: bool,
 }
 
 impl Handle {
@@ -41,7 +43,7 @@ impl Handle {
         let _in_flight = self.in_flight();
         let name = path.to_owned();
         let (write, create) = (options.write, options.create);
-        let (file, device) = self
+        let (file, device, is_link_target) = self
             .blocking(move || {
                 let file = File::options()
                     .read(true)
@@ -57,7 +59,7 @@ impl Handle {
                     ));
                 }
                 direct::bypass_page_cache(&file)?;
-                Ok((file, metadata.dev()))
+                Ok((file, metadata.dev(), name.is_symlink()))
             })
             .await?;
         primer::prime(self, parent_of(path), device).await?;
@@ -65,6 +67,7 @@ impl Handle {
             handle: self.clone(),
             file: Rc::new(file),
             size: Cell::new(0),
+            is_link_target,
         };
         if let Some(patience) = options.lock_within {
             file.lock_within(path, patience).await?;
@@ -170,7 +173,7 @@ impl UringFile {
     }
 
     pub(in crate::io) fn has_one_name(&self) -> Result<bool> {
-        Ok(self.file.metadata()?.nlink() == 1)
+        Ok(!self.is_link_target && self.file.metadata()?.nlink() == 1)
     }
 
     pub(in crate::io) async fn has_own_blocks(&self) -> Result<bool> {

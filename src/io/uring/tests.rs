@@ -118,6 +118,10 @@ fn a_copy_that_shares_a_file_or_its_blocks_is_noticed() {
             assert!(!file.has_one_name().unwrap());
             std::fs::remove_file(&copy).unwrap();
             assert!(file.has_one_name().unwrap());
+            std::os::unix::fs::symlink(&path, &copy).unwrap();
+            let linked = reactor.disk().open(&copy, OpenOptions::default()).await;
+            assert!(!linked.unwrap().has_one_name().unwrap());
+            std::fs::remove_file(&copy).unwrap();
             let facts = reactor.disk().facts(path.parent().unwrap()).await.unwrap();
             // tmpfs has no blocks, so its files are never recycled.
             let has_blocks = facts.file_system != FileSystem::Tmpfs;
