@@ -7,8 +7,8 @@
 //! 2. The copy is renamed to `TOPIC-N`.
 //! 3. The source is deleted.
 //!
-//! Startup deletes a `-future` directory whose source it finds. It deletes a `-moved` one if step 2
-//! was done, and otherwise renames it back. So one complete log is in use after any crash.
+//! Startup deletes a `-future` directory whose source has its batches. It deletes a `-moved` one if
+//! step 2 was done, and otherwise renames it back. So one complete log is in use after any crash.
 
 use std::io::{Error, ErrorKind};
 use std::rc::Rc;
@@ -145,6 +145,16 @@ impl FutureLog {
             [piece] => piece.clone(),
             pieces => pieces.concat().into(),
         };
+        let last = self
+            .source
+            .inner
+            .core
+            .borrow()
+            .segment_of(read.next_offset - 1);
+        if read.size > 0 && last.is_some_and(|it| !it.is_sealed.get()) {
+            // A power loss must not leave the copy ahead of the source: startup would keep it.
+            self.source.flush_all().await?;
+        }
         let is_last = read.size == 0 || read.next_offset >= end_bound;
         Ok(Chunk { records, is_last })
     }

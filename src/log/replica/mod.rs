@@ -1,5 +1,6 @@
 //! What replicas need: copying, truncating, moving and quarantining a log.
 
+mod comparison;
 pub(super) mod cut_search;
 pub(super) mod future;
 pub(super) mod high_watermarks;

@@ -128,6 +128,14 @@ impl Survey {
     }
 }
 
+/// Returns whether another broker is known to have all committed records of a partition.
+fn is_complete_elsewhere(image: &MetadataImage, of: TopicIdPartition, node_id: i32) -> bool {
+    let extra = image.partition_extra(of);
+    let has_other = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
+    let is_in_sync = image.partition(of).is_some_and(|it| has_other(&it.isr));
+    !extra.has_unclean_history && (is_in_sync || has_other(&extra.elr))
+}
+
 async fn delete_replica(
     directory: &LogDirectory,
     (topic, index): (&str, PartitionIndex),
@@ -215,7 +223,7 @@ impl Core {
         Ok(survey)
     }
 
-    /// Deletes the copy of an interrupted move, unless it may be all that is left of its partition.
+    /// Deletes the copy of an interrupted move, unless it may be the only one with some records.
     async fn settle_future(
         &self,
         directory: &LogDirectory,
@@ -229,15 +237,24 @@ impl Core {
         let path = directory.path().join(name);
         let source = name.rsplit_once('.').map_or(name, |(source, _)| source);
         let partition = self.identify(&path, source).await.unwrap_or_default();
-        let is_obsolete = partition.is_some_and(|it| {
-            survey.found.contains_key(&it) || known.deleted.contains(&it.topic_id)
-        });
+        let is_obsolete = match partition.and_then(|it| survey.found.get_key_value(&it)) {
+            Some((&of, (_, source))) => {
+                is_complete_elsewhere(known.image, of, self.config.node_id)
+                    || matches!(directory.is_redundant(&path, source).await, Ok(true))
+            }
+            None => partition.is_some_and(|it| known.deleted.contains(&it.topic_id)),
+        };
         if is_obsolete || matches!(self.has_records(&path).await, Ok(false)) {
-            return directory.remove_leftover(path);
+            // The rename spares later scans the comparison. A full disk may reject it.
+            if directory.discard(name).await.is_err() {
+                directory.remove_leftover(path);
+            }
+            return;
         }
         match directory.mark_stray(name).await {
             Ok(path) => tracing::warn!(path = %path.display(),
-                "keeping the copy of an interrupted move, because its source was not found"),
+                "keeping the copy of an interrupted move, because its source is missing, older or \
+                 corrupt; compare the two with `ringlog log verify`"),
             // An earlier scan of this startup is already removing it.
             Err(error) if error.is_not_found() => {}
             Err(error) => directory.fail(&error),

@@ -361,3 +361,24 @@ fn a_journal_is_replayed_from_another_directory_and_half_of_it_is_moved_back() {
     assert_eq!(node.read("t"), VALUES);
     assert!(!node.path("a/ringlog-journal-7.direct").exists());
 }
+
+#[test]
+fn the_copy_of_a_move_is_kept_only_if_its_source_is_older_or_corrupt() {
+    let original = Node::filled(Signal::SIGTERM);
+    let (segment, future) = (
+        "b/t-0/00000000000000000000.log",
+        format!("b/t-0.{:032x}-future", 1),
+    );
+    let intact = fs::read(original.path(segment)).unwrap();
+    let mut corrupt = intact.clone();
+    corrupt[70] ^= 1;
+    let older = intact[..batch(&[VALUES[0]]).len()].to_vec();
+    for (source, kept_count) in [(intact, 0), (corrupt, 1), (older, 1)] {
+        let node = Node::at(copy_of(original.root.path()));
+        copy(&node.path("b/t-0"), &node.path(&future));
+        fs::write(node.path(segment), source).unwrap();
+        end(node.start(), Signal::SIGTERM);
+        assert!(!node.path(&future).exists());
+        assert_eq!(node.find("-stray").len(), kept_count);
+    }
+}
