@@ -1,5 +1,7 @@
 //! Sorts the files of a log that is being opened by their kind.
 
+use std::path::Path;
+
 use super::cut::remove_files;
 use super::open::Opening;
 use crate::io::DirEntry;
@@ -7,6 +9,15 @@ use crate::log::segment::{extension, parse_segment_name, segment_path};
 use crate::log::{LogError, cleaner};
 use crate::log_state::journal::UNREPLAYED_FILE;
 use crate::types::Offset;
+
+/// Ends the name of a segment that recovery took out of the log.
+const STRAY_SUFFIX: &str = ".stray";
+
+fn report_stray(path: &Path) {
+    tracing::warn!(path = %path.display(),
+        "keeping a segment that follows missing or corrupt records. It is not served, and is \
+         deleted if the replica moves; save it elsewhere, or delete it");
+}
 
 impl Opening<'_> {
     /// Completes interrupted swaps, then records the files. `entries` lists the log's directory.
@@ -31,6 +42,10 @@ impl Opening<'_> {
                 }
                 Some((base_offset, extension::TXN_INDEX)) => {
                     self.txn_indexes.insert(base_offset, entry.size);
+                }
+                Some((offset, extension::INDEX)) => self.indexes.push(offset),
+                None if entry.name.ends_with(STRAY_SUFFIX) => {
+                    report_stray(&self.path.join(&entry.name));
                 }
                 Some((offset, extension::SNAPSHOT)) => self.snapshots.push(offset),
                 Some((offset, extension::MISSING)) => {
@@ -60,6 +75,32 @@ impl Opening<'_> {
         };
         let path = segment_path(&self.path, end, extension::MISSING);
         self.directory.space_wait().write_file(&path, &[]).await
+    }
+
+    /// Renames the segments after the log's end if one has an index. An index is written only
+    /// after all earlier batches are durable, so these are no torn writes. The caller syncs.
+    pub(super) async fn keep_if_flushed(&self, later: &[Offset]) -> Result<(), LogError> {
+        if !self
+            .indexes
+            .iter()
+            .any(|it| later.binary_search(it).is_ok())
+        {
+            return Ok(());
+        }
+        let (disk, id) = (self.directory.disk(), self.directory.reactor().random());
+        // The newest may have no index, so a crash must not leave only that one.
+        for &base_offset in later.iter().rev().filter(|it| self.files[*it] > 0) {
+            let from = segment_path(&self.path, base_offset, extension::LOG);
+            let name = format!("{base_offset:020}-{id:016x}{STRAY_SUFFIX}");
+            let to = self.path.join(name);
+            let renamed = self
+                .directory
+                .space_wait()
+                .retry(|| disk.rename(&from, &to));
+            renamed.await.map_err(|error| LogError::io(&from, error))?;
+            report_stray(&to);
+        }
+        Ok(())
     }
 
     /// Returns the offset at which the cleaned segments end, or 0.

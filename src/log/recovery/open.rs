@@ -55,6 +55,8 @@ pub(in crate::log) struct Opening<'a> {
     pub(in crate::log) files: BTreeMap<Offset, u64>,
     /// Sizes of the `.txnindex` files by base offset.
     pub(in crate::log) txn_indexes: BTreeMap<Offset, u64>,
+    /// Base offsets of the `.index` files.
+    pub(in crate::log) indexes: Vec<Offset>,
     /// Offsets of the `.snapshot` files.
     pub(in crate::log) snapshots: Vec<Offset>,
     /// The `.manifest` files by base offset; `None` for a corrupt one.
@@ -207,6 +209,7 @@ impl<'a> Opening<'a> {
             report: RecoveryReport::default(),
             files: BTreeMap::new(),
             txn_indexes: BTreeMap::new(),
+            indexes: Vec::new(),
             snapshots: Vec::new(),
             manifests: BTreeMap::new(),
             leftovers: Vec::new(),
@@ -694,6 +697,7 @@ impl<'a> Opening<'a> {
 
     /// Removes the segments behind the end, and the snapshots of states that are gone.
     async fn drop_behind(&mut self, later: &[Offset], end: Offset) -> Result<(), LogError> {
+        self.keep_if_flushed(later).await?;
         let mut names = Vec::new();
         for &base_offset in later {
             for extension in extension::REQUIRED {

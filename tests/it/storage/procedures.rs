@@ -382,3 +382,19 @@ fn the_copy_of_a_move_is_kept_only_if_its_source_is_older_or_corrupt() {
         assert_eq!(node.find("-stray").len(), kept_count);
     }
 }
+
+#[test]
+fn a_segment_that_is_restored_beyond_a_gap_is_kept() {
+    let node = Node::filled(Signal::SIGTERM);
+    let mut restored = batch(&["later"]).to_vec();
+    restored[..8].copy_from_slice(&9_i64.to_be_bytes());
+    fs::write(node.path("b/t-0/00000000000000000009.log"), &restored).unwrap();
+    fs::write(node.path("b/t-0/00000000000000000009.index"), "").unwrap();
+    for _ in 0..2 {
+        assert_eq!(node.read("t"), VALUES);
+        let entries = fs::read_dir(node.path("b/t-0")).unwrap();
+        let mut paths = entries.map(|it| it.unwrap().path());
+        let kept = paths.find(|it| fs::read(it).unwrap() == restored).unwrap();
+        assert!(node.logged().contains(kept.to_str().unwrap()));
+    }
+}
