@@ -17,11 +17,12 @@ use std::rc::Rc;
 
 use super::removal::Target;
 use crate::log::log::LogInner;
+use crate::log::read::reader::{Turn, read_cold};
 use crate::log::read::time_lookup::{segment_max_timestamp, sure_max_timestamp};
 use crate::log::recovery::checkpoint;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::write::roll;
-use crate::log::{BrokenRule, LogDirectory, LogError};
+use crate::log::{BrokenRule, LogDirectory, LogError, ReadRequest};
 use crate::types::{Offset, Timestamp};
 
 /// Segments whose files are renamed in one go.
@@ -161,13 +162,46 @@ async fn add_too_old(
         {
             break;
         }
-        let sure = sure_max_timestamp(log, segment).await;
+        let mut sure = sure_max_timestamp(log, segment).await;
+        if sure.as_ref().is_ok_and(|&latest| is_too_old(latest)) {
+            sure = check_end(log, bounded).await.and(sure);
+        }
         if segment.is_dropped.get() || !is_too_old(latest_time(segment, sure)?) {
             break;
         }
         count += 1;
     }
     Ok(count)
+}
+
+/// Fails with [`LogError::Corrupt`] if the next segment was absent at startup. This one then spans
+/// its offsets, but says nothing about their age.
+async fn check_end(log: &Rc<LogInner>, (segment, end): &Bounded) -> Result<(), LogError> {
+    let was_active = segment.created_at.get() != 0;
+    if was_active {
+        return Ok(());
+    }
+    let request = ReadRequest {
+        offset: *end - 1,
+        size_max: 1,
+        end_bound: *end,
+    };
+    let read = match read_cold(log, request, &mut Turn::unbounded()).await {
+        Err(LogError::OffsetOutOfRange { .. }) => return Ok(()),
+        read => read?,
+    };
+    if read.size > 0 || segment.manifest.get().is_some() || segment.is_dropped.get() {
+        return Ok(());
+    }
+    // Kafka's compaction also leaves such a gap, so it must not delay retention.
+    let _names = log.names.acquire(1).await;
+    log.check_open()?;
+    let path = segment_path(&log.path, *end, extension::MISSING);
+    match log.directory.space_wait().write_file(&path, &[]).await {
+        // Retention is what frees space.
+        Err(error) if error.is_no_space() => Ok(()),
+        written => written.inspect_err(|error| log.directory.fail_if_flush(error)),
+    }
 }
 
 /// What a segment's age counts from, by the largest timestamp that was found.

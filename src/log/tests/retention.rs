@@ -348,3 +348,31 @@ fn an_idle_segment_below_the_log_start_is_dropped_after_its_roll() {
         assert_eq!(log.size_in_bytes(), 0);
     });
 }
+
+#[test]
+fn an_absent_segment_does_not_expire_with_its_verified_predecessor() {
+    let sim = simulation(1);
+    let config = || LogConfig {
+        retention_ms: Some(HOUR_MS),
+        ..small_segments()
+    };
+    run(&sim, move |reactor| async move {
+        let (directory, log) = open(&reactor, config()).await;
+        let now = reactor.wall_clock();
+        for _ in 0..3 {
+            append_at(&log, 0, now - 2 * HOUR_MS, now);
+        }
+        append(&reactor, &log, 6).await;
+        directory.stop().await.unwrap();
+        let middle = segment_path(&Path::new(DIRECTORY).join("t-0"), 3, extension::LOG);
+        reactor.disk().remove_file(&middle).await.unwrap();
+    });
+    run(&sim, move |reactor| async move {
+        let (_directory, log) = open(&reactor, config()).await;
+        let bytes_per_second = u64::MAX;
+        log.verify(VerifyPace { bytes_per_second }).await.unwrap();
+        let now = reactor.wall_clock();
+        assert!(!log.apply_retention(9, now).await.unwrap());
+        assert!(log.apply_retention(9, now + 2 * HOUR_MS).await.unwrap());
+    });
+}
