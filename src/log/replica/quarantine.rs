@@ -132,6 +132,24 @@ impl LogDirectory {
         Ok(paths)
     }
 
+    /// Leaves the copies of reassigned replicas to the operator, if they may have unique records.
+    pub(crate) async fn keep_quarantines_where(
+        &self,
+        is_unique: impl Fn(&TopicIdPartition) -> bool,
+    ) -> Result<(), LogError> {
+        let kept: Vec<_> = (self.quarantines().borrow_mut())
+            .extract_if(.., |partition, _| is_unique(partition))
+            .flat_map(|(_, copies)| copies.into_values())
+            .collect();
+        for copy in kept {
+            let path = self.mark_stray(&copy).await?;
+            tracing::warn!(path = %path.display(),
+                "keeping a reassigned replica's quarantined copy, because the leader was elected \
+                 uncleanly; delete it when you no longer need its records");
+        }
+        Ok(())
+    }
+
     /// Durably gives a directory a name that the broker neither opens nor deletes.
     pub(crate) async fn mark_stray(&self, name: &str) -> Result<PathBuf, LogError> {
         let to = self.path_aside(name, "-stray");

@@ -110,6 +110,10 @@ async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, Sha
     };
     for (_, directory) in core.online_directories() {
         directory.release_batches_where(is_reassigned).await;
+        let kept = directory.keep_quarantines_where(|of| {
+            is_reassigned(of) && image.partition_extra(*of).has_unclean_history
+        });
+        kept.await.map_err(storage)?;
         let released = directory.release_quarantines_where(is_reassigned).await;
         released.map_err(storage)?;
     }

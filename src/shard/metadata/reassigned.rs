@@ -32,8 +32,14 @@ impl Core {
                 by_directory.entry(directory).or_default().push(partition);
             }
         }
-        let start = |removed| {
-            let deleting = delete(Rc::clone(self), Arc::clone(&image), removed);
+        // The change that completes a reassignment can also clear the flag.
+        let is_unclean = |of: &TopicIdPartition| {
+            image.partition_extra(*of).has_unclean_history
+                || next.partition_extra(*of).has_unclean_history
+        };
+        let start = |removed: Vec<TopicIdPartition>| {
+            let unclean = removed.iter().copied().filter(is_unclean).collect();
+            let deleting = delete(Rc::clone(self), Arc::clone(&image), removed, unclean);
             self.reactor.spawn(deleting)
         };
         by_directory.into_values().map(start).collect()
@@ -45,7 +51,20 @@ impl Core {
     }
 }
 
-async fn delete(core: Rc<Core>, image: Arc<MetadataImage>, removed: Vec<TopicIdPartition>) {
+async fn delete(
+    core: Rc<Core>,
+    image: Arc<MetadataImage>,
+    removed: Vec<TopicIdPartition>,
+    unclean: Vec<TopicIdPartition>,
+) {
+    for (_, directory) in core.online_directories() {
+        let kept = directory.keep_quarantines_where(|of| unclean.contains(of));
+        if let Err(error) = kept.await {
+            tracing::error!(%error,
+                "failed to rename a copy in quarantine; save it before the next restart if you \
+                 need its records");
+        }
+    }
     for &partition in &removed {
         if let Some(topic) = image.topic(partition.topic_id) {
             tracing::info!(topic = %topic.name, partition = partition.partition,

@@ -133,3 +133,23 @@ fn a_replica_that_is_newer_than_restored_metadata_is_kept() {
     cluster.start_nodes(&[9, 2]);
     assert_eq!(count_entries(&cluster, 2, "-stray"), 1);
 }
+
+#[test]
+fn a_former_replica_keeps_its_quarantined_copy_after_an_unclean_election() {
+    let mut cluster = with_own_controller(&NO_TIMEOUTS);
+    let unclean = ("unclean.leader.election.enable", "true");
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[unclean]);
+    cluster.stop(2);
+    cluster.produce(&topic, 0, &batch(&["a"]));
+    cluster.stop(3);
+    cluster.stop(1);
+    cluster.start_nodes(&[2]);
+    cluster.wait_for_isr(&topic, 0, &[2]);
+    let quarantine = format!("t-0.{:032x}.0-corrupt", topic.id.as_u128());
+    copy(
+        &cluster.data(1).join("t-0"),
+        &cluster.data(3).join(quarantine),
+    );
+    cluster.start_nodes(&[3]);
+    assert_eq!(count_entries(&cluster, 3, "-stray"), 1);
+}
