@@ -11,7 +11,7 @@ use super::manifest::{Manifest, TopicDescription};
 use super::store::{RemoteError, Store};
 use crate::config::Lender;
 use crate::io::store::Lane;
-use crate::types::{LeaderEpoch, PartitionIndex, TopicId};
+use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId};
 
 const DESCRIPTOR_SIZE_MAX: usize = 64 << 10;
 
@@ -215,6 +215,31 @@ pub(crate) async fn hold_topics(
     Ok(())
 }
 
+/// Holds back a topic's deletion, unless each partition has a manifest that was written at `time`
+/// or later. Returns the key of the hold.
+async fn hold_if_older(
+    store: &Store,
+    directory: &str,
+    partitions: &[PartitionIndex],
+    time: Timestamp,
+) -> Result<Option<String>, RemoteError> {
+    // The descriptor may have arrived first.
+    for &partition in partitions.iter().chain(partitions.is_empty().then_some(&0)) {
+        let keys = PartitionKeys::new(directory, partition);
+        let newest = match read_newest(store, &keys).await {
+            Err(error) if error.is_bad_object() => None,
+            newest => newest?,
+        };
+        if newest.is_none_or(|(_, manifest)| manifest.written_at < time) {
+            store
+                .put(Lane::Metadata, keys.unverified(), Vec::new())
+                .await?;
+            return Ok(Some(keys.unverified()));
+        }
+    }
+    Ok(None)
+}
+
 /// The result of [`delete_topic`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Deletion {
@@ -248,11 +273,12 @@ impl Borrowers {
 }
 
 /// Deletes the objects of a deleted topic, whose directory is `own`. It can be repeated after an
-/// error.
+/// error. Manifests from before `mismatch_at` may be another broker's, and hold it back.
 pub(crate) async fn delete_topic(
     store: &Store,
     own: &str,
     borrowers: &mut Borrowers,
+    mismatch_at: Option<Timestamp>,
 ) -> Result<Deletion, RemoteError> {
     if store.list(&format!("{own}/"), None).await?.keys.is_empty() {
         return Ok(Deletion::Empty);
@@ -261,12 +287,17 @@ pub(crate) async fn delete_topic(
     let (directory, generation) =
         descriptor.map_or((own.to_owned(), 0), |it| (it.directory, it.generation));
     let partitions = partitions(store, &directory).await?;
-    let (latest, hold) = ownership(store, &directory, &partitions).await?;
+    let (latest, mut hold) = ownership(store, &directory, &partitions).await?;
     let is_owner = latest <= generation;
     if is_owner {
+        if hold.is_none()
+            && let Some(time) = mismatch_at
+        {
+            hold = hold_if_older(store, &directory, &partitions, time).await?;
+        }
         if let Some(key) = hold {
             return Ok(Deletion::Held(format!(
-                "a broker's disk was older than the store, so the deleted topic may have been a \
+                "a broker's disk did not match the store, so the deleted topic may have been a \
                  backup. Restore the topic, or delete {} to free them",
                 store.url_of(&key)
             )));

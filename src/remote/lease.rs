@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::store::{RemoteError, Store};
 use crate::io::store::Lane;
-use crate::types::{DirectoryId, Monotonic};
+use crate::types::{DirectoryId, Monotonic, Timestamp};
 
 /// The first component of the keys. It is no topic's directory, which has a dot.
 pub(crate) const LEASES: &str = "ringlog-leases/";
@@ -24,6 +24,9 @@ const LIFETIME_MAX: Duration = Duration::from_mins(10);
 /// Renewals that are remembered, since a failed request may still arrive.
 const KNOWN_COUNT_MAX: usize = 64;
 
+/// Begins the persisted line with [`Lease::mismatch_at`].
+const MISMATCH: &str = "mismatch ";
+
 /// One process's view of its node's lease.
 pub(crate) struct Lease {
     store: Store,
@@ -35,6 +38,8 @@ pub(crate) struct Lease {
     change_count: u32,
     /// The `RANDOM` of the latest renewals, oldest first.
     known: Vec<String>,
+    has_prepared: bool,
+    mismatch_at: Option<Timestamp>,
 }
 
 impl Lease {
@@ -48,7 +53,15 @@ impl Lease {
             prefix,
             seen: Default::default(),
             change_count: 0,
-            known: known.lines().map(str::to_owned).collect(),
+            known: known
+                .lines()
+                .filter(|it| !it.starts_with(MISMATCH))
+                .map(str::to_owned)
+                .collect(),
+            has_prepared: false,
+            mismatch_at: known
+                .lines()
+                .find_map(|it| it.strip_prefix(MISMATCH)?.parse().ok()),
         }
     }
 
@@ -88,8 +101,19 @@ impl Lease {
         !self.seen.0.iter().all(is_known)
     }
 
+    /// Returns when the node last found its lease unknown, or missing at startup. Objects from
+    /// before then may be another broker's, and may still be arriving.
+    pub(crate) fn mismatch_at(&self) -> Option<Timestamp> {
+        self.mismatch_at
+    }
+
     /// Accepts the renewals that were found, and draws the next. Returns the text to persist.
     pub(crate) fn prepare(&mut self) -> String {
+        let is_missing = !self.has_prepared && !self.known.is_empty() && self.seen.0.is_empty();
+        if is_missing || self.has_unknown_renewal() {
+            self.mismatch_at = Some(self.store.reactor().wall_clock());
+        }
+        self.has_prepared = true;
         let seen = Vec::from_iter(self.seen.0.iter().map(|key| random_of(key).to_owned()));
         self.known.retain(|it| !seen.contains(it));
         let excess = self.known.len().saturating_sub(KNOWN_COUNT_MAX);
@@ -97,7 +121,8 @@ impl Lease {
         self.known.extend(seen);
         let random = self.store.reactor().random();
         self.known.push(format!("{random:016x}"));
-        self.known.join("\n")
+        let mismatch = self.mismatch_at.map(|time| format!("{MISMATCH}{time}\n"));
+        mismatch.unwrap_or_default() + &self.known.join("\n")
     }
 
     /// Replaces the objects that a successful [`Lease::check`] has just found.

@@ -10,7 +10,7 @@ use crate::config::is_tiered;
 use crate::metadata::ConfigResource;
 use crate::remote::{Lease, RemoteError, Store, catalog};
 use crate::shard::core::Core;
-use crate::types::{DirectoryId, Monotonic};
+use crate::types::{DirectoryId, Monotonic, Timestamp};
 
 /// The lease is renewed after this many task intervals, within the limits below.
 const RENEWAL_INTERVALS: u32 = 8;
@@ -39,6 +39,8 @@ struct State {
     lease: Option<Result<(), RemoteError>>,
     /// The node has applied all metadata that the controller had at this time.
     current_at: Monotonic,
+    /// See [`Lease::mismatch_at`].
+    mismatch_at: Option<Timestamp>,
 }
 
 impl Standing {
@@ -48,6 +50,10 @@ impl Standing {
 
     pub(super) fn holds_lease(&self) -> bool {
         self.state().lease == Some(Ok(()))
+    }
+
+    pub(super) fn mismatch_at(&self) -> Option<Timestamp> {
+        self.state().mismatch_at
     }
 
     pub(super) fn current_at(&self) -> Monotonic {
@@ -152,18 +158,23 @@ pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
         if outcome.is_ok() && lease.has_unknown_renewal() {
             outcome = hold_deletions(&core, &store).await;
         }
-        // An outage ends no lease: claims protect the objects if a copy takes over meanwhile.
-        if !(matches!(outcome, Err(RemoteError::Store(_))) && standing.holds_lease()) {
-            standing.state().lease = Some(outcome.clone());
+        if core.tiering.is_draining.get() && outcome.is_ok() {
+            return;
         }
-        if outcome.is_ok() && !core.tiering.is_draining.get() {
+        // The first renewal precedes all uploads, so that an earlier backup finds it unknown.
+        if outcome.is_ok() {
             let known = lease.prepare();
+            standing.state().mismatch_at = lease.mismatch_at();
             if let Some(directory) = core.log_directory(directory_id)
                 && let Err(error) = directory.replace_file(LEASE_FILE, known).await
             {
                 tracing::debug!(%error, "failed to persist the lease; the next renewal will retry");
             }
             outcome = lease.renew(pause * LIFETIME_PAUSES).await;
+        }
+        // An outage ends no lease: claims protect the objects if a copy takes over meanwhile.
+        if !(matches!(outcome, Err(RemoteError::Store(_))) && standing.holds_lease()) {
+            standing.state().lease = Some(outcome.clone());
         }
         if let Err(RemoteError::Store(error)) = outcome {
             tracing::debug!(%error, "failed to renew the lease; retrying");

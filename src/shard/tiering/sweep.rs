@@ -20,7 +20,7 @@ const REPEAT_INTERVALS: u32 = 30;
 pub(super) async fn run(core: Rc<Core>, store: Store) {
     // The latest deletion that a sweep has covered.
     let mut swept: Option<TopicId> = None;
-    let mut taken_over = BTreeSet::new();
+    let (mut taken_over, mut held) = (BTreeSet::new(), BTreeSet::new());
     let (mut due_at, mut failure_count) = (Monotonic::MAX, 0_u32);
     while !core.tiering.is_draining.get() {
         let settings = core.tiering.settings.get();
@@ -35,7 +35,8 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
         if now < due_at && (latest == swept || failure_count > 0) {
             continue;
         }
-        let pause = match sweep(&core, &store, image.deleted_topics(), &mut taken_over).await {
+        let deleted = image.deleted_topics();
+        let pause = match sweep(&core, &store, deleted, &mut taken_over, &mut held).await {
             Ok(has_deleted) => {
                 (swept, failure_count) = (latest, 0);
                 if has_deleted {
@@ -63,6 +64,7 @@ async fn sweep(
     store: &Store,
     deleted: BTreeSet<TopicId>,
     taken_over: &mut BTreeSet<TopicId>,
+    held: &mut BTreeSet<TopicId>,
 ) -> Result<bool, RemoteError> {
     let (mut outcome, mut borrowers) = (Ok(false), Borrowers::default());
     for (topic_id, directory) in catalog::directories(store).await? {
@@ -71,7 +73,10 @@ async fn sweep(
         }
         core.require_lease().await?;
         let url = store.url();
-        match catalog::delete_topic(store, &directory, &mut borrowers).await {
+        let standing = &core.tiering.node.standing;
+        // A hold that the operator has removed must not return.
+        let mismatch_at = standing.mismatch_at().filter(|_| !held.contains(&topic_id));
+        match catalog::delete_topic(store, &directory, &mut borrowers, mismatch_at).await {
             Ok(Deletion::Empty) => {}
             Ok(Deletion::Deleted) => {
                 tracing::info!(
@@ -90,6 +95,7 @@ async fn sweep(
                 taken_over.insert(topic_id);
             }
             Ok(Deletion::Held(reason)) => {
+                held.insert(topic_id);
                 tracing::warn!(
                     directory,
                     "keeping the objects of a deleted topic: {reason}"

@@ -362,6 +362,25 @@ fn a_backup_that_deletes_a_topic_before_it_reaches_the_store_keeps_the_objects()
 }
 
 #[test]
+fn a_backup_keeps_the_objects_that_arrive_after_it_deleted_their_topic() {
+    let (old, new) = (TestStore::new(), TestStore::new());
+    let mut node = superseded(&old, |_| {});
+    let leases = new.path().join("ringlog-leases");
+    fs::create_dir_all(&leases).unwrap();
+    node.start(&new, &[]);
+    eventually("a lease", || files_below(&leases).pop());
+    node.delete_topic();
+    node.end(SIGKILL);
+    // The original's lease has yet to be copied.
+    fs::remove_dir_all(old.path().join("ringlog-leases")).unwrap();
+    copy(&old.path(), &new.path());
+    let segments = new.objects("/segments/");
+    node.start(&new, &[]);
+    node.wait_for_log("may have been a backup");
+    assert!(all_exist(&segments));
+}
+
+#[test]
 fn a_corrupt_descriptor_does_not_free_borrowed_objects() {
     let store = TestStore::new();
     let mut node = Node::new(&store);
