@@ -65,7 +65,14 @@ async fn write(frames: &mut Frames, topic_id: TopicId) {
 
 /// The end of what a reader is shown.
 async fn shown_end(frames: &mut Frames, topic_id: TopicId) -> i64 {
-    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    read_from(frames, topic_id, 0).await
+}
+
+/// Returns the offset after the records of one response.
+async fn read_from(frames: &mut Frames, topic_id: TopicId, offset: i64) -> i64 {
+    let partition = FetchPartition::default()
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(1 << 20);
     let topic = FetchTopic::default()
         .with_topic_id(to_uuid(topic_id))
         .with_partitions(vec![partition]);
@@ -77,7 +84,9 @@ async fn shown_end(frames: &mut Frames, topic_id: TopicId) -> i64 {
     assert_eq!(read.error_code, 0);
     let records = read.records.clone().unwrap_or_default();
     let batches = BatchIter::new(&records, CrcCheck::Verify);
-    batches.last().map_or(0, |batch| batch.last_offset() + 1)
+    batches
+        .last()
+        .map_or(offset, |batch| batch.last_offset() + 1)
 }
 
 #[test]
@@ -118,7 +127,9 @@ fn what_is_shown_in_class_p_is_durable_whatever_it_was_written_in() {
         let stop = start_broker(&sim, 2, &[]);
         let found = sim.run(MachineId::FIRST, |reactor| async move {
             let mut frames = Frames::connect(&reactor).await;
-            shown_end(&mut frames, topic_id).await
+            // Batches from the journal may still be in memory, and need a second response.
+            let end = shown_end(&mut frames, topic_id).await;
+            read_from(&mut frames, topic_id, end).await
         });
         assert!(found >= shown, "seed {seed}: {found} of {shown}");
         stop.set();
