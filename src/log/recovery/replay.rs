@@ -317,11 +317,14 @@ pub(in crate::log) fn replay_data(batch: &BatchHeader, state: &mut LogState) {
         is_transactional: batch.is_transactional(),
     };
     let (offset, timestamp) = (batch.base_offset, batch.max_timestamp);
-    let epoch_start = state
+    // The cache may have later epochs, and its first entry moves with the log start offset.
+    let mut starts = state
         .epochs
         .entries()
-        .last()
-        .map_or(0, |it| it.start_offset);
+        .iter()
+        .skip(1)
+        .map(|it| it.start_offset);
+    let epoch_start = starts.rfind(|start| *start <= offset).unwrap_or(0);
     state
         .producers
         .apply_in_epoch(&producer_batch, offset, timestamp, epoch_start);
