@@ -15,8 +15,8 @@ const STRAY_SUFFIX: &str = ".stray";
 
 fn report_stray(path: &Path) {
     tracing::warn!(path = %path.display(),
-        "keeping a segment that follows missing or corrupt records. It is not served, and is \
-         deleted if the replica moves; save it elsewhere, or delete it");
+        "keeping a segment that follows lost, torn or corrupt records. It is not served, and \
+         is deleted if the replica moves; save it elsewhere, or delete it");
 }
 
 impl Opening<'_> {
@@ -77,14 +77,14 @@ impl Opening<'_> {
         self.directory.space_wait().write_file(&path, &[]).await
     }
 
-    /// Renames the segments after the log's end if one has an index. An index is written only
-    /// after all earlier batches are durable, so these are no torn writes. The caller syncs.
-    pub(super) async fn keep_if_flushed(&self, later: &[Offset]) -> Result<(), LogError> {
-        if !self
+    /// Renames the segments after the log's end if they may have unique batches. Without their
+    /// indexes, restored segments look like those of a torn roll. The caller syncs.
+    pub(super) async fn keep_unless_empty(&self, later: &[Offset]) -> Result<(), LogError> {
+        let has_index = self
             .indexes
             .iter()
-            .any(|it| later.binary_search(it).is_ok())
-        {
+            .any(|it| later.binary_search(it).is_ok());
+        if !has_index && self.report.dropped_batches == 0 {
             return Ok(());
         }
         let (disk, id) = (self.directory.disk(), self.directory.reactor().random());

@@ -697,7 +697,7 @@ impl<'a> Opening<'a> {
 
     /// Removes the segments behind the end, and the snapshots of states that are gone.
     async fn drop_behind(&mut self, later: &[Offset], end: Offset) -> Result<(), LogError> {
-        self.keep_if_flushed(later).await?;
+        self.keep_unless_empty(later).await?;
         let mut names = Vec::new();
         for &base_offset in later {
             for extension in extension::REQUIRED {

@@ -389,7 +389,6 @@ fn a_segment_that_is_restored_beyond_a_gap_is_kept() {
     let mut restored = batch(&["later"]).to_vec();
     restored[..8].copy_from_slice(&9_i64.to_be_bytes());
     fs::write(node.path("b/t-0/00000000000000000009.log"), &restored).unwrap();
-    fs::write(node.path("b/t-0/00000000000000000009.index"), "").unwrap();
     for _ in 0..2 {
         assert_eq!(node.read("t"), VALUES);
         let entries = fs::read_dir(node.path("b/t-0")).unwrap();
