@@ -330,24 +330,48 @@ impl ProducerState {
 
     /// The bytes of Kafka's `.snapshot` file. It keeps only the last batch of each producer.
     pub fn encode_snapshot(&self) -> Vec<u8> {
-        let size = SNAPSHOT_HEADER_SIZE + self.entries.len() * SNAPSHOT_ENTRY_SIZE;
-        let mut bytes = Vec::with_capacity(size);
+        self.encode_batches(1)
+    }
+
+    /// Like [`ProducerState::encode_snapshot`], with an entry for each of a producer's last
+    /// batches. A reader that expects one entry for each producer keeps the last.
+    pub(crate) fn encode_snapshot_with_history(&self) -> Vec<u8> {
+        self.encode_batches(BATCHES_RETAINED)
+    }
+
+    fn encode_batches(&self, count_max: usize) -> Vec<u8> {
+        let rows = self.entries.values().flat_map(|entry| {
+            let count = entry.batches().len().max(1);
+            (count.saturating_sub(count_max)..count)
+                .map(move |index| (entry, index, index + 1 == count))
+        });
+        let row_count = rows.clone().count();
+        let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER_SIZE + row_count * SNAPSHOT_ENTRY_SIZE);
         bytes.extend_from_slice(&SNAPSHOT_VERSION.to_be_bytes());
         bytes.extend_from_slice(&[0; 4]);
-        bytes.extend_from_slice(&(self.entries.len() as i32).to_be_bytes());
-        for entry in self.entries.values() {
-            let last = entry.batches().last().copied().unwrap_or(BatchMetadata {
-                last_sequence: NO_SEQUENCE,
-                last_offset: -1,
-                offset_delta: 0,
-                timestamp: -1,
-            });
+        bytes.extend_from_slice(&(row_count as i32).to_be_bytes());
+        for (entry, index, is_last) in rows {
+            let batch = entry
+                .batches()
+                .get(index)
+                .copied()
+                .unwrap_or(BatchMetadata {
+                    last_sequence: NO_SEQUENCE,
+                    last_offset: -1,
+                    offset_delta: 0,
+                    timestamp: -1,
+                });
             bytes.extend_from_slice(&entry.producer_id.to_be_bytes());
             bytes.extend_from_slice(&entry.producer_epoch.to_be_bytes());
-            bytes.extend_from_slice(&last.last_sequence.to_be_bytes());
-            bytes.extend_from_slice(&last.last_offset.to_be_bytes());
-            bytes.extend_from_slice(&last.offset_delta.to_be_bytes());
-            bytes.extend_from_slice(&entry.last_timestamp.to_be_bytes());
+            bytes.extend_from_slice(&batch.last_sequence.to_be_bytes());
+            bytes.extend_from_slice(&batch.last_offset.to_be_bytes());
+            bytes.extend_from_slice(&batch.offset_delta.to_be_bytes());
+            let timestamp = if is_last {
+                entry.last_timestamp
+            } else {
+                batch.timestamp
+            };
+            bytes.extend_from_slice(&timestamp.to_be_bytes());
             bytes.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
             let txn_first_offset = entry.current_txn_first_offset.unwrap_or(-1);
             bytes.extend_from_slice(&txn_first_offset.to_be_bytes());
@@ -380,13 +404,14 @@ impl ProducerState {
         }
         let mut state = ProducerState::default();
         for entry in entries.chunks_exact(SNAPSHOT_ENTRY_SIZE) {
-            state.insert(decode_entry(entry));
+            state.insert(decode_entry(entry, &state));
         }
         Ok(state)
     }
 }
 
-fn decode_entry(bytes: &[u8]) -> ProducerEntry {
+/// Continues the batches of the same producer and epoch in `before`.
+fn decode_entry(bytes: &[u8], before: &ProducerState) -> ProducerEntry {
     let field_i64 = |at: usize| {
         i64::from_be_bytes(bytes[at..at + 8].try_into().expect("an entry has 46 bytes"))
     };
@@ -399,6 +424,16 @@ fn decode_entry(bytes: &[u8]) -> ProducerEntry {
     entry.coordinator_epoch = field_i32(34);
     entry.current_txn_first_offset = Some(field_i64(38)).filter(|&offset| offset >= 0);
     if last_offset >= 0 {
+        let same = before
+            .get(entry.producer_id)
+            .filter(|it| it.producer_epoch == entry.producer_epoch);
+        for batch in same
+            .iter()
+            .flat_map(|it| it.batches())
+            .filter(|it| it.last_offset < last_offset)
+        {
+            entry.push(*batch);
+        }
         entry.push(BatchMetadata {
             last_sequence: field_i32(10),
             last_offset,

@@ -93,7 +93,7 @@ async fn restart(
 }
 
 fn snapshot_of(producers: &ProducerState) -> Option<Vec<u8>> {
-    (!producers.is_empty()).then(|| producers.encode_snapshot())
+    (!producers.is_empty()).then(|| producers.encode_snapshot_with_history())
 }
 
 /// Completes the restart at `offset` that a crash interrupted.

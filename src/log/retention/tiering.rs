@@ -86,8 +86,10 @@ impl Log {
         };
         let corrupt =
             |error| LogError::corrupt(&self.inner.path.join(&name), 0, format!("{error}"));
-        ProducerState::decode_snapshot(&bytes).map_err(corrupt)?;
-        Ok(Some(bytes))
+        let mut producers = ProducerState::decode_snapshot(&bytes).map_err(corrupt)?;
+        // A replica that starts here must recognize every batch that can still be retried.
+        producers.extend_history(&self.state().producers);
+        Ok(Some(producers.encode_snapshot_with_history()))
     }
 
     /// Rolls the active segment if it has records and `is_idle` holds for its last append's time.

@@ -323,3 +323,29 @@ fn a_sequence_that_has_wrapped_around_is_no_retry_of_an_earlier_batch() {
         SequenceVerdict::Refused(_)
     ));
 }
+
+#[test]
+fn only_a_snapshot_with_history_recognizes_retries_of_the_last_five_batches() {
+    let batch = |base_sequence| ProducerBatch {
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence,
+        last_offset_delta: 0,
+        is_transactional: false,
+    };
+    let mut state = ProducerState::default();
+    (0..7).for_each(|it| state.apply(&batch(it), it.into(), it.into()));
+    for (bytes, expected) in [
+        (state.encode_snapshot(), 6..7),
+        (state.encode_snapshot_with_history(), 2..7),
+    ] {
+        let read = ProducerState::decode_snapshot(&bytes).unwrap();
+        let known = (0..7).filter(|&it| {
+            matches!(
+                read.check_sequence(&batch(it)),
+                SequenceVerdict::Duplicate(_)
+            )
+        });
+        assert!(known.eq(expected));
+    }
+}
