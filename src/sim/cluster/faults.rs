@@ -8,7 +8,6 @@ use super::checker::DataLoss;
 use super::event::Event;
 use super::nodes::{Cluster, Corruption, Ending};
 use super::plan::LOG_DIRECTORY;
-use super::recovery::RECOVERY_TIME_MAX;
 use crate::batch::HEADER_SIZE;
 use crate::io::sim::DiskFault;
 use crate::sim::segments::Replica;
@@ -263,15 +262,12 @@ impl Cluster {
             self.shared.count(Event::InterruptedConversion);
         }
         self.restart_after(1, Duration::ZERO);
-        // The others must not run for long without node 1, or they would form their own quorum.
-        for id in self.shared.plan.ids().split_off(1) {
-            self.format(id);
-            self.restart_after(id, self.outage());
-        }
-        if !self.run_until(RECOVERY_TIME_MAX, |cluster| cluster.is_serving(1)) {
-            self.shared
-                .fail("the converted node did not start".to_owned());
-        }
+        // Two nodes without metadata that cannot reach node 1 would form their own quorum.
+        self.format(2);
+        self.restart_after(2, self.outage());
+        self.eventually(|cluster| cluster.check_voters(vec![1, 2]));
+        self.format(3);
+        self.restart_after(3, self.outage());
     }
 
     /// Waits until the cluster can afford to lose any one node's data.

@@ -47,8 +47,19 @@ impl Cluster {
         history: &PartitionHistory,
         segment_count_max: usize,
     ) -> Replica {
-        let directory = self.replica_directory(id, history);
         let (sim, machine) = (&self.sim, self.machine(id));
+        // A replica that was reassigned away and back stays in place until the metadata says so.
+        let assigned = self.replica_directory(id, history);
+        let others = self
+            .shared
+            .plan
+            .directories
+            .iter()
+            .map(|root| Path::new(root).join(&history.name));
+        let mut candidates = [assigned.clone()].into_iter().chain(others);
+        let directory = candidates
+            .find(|it| !sim.files(machine, it).is_empty())
+            .unwrap_or(assigned);
         Replica::read(sim, machine, &directory, segment_count_max)
             .with_journal(sim, machine, &directory)
     }
@@ -76,9 +87,14 @@ impl Cluster {
 
     /// Succeeds if exactly the controllers, with their current disks, are voters and caught up.
     pub(super) fn check_quorum(&mut self) -> Verdict {
+        self.check_voters(self.shared.plan.controllers())
+    }
+
+    pub(super) fn check_voters(&mut self, ids: Vec<NodeId>) -> Verdict {
         let voters = self.run_client(REQUEST_TIME_MAX, describe_voters).flatten();
-        let controllers = self.shared.plan.controllers().into_iter();
-        let expected = controllers.map(|id| Some((id, self.directory_id(id, LOG_DIRECTORY)?)));
+        let expected = ids
+            .into_iter()
+            .map(|id| Some((id, self.directory_id(id, LOG_DIRECTORY)?)));
         let expected: Option<Vec<_>> = expected.collect();
         match voters.is_some() && voters == expected {
             true => Ok(()),

@@ -18,6 +18,10 @@ struct Delivery {
     count_max: i16,
     /// Whether a worker has tried to accept or reject the record.
     is_processed: bool,
+    /// Which of the two it has tried. As in Kafka, an acknowledgement below the start offset
+    /// succeeds without effect, so either may have been the one that counted.
+    may_be_accepted: bool,
+    may_be_rejected: bool,
     /// The number of confirmations before the one that finished this record.
     confirmed_at: Option<u64>,
     /// Whether a broker has confirmed its acceptance, and its rejection.
@@ -61,8 +65,11 @@ impl Deliveries {
     }
 
     /// Notes that a worker is about to accept or reject a record.
-    pub(super) fn processed(&mut self, record: (Partition, Offset)) {
-        self.records.entry(record).or_default().is_processed = true;
+    pub(super) fn processed(&mut self, record: (Partition, Offset), is_rejected: bool) {
+        let delivery = self.records.entry(record).or_default();
+        delivery.is_processed = true;
+        delivery.may_be_accepted |= !is_rejected;
+        delivery.may_be_rejected |= is_rejected;
     }
 
     /// Notes that a broker has confirmed the acceptance or rejection of a record.
@@ -87,7 +94,8 @@ impl Deliveries {
     ) -> Verdict {
         let delivery = self.records.entry(record).or_default();
         delivery.has_dead_letter = true;
-        if delivery.is_accepted {
+        let may_be_dead = delivery.may_be_rejected || delivery.count_max >= MAY_REACH_LIMIT;
+        if delivery.is_accepted && !may_be_dead {
             return Err(
                 Invariant::Once.broken(format!("{record:?} is accepted and has a dead letter"))
             );
@@ -107,7 +115,8 @@ impl Deliveries {
     /// and whose dead letter has not been read.
     pub(super) fn without_dead_letter(&self) -> impl Iterator<Item = (Partition, Offset)> {
         let is_dead = |it: &Delivery| {
-            it.is_rejected || (it.count_max == DELIVERY_COUNT_MAX && !it.is_processed)
+            (it.is_rejected && !it.may_be_accepted)
+                || (it.count_max == DELIVERY_COUNT_MAX && !it.is_processed)
         };
         let missing = self
             .records
@@ -151,6 +160,8 @@ mod tests {
         assert_eq!(deliveries.without_dead_letter().count(), 0);
         assert!(deliveries.dead_lettered(RECORD, Some(2)).is_err());
         assert!(deliveries.dead_lettered(accepted, None).is_err());
+        deliveries.processed(accepted, true);
+        assert_eq!(deliveries.dead_lettered(accepted, None), Ok(()));
     }
 
     #[test]
@@ -158,7 +169,7 @@ mod tests {
         let mut deliveries = Deliveries::default();
         deliveries.delivered(RECORD, 1, 0).unwrap();
         assert!(deliveries.is_due(RECORD));
-        deliveries.processed(RECORD);
+        deliveries.processed(RECORD, false);
         assert!(!deliveries.is_due(RECORD));
         let other = (RECORD.0, 8);
         assert!(deliveries.is_due(other));

@@ -401,7 +401,9 @@ impl Worker {
     fn announce(&self, sent: &Acknowledgements) {
         let mut deliveries = self.link.world.deliveries.borrow_mut();
         for (partition, types) in sent {
-            finishing(types).for_each(|offset| deliveries.processed((*partition, offset)));
+            finishing(types).for_each(|offset| {
+                deliveries.processed((*partition, offset), types[&offset] == REJECT)
+            });
         }
     }
 

@@ -69,8 +69,12 @@ async fn read_partition(link: &mut Link, topic: &TopicPlan, index: i32) -> Optio
     let end = list_offset(link, topic, &route, LATEST).await?;
     let mut position = list_offset(link, topic, &route, EARLIEST).await?;
     while position < end {
-        let next = read(link, topic, &route, route.leader, position).await;
-        position = next.filter(|next| *next > position)?;
+        let next = read(link, topic, &route, route.leader, position).await?;
+        if next == position {
+            // The response did not wait for a download.
+            link.back_off().await;
+        }
+        position = next;
     }
     Some(())
 }
