@@ -2,6 +2,7 @@
 
 mod authentication;
 mod setup;
+mod upgrade;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -16,6 +17,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_lite::future::or;
 
 use self::authentication::{HANDSHAKE_VERSION, Session};
+use self::upgrade::Upgrade;
 use super::cluster_view::BrokerAddress;
 use super::error::CallError;
 use super::options::ClientOptions;
@@ -88,6 +90,7 @@ struct State {
     unwritten_count: usize,
     response_count: u64,
     session: Session,
+    upgrade: Upgrade,
     /// Whether a task watches the deadlines.
     is_watched: bool,
     /// The end of the broker's throttle time. No request is written before it.
@@ -196,6 +199,7 @@ impl Connection {
                 unwritten_count: 0,
                 response_count: 0,
                 session: Session::default(),
+                upgrade: Upgrade::default(),
                 is_watched: false,
                 throttled_until: Monotonic::default(),
                 ended: None,
@@ -530,6 +534,7 @@ impl Shared {
         let in_flight = std::mem::take(&mut state.in_flight);
         let outgoing = std::mem::take(&mut state.outgoing);
         state.session = Session::default();
+        state.upgrade = Upgrade::default();
         drop(state);
         drop(outgoing);
         for request in in_flight {
@@ -605,6 +610,11 @@ async fn read_loop(shared: Rc<Shared>, mut reader: Reader) {
             Ok(bytes) => missing = bytes,
             Err(error) => break error,
         }
+        if buffer.is_empty()
+            && let Some(successor) = shared.end_for_upgrade()
+        {
+            return successor.send(reader);
+        }
     };
     shared.wait_for_renewal_step().await;
     shared.end(reason);
@@ -621,6 +631,9 @@ async fn write_loop(shared: Rc<Shared>, mut writer: Writer) {
         let outgoing = shared.take_writable();
         if outgoing.is_empty() {
             if shared.state.borrow().ended.is_some() {
+                if let Some(successor) = shared.state.borrow_mut().upgrade.writer.take() {
+                    successor.send(writer);
+                }
                 return;
             }
             woken.await;

@@ -71,6 +71,10 @@ pub(crate) struct ClusterConfig {
     pub(crate) leader_imbalance_check_interval: Duration,
     /// Whether consumers may be sent to a follower in their rack.
     pub(crate) fetches_by_rack: bool,
+    /// Whether this node opens and accepts replication streams.
+    pub(crate) pushes: bool,
+    /// The most unstored bytes on one stream to this node.
+    pub(crate) push_window_size_max: i32,
 }
 
 impl BrokerConfig {
@@ -172,6 +176,8 @@ impl ClusterConfig {
             high_watermark_checkpoint_interval: time(
                 "replica.high.watermark.checkpoint.interval.ms",
             ),
+            pushes: settings.boolean("replica.push.enable"),
+            push_window_size_max: size("replica.push.window.max.bytes"),
             controlled_shutdown: settings.boolean("controlled.shutdown.enable"),
             auto_leader_rebalance: settings.boolean("auto.leader.rebalance.enable"),
             leader_imbalance_check_interval: Duration::from_secs(imbalance_seconds).min(TIME_MAX),

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use super::session::{FetchSession, PartitionAnswer, next_epoch};
 use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::FetchTopic;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::types::{KafkaErrorCode, Monotonic, TOPIC_NAME_SIZE_MAX};
 
 /// A session that was not used for so long goes for any new one, and one that is not as old never
 /// goes for a larger one (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
 pub const EVICTION_AGE_MIN: Duration = Duration::from_secs(120);
 
-/// Partitions of all sessions of a shard, about 100 bytes each and at most a topic's name. Whoever
+/// Partitions of all sessions of a shard, about 200 bytes each and at most a topic's name. Whoever
 /// would need more gets no session, or loses its own.
 pub const PARTITIONS_MAX: usize = 1 << 18;
 
@@ -32,7 +32,7 @@ const NO_SESSION: i32 = 0;
 const TOPIC_ID_VERSION_MIN: i16 = 13;
 
 /// The sessions of one shard. Which sessions go for a new one is as in Kafka's
-/// `FetchSessionCacheShard.tryEvict`; followers, which come before clients there, have none yet.
+/// `FetchSessionCacheShard.tryEvict`. Followers have a cache of their own.
 #[derive(Debug)]
 pub struct SessionCache {
     slots: usize,
@@ -64,7 +64,7 @@ pub enum FetchContext {
     /// The whole request is answered, and a session made of it if there is room
     /// ([`SessionCache::open`]).
     Full,
-    /// The request names all partitions of its session now.
+    /// The request continues a session.
     Incremental(IncrementalFetch),
 }
 
@@ -82,12 +82,43 @@ impl IncrementalFetch {
         self.id
     }
 
-    /// Which partitions of the answer the client must see; the answers are those of the request's
-    /// partitions, in their order. `INVALID_FETCH_SESSION_EPOCH` when another request of the same
-    /// session has begun meanwhile.
+    pub(crate) fn partition_count(&self) -> usize {
+        self.session.borrow().partition_count()
+    }
+
+    /// Returns the partitions to read: all but those that `watcher` has parked and not `marked`.
+    pub(crate) fn topics(
+        &self,
+        watcher: Option<u64>,
+        marked: impl IntoIterator<Item = u32>,
+    ) -> Vec<FetchTopic> {
+        let mut session = self.session.borrow_mut();
+        session.watch_with(watcher);
+        for slot in marked {
+            session.unpark(slot);
+        }
+        session.topics()
+    }
+
+    /// Appends the partition that is parked in `slot` to `topics`, and returns it.
+    pub(crate) fn unpark<'a>(
+        &self,
+        slot: u32,
+        topics: &'a mut Vec<FetchTopic>,
+    ) -> Option<&'a FetchPartition> {
+        let mut session = self.session.borrow_mut();
+        if session.epoch != self.epoch || !session.unpark(slot) {
+            return None;
+        }
+        session.list_last(topics);
+        topics.last()?.partitions.last()
+    }
+
+    /// Takes a result for each listed partition, and the slot in which to park it. Returns which of
+    /// them the client must see, or an error if another request of the session has begun.
     pub(crate) fn finish_request(
         &self,
-        answers: impl Iterator<Item = PartitionAnswer>,
+        answers: impl Iterator<Item = (PartitionAnswer, Option<u32>)>,
     ) -> Result<Vec<bool>, KafkaErrorCode> {
         let mut session = self.session.borrow_mut();
         match session.epoch == self.epoch {
@@ -149,7 +180,7 @@ impl SessionCache {
     }
 
     /// Begins a request of `api_version`: one that opens a session or has none is left as it is,
-    /// and a session that it names is closed; one within a session gets all its partitions.
+    /// and a session that it names is closed; one within a session updates it.
     ///
     /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, or
     /// `FETCH_SESSION_TOPIC_ID_ERROR` when the session's topics go by id and the request's by name,
@@ -158,7 +189,7 @@ impl SessionCache {
         &mut self,
         now: Monotonic,
         api_version: i16,
-        request: &mut FetchRequest,
+        request: &FetchRequest,
     ) -> Result<FetchContext, KafkaErrorCode> {
         let id = request.session_id;
         match request.session_epoch {
@@ -194,7 +225,7 @@ impl SessionCache {
             return Err(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
         updated.epoch = next_epoch(updated.epoch);
-        request.topics = updated.topics();
+
         let epoch = updated.epoch;
         drop(updated);
         self.touch(id, now, size);

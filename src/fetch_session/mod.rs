@@ -2,9 +2,9 @@
 //! changes; the broker answers only for those that have something to say.
 //!
 //! A [`SessionCache`] is one shard's: it decides who gets a session and who loses one.
-//! [`SessionCache::begin_request`] turns an incremental request into one that names every partition
-//! of its session, so that whoever reads needs to know of no session;
-//! [`IncrementalFetch::finish_request`] says which partitions of the answer the client must see.
+//! [`IncrementalFetch::topics`] lists the partitions to read, and
+//! [`IncrementalFetch::finish_request`] says which of them the client must see. A partition that is
+//! watched and has no news is *parked*, and costs a request nothing.
 //!
 //! # Non-obvious
 //! - A session's epoch moves on when a request begins, so that a repeated request is seen to be

@@ -5,6 +5,16 @@ use super::session::PartitionAnswer;
 use crate::protocol::messages::FetchRequest;
 use crate::types::{ErrorCode, Monotonic};
 
+impl FetchContext {
+    /// Makes an incremental request name every partition of its session.
+    pub(crate) fn with_all_partitions(self, request: &mut FetchRequest) -> FetchContext {
+        if let FetchContext::Incremental(fetch) = &self {
+            request.topics = fetch.topics(None, []);
+        }
+        self
+    }
+}
+
 impl SessionCache {
     /// Begins a Fetch request. An incremental request gets all partitions of its session. Fails if
     /// the session is unknown, or if the request does not match its epoch or its use of topic IDs.
@@ -14,7 +24,9 @@ impl SessionCache {
         api_version: i16,
         request: &mut FetchRequest,
     ) -> Result<FetchContext, ErrorCode> {
-        Ok(self.begin_request(now, api_version, request)?)
+        Ok(self
+            .begin_request(now, api_version, request)?
+            .with_all_partitions(request))
     }
 }
 
@@ -25,6 +37,6 @@ impl IncrementalFetch {
         &self,
         answers: impl Iterator<Item = PartitionAnswer>,
     ) -> Result<Vec<bool>, ErrorCode> {
-        Ok(self.finish_request(answers)?)
+        Ok(self.finish_request(answers.map(|it| (it, None)))?)
     }
 }

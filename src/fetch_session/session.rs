@@ -1,6 +1,6 @@
 //! One session: its partitions, and what the client was told of each.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::protocol::messages::TopicName;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
@@ -8,20 +8,21 @@ use crate::protocol::{StrBytes, from_uuid, to_uuid};
 use crate::types::{Offset, TopicId};
 
 /// A topic as the session's requests name it: by id from Fetch v13 on, by name before.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum SessionTopic {
     Id(TopicId),
     Name(StrBytes),
 }
 
 /// A partition within one request or session.
-type PartitionKey<'a> = (TopicId, &'a str, i32);
+type PartitionKey = (SessionTopic, i32);
 
 /// One partition of a session.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct CachedPartition {
-    topic: SessionTopic,
-    partition: i32,
+    /// Lower ranks are read first.
+    rank: u64,
+    is_listed: bool,
     partition_max_bytes: i32,
     fetch_offset: Offset,
     current_leader_epoch: i32,
@@ -53,8 +54,13 @@ pub struct FetchSession {
     pub(super) epoch: i32,
     /// Whether its requests name topics by id.
     pub(super) uses_topic_ids: bool,
-    /// In the order in which they are read.
-    partitions: Vec<CachedPartition>,
+    partitions: BTreeMap<PartitionKey, CachedPartition>,
+    next_rank: u64,
+    /// The partitions that are not parked. During a request, they are in its order.
+    listed: Vec<PartitionKey>,
+    /// The others, by their slots in `watcher`. An entry may outlive its partition's parking.
+    parked: BTreeMap<u32, PartitionKey>,
+    watcher: Option<u64>,
 }
 
 impl FetchSession {
@@ -63,26 +69,25 @@ impl FetchSession {
     pub(super) fn new(
         topics: &[FetchTopic],
         uses_topic_ids: bool,
-        answers: impl Iterator<Item = PartitionAnswer>,
+        mut answers: impl Iterator<Item = PartitionAnswer>,
     ) -> FetchSession {
         let mut session = FetchSession {
             epoch: next_epoch(0),
             uses_topic_ids,
-            partitions: Vec::new(),
+            partitions: BTreeMap::new(),
+            next_rank: 0,
+            listed: Vec::new(),
+            parked: BTreeMap::new(),
+            watcher: None,
         };
-        session.update(topics, &[]);
-        let mut told: BTreeMap<PartitionKey<'_>, PartitionAnswer> = BTreeMap::new();
-        let asked = topics.iter().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(move |one| asked_key(topic, one))
-        });
-        told.extend(asked.zip(answers));
-        for partition in &mut session.partitions {
-            if let Some(answer) = told.get(&cached_key(&partition.topic, partition.partition)) {
-                partition.high_watermark = answer.high_watermark;
-                partition.log_start_offset = answer.log_start_offset;
+        for topic in topics {
+            let name = SessionTopic::new(from_uuid(topic.topic_id), &topic.topic);
+            for partition in &topic.partitions {
+                let cached = session.set(&name, partition);
+                if let Some(answer) = answers.next() {
+                    cached.high_watermark = answer.high_watermark;
+                    cached.log_start_offset = answer.log_start_offset;
+                }
             }
         }
         session
@@ -94,124 +99,144 @@ impl FetchSession {
 
     /// Takes in what a request adds, changes and forgets.
     pub(super) fn update(&mut self, topics: &[FetchTopic], forgotten: &[ForgottenTopic]) {
-        if !topics.is_empty() {
-            self.add_and_change(topics);
+        for topic in topics {
+            let name = SessionTopic::new(from_uuid(topic.topic_id), &topic.topic);
+            for partition in &topic.partitions {
+                self.set(&name, partition);
+            }
+        }
+        for topic in forgotten {
+            let name = SessionTopic::new(from_uuid(topic.topic_id), &topic.topic);
+            for &partition in &topic.partitions {
+                self.partitions.remove(&(name.clone(), partition));
+            }
         }
         if !forgotten.is_empty() {
-            let gone: BTreeSet<PartitionKey<'_>> = forgotten
-                .iter()
-                .flat_map(|topic| {
-                    let key = |&index| (from_uuid(topic.topic_id), topic.topic.as_str(), index);
-                    topic.partitions.iter().map(key)
-                })
-                .collect();
-            self.partitions
-                .retain(|one| !gone.contains(&cached_key(&one.topic, one.partition)));
+            self.listed.retain(|key| self.partitions.contains_key(key));
+        }
+        if self.parked.len() > 2 * self.partitions.len() {
+            self.parked
+                .retain(|_, key| self.partitions.contains_key(key));
         }
     }
 
-    fn add_and_change(&mut self, topics: &[FetchTopic]) {
-        let mut order = Vec::new();
-        let mut asked: BTreeMap<PartitionKey<'_>, (&FetchPartition, bool)> = BTreeMap::new();
-        for topic in topics {
-            for partition in &topic.partitions {
-                let key = asked_key(topic, partition);
-                if asked.insert(key, (partition, false)).is_none() {
-                    order.push((topic, key));
-                }
-            }
-        }
-        for cached in &mut self.partitions {
-            let key = cached_key(&cached.topic, cached.partition);
-            if let Some((partition, is_found)) = asked.get_mut(&key) {
-                *is_found = true;
-                cached.partition_max_bytes = partition.partition_max_bytes;
-                cached.fetch_offset = partition.fetch_offset;
-                cached.current_leader_epoch = partition.current_leader_epoch;
-                cached.last_fetched_epoch = partition.last_fetched_epoch;
-                cached.follower_start_offset = partition.log_start_offset;
-            }
-        }
-        let is_new = order.into_iter().filter_map(|(topic, key)| {
-            let (partition, is_found) = asked[&key];
-            (!is_found).then_some((topic, partition))
-        });
-        let new: Vec<(&FetchTopic, &FetchPartition)> = is_new.collect();
-        // Of this request's names one copy each: its own bytes would pin the whole frame.
-        let mut last: Option<(&FetchTopic, SessionTopic)> = None;
-        for (topic, partition) in new {
-            let named = match &last {
-                Some((of, named)) if std::ptr::eq(*of, topic) => named.clone(),
-                _ => session_topic(topic),
-            };
-            last = Some((topic, named.clone()));
-            self.partitions.push(CachedPartition {
-                topic: named,
-                partition: partition.partition,
-                partition_max_bytes: partition.partition_max_bytes,
-                fetch_offset: partition.fetch_offset,
-                current_leader_epoch: partition.current_leader_epoch,
-                last_fetched_epoch: partition.last_fetched_epoch,
-                follower_start_offset: partition.log_start_offset,
+    /// Adds or changes a partition, and lists it.
+    fn set(&mut self, topic: &SessionTopic, asked: &FetchPartition) -> &mut CachedPartition {
+        let key = (topic.clone(), asked.partition);
+        self.next_rank += 1;
+        let cached = self
+            .partitions
+            .entry(key.clone())
+            .or_insert(CachedPartition {
+                rank: self.next_rank,
                 high_watermark: -1,
                 log_start_offset: -1,
+                ..CachedPartition::default()
             });
+        cached.partition_max_bytes = asked.partition_max_bytes;
+        cached.fetch_offset = asked.fetch_offset;
+        cached.current_leader_epoch = asked.current_leader_epoch;
+        cached.last_fetched_epoch = asked.last_fetched_epoch;
+        cached.follower_start_offset = asked.log_start_offset;
+        if !std::mem::replace(&mut cached.is_listed, true) {
+            self.listed.push(key);
+        }
+        cached
+    }
+
+    /// Lists all partitions, unless `watcher` is the one that has parked them.
+    pub(super) fn watch_with(&mut self, watcher: Option<u64>) {
+        if std::mem::replace(&mut self.watcher, watcher) != watcher {
+            self.parked.clear();
+            self.listed = self.partitions.keys().cloned().collect();
+            self.partitions
+                .values_mut()
+                .for_each(|it| it.is_listed = true);
         }
     }
 
-    /// Every partition, as a full request would name it.
-    pub(super) fn topics(&self) -> Vec<FetchTopic> {
-        let mut topics: Vec<FetchTopic> = Vec::new();
-        let mut last: Option<&SessionTopic> = None;
-        for cached in &self.partitions {
-            if last != Some(&cached.topic) {
-                last = Some(&cached.topic);
-                topics.push(match &cached.topic {
-                    SessionTopic::Id(id) => FetchTopic::default().with_topic_id(to_uuid(*id)),
-                    SessionTopic::Name(name) => {
-                        FetchTopic::default().with_topic(TopicName(name.clone()))
-                    }
-                });
-            }
-            let topic = topics.last_mut().expect("one was pushed");
-            topic.partitions.push(
-                FetchPartition::default()
-                    .with_partition(cached.partition)
-                    .with_partition_max_bytes(cached.partition_max_bytes)
-                    .with_fetch_offset(cached.fetch_offset)
-                    .with_current_leader_epoch(cached.current_leader_epoch)
-                    .with_log_start_offset(cached.follower_start_offset)
-                    .with_last_fetched_epoch(cached.last_fetched_epoch),
-            );
-        }
+    /// Lists the partition that is parked in `slot`, and returns whether there is one.
+    pub(super) fn unpark(&mut self, slot: u32) -> bool {
+        let Some(key) = self.parked.remove(&slot) else {
+            return false;
+        };
+        let cached = self.partitions.get_mut(&key);
+        let was_parked = cached.is_some_and(|it| !std::mem::replace(&mut it.is_listed, true));
+        self.listed.extend(was_parked.then_some(key));
+        was_parked
+    }
+
+    /// Returns the listed partitions by rank, as a full request would name them.
+    pub(super) fn topics(&mut self) -> Vec<FetchTopic> {
+        self.listed
+            .sort_by_cached_key(|key| self.partitions[key].rank);
+        let mut topics = Vec::new();
+        (0..self.listed.len()).for_each(|index| self.list(index, &mut topics));
         topics
     }
 
-    /// Which partitions the client must see, by the answers in the order of
-    /// [`FetchSession::topics`]: those with records, an error, or another high watermark or log
-    /// start than it knows. As Kafka's `CachedPartition.maybeUpdateResponseData`.
-    pub(super) fn answer(&mut self, answers: impl Iterator<Item = PartitionAnswer>) -> Vec<bool> {
-        let mut selected = Vec::with_capacity(self.partitions.len());
-        let mut rested = Vec::with_capacity(self.partitions.len());
-        let mut served = Vec::new();
-        let partitions = std::mem::take(&mut self.partitions);
-        for (mut partition, answer) in partitions.into_iter().zip(answers) {
-            let is_news = partition.high_watermark != answer.high_watermark
-                || partition.log_start_offset != answer.log_start_offset;
-            selected.push(is_news || answer.has_records || answer.is_error || answer.is_diverging);
-            partition.log_start_offset = answer.log_start_offset;
-            partition.high_watermark = match answer.is_error {
-                // When the error goes away, the client is to hear of that.
-                true => -1,
-                false => answer.high_watermark,
-            };
-            match answer.has_records {
-                true => served.push(partition),
-                false => rested.push(partition),
-            }
+    pub(super) fn list_last(&self, topics: &mut Vec<FetchTopic>) {
+        self.list(self.listed.len() - 1, topics);
+    }
+
+    /// Appends a listed partition to `topics`, which has those before it.
+    fn list(&self, index: usize, topics: &mut Vec<FetchTopic>) {
+        let key = &self.listed[index];
+        if index == 0 || self.listed[index - 1].0 != key.0 {
+            topics.push(match &key.0 {
+                SessionTopic::Id(id) => FetchTopic::default().with_topic_id(to_uuid(*id)),
+                SessionTopic::Name(name) => {
+                    FetchTopic::default().with_topic(TopicName(name.clone()))
+                }
+            });
         }
-        rested.append(&mut served);
-        self.partitions = rested;
+        let (cached, topic) = (
+            &self.partitions[key],
+            topics.last_mut().expect("one was pushed"),
+        );
+        topic.partitions.push(
+            FetchPartition::default()
+                .with_partition(key.1)
+                .with_partition_max_bytes(cached.partition_max_bytes)
+                .with_fetch_offset(cached.fetch_offset)
+                .with_current_leader_epoch(cached.current_leader_epoch)
+                .with_log_start_offset(cached.follower_start_offset)
+                .with_last_fetched_epoch(cached.last_fetched_epoch),
+        );
+    }
+
+    /// Returns which of the listed partitions the client must see: those with records, an error, or
+    /// offsets that it does not know. As Kafka's `CachedPartition.maybeUpdateResponseData`.
+    pub(super) fn answer(
+        &mut self,
+        mut answers: impl Iterator<Item = (PartitionAnswer, Option<u32>)>,
+    ) -> Vec<bool> {
+        let mut selected = Vec::with_capacity(self.listed.len());
+        self.listed.retain(|key| {
+            let Some((answer, slot)) = answers.next() else {
+                return true;
+            };
+            let cached = self.partitions.get_mut(key).expect("it is listed");
+            let is_news = cached.high_watermark != answer.high_watermark
+                || cached.log_start_offset != answer.log_start_offset;
+            selected.push(is_news || answer.has_records || answer.is_error || answer.is_diverging);
+            cached.log_start_offset = answer.log_start_offset;
+            // When an error goes away, the client must hear of that.
+            cached.high_watermark = if answer.is_error {
+                -1
+            } else {
+                answer.high_watermark
+            };
+            if answer.has_records {
+                self.next_rank += 1;
+                cached.rank = self.next_rank;
+            }
+            if let Some(slot) = slot {
+                self.parked.insert(slot, key.clone());
+                cached.is_listed = false;
+            }
+            cached.is_listed
+        });
         selected
     }
 }
@@ -221,21 +246,12 @@ pub(super) fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
-fn session_topic(topic: &FetchTopic) -> SessionTopic {
-    match from_uuid(topic.topic_id) {
-        TopicId::ZERO => SessionTopic::Name(StrBytes::from_string(topic.topic.to_string())),
-        id => SessionTopic::Id(id),
-    }
-}
-
-fn asked_key<'a>(topic: &'a FetchTopic, partition: &FetchPartition) -> PartitionKey<'a> {
-    let name = topic.topic.as_str();
-    (from_uuid(topic.topic_id), name, partition.partition)
-}
-
-fn cached_key(topic: &SessionTopic, partition: i32) -> PartitionKey<'_> {
-    match topic {
-        SessionTopic::Id(id) => (*id, "", partition),
-        SessionTopic::Name(name) => (TopicId::ZERO, name.as_str(), partition),
+impl SessionTopic {
+    /// Copies the name, because the request's own bytes would pin its whole frame.
+    fn new(id: TopicId, name: &str) -> SessionTopic {
+        match id {
+            TopicId::ZERO => SessionTopic::Name(StrBytes::from_string(name.to_owned())),
+            id => SessionTopic::Id(id),
+        }
     }
 }

@@ -56,7 +56,7 @@ fn quiet(high_watermarks: &[i64]) -> impl Iterator<Item = PartitionAnswer> {
 fn open(cache: &mut SessionCache, now: Monotonic, version: i16, partitions: &[(i32, i64)]) -> i32 {
     let topics = vec![named(version, 1, partitions)];
     let mut full = request(0, 0, topics);
-    let context = cache.begin_request(now, version, &mut full).unwrap();
+    let context = cache.begin_all(now, version, &mut full).unwrap();
     assert!(matches!(context, FetchContext::Full));
     let high_watermarks = vec![0; partitions.len()];
     let random = now.0 / 1_000_000_000 * 10 + partitions.len() as u64;
@@ -69,7 +69,7 @@ fn incremental(
     version: i16,
     request: &mut FetchRequest,
 ) -> IncrementalFetch {
-    match cache.begin_request(at(1), version, request) {
+    match cache.begin_all(at(1), version, request) {
         Ok(FetchContext::Incremental(fetch)) => fetch,
         other => panic!("no incremental fetch: {other:?}"),
     }
@@ -93,7 +93,7 @@ fn a_request_within_a_session_names_all_its_partitions() {
         assert_eq!(partitions(&next), [(0, 5), (1, 6), (2, 7)]);
         assert_eq!(next.topics.len(), 1);
         assert_eq!(fetch.session_id(), id);
-        assert_eq!(fetch.finish_request(quiet(&[0, 0, 0])), Ok(vec![false; 3]));
+        assert_eq!(fetch.finish_all(quiet(&[0, 0, 0])), Ok(vec![false; 3]));
 
         // Moves one, adds one, forgets one.
         let mut next = request(id, 2, vec![named(version, 1, &[(1, 60), (9, 0)])]);
@@ -138,7 +138,7 @@ fn only_what_the_client_does_not_know_is_answered() {
         },
         told(0),
     ];
-    let selected = fetch.finish_request(answers.into_iter()).unwrap();
+    let selected = fetch.finish_all(answers.into_iter()).unwrap();
     assert_eq!(selected, [true, true, true, true, false]);
     // The one with records comes last now; an error that went away is told.
     let mut next = request(id, 2, Vec::new());
@@ -155,7 +155,7 @@ fn only_what_the_client_does_not_know_is_answered() {
         told(0),
         told(0),
     ];
-    let selected = fetch.finish_request(answers.into_iter()).unwrap();
+    let selected = fetch.finish_all(answers.into_iter()).unwrap();
     assert_eq!(selected, [false, false, true, false, false]);
     // A log that parts from ours is told each time.
     for epoch in [3, 4] {
@@ -164,7 +164,7 @@ fn only_what_the_client_does_not_know_is_answered() {
         let mut answers = vec![told(0); 5];
         (answers[0].high_watermark, answers[1].log_start_offset) = (5, 1);
         answers[0].is_diverging = true;
-        let selected = fetch.finish_request(answers.into_iter()).unwrap();
+        let selected = fetch.finish_all(answers.into_iter()).unwrap();
         assert_eq!(selected, [true, false, false, false, false]);
     }
 }
@@ -176,7 +176,7 @@ fn epochs_ids_and_ways_of_naming_must_be_right() {
     let by_name = open(&mut cache, at(0), BY_NAME, &[(0, 0)]);
     assert_ne!(id, by_name);
     let begin = |cache: &mut SessionCache, version, id, epoch| {
-        let context = cache.begin_request(at(1), version, &mut request(id, epoch, Vec::new()));
+        let context = cache.begin_all(at(1), version, &mut request(id, epoch, Vec::new()));
         context.map(drop)
     };
     for (id, epoch, version, expected) in [
@@ -226,8 +226,8 @@ fn the_slower_of_two_requests_of_one_epoch_hears_that_it_was_overtaken() {
     let id = open(&mut cache, at(0), BY_ID, &[(0, 0)]);
     let slow = incremental(&mut cache, BY_ID, &mut request(id, 1, Vec::new()));
     let fast = incremental(&mut cache, BY_ID, &mut request(id, 2, Vec::new()));
-    assert_eq!(fast.finish_request(quiet(&[3])), Ok(vec![true]));
-    let overtaken = slow.finish_request(quiet(&[3]));
+    assert_eq!(fast.finish_all(quiet(&[3])), Ok(vec![true]));
+    let overtaken = slow.finish_all(quiet(&[3]));
     assert_eq!(overtaken, Err(KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH));
 }
 
@@ -237,9 +237,9 @@ fn a_session_ends_when_it_is_closed_replaced_or_empty() {
     let ids: Vec<i32> = (0..3)
         .map(|_| open(&mut cache, at(0), BY_NAME, &[(0, 0)]))
         .collect();
-    let closed = cache.begin_request(at(1), BY_NAME, &mut request(ids[0], -1, Vec::new()));
+    let closed = cache.begin_all(at(1), BY_NAME, &mut request(ids[0], -1, Vec::new()));
     assert!(matches!(closed, Ok(FetchContext::Sessionless)));
-    let replaced = cache.begin_request(at(1), BY_NAME, &mut request(ids[1], 0, Vec::new()));
+    let replaced = cache.begin_all(at(1), BY_NAME, &mut request(ids[1], 0, Vec::new()));
     assert!(matches!(replaced, Ok(FetchContext::Full)));
     let mut last = request(ids[2], 1, Vec::new());
     last.forgotten_topics_data = vec![
@@ -247,7 +247,7 @@ fn a_session_ends_when_it_is_closed_replaced_or_empty() {
             .with_topic(TopicName(StrBytes::from_static_str("t1")))
             .with_partitions(vec![0]),
     ];
-    let emptied = cache.begin_request(at(1), BY_NAME, &mut last);
+    let emptied = cache.begin_all(at(1), BY_NAME, &mut last);
     assert!(matches!(emptied, Ok(FetchContext::Sessionless)));
     assert_eq!((cache.session_count(), cache.partition_count()), (0, 0));
 }
@@ -261,7 +261,7 @@ fn a_partition_that_is_named_twice_is_asked_for_as_it_was_last() {
     let mut next = request(id, 1, Vec::new());
     let fetch = incremental(&mut cache, BY_ID, &mut next);
     assert_eq!(partitions(&next), [(0, 3), (1, 2)]);
-    assert_eq!(fetch.finish_request(quiet(&[9, 8])), Ok(vec![false, false]));
+    assert_eq!(fetch.finish_all(quiet(&[9, 8])), Ok(vec![false, false]));
 }
 
 #[test]
@@ -275,7 +275,7 @@ fn a_full_cache_lets_the_stale_and_the_smaller_old_ones_go() {
     assert_eq!(open(&mut cache, at(1), BY_ID, &[(0, 0), (1, 0), (2, 0)]), 0);
     // Both are old and in use: the smaller one goes for a larger one only.
     for id in [first, second] {
-        let used = cache.begin_request(at(old), BY_ID, &mut request(id, 1, Vec::new()));
+        let used = cache.begin_all(at(old), BY_ID, &mut request(id, 1, Vec::new()));
         assert!(matches!(used, Ok(FetchContext::Incremental(_))));
     }
     assert_eq!(open(&mut cache, at(old), BY_ID, &[(0, 0)]), 0);
@@ -285,7 +285,7 @@ fn a_full_cache_lets_the_stale_and_the_smaller_old_ones_go() {
     assert!(cache.lacks(&request(first, 2, Vec::new())));
     // Unused for long: the one unused longest goes, also for a smaller one.
     let later = at(2 * old + 1);
-    let used = cache.begin_request(later, BY_ID, &mut request(second, 2, Vec::new()));
+    let used = cache.begin_all(later, BY_ID, &mut request(second, 2, Vec::new()));
     assert!(used.is_ok());
     assert!(open(&mut cache, later, BY_ID, &[(0, 0)]) > 0);
     assert!(cache.lacks(&request(third, 1, Vec::new())));
@@ -309,7 +309,7 @@ fn partitions_of_all_sessions_are_limited() {
     let mut more = request(id, 1, vec![named(BY_ID, 2, &[(0, 0), (1, 0)])]);
     incremental(&mut cache, BY_ID, &mut more);
     let mut too_many = request(id, 2, vec![named(BY_ID, 3, &[(0, 0)])]);
-    let refused = cache.begin_request(at(1), BY_ID, &mut too_many).map(drop);
+    let refused = cache.begin_all(at(1), BY_ID, &mut too_many).map(drop);
     assert_eq!(refused, Err(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND));
     assert_eq!((cache.session_count(), cache.partition_count()), (0, 0));
 }
@@ -326,7 +326,7 @@ fn names_that_no_topic_can_have_are_not_kept() {
     let id = open(of_size(249));
     assert_ne!(id, 0);
     let mut longer = request(id, 1, vec![of_size(32_767)]);
-    let refused = cache.begin_request(at(1), BY_NAME, &mut longer).map(drop);
+    let refused = cache.begin_all(at(1), BY_NAME, &mut longer).map(drop);
     assert_eq!(refused, Err(KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND));
     assert_eq!((cache.session_count(), cache.partition_count()), (0, 0));
 }
@@ -346,12 +346,34 @@ fn a_session_moves_to_the_shard_that_uses_it() {
     there.take_in(at(1), id, moved.clone());
     assert!(there.lacks(&wanted));
     there
-        .begin_request(at(1), BY_ID, &mut request(foreign, -1, Vec::new()))
+        .begin_all(at(1), BY_ID, &mut request(foreign, -1, Vec::new()))
         .unwrap();
     there.take_in(at(1), id, moved);
     let fetch = incremental(&mut there, BY_ID, &mut wanted.clone());
-    assert_eq!(fetch.finish_request(quiet(&[0])), Ok(vec![false]));
-    let overtaken = under_way.finish_request(quiet(&[0]));
+    assert_eq!(fetch.finish_all(quiet(&[0])), Ok(vec![false]));
+    let overtaken = under_way.finish_all(quiet(&[0]));
     assert_eq!(overtaken, Err(KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH));
     assert!(here.give_away(id).is_none());
+}
+
+impl SessionCache {
+    fn begin_all(
+        &mut self,
+        now: Monotonic,
+        version: i16,
+        request: &mut FetchRequest,
+    ) -> Result<FetchContext, KafkaErrorCode> {
+        Ok(self
+            .begin_request(now, version, request)?
+            .with_all_partitions(request))
+    }
+}
+
+impl IncrementalFetch {
+    fn finish_all(
+        &self,
+        answers: impl Iterator<Item = PartitionAnswer>,
+    ) -> Result<Vec<bool>, KafkaErrorCode> {
+        self.finish_request(answers.map(|it| (it, None)))
+    }
 }

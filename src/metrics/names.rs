@@ -96,6 +96,12 @@ metrics! {
         CleanerWrittenBytes, "cleaner_written_bytes", Bytes, "Bytes written by the log cleaner.";
         CleanerRemovedRecords, "cleaner_removed_records", Count, "Records removed by compaction.";
         ReplicatedBytes, "replicated_bytes", Bytes, "Batch bytes copied from leaders.";
+        PushedBytes, "pushed_bytes", Bytes, "Batch bytes pushed to followers.";
+        PushFallbacks, "push_fallbacks", Count, "Times that a pushed follower returned to Fetch.";
+        FetchPartitionReads, "fetch_partition_reads", Count,
+            "Partitions that Fetch requests have looked at, with or without records.";
+        FetchWatchOverflows, "fetch_watch_overflows", Count,
+            "Fetch requests whose watches were dropped because the shard had too many.";
         IsrShrinks, "isr_shrinks", Count, "Changes that removed replicas from an ISR led here.";
         IsrExpansions, "isr_expansions", Count, "Changes that added replicas to an ISR led here.";
         ShardCpuTime, "shard_cpu", Nanoseconds, "User and system CPU time of the shard's thread.";
@@ -174,6 +180,8 @@ metrics! {
         ParkedProduces, "parked_produces", Count,
             "Produce requests waiting for the high watermark.";
         ParkedFetches, "parked_fetches", Count, "Fetch requests waiting for records.";
+        PushedReplicas, "pushed_replicas", Count, "Followers here that their leaders push to.";
+        FetchedReplicas, "fetched_replicas", Count, "Followers here that fetch from their leaders.";
         FetchSessions, "fetch_sessions", Count, "Cached incremental fetch sessions.";
         FetchSessionPartitions, "fetch_session_partitions", Count,
             "Partitions in cached fetch sessions.";

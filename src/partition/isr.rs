@@ -256,7 +256,7 @@ impl InSyncReplicas {
             follower.is_joining &= follower.last_fetch.is_some_and(is_recent);
         }
         let lags = |it: &FollowerProgress| {
-            it.is_in_sync && it.end != Some(leader_end) && now.since(it.caught_up_at) > lag_max
+            it.is_in_sync && it.end < Some(leader_end) && now.since(it.caught_up_at) > lag_max
         };
         if self.proposal.is_none() && self.followers.iter().any(lags) {
             self.propose(Vec::new(), |it| it.is_in_sync && !lags(it));

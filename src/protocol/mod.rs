@@ -40,6 +40,7 @@ mod lossy_text;
 mod produce_request;
 mod released;
 mod remote_log;
+pub(crate) mod replication_stream;
 mod share_fetch_response;
 #[cfg(test)]
 mod tests;

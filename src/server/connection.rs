@@ -34,6 +34,7 @@ use super::dispatch::{self, Arrival, CloseReason, Dispatched, ReplyFuture, Share
 use super::follower_memory::FOLLOWER_HEAD_SIZE;
 use super::frame_buffer::FrameBuffer;
 use super::node::Node;
+use super::replication_stream;
 use super::request_memory::{Part, RequestMemory, RequestPermit};
 use super::session::{GREETING_SIZE_MAX, Phase, Session};
 use crate::io::{Accepted, Closer, Notify, Reader, SentBytes, Stream, Writer};
@@ -317,7 +318,7 @@ pub(super) async fn serve_session(
     node: Rc<Node>,
     counts: &ConnectionCounts,
     session: Session,
-    (reader, writer, closer): (Reader, Writer, Closer),
+    (mut reader, writer, closer): (Reader, Writer, Closer),
     frames: FrameBuffer,
 ) -> Option<(ShardId, Accepted)> {
     let (peer, now) = (session.peer, node.reactor.now());
@@ -329,11 +330,11 @@ pub(super) async fn serve_session(
     let sending = node
         .reactor
         .spawn(send_replies(Rc::clone(&node), Rc::clone(&state), writer));
-    let end = read_requests(&node, counts, &state, reader, frames).await;
+    let end = read_requests(&node, counts, &state, &mut reader, frames).await;
     state.reader_done.set(true);
     state.changed.notify_all();
     let has_ended = match &end {
-        Ok(_) => !state.stop_reading.get(),
+        Ok(_) => !state.stop_reading.get() && state.session.stream.get().is_none(),
         Err(reason) => matches!(reason, CloseReason::Io(_)),
     };
     if has_ended {
@@ -349,14 +350,26 @@ pub(super) async fn serve_session(
                 .count_one(ShardCounter::RequestsMalformed);
         }
     }
-    sending.await;
+    let writer = sending.await;
+    node.shard
+        .take_subscription(state.session.subscription_id.take());
     // A shutdown must not count as a failed delivery. The next leader starts without locks.
     if !node.connections.is_stopping() {
         node.shard
             .close_share_sessions(&state.session.share_connection);
     }
-    metrics.adjust_gauge(ShardGauge::Connections, -1);
     drop(registration);
+    if let Some((granted, writer)) = state.session.stream.get().zip(writer) {
+        let halves = (reader, writer, state.closer.clone());
+        Box::pin(replication_stream::serve(
+            &node,
+            &state.session,
+            granted,
+            halves,
+        ))
+        .await;
+    }
+    metrics.adjust_gauge(ShardGauge::Connections, -1);
     end.ok().flatten()
 }
 
@@ -394,18 +407,18 @@ async fn read_requests(
     node: &Rc<Node>,
     counts: &ConnectionCounts,
     state: &ConnectionState,
-    mut reader: Reader,
+    reader: &mut Reader,
     mut frames: FrameBuffer,
 ) -> Result<Option<(ShardId, Accepted)>, CloseReason> {
     loop {
         state.fewer_unanswered_than(REQUESTS_IN_FLIGHT_MAX).await;
         if frames.is_empty()
-            && let Some(moved) = leave(node, counts, state, &mut reader).await
+            && let Some(moved) = leave(node, counts, state, reader).await
         {
             return Ok(Some(moved));
         }
         // Who stops answers what it has read; half a request was not read.
-        let next = future::or(read_request(node, state, &mut frames, &mut reader), async {
+        let next = future::or(read_request(node, state, &mut frames, reader), async {
             state.told_to_stop_reading().await;
             Ok(None)
         });
@@ -420,7 +433,7 @@ async fn read_requests(
         let unanswered = state.unanswered.get();
         state.affinity.request_read(frame.len(), unanswered);
         let charge = RequestCharge::new(&state.memory, memory);
-        let gone = frames.ended(&mut reader);
+        let gone = frames.ended(reader);
         let client = (&state.session, &state.client);
         let dispatching = dispatch::dispatch(node, client, &charge, frame, arrival, gone);
         let Dispatched {
@@ -440,13 +453,16 @@ async fn read_requests(
             charge,
         });
         state.changed.notify_all();
+        if state.session.stream.get().is_some() {
+            return Ok(None);
+        }
         if ordering == OrderingClass::OnReply {
             let answered = async {
                 state.fewer_unanswered_than(1).await;
                 Ok(())
             };
             // Only the reader can notice a disconnect.
-            let gone = async { Err(CloseReason::Io(frames.ended(&mut reader).await)) };
+            let gone = async { Err(CloseReason::Io(frames.ended(reader).await)) };
             match on_disconnect {
                 OnDisconnect::Cancel => future::or(answered, gone).await?,
                 OnDisconnect::Finish => answered.await?,
@@ -595,13 +611,19 @@ async fn next_queued(state: &ConnectionState) -> Option<Queued> {
     }
 }
 
-async fn send_replies(node: Rc<Node>, state: Rc<ConnectionState>, mut writer: Writer) {
+/// Returns the writer if the connection continues as a replication stream.
+async fn send_replies(
+    node: Rc<Node>,
+    state: Rc<ConnectionState>,
+    mut writer: Writer,
+) -> Option<Writer> {
     let mut carried: Option<Queued> = None;
     loop {
         let first = match carried.take() {
             Some(queued) => queued,
             None => match next_queued(&state).await {
                 Some(queued) => queued,
+                None if state.session.stream.get().is_some() => return Some(writer),
                 None => break,
             },
         };
@@ -619,6 +641,7 @@ async fn send_replies(node: Rc<Node>, state: Rc<ConnectionState>, mut writer: Wr
     state.queue.borrow_mut().clear();
     state.stop_reading();
     state.closer.close();
+    None
 }
 
 /// Awaits one answer, adds those behind it that are ready already, and sends them together.

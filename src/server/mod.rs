@@ -32,6 +32,7 @@ mod pages;
 mod profiling;
 mod quotas;
 mod released;
+mod replication_stream;
 mod request_memory;
 mod security;
 mod session;

@@ -8,7 +8,7 @@ use super::quotas::Throttle;
 use crate::protocol::Api;
 use crate::security::listener::{ANONYMOUS, ListenerSecurity};
 use crate::security::sasl::ServerExchange;
-use crate::shard::ShareConnection;
+use crate::shard::{GrantedStream, ShareConnection};
 use crate::types::Monotonic;
 
 /// The largest frame before the SASL handshake.
@@ -49,6 +49,10 @@ pub struct Session {
     frame_count: Cell<u32>,
     pub(super) throttle: Throttle,
     pub(super) share_connection: ShareConnection,
+    /// Set when the connection is to become a replication stream.
+    pub(super) stream: Cell<Option<GrantedStream>>,
+    /// The subscription that the last Fetch request left on the shard.
+    pub(super) subscription_id: Cell<Option<u64>>,
 }
 
 impl std::fmt::Debug for Session {
@@ -80,6 +84,8 @@ impl Session {
             frame_count: Cell::new(0),
             throttle: Throttle::default(),
             share_connection: ShareConnection::default(),
+            stream: Cell::new(None),
+            subscription_id: Cell::new(None),
         }
     }
 

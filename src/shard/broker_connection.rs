@@ -68,8 +68,7 @@ impl Core {
         let security = security.ok_or(BrokerCallError::NotJoined)?;
         let connection = Connection::open_with(&self.reactor, &address, &options, security).await?;
         // A broker reports its broker epoch there, which no other registration has.
-        let expected = self.image().broker(node_id).map(|it| it.broker_epoch);
-        if expected != Some(connection.features_epoch()) {
+        if self.broker_epoch_of(node_id) != Some(connection.features_epoch()) {
             return Err(BrokerCallError::WrongProcess { address, node_id });
         }
         Ok(connection)

@@ -154,6 +154,11 @@ impl Shard {
         shard
     }
 
+    /// Returns the shard that owns a partition.
+    pub fn owner(&self, partition: TopicIdPartition) -> ShardId {
+        self.core.owner(partition)
+    }
+
     pub fn metrics(&self) -> &ShardMetrics {
         &self.core.metrics
     }
@@ -247,8 +252,8 @@ async fn receive_messages(core: Rc<Core>) {
                 );
             }
             Message::Reply { call, reply } => core.peers.answered(call, reply),
-            Message::Wake { fetch } => core.fetches.wake(fetch, from),
-            Message::Unwatch { fetch } => core.fetches.unwatch(fetch, from),
+            Message::Wake { fetch } => core.fetches.wake(fetch),
+            Message::Stream(id, notice) => core.take_stream_notice(id, notice),
             Message::Share(notice) => share::message::receive(&core, from, notice),
             Message::Connection(incoming) => {
                 let server = core.server();
@@ -281,10 +286,10 @@ fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
         }
         Request::Fetch { query, watch } => {
             core.recorder.tick(core.reactor.now());
-            partition_reads::start(core, to, query, watch.map(|fetch| (from, fetch)));
+            partition_reads::start(core, to, query, watch);
         }
         Request::Share(request) => share::message::start(core, to, from, request),
-        Request::GiveFetchSession { id } => sessions::give(core, to, id),
+        Request::GiveFetchSession { id, is_follower } => sessions::give(core, to, id, is_follower),
         Request::ReadRanges { queries } => ranges::start(core, to, queries),
         Request::ListOffsets { items } => list_offsets::start(core, to, items),
         Request::LogSizes { asked } => describe::log_sizes(core, to, asked.as_deref()),

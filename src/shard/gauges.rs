@@ -47,6 +47,7 @@ impl Core {
         metrics.set_gauge(ShardGauge::TailCacheBytes, gauge(tail_bytes));
         metrics.set_gauge(ShardGauge::ParkedProduces, gauge(parked_produces));
         self.fetches.set_gauges(metrics);
+        self.replication.set_gauges(metrics);
         self.set_share_gauges();
         self.set_group_gauges();
         self.set_stable_offset_gauges();

@@ -12,6 +12,7 @@ use super::coordinators::group_metrics::HighWatermarks;
 use super::directories::DirectoryPlan;
 use super::error::ShardError;
 use super::fetch::query::{FetchQuery, PartitionRead, RangeChunk, RangeQuery};
+use super::fetch::watch::WatcherHandle;
 use super::metadata::controller_log::Job;
 use super::metadata::image::OpenedLogs;
 use super::profiling::{ProfileCommand, ProfileReply};
@@ -22,6 +23,7 @@ use super::replicas::list_offsets::OffsetQuery;
 use super::replicas::moves::{MoveProgress, MoveRequest};
 use super::replicas::produce::Produced;
 use super::replication::condition::{NodeCondition, ShardReport};
+use super::replication::push::receiver::{StreamId, StreamNotice};
 use super::replication::status::ReplicaStatus;
 use super::share::message::{ShareNotice, ShareReply, ShareRequest};
 use super::startup::lifecycle::ServerStart;
@@ -54,10 +56,7 @@ pub(super) enum Message {
     Wake {
         fetch: u64,
     },
-    /// A fetch is answered and watches nothing any more.
-    Unwatch {
-        fetch: u64,
-    },
+    Stream(StreamId, StreamNotice),
     Share(ShareNotice),
     /// A connection for the receiving shard to serve.
     Connection(Incoming),
@@ -82,12 +81,13 @@ pub(super) enum Request {
     GroupTransaction(TopicIdPartition, Box<(Transaction, GroupRequest)>),
     Fetch {
         query: FetchQuery,
-        watch: Option<u64>,
+        watch: Option<WatcherHandle>,
     },
     Share(ShareRequest),
     /// The shard that has this fetch session gives it away.
     GiveFetchSession {
         id: i32,
+        is_follower: bool,
     },
     ReadRanges {
         queries: Vec<RangeQuery>,

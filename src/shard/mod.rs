@@ -52,8 +52,8 @@ pub(crate) use fetch::query::{
     DeferredRange, DeferredRecords, DiskPath, FetchQuery, FetchReader, PartitionQuery,
     PartitionRead, RangeChunk, RangeQuery,
 };
-pub use fetch::released::FetchOutcome;
-pub use fetch::wait::FetchWait;
+pub use fetch::released::{FetchOutcome, FetchWait};
+pub(crate) use fetch::subscription::{Subscription, SubscriptionTerms};
 pub(crate) use image_log::ImageLog;
 pub(crate) use message::OffsetResult;
 pub use message::{
@@ -71,6 +71,7 @@ pub(crate) use replicas::list_offsets::OffsetQuery;
 pub(crate) use replicas::moves::MoveProgress;
 pub(crate) use replicas::replica::ProduceResult;
 pub(crate) use replication::BrokenReplication;
+pub(crate) use replication::push::receiver::GrantedStream;
 pub(crate) use share::message::{AcquireTerms, AcquiredRecords, Capacity};
 pub(crate) use share::session::{ShareConnection, ShareSession, ShareWait};
 pub(crate) use startup::format::FormatOutcome;

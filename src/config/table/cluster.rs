@@ -84,6 +84,19 @@ pub(in crate::config) const KEYS: &[Key] = &[
         .doc("The time that a follower waits after a failed fetch. Kafka's default is 1000."),
     at_least("replica.socket.timeout.ms", Kind::Int, "30000", 1)
         .doc("The time that a follower waits for a fetch response before it reconnects."),
+    Key::broker("replica.push.enable", Kind::Boolean)
+        .own()
+        .default("true")
+        .doc(
+            "Whether leaders push batches to in-sync followers. If it is off on either broker, the \
+         follower fetches them.",
+        ),
+    at_least("replica.push.window.max.bytes", Kind::Int, "67108864", 1024)
+        .own()
+        .doc(
+            "The maximum number of bytes that one shard of a leader may have pushed to this broker \
+         before they are stored. One partition uses at most half. The memory budget may lower it.",
+        ),
     at_least("replica.fetch.max.bytes", Kind::Int, "1048576", 0).doc(
         "The maximum number of bytes that a follower fetches from one partition in one request. \
          The first batch is returned even if it is larger.",

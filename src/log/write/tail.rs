@@ -165,9 +165,15 @@ impl Tail {
     /// Whole batches from the one that contains `request.offset`, which must be here: pieces up to
     /// `taken_size_max` bytes, the rest measured.
     pub(in crate::log) fn read(&self, request: &ReadRequest, taken_size_max: usize) -> ReadBatches {
-        let first = self
-            .batches
-            .partition_point(|batch| batch.last_offset < request.offset);
+        let first = match self.batches.back() {
+            // Followers and tailing consumers, for whom each step of a search would miss the cache.
+            Some(last) if (last.base_offset..=last.last_offset).contains(&request.offset) => {
+                self.batches.len() - 1
+            }
+            _ => self
+                .batches
+                .partition_point(|batch| batch.last_offset < request.offset),
+        };
         let mut read = ReadBatches {
             source: ReadSource::Memory,
             ..ReadBatches::empty(request.offset)

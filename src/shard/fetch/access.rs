@@ -1,5 +1,7 @@
 //! Decides how far a fetch may read in one partition, and records a follower's progress.
 
+use std::rc::Rc;
+
 use super::query::{FetchReader, PartitionQuery, PartitionRead};
 use crate::partition::{FollowerFetch, Isolation};
 use crate::shard::core::Core;
@@ -24,6 +26,13 @@ impl Access {
         }
     }
 
+    /// Notes that nothing but a change of the partition can change the result.
+    fn watched(mut self, item: &PartitionQuery) -> Access {
+        let is_plain = !self.bounds.ends_the_wait() && !self.bounds.is_remote;
+        self.bounds.quiet_from = is_plain.then_some(self.end_bound.max(item.fetch_offset));
+        self
+    }
+
     fn without_records(bounds: PartitionRead) -> Access {
         Access::up_to(-1, bounds)
     }
@@ -35,8 +44,8 @@ impl Access {
 
 /// Checks one partition of a query.
 pub(super) fn access(
-    core: &Core,
-    replica: &Replica,
+    core: &Rc<Core>,
+    replica: &Rc<Replica>,
     reader: &FetchReader,
     item: &PartitionQuery,
 ) -> Access {
@@ -62,8 +71,13 @@ pub(super) fn access(
         false => replica.fetch_bounds(item),
     };
     let rack = reader.rack.as_deref().filter(|_| !bounds.ends_the_wait());
-    match rack.and_then(|rack| follower_in_rack(core, replica, rack, item.fetch_offset)) {
-        None => Access::up_to(replica.read_bound(reader.isolation), bounds),
+    let nearby = rack.map_or(Vec::new(), |rack| followers_in_rack(core, replica, rack));
+    let end_bound = replica.read_bound(reader.isolation);
+    if nearby.is_empty() && reader.replica.is_none() {
+        return Access::up_to(end_bound, bounds).watched(item);
+    }
+    match most_advanced(replica, &nearby, item.fetch_offset) {
+        None => Access::up_to(end_bound, bounds),
         preferred_replica => Access::without_records(PartitionRead {
             preferred_replica,
             is_cut_short: true,
@@ -115,13 +129,13 @@ fn read_from_follower(
         Isolation::ReadCommitted => bounds.last_stable_offset,
         _ => bounds.high_watermark,
     };
-    Ok(Access::up_to(end_bound, bounds))
+    Ok(Access::up_to(end_bound, bounds).watched(item))
 }
 
 /// A follower reads from the leader. Its fetch offset acknowledges everything below it.
 fn replicate(
-    core: &Core,
-    replica: &Replica,
+    core: &Rc<Core>,
+    replica: &Rc<Replica>,
     item: &PartitionQuery,
     (node_id, broker_epoch): (NodeId, i64),
 ) -> Access {
@@ -150,6 +164,9 @@ fn replicate(
         is_eligible: broker_epoch == registered_epoch && image.is_active(node_id),
     };
     let is_in_sync = replica.follower_fetched(core, fetch);
+    if is_in_sync && fetch.is_eligible {
+        core.offer_lane(replica, fetch);
+    }
     let mut bounds = replica.offsets(&replica.log().state());
     tracing::trace!(partition = %replica.log().partition(), ?fetch, bounds.high_watermark, "fetch");
     // Consumers of a follower see records only when it has the high watermark.
@@ -169,10 +186,10 @@ fn replicate(
     access
 }
 
-/// Returns the most advanced in-sync follower in a consumer's rack, unless the leader is there.
-fn follower_in_rack(core: &Core, replica: &Replica, rack: &str, offset: Offset) -> Option<NodeId> {
+/// Returns the active followers in a consumer's rack, unless the leader is there.
+fn followers_in_rack(core: &Core, replica: &Replica, rack: &str) -> Vec<NodeId> {
     if rack.is_empty() || !core.replication.config.fetches_by_rack {
-        return None;
+        return Vec::new();
     }
     let image = core.image();
     let is_in_rack = |id| {
@@ -181,12 +198,21 @@ fn follower_in_rack(core: &Core, replica: &Replica, rack: &str, offset: Offset) 
             .is_some_and(|it| it.rack.as_deref() == Some(rack))
     };
     if is_in_rack(core.config.node_id) {
-        return None;
+        return Vec::new();
     }
+    let leader = replica.leader();
+    let followers = leader.followers().iter().map(|it| it.node_id);
+    followers
+        .filter(|&id| is_in_rack(id) && image.is_active(id))
+        .collect()
+}
+
+/// Returns the most advanced of these followers that is in sync and has `offset`.
+fn most_advanced(replica: &Replica, nearby: &[NodeId], offset: Offset) -> Option<NodeId> {
     let leader = replica.leader();
     let candidates = leader.followers().iter().filter(|it| {
         let has_offset = it.log_start_offset <= offset && Some(offset) <= it.end;
-        it.is_in_sync && has_offset && is_in_rack(it.node_id) && image.is_active(it.node_id)
+        it.is_in_sync && has_offset && nearby.contains(&it.node_id)
     });
     candidates.max_by_key(|it| it.end).map(|it| it.node_id)
 }

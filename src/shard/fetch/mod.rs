@@ -8,5 +8,5 @@ pub(super) mod ranges;
 pub(super) mod released;
 pub(super) mod sessions;
 pub(super) mod state;
-pub(super) mod wait;
-mod watchers;
+pub(super) mod subscription;
+pub(super) mod watch;

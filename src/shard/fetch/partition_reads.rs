@@ -14,7 +14,7 @@ use super::aborted::AbortLookup;
 use super::access::{Access, access};
 use super::query::{DeferredRange, DiskPath, FetchQuery, PartitionQuery, PartitionRead};
 use super::ranges::{COPIED_SIZE_MAX, copied};
-use super::watchers::Watcher;
+use super::watch::WatcherHandle;
 use crate::io::{Notify, Task};
 use crate::log::{
     COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, LogError, ReadBatches, ReadOutcome,
@@ -28,7 +28,7 @@ use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::message::Reply;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::tiering;
-use crate::types::{KafkaErrorCode, Monotonic, Offset, ShardId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 
 /// The state of one partition after everything that needs no waiting.
 enum Started {
@@ -74,18 +74,11 @@ pub(in crate::shard) fn start(
     core: &Rc<Core>,
     to: ReplyTo,
     query: FetchQuery,
-    watch: Option<(ShardId, u64)>,
+    watcher: Option<WatcherHandle>,
 ) {
-    if let Some((shard, fetch)) = watch {
-        let mut watchers = match query.reader.replica.filter(|_| core.is_cluster()) {
-            Some(_) => core.fetches.followers.borrow_mut(),
-            None => core.fetches.watchers.borrow_mut(),
-        };
-        for item in &query.items {
-            watchers.watch(Watcher { shard, fetch }, item.partition);
-        }
-    }
-    let mut fetch = Fetch::new(core, &query);
+    core.metrics
+        .count(ShardCounter::FetchPartitionReads, query.items.len() as u64);
+    let mut fetch = Fetch::new(core, &query, watcher);
     let started: Vec<Started> = query.items.iter().map(|it| fetch.read(it)).collect();
     let Some(answered) = fetch.answered else {
         let reads = started.into_iter().map(|one| match one {
@@ -137,6 +130,7 @@ async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> Partitio
 struct Fetch<'a> {
     core: &'a Rc<Core>,
     query: &'a FetchQuery,
+    watcher: Option<WatcherHandle>,
     /// Bytes of records; `None` once earlier partitions have used them up.
     size_left: Option<usize>,
     /// Bytes of records from the tail cache that the response may hold.
@@ -157,10 +151,11 @@ fn spend(left: usize, size: usize) -> Option<usize> {
 }
 
 impl<'a> Fetch<'a> {
-    fn new(core: &'a Rc<Core>, query: &'a FetchQuery) -> Fetch<'a> {
+    fn new(core: &'a Rc<Core>, query: &'a FetchQuery, watcher: Option<WatcherHandle>) -> Fetch<'a> {
         Fetch {
             core,
             query,
+            watcher,
             size_left: Some(query.size_max),
             taken_left: query.taken_size_max,
             direct_left: Some(query.cold_size_max),
@@ -185,6 +180,15 @@ impl<'a> Fetch<'a> {
             end_bound,
             throttled_size_max,
         } = access(core, &replica, &self.query.reader, item);
+        if let Some(watcher) = &self.watcher {
+            let is_follower = self.query.reader.replica.is_some() && core.is_cluster();
+            let watches = if is_follower {
+                &replica.follower_watches
+            } else {
+                &replica.consumer_watches
+            };
+            watches.add(watcher, item.slot);
+        }
         if bounds.ends_the_wait() || item.fetch_offset >= end_bound {
             return Started::Done(bounds);
         }

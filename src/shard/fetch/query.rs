@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::watch::Slot;
 use crate::log::FileRecords;
 use crate::log_state::AbortedTransaction;
 use crate::partition::Isolation;
@@ -35,16 +36,18 @@ pub(crate) struct PartitionQuery {
     pub(crate) current_leader_epoch: LeaderEpoch,
     /// -1 if the client does not know it.
     pub(crate) last_fetched_epoch: LeaderEpoch,
-    /// A follower's log start offset; -1 for a consumer.
+    /// A follower's log start offset; ignored for a consumer.
     pub(crate) log_start_offset: Offset,
     /// Bytes of records. A larger first batch is still returned.
     pub(crate) size_max: usize,
     /// Bytes that a waiting fetch has already read of this partition.
     pub(crate) earlier_size: usize,
+    /// What the partition's watch marks.
+    pub(crate) slot: Slot,
 }
 
 /// The client of a fetch, which decides how far it may read.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub(crate) struct FetchReader {
     /// The broker that the request names as its sender, and its broker epoch. Only a follower of a
     /// partition reads above the high watermark.
@@ -91,6 +94,8 @@ pub(crate) struct PartitionRead {
     pub(crate) preferred_replica: Option<NodeId>,
     /// For `read_committed`: the aborted transactions that overlap the records.
     pub(crate) aborted: Vec<AbortedTransaction>,
+    /// Until the watch fires, a fetch at this offset gets the same offsets and no records.
+    pub(in crate::shard) quiet_from: Option<Offset>,
 }
 
 /// Records that a response has announced and reads or sends later.
@@ -149,6 +154,7 @@ impl PartitionRead {
             file: None,
             preferred_replica: None,
             aborted: Vec::new(),
+            quiet_from: None,
         }
     }
 

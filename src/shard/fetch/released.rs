@@ -1,7 +1,10 @@
 //! The public fetch methods. Their types cannot gain fields, so each method converts to and from
 //! the types in `query`, which new code uses.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::future::Future;
+use std::rc::Rc;
 
 use bytes::Bytes;
 
@@ -9,11 +12,12 @@ use super::query::{
     DeferredRange, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead, RangeChunk,
     RangeQuery,
 };
-use super::wait::FetchWait;
-use crate::fetch_session::FetchContext;
+use super::watch::{Slot, Watcher};
+use crate::fetch_session::{FetchContext, PartitionAnswer};
 use crate::partition::Isolation;
 use crate::protocol::messages::FetchRequest;
-use crate::shard::core::Shard;
+use crate::protocol::messages::fetch_request::FetchTopic;
+use crate::shard::core::{Core, Shard};
 use crate::shard::message::{
     DivergingEpoch, FetchItem, FetchLimits, RangeItem, RangeRead, RecordsRange,
 };
@@ -78,14 +82,62 @@ impl FetchOutcome {
     }
 }
 
+/// A fetch of this shard that waits for more records. Dropping it ends its watches.
+pub struct FetchWait {
+    core: Rc<Core>,
+    /// Its slots are owners.
+    watcher: Watcher,
+    marked: RefCell<BTreeSet<Slot>>,
+}
+
+impl FetchWait {
+    /// Returns the next owner of a watched partition that has more to read.
+    pub async fn woken(&self) -> ShardId {
+        loop {
+            self.marked.borrow_mut().extend(self.watcher.take_marks());
+            if let Some(owner) = self.marked.borrow_mut().pop_first() {
+                return ShardId(owner as u16);
+            }
+            self.watcher.marked(&self.core).await;
+        }
+    }
+}
+
 impl Shard {
+    /// Begins a wait, for the reads that are to set watches.
+    pub fn fetch_wait(&self) -> FetchWait {
+        FetchWait {
+            core: Rc::clone(&self.core),
+            watcher: Watcher::new(&self.core),
+            marked: RefCell::default(),
+        }
+    }
+
+    /// Makes a session of a full request that was answered, and returns its ID or 0.
+    pub fn open_fetch_session(
+        &self,
+        api_version: i16,
+        topics: &[FetchTopic],
+        answers: impl Iterator<Item = PartitionAnswer>,
+    ) -> i32 {
+        self.open_session(false, api_version, topics, answers)
+    }
+
+    /// Closes a session for lack of memory.
+    pub fn evict_fetch_session(&self, id: i32) {
+        self.evict_session(false, id);
+    }
+
     /// Begins a Fetch request, and moves its session to this shard if another one has it.
     pub async fn begin_fetch(
         &self,
         api_version: i16,
         request: &mut FetchRequest,
     ) -> Result<FetchContext, ErrorCode> {
-        Ok(self.begin_fetch_request(api_version, request).await?)
+        let context = self
+            .begin_fetch_request(false, api_version, request)
+            .await?;
+        Ok(context.with_all_partitions(request))
     }
 
     /// Reads partitions that one shard owns, up to the high watermark, as `read_uncommitted` does.
@@ -99,7 +151,7 @@ impl Shard {
         wait: Option<&FetchWait>,
     ) -> impl Future<Output = Option<Vec<FetchOutcome>>> + use<> {
         let query = FetchQuery {
-            items: items.iter().map(partition_query).collect(),
+            items: items.iter().map(|it| partition_query(it, owner)).collect(),
             size_max: limits.size_max,
             taken_size_max: limits.taken_size_max,
             cold_size_max: limits.cold_size_max,
@@ -111,7 +163,9 @@ impl Shard {
             // A `FetchOutcome` cannot hold a range of a file.
             disk_path: DiskPath::Direct,
         };
-        let reads = self.read_partitions(owner, query, wait);
+        let reads = self
+            .core
+            .ask_to_read(owner, query, wait.map(|it| &it.watcher));
         async move { Some(reads.await?.into_iter().map(fetch_outcome).collect()) }
     }
 
@@ -131,7 +185,7 @@ impl Shard {
     }
 }
 
-fn partition_query(item: &FetchItem) -> PartitionQuery {
+fn partition_query(item: &FetchItem, owner: ShardId) -> PartitionQuery {
     PartitionQuery {
         partition: item.partition,
         fetch_offset: item.fetch_offset,
@@ -140,6 +194,7 @@ fn partition_query(item: &FetchItem) -> PartitionQuery {
         log_start_offset: -1,
         size_max: item.size_max,
         earlier_size: 0,
+        slot: owner.0.into(),
     }
 }
 

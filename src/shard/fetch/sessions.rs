@@ -18,60 +18,73 @@ impl Shard {
     /// [`SessionCache::begin_request`]: crate::fetch_session::SessionCache::begin_request
     pub(crate) async fn begin_fetch_request(
         &self,
+        is_follower: bool,
         api_version: i16,
-        request: &mut FetchRequest,
+        request: &FetchRequest,
     ) -> Result<FetchContext, KafkaErrorCode> {
         let core = &self.core;
-        let is_elsewhere = core.fetches.sessions.borrow().lacks(request);
+        let is_elsewhere = core.fetches.sessions(is_follower).borrow().lacks(request);
         if is_elsewhere {
-            self.bring_session(request).await;
+            self.bring_session(is_follower, request).await;
         }
         let now = core.reactor.now();
-        let mut sessions = core.fetches.sessions.borrow_mut();
+        let mut sessions = core.fetches.sessions(is_follower).borrow_mut();
         sessions.begin_request(now, api_version, request)
     }
 
     /// Makes a session of a full request that was answered; its id, or 0.
-    pub fn open_fetch_session(
+    pub(crate) fn open_session(
         &self,
+        is_follower: bool,
         api_version: i16,
         topics: &[FetchTopic],
         answers: impl Iterator<Item = PartitionAnswer>,
     ) -> i32 {
         let core = &self.core;
         let (now, random) = (core.reactor.now(), core.reactor.random());
-        let mut sessions = core.fetches.sessions.borrow_mut();
+        let mut sessions = core.fetches.sessions(is_follower).borrow_mut();
         sessions.open(now, random, api_version, topics, answers)
     }
 
     /// Closes a session for want of room.
-    pub fn evict_fetch_session(&self, id: i32) {
-        self.core.fetches.sessions.borrow_mut().evict(id);
+    pub(crate) fn evict_session(&self, is_follower: bool, id: i32) {
+        self.core
+            .fetches
+            .sessions(is_follower)
+            .borrow_mut()
+            .evict(id);
     }
 
     /// Asks the other shards for a session; whoever has it gives it away. One that the request
     /// closes is gone then.
-    async fn bring_session(&self, request: &FetchRequest) {
+    async fn bring_session(&self, is_follower: bool, request: &FetchRequest) {
         let id = request.session_id;
         let is_closed = matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH);
         let here = self.core.reactor.shard();
         let others = self.core.shard_ids().filter(|&shard| shard != here);
         let asked: Vec<_> = others
-            .map(|shard| self.core.ask(shard, Request::GiveFetchSession { id }))
+            .map(|shard| {
+                self.core
+                    .ask(shard, Request::GiveFetchSession { id, is_follower })
+            })
             .collect();
         for reply in asked {
             if let Some(Reply::FetchSession(Some(session))) = reply.await
                 && !is_closed
             {
                 let now = self.core.reactor.now();
-                let mut sessions = self.core.fetches.sessions.borrow_mut();
+                let mut sessions = self.core.fetches.sessions(is_follower).borrow_mut();
                 sessions.take_in(now, id, *session);
             }
         }
     }
 }
 
-pub(in crate::shard) fn give(core: &Rc<Core>, to: ReplyTo, id: i32) {
-    let session = core.fetches.sessions.borrow_mut().give_away(id);
+pub(in crate::shard) fn give(core: &Rc<Core>, to: ReplyTo, id: i32, is_follower: bool) {
+    let session = core
+        .fetches
+        .sessions(is_follower)
+        .borrow_mut()
+        .give_away(id);
     core.answer(to, Reply::FetchSession(session.map(Box::new)));
 }

@@ -81,6 +81,11 @@ impl Core {
         Arc::clone(&self.metadata.image.borrow())
     }
 
+    /// Returns the broker epoch with which a node is registered.
+    pub(in crate::shard) fn broker_epoch_of(&self, node_id: NodeId) -> Option<i64> {
+        Some(self.metadata.image.borrow().broker(node_id)?.broker_epoch)
+    }
+
     /// The image by which all shards serve requests.
     pub(in crate::shard) fn published_image(&self) -> Arc<MetadataImage> {
         self.metadata.published.image()

@@ -183,7 +183,7 @@ impl Core {
     /// A disk that hangs is given nothing more while it owes anything: whoever writes to others as
     /// well would wait for it each time until the time of the request is up. What it owes shows
     /// when it goes on.
-    fn has_too_much_unwritten(&self, replica: &Replica) -> bool {
+    pub(in crate::shard) fn has_too_much_unwritten(&self, replica: &Replica) -> bool {
         let log = replica.log();
         if !log.takes_batches() {
             // Its disk is full or has failed, and owes what it does for good: the leader says so.

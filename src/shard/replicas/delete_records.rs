@@ -93,6 +93,7 @@ async fn delete(
         tracing::warn!(partition = %log.partition(), %error, "failed to delete records");
         error.kafka_code()
     })?;
+    replica.log_start_moved(core);
     let start = replica.readable_start().unwrap_or(before);
     if core.is_cluster() {
         wait_for_followers(core, &replica, start, timeout).await?;

@@ -6,7 +6,7 @@ use crate::metrics::RequestStage;
 use crate::shard::core::Core;
 use crate::types::{LeaderEpoch, Monotonic, Offset};
 
-/// Fetched records that are appended and not yet stored. A follower has one such write at a time.
+/// Records that are appended and not yet stored. A follower measures one such write at a time.
 #[derive(Clone, Copy)]
 pub(super) struct FollowerWrite {
     leader_epoch: LeaderEpoch,
@@ -18,6 +18,13 @@ pub(super) struct FollowerWrite {
 impl Replica {
     /// Starts to measure the records that the follower has just appended.
     pub(in crate::shard) fn begin_follower_write(&self, core: &Core, leader_epoch: LeaderEpoch) {
+        if self
+            .follower_write
+            .get()
+            .is_some_and(|it| it.leader_epoch == leader_epoch)
+        {
+            return;
+        }
         let began = core.reactor.recent();
         core.recorder.tick(began);
         self.follower_write.set(Some(FollowerWrite {

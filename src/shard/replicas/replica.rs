@@ -21,8 +21,11 @@ use crate::partition::{
 };
 use crate::shard::broken_promise;
 use crate::shard::core::Core;
+use crate::shard::fetch::watch::Watches;
 use crate::shard::hanging_disk::HANGS_AFTER;
 use crate::shard::message::DivergingEpoch;
+use crate::shard::replication::push::follower::IncomingLane;
+use crate::shard::replication::push::sender::OutgoingLanes;
 use crate::shard::tiering::Tier;
 use crate::shard::{PartitionQuery, PartitionRead};
 use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
@@ -44,6 +47,12 @@ pub(in crate::shard) struct Replica {
     /// Rejects all requests while the replica does not lead.
     pub(super) leader: RefCell<Leader>,
     pub(in crate::shard) role: Role,
+    pub(in crate::shard) outgoing_lanes: OutgoingLanes,
+    pub(in crate::shard) incoming_lane: IncomingLane,
+    /// The fetches that wait for the high watermark.
+    pub(in crate::shard) consumer_watches: Watches,
+    /// The fetches that wait for writes.
+    pub(in crate::shard) follower_watches: Watches,
     /// Notified in a cluster when the role, the high watermark or a follower's log changes.
     pub(in crate::shard) changed: Notify,
     /// Who is told of which ticket's outcome.
@@ -88,6 +97,10 @@ impl Replica {
             log,
             leader: RefCell::new(leader),
             role: Role::new(policy(config)),
+            outgoing_lanes: OutgoingLanes::default(),
+            incoming_lane: IncomingLane::default(),
+            consumer_watches: Watches::default(),
+            follower_watches: Watches::default(),
             changed: Notify::new(),
             waiting: RefCell::new(BTreeMap::new()),
             unwritten: RefCell::new(VecDeque::new()),
@@ -152,6 +165,8 @@ impl Replica {
         self.role.policy.set(policy(config));
         self.configure_tier(core, config);
         self.step(core, Event::PolicyChanged(policy(config)));
+        self.incoming_lane.report(core);
+        core.wake_watchers(self);
     }
 
     /// Appends a batch and remembers who waits for it.
@@ -215,7 +230,7 @@ impl Replica {
                 self.step(core, Event::Progress(ends(&progress)));
                 if progress.written_end > written_before {
                     // Followers copy the records while the leader flushes them.
-                    core.wake_followers(&self.partition);
+                    self.follower_watches.fire(core);
                 }
                 return;
             }
@@ -224,6 +239,7 @@ impl Replica {
         };
         self.forget_pending_writes();
         self.step(core, event);
+        core.wake_watchers(self);
     }
 
     pub(super) fn forget_pending_writes(&self) {
@@ -343,6 +359,8 @@ impl Replica {
                     let unwritten = (last_offset + 1, Rc::clone(call));
                     self.unwritten.borrow_mut().push_back(unwritten);
                 }
+                // First, so that the followers work while this shard writes.
+                self.outgoing_lanes.wake();
                 self.log
                     .append(BatchToAppend::of(batch, base_offset, leader_epoch));
             }

@@ -77,12 +77,15 @@ pub(in crate::shard) async fn apply(core: &Core, directory: usize) -> usize {
         applying.push(core.reactor.spawn(async move {
             let moved = apply_to(&reactor, &replica).await;
             drop(turn);
-            moved
+            moved.then_some(replica)
         }));
     }
     let mut moved_count = 0;
     for moved in applying {
-        moved_count += usize::from(moved.await);
+        if let Some(replica) = moved.await {
+            replica.log_start_moved(core);
+            moved_count += 1;
+        }
     }
     moved_count
 }

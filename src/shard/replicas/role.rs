@@ -148,6 +148,9 @@ impl Replica {
                 .set_caches_tail(core.replication.config.fetches_by_rack);
             core.change_source(self, before, source);
             self.role_changed(core);
+        } else {
+            // It serves consumers only while it is in the ISR.
+            core.wake_watchers(self);
         }
         false
     }
@@ -169,7 +172,7 @@ impl Replica {
     fn lead_by(&self, core: &Core, image: &MetadataImage, state: &PartitionImage) -> bool {
         let follower = self.role.follower.take();
         if let Some(follower) = follower {
-            core.stop_fetching(self.partition(), follower.source);
+            core.stop_following(self, follower.source);
             let (policy, progress) = (self.role.policy.get(), ends(&self.log().progress()));
             let mut leader = Leader::promoted(
                 core.config.node_id,
@@ -207,6 +210,7 @@ impl Replica {
         self.with_leader(core, |leader, now, log, effects| {
             leader.assign(now, state.leader_epoch, assignment, log, effects);
         });
+        self.outgoing_lanes.review();
         if is_new_epoch {
             // The log may have failed while the replica followed.
             self.log_progressed(core);
@@ -224,13 +228,14 @@ impl Replica {
             let follower = Follower::new(self.high_watermark());
             self.role.follower.set(Some(follower));
             self.role.led_since.set(None);
+            self.outgoing_lanes.review();
         }
     }
 
     fn stop_replicating(&self, core: &Core) {
         self.resign(core);
         let source = self.role.update(|it| it.source.take()).flatten();
-        core.stop_fetching(self.partition(), source);
+        core.stop_following(self, source);
         self.role_changed(core);
     }
 
@@ -239,7 +244,7 @@ impl Replica {
         self.role.is_withdrawn.set(true);
         match core.is_cluster() {
             true => self.stop_replicating(core),
-            false => core.wake_watchers(&self.partition()),
+            false => core.wake_watchers(self),
         }
     }
 
@@ -257,8 +262,8 @@ impl Replica {
     }
 
     fn role_changed(&self, core: &Core) {
-        core.wake_watchers(&self.partition());
-        core.wake_followers(&self.partition());
+        core.wake_watchers(self);
+        self.follower_watches.fire(core);
         self.changed.notify_all();
     }
 
@@ -267,18 +272,26 @@ impl Replica {
         state.producers.transactions.stabilize(high_watermark);
         drop(state);
         // The last stable offset moves only with the high watermark.
-        core.wake_watchers(&self.partition());
+        core.wake_watchers(self);
         if core.is_cluster() {
             self.log().set_high_watermark(high_watermark);
             self.changed.notify_all();
             if core.replication.config.fetches_by_rack {
-                core.wake_followers(&self.partition());
+                self.follower_watches.fire(core);
+                self.outgoing_lanes.wake();
             }
         }
     }
 
+    /// Tells idle consumers and followers that the log start offset has risen.
+    pub(in crate::shard) fn log_start_moved(&self, core: &Core) {
+        core.wake_watchers(self);
+        self.outgoing_lanes.wake();
+    }
+
     /// A follower's log or its leader's high watermark has advanced.
     pub(in crate::shard) fn follower_progressed(&self, core: &Core) {
+        self.incoming_lane.report(core);
         self.measure_follower_write(core);
         let written_end = self.log().written_end();
         match self.role.update(|it| it.advance(written_end)) {
@@ -291,16 +304,21 @@ impl Replica {
     /// Returns whether a follower has stored all its records as safely as the topic requires. Only
     /// then may it fetch again, because its fetch offset acknowledges them.
     pub(in crate::shard) fn has_stored_all(&self, core: &Core) -> bool {
+        !self.role.is_busy() && self.stored_end(core) == self.log().state().log_end_offset
+    }
+
+    /// Returns the offset up to which a follower may acknowledge its records.
+    pub(in crate::shard) fn stored_end(&self, core: &Core) -> Offset {
         let log = self.log();
         let is_power_safe = self.role.policy.get().ack_class == AckClass::PowerSafe
             && !core
                 .replication
                 .breaks(BrokenReplication::ReportsBeforeFlush);
-        let stored_end = match is_power_safe {
-            true => log.durable_end(),
-            false => log.written_end(),
-        };
-        !self.role.is_busy() && stored_end == log.state().log_end_offset
+        if is_power_safe {
+            log.durable_end()
+        } else {
+            log.written_end()
+        }
     }
 
     pub(in crate::shard) fn begin_operation(&self) {

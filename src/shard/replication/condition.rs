@@ -69,8 +69,8 @@ impl Core {
             replicas.iter().for_each(|it| it.isolation_changed(self));
             self.redirect_group_members();
         }
-        let (config, now, image) = (&replication.config, self.reactor.now(), self.image());
-        let silence_max = (config.session_timeout / 2).max(config.replica_fetch_wait_max * 2);
+        let (now, image) = (self.reactor.now(), self.image());
+        let silence_max = replication.silence_max();
         let can_commit = replicas
             .iter()
             .filter(|it| it.is_leader())

@@ -34,6 +34,10 @@ const STORE_WAIT_MAX: Duration = Duration::from_millis(500);
 /// How often partitions that are being stored or throttled are looked at again.
 const LEFT_OUT_INTERVAL: Duration = Duration::from_millis(50);
 
+/// How long a partition that has lost its lane waits for a running request to end by itself.
+const RETURN_WAIT_MAX: Duration = Duration::from_millis(20);
+/// How long it then declines a new lane, so that it does not switch back and forth.
+const PUSH_PAUSE: Duration = Duration::from_millis(250);
 /// The first pause after an error. It doubles up to `replica.fetch.backoff.ms`. Most errors only
 /// mean that the leader applies a metadata change a moment later than its follower.
 const BACKOFF_MIN: Duration = Duration::from_millis(2);
@@ -53,12 +57,38 @@ enum RoundError {
 }
 
 #[derive(Default)]
-pub(super) struct Fetchers(RefCell<BTreeMap<NodeId, Rc<Fetcher>>>);
+pub(super) struct Fetchers {
+    running: RefCell<BTreeMap<NodeId, Rc<Fetcher>>>,
+    /// The sessions of fetchers that have ended. The next fetcher closes its leader's.
+    left_sessions: RefCell<BTreeMap<NodeId, Session>>,
+}
 
 impl Fetchers {
+    pub(super) fn partition_count(&self) -> usize {
+        let running = self.running.borrow();
+        running
+            .values()
+            .map(|it| it.partitions.borrow().len())
+            .sum()
+    }
+
+    pub(super) fn followed(
+        &self,
+        leader_id: NodeId,
+        of: &TopicIdPartition,
+    ) -> Option<Rc<Followed>> {
+        let running = self.running.borrow();
+        running
+            .get(&leader_id)?
+            .partitions
+            .borrow()
+            .get(of)
+            .cloned()
+    }
+
     /// Returns the leaders that have not responded for longer than `silence_max`.
     pub(super) fn silent_leaders(&self, now: Monotonic, silence_max: Duration) -> Vec<NodeId> {
-        let fetchers = self.0.borrow();
+        let fetchers = self.running.borrow();
         let silent = fetchers
             .values()
             .filter(|it| now.since(it.heard_at.get()) > silence_max);
@@ -72,6 +102,8 @@ struct Fetcher {
     partitions: RefCell<BTreeMap<TopicIdPartition, Rc<Followed>>>,
     /// A partition was added or has a new leader epoch, or the last one was removed.
     changed: Notify,
+    /// A partition has lost its lane.
+    returned: Notify,
 }
 
 /// A partition in one leader epoch.
@@ -79,9 +111,14 @@ pub(super) struct Followed {
     pub(super) replica: Rc<Replica>,
     failure_count: Cell<u32>,
     retry_at: Cell<Monotonic>,
+    pushable_at: Cell<Monotonic>,
 }
 
 impl Followed {
+    pub(super) fn can_be_pushed(&self, core: &Core) -> bool {
+        self.failure_count.get() == 0 && self.pushable_at.get() <= core.reactor.recent()
+    }
+
     pub(super) fn succeeded(&self) {
         self.failure_count.set(0);
     }
@@ -119,28 +156,15 @@ impl Core {
         before: Option<NodeId>,
         source: Option<NodeId>,
     ) {
-        self.stop_fetching(replica.partition(), before);
+        self.stop_following(replica, before);
         let Some(leader_id) = source else { return };
-        let mut fetchers = self.replication.fetchers.0.borrow_mut();
-        let fetcher = fetchers.entry(leader_id).or_insert_with(|| {
-            let fetcher = Rc::new(Fetcher {
-                leader_id,
-                heard_at: Cell::new(self.reactor.now()),
-                partitions: RefCell::default(),
-                changed: Notify::new(),
-            });
-            self.reactor
-                .spawn(run(Rc::clone(self), Rc::clone(&fetcher)))
-                .detach();
-            fetcher
-        });
         let followed = Rc::new(Followed {
             replica: Rc::clone(replica),
             failure_count: Cell::new(0),
             retry_at: Cell::default(),
+            pushable_at: Cell::default(),
         });
-        let mut partitions = fetcher.partitions.borrow_mut();
-        partitions.insert(replica.partition(), Rc::clone(&followed));
+        let fetcher = self.add_to_fetcher(&followed, leader_id, self.reactor.now());
         fetcher.changed.notify_all();
         if self
             .replication
@@ -150,11 +174,58 @@ impl Core {
         }
     }
 
-    pub(in crate::shard) fn stop_fetching(&self, of: TopicIdPartition, source: Option<NodeId>) {
-        let fetchers = self.replication.fetchers.0.borrow();
+    /// Takes back a follower whose lane has closed. Its stream last heard the leader at `heard_at`.
+    pub(super) fn resume_fetching(
+        self: &Rc<Core>,
+        followed: &Rc<Followed>,
+        leader_id: NodeId,
+        heard_at: Monotonic,
+    ) {
+        followed.pushable_at.set(self.reactor.recent() + PUSH_PAUSE);
+        self.add_to_fetcher(followed, leader_id, heard_at)
+            .returned
+            .notify_all();
+    }
+
+    fn add_to_fetcher(
+        self: &Rc<Core>,
+        followed: &Rc<Followed>,
+        leader_id: NodeId,
+        heard_at: Monotonic,
+    ) -> Rc<Fetcher> {
+        let replica = &followed.replica;
+        assert!(
+            !replica.incoming_lane.is_open(),
+            "a follower has one source"
+        );
+        let mut fetchers = self.replication.fetchers.running.borrow_mut();
+        let fetcher = fetchers.entry(leader_id).or_insert_with(|| {
+            let fetcher = Rc::new(Fetcher {
+                leader_id,
+                heard_at: Cell::new(heard_at),
+                partitions: RefCell::default(),
+                changed: Notify::new(),
+                returned: Notify::new(),
+            });
+            self.reactor
+                .spawn(run(Rc::clone(self), Rc::clone(&fetcher)))
+                .detach();
+            fetcher
+        });
+        fetcher
+            .partitions
+            .borrow_mut()
+            .insert(replica.partition(), Rc::clone(followed));
+        Rc::clone(fetcher)
+    }
+
+    /// Closes a follower's lane, or removes it from the fetcher for `source`.
+    pub(in crate::shard) fn stop_following(&self, replica: &Replica, source: Option<NodeId>) {
+        replica.incoming_lane.close(self);
+        let fetchers = self.replication.fetchers.running.borrow();
         if let Some(fetcher) = source.and_then(|id| fetchers.get(&id)) {
             let mut partitions = fetcher.partitions.borrow_mut();
-            if partitions.remove(&of).is_some() && partitions.is_empty() {
+            if partitions.remove(&replica.partition()).is_some() && partitions.is_empty() {
                 fetcher.changed.notify_all();
             }
         }
@@ -170,6 +241,12 @@ struct Link {
 
 async fn run(core: Rc<Core>, fetcher: Rc<Fetcher>) {
     let (mut link, mut failure_count) = (Link::default(), 0_u32);
+    let fetchers = &core.replication.fetchers;
+    let left_session = fetchers
+        .left_sessions
+        .borrow_mut()
+        .remove(&fetcher.leader_id);
+    link.session = left_session.unwrap_or_default();
     while !fetcher.partitions.borrow().is_empty() {
         let Err(reason) = round(&core, &fetcher, &mut link).await else {
             failure_count = 0;
@@ -187,8 +264,12 @@ async fn run(core: Rc<Core>, fetcher: Rc<Fetcher>) {
             .timeout(pause, fetcher.changed.notified())
             .await;
     }
-    let fetchers = &core.replication.fetchers.0;
-    fetchers.borrow_mut().remove(&fetcher.leader_id);
+    link.session.restart();
+    fetchers
+        .left_sessions
+        .borrow_mut()
+        .insert(fetcher.leader_id, link.session);
+    fetchers.running.borrow_mut().remove(&fetcher.leader_id);
 }
 
 async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<(), RoundError> {
@@ -196,7 +277,11 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
         link.connection = Some(connect(core, fetcher.leader_id).await?);
         return Ok(());
     };
-    let changed = fetcher.changed.notified();
+    let returned = fetcher.returned.notified();
+    let changed = future::or(fetcher.changed.notified(), async {
+        returned.await;
+        core.reactor.sleep(RETURN_WAIT_MAX).await;
+    });
     let (wanted, wait) = positions(core, fetcher);
     if wanted.is_empty() {
         core.reactor.timeout(wait, changed).await;
@@ -354,7 +439,7 @@ async fn stored(core: &Core, replicas: &[Rc<Replica>]) {
                 .follower()
                 .is_some_and(|it| it.source.is_some())
         };
-        while follows() && !replica.has_stored_all(core) {
+        while follows() && !replica.incoming_lane.is_open() && !replica.has_stored_all(core) {
             replica.changed.notified().await;
         }
     }

@@ -1,7 +1,8 @@
-//! Replication on one shard: fetching from leaders, changing ISRs and repairing replicas.
+//! Replication on one shard: pushing to followers, fetching from leaders, changing ISRs and
+//! repairing replicas.
 //!
-//! Each shard has one fetcher, with one connection, for each broker that leads some of its
-//! partitions. The leader serves it as it serves consumers, through the mesh.
+//! A follower without a lane (see `push`) is in its shard's fetcher for that leader. The leader
+//! serves a fetcher as it serves consumers, through the mesh.
 
 pub(super) mod condition;
 mod directories;
@@ -9,6 +10,7 @@ mod fetcher;
 mod gauges;
 mod isr_changes;
 pub(super) mod placement;
+pub(super) mod push;
 mod repair;
 mod response;
 mod session;

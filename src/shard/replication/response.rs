@@ -13,6 +13,7 @@ use crate::log_state::ProducerState;
 use crate::metrics::ShardCounter;
 use crate::partition::truncation_point;
 use crate::protocol::messages::fetch_response::PartitionData;
+use crate::protocol::replication_stream::PushedOffsets;
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::tiering;
@@ -20,7 +21,9 @@ use crate::types::{KafkaErrorCode, LeaderEpoch, Offset};
 
 /// Why a follower did not apply its part of a response. It fetches again after a pause.
 #[derive(Debug, thiserror::Error)]
-enum ApplyError {
+pub(super) enum ApplyError {
+    #[error("the leader's records start at offset {0}, which is not the end of the log")]
+    Discontinuous(Offset),
     #[error("the leader responded with {0}")]
     Rejected(KafkaErrorCode),
     #[error("the leader reports a divergence at offset {leader_end}")]
@@ -63,7 +66,7 @@ pub(super) fn apply(core: &Rc<Core>, fetched: Fetched) {
     }
     replica.begin_operation();
     let applying = Rc::clone(core);
-    let mut operation = Box::pin(async move {
+    start(core, async move {
         let (core, followed) = (applying, fetched.followed);
         match change_log(&core, &followed, position, fetched.data).await {
             Ok(()) => followed.succeeded(),
@@ -71,6 +74,11 @@ pub(super) fn apply(core: &Rc<Core>, fetched: Fetched) {
         }
         followed.replica.end_operation(&core);
     });
+}
+
+/// Runs an operation, in a task of its own from the moment that it has to wait.
+pub(super) fn start(core: &Core, operation: impl Future<Output = ()> + 'static) {
+    let mut operation = Box::pin(operation);
     let polled = operation
         .as_mut()
         .poll(&mut Context::from_waker(Waker::noop()));
@@ -122,29 +130,52 @@ async fn change_log(
         if is_unclean || end < replica.high_watermark() {
             Box::pin(quarantine_committed(replica, position, end)).await?;
         }
-        return Box::pin(truncate(replica, end)).await;
+        let truncated = Box::pin(truncate(replica, end)).await;
+        core.wake_watchers(replica);
+        return truncated;
     }
-    let records = data.records.filter(|it| !it.is_empty());
+    let offsets = PushedOffsets {
+        from: position.offset,
+        high_watermark: data.high_watermark,
+        log_start_offset: data.log_start_offset,
+    };
+    let records = data.records.unwrap_or_default();
+    extend(core, replica, position.leader_epoch, offsets, records).await
+}
+
+/// Appends fetched or pushed records to a log that is a prefix of the leader's, and takes the
+/// leader's offsets.
+pub(super) async fn extend(
+    core: &Core,
+    replica: &Replica,
+    leader_epoch: LeaderEpoch,
+    offsets: PushedOffsets,
+    records: Bytes,
+) -> Result<(), ApplyError> {
+    if offsets.from != replica.log().state().log_end_offset {
+        return Err(ApplyError::Discontinuous(offsets.from));
+    }
     // A full follower still takes the leader's log start, which frees space.
-    let is_full = records
-        .as_ref()
-        .is_some_and(|it| !replica.log().admit(it.len()));
-    if let Some(records) = records.filter(|_| !is_full) {
-        append(core, replica, position, records).await?;
+    let is_full = !records.is_empty() && !replica.log().admit(records.len());
+    if !records.is_empty() && !is_full {
+        append(core, replica, leader_epoch, records).await?;
     }
-    if !replica.role.follows_in(position.leader_epoch) {
+    if !replica.role.follows_in(leader_epoch) {
         // A restart may have lowered the high watermark below the start, which is committed.
         let start = replica.log().state().log_start_offset;
         replica.role.update(|it| it.confirmed(start));
         return Ok(());
     }
-    replica.role.update(|it| it.confirmed(data.high_watermark));
+    replica
+        .role
+        .update(|it| it.confirmed(offsets.high_watermark));
     let written_end = replica.log().written_end();
-    if data.log_start_offset > replica.log().state().log_start_offset {
+    if offsets.log_start_offset > replica.log().state().log_start_offset {
         replica.follower_progressed(core);
         // The leader deletes only committed records, so its start is below its high watermark.
-        let start = data.log_start_offset.min(written_end);
+        let start = offsets.log_start_offset.min(written_end);
         Box::pin(replica.log().raise_log_start(start)).await?;
+        replica.log_start_moved(core);
     }
     if is_full {
         return Err(ApplyError::DirectoryFull);
@@ -155,10 +186,11 @@ async fn change_log(
 async fn append(
     core: &Core,
     replica: &Replica,
-    position: Position,
+    leader_epoch: LeaderEpoch,
     records: Bytes,
 ) -> Result<(), ApplyError> {
     let log = replica.log();
+    let end = log.state().log_end_offset;
     if !log.takes_batches() {
         return Err(ApplyError::DirectoryFailed);
     }
@@ -166,7 +198,7 @@ async fn append(
         // The tail cache keeps the response, as it keeps a Produce request.
         core.tail_budget.request_received(records.len());
     }
-    let is_wanted = || replica.role.follows_in(position.leader_epoch);
+    let is_wanted = || replica.role.follows_in(leader_epoch);
     // The log's end goes back, and stays there if the leader changes during the restart.
     let will_restart = |offset| lower_high_watermark(replica, offset);
     let now = core.reactor.recent_wall_clock();
@@ -176,10 +208,10 @@ async fn append(
         size => {
             core.metrics
                 .count(ShardCounter::ReplicatedBytes, size as u64);
-            let offset_count = (log.state().log_end_offset - position.offset).max(0);
+            let offset_count = (log.state().log_end_offset - end).max(0);
             replica.traffic.add_in(size, offset_count.unsigned_abs());
             if size > 0 {
-                replica.begin_follower_write(core, position.leader_epoch);
+                replica.begin_follower_write(core, leader_epoch);
             }
             Ok(())
         }

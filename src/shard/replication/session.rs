@@ -68,6 +68,7 @@ impl Session {
     /// Makes the next request a full one.
     pub(super) fn restart(&mut self) {
         self.epoch = 0;
+        self.positions.clear();
     }
 }
 

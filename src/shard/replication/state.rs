@@ -7,11 +7,16 @@ use std::time::Duration;
 use super::condition::NodeCondition;
 use super::fetcher::Fetchers;
 use super::isr_changes::{self, IsrChanges};
+use super::push::follower::{self, IncomingLanes};
+use super::push::receiver::Receivers;
+use super::push::sender::Senders;
 use super::repair::{self, Repairs};
 use super::throttle::Throttles;
 use crate::config::{BrokerConfig, ClusterConfig, ReplicationRates};
+use crate::metrics::{ShardGauge, ShardMetrics};
 use crate::shard::cluster::shutdown_record::RecordedEnds;
 use crate::shard::core::{Core, Shard};
+use crate::shard::gauges::gauge;
 
 /// The longest pause between two checks of followers' lag and of logs' faults.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -23,8 +28,10 @@ pub(crate) enum BrokenReplication {
     TruncatesToHighWatermark,
     /// The high watermark does not wait for followers.
     AcknowledgesBeforeIsr,
-    /// A follower of a power-safe topic fetches again before its flush.
+    /// A follower of a power-safe topic acknowledges before its flush.
     ReportsBeforeFlush,
+    /// A leader takes what it has pushed to be stored.
+    CountsPushedAsStored,
 }
 
 pub(in crate::shard) struct Replication {
@@ -38,6 +45,9 @@ pub(in crate::shard) struct Replication {
     is_stopping: Cell<bool>,
     pub(super) condition: RefCell<NodeCondition>,
     pub(super) fetchers: Fetchers,
+    pub(super) senders: Senders,
+    pub(super) receivers: Receivers,
+    pub(super) incoming_lanes: IncomingLanes,
     pub(super) isr_changes: IsrChanges,
     pub(super) repairs: Repairs,
 }
@@ -58,6 +68,9 @@ impl Replication {
             is_stopping: Cell::new(false),
             condition: RefCell::default(),
             fetchers: Fetchers::default(),
+            senders: Senders::default(),
+            receivers: Receivers::default(),
+            incoming_lanes: IncomingLanes::default(),
             isr_changes: IsrChanges::default(),
             repairs: Repairs::default(),
         }
@@ -65,6 +78,22 @@ impl Replication {
 
     pub(in crate::shard) fn broker_epoch(&self) -> i64 {
         self.broker_epoch.get().unwrap_or(-1)
+    }
+
+    /// A peer that sends nothing for longer than this counts as unreachable.
+    pub(super) fn silence_max(&self) -> Duration {
+        (self.config.session_timeout / 2).max(self.config.replica_fetch_wait_max * 2)
+    }
+
+    pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {
+        metrics.set_gauge(
+            ShardGauge::PushedReplicas,
+            gauge(self.incoming_lanes.count()),
+        );
+        metrics.set_gauge(
+            ShardGauge::FetchedReplicas,
+            gauge(self.fetchers.partition_count()),
+        );
     }
 
     pub(in crate::shard) fn rates(&self) -> ReplicationRates {
@@ -105,6 +134,9 @@ impl Core {
     pub(in crate::shard) fn start_replication(self: &Rc<Core>) {
         self.reactor
             .spawn(isr_changes::run(Rc::clone(self)))
+            .detach();
+        self.reactor
+            .spawn(follower::forward_messages(Rc::clone(self)))
             .detach();
         self.reactor.spawn(repair::run(Rc::clone(self))).detach();
         self.reactor.spawn(check_replicas(Rc::clone(self))).detach();

@@ -84,6 +84,7 @@ impl Leadership {
         let log = self.replica.log();
         if manifest.start_offset() > self.replica.local_start() {
             log.raise_log_start(manifest.start_offset()).await?;
+            self.replica.log_start_moved(&self.core);
         }
         let local = manifest.segments_from(self.replica.local_start()).iter();
         let due = local.take_while(|it| it.end_offset <= start);
@@ -103,6 +104,7 @@ impl Leadership {
             self.mark_released(&last).await?;
             self.policy()?;
             log.raise_log_start(last.end_offset).await?;
+            self.replica.log_start_moved(&self.core);
         }
         Ok(outcome?)
     }

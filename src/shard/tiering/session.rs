@@ -259,12 +259,15 @@ impl Leadership {
         self.session.changed.notify_all();
         if before.is_none() {
             self.records_arrived();
+        } else {
+            // The log start offset may have moved.
+            self.core.wake_watchers(&self.replica);
         }
     }
 
     /// Wakes the readers that wait for the store.
     pub(super) fn records_arrived(&self) {
-        self.core.wake_watchers(&self.replica.partition());
+        self.core.wake_watchers(&self.replica);
         self.core.tiering.cache.changed.notify_all();
     }
 

@@ -155,6 +155,8 @@ pub(super) struct Plan {
     pub(super) background_faults: FaultPlan,
     pub(super) session_timeout: Duration,
     segment_size: u64,
+    /// This node, if it exists, replicates only with Fetch, like one of an older release.
+    fetching_node: NodeId,
     settings: Vec<String>,
 }
 
@@ -202,6 +204,7 @@ impl Plan {
             background_faults: draw_background_faults(random),
             session_timeout: Duration::from_millis(random.between(600, 1_500)),
             segment_size: random.between(8 << 10, 24 << 10),
+            fetching_node: 0,
             settings: Vec::new(),
         };
         for node in &plan.nodes {
@@ -226,6 +229,11 @@ impl Plan {
         self.settings.extend(settings);
         let journal = crate::sim::scenario::draw_journal_settings(&mut sim.random("journal"));
         self.settings.extend(journal);
+        let push = &mut sim.random("push");
+        let window_size = 1 << push.between(10, 18);
+        self.settings
+            .push(format!("replica.push.window.max.bytes={window_size}"));
+        self.fetching_node = push.between(1, 12) as NodeId;
         if self.has_tiering {
             self.add_tiering(tiering);
         }
@@ -370,6 +378,7 @@ impl Plan {
         settings.extend(GROUP_SETTINGS.map(|(key, value)| format!("group.{key}={value}")));
         settings.push(format!("log.dirs={}", self.directories.join(",")));
         settings.push(format!("node.id={id}"));
+        settings.push(format!("replica.push.enable={}", id != self.fetching_node));
         settings.push(format!("listeners={}", listeners.join(",")));
         let mut config = BrokerConfig::load(None, &settings).expect("valid settings");
         config.log_segment_size_limit = self.segment_size;

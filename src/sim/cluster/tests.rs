@@ -30,6 +30,10 @@ fn assert_caught(broken: BrokenReplication, known_seed: u64) {
         is_about_records.contains(&true).then_some(seed)
     });
     let seed = found.expect("no check of the records noticed the broken rule");
+    #[expect(clippy::print_stderr, reason = "it is the next known seed")]
+    {
+        eprintln!("{broken:?} is noticed in seed {seed}");
+    }
     let control = run_cluster_seed(&ClusterOptions::new(seed));
     assert_eq!(control.violation, None, "seed {seed}");
 }
@@ -46,7 +50,12 @@ fn acknowledging_before_the_isr_is_caught() {
 
 #[test]
 fn reporting_before_the_flush_is_caught() {
-    assert_caught(BrokenReplication::ReportsBeforeFlush, 4);
+    assert_caught(BrokenReplication::ReportsBeforeFlush, 9);
+}
+
+#[test]
+fn counting_pushed_records_as_stored_is_caught() {
+    assert_caught(BrokenReplication::CountsPushedAsStored, 0);
 }
 
 fn wait_for_topics(cluster: &mut Cluster) {

@@ -120,12 +120,13 @@ fn waiting_requests_succeed_across_an_election_a_reassignment_and_a_shutdown() {
 
 #[test]
 fn only_the_batches_that_the_new_leader_has_are_acknowledged() {
-    let mut cluster = with_own_controller(&NO_TIMEOUTS);
+    let settings = [&NO_TIMEOUTS[..], &["replica.push.window.max.bytes=1024"]].concat();
+    let mut cluster = with_own_controller(&settings);
     let topic = cluster.create_topic("t", &[&[1, 2, 3]], &[]);
     cluster.pause(3);
     let copied = Pipeline::send(&cluster, &topic, 2);
     cluster.pause(2);
-    // The last fetch of broker 2 may still get some of the first.
+    // Broker 2 still gets some of the first, by its last fetch or within its window.
     let later = [(); 2].map(|()| Pipeline::send(&cluster, &topic, 1));
     prefer(&cluster, "t", &[2, 1, 3]);
     cluster.resume(2);

@@ -1,0 +1,409 @@
+//! Reads the partitions of a Fetch request that have news, until there are enough records.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_lite::future;
+
+use crate::fetch_session::IncrementalFetch;
+use crate::io::Permit;
+use crate::log::COLD_READ_SIZE;
+use crate::metrics::{RequestStage, ShardCounter};
+use crate::partition::Isolation;
+use crate::protocol::from_uuid;
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use crate::server::answer::{WINDOW_SIZE_MAX, grant};
+use crate::server::authorization::{AclOperation, Resource};
+use crate::server::dispatch::{Call, CloseReason};
+use crate::shard::{
+    DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead, Subscription,
+    SubscriptionTerms, TopicView,
+};
+use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
+
+/// From this version on topics are named by id.
+const TOPIC_ID_VERSION_MIN: i16 = 13;
+
+/// The first version in which a consumer can read from a follower.
+const FOLLOWER_READ_VERSION_MIN: i16 = 11;
+
+/// `isolation_level` of a reader that wants all records.
+const READ_UNCOMMITTED: i8 = 0;
+
+/// `isolation_level` of a reader that wants the aborted transactions.
+pub(super) const READ_COMMITTED: i8 = 1;
+
+/// The client does not know the leader epoch.
+const NO_LEADER_EPOCH: i32 = -1;
+
+/// Bytes of records that an answer holds when it is read: up to [`WINDOW_SIZE_MAX`] of them from
+/// memory, the others from disk, in enough reads at a time to keep a disk busy, and at least
+/// [`HELD_OF_OWNER_MIN`] of each owner. Partitions on disk beyond that come with a later answer.
+const HELD_SIZE_MAX: usize = 4 << 20;
+
+/// Further bytes from the tail cache that a response holds while more than half of the budget for
+/// responses stays free. It then needs no more messages to the owners while it is sent.
+const EXTRA_HELD_SIZE_MAX: usize = 16 << 20;
+
+/// One batch of the usual largest size.
+const HELD_OF_OWNER_MIN: usize = COLD_READ_SIZE + (64 << 10);
+
+/// The longest wait that is granted, whatever a client asks for.
+const WAIT_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// The partitions that a request lists, and what was read of them.
+pub(super) struct Reading {
+    pub(super) subscription: Box<Subscription>,
+    /// In the order of the request.
+    pub(super) reads: Vec<PartitionRead>,
+    /// For each read; `None` if the partition is unknown, forbidden or malformed.
+    pub(super) queries: Vec<Option<PartitionQuery>>,
+    /// The indexes of the partitions that the next round reads.
+    unread: BTreeMap<ShardId, Vec<usize>>,
+    size_max: usize,
+    /// Of the records in `reads`.
+    size: usize,
+    /// The response does not wait for `min_bytes`.
+    is_urgent: bool,
+    /// For the records that `reads` holds.
+    pub(super) memory: Option<Permit>,
+}
+
+/// Reads until there are `min_bytes`, an error, or no time left. In a session, the request's
+/// partitions are replaced by those that were looked at.
+pub(super) async fn read_enough(
+    call: &Call,
+    request: &mut FetchRequest,
+    session: Option<&IncrementalFetch>,
+) -> Result<Reading, CloseReason> {
+    let (reactor, shard) = (&call.node.reactor, &call.node.shard);
+    let deadline = reactor.now() + wait_time(request);
+    let mut reading = Reading::new(call, request, session);
+    let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0);
+    let min_bytes = min_bytes.min(reading.size_max);
+    let is_over =
+        |it: &Reading| it.is_urgent || it.size >= min_bytes || reactor.recent() >= deadline;
+    call.lap(RequestStage::Session);
+    reading.read(call).await?;
+    call.lap(if reading.is_cold() {
+        RequestStage::ReadDisk
+    } else {
+        RequestStage::ReadMemory
+    });
+    if is_over(&reading) {
+        return Ok(reading);
+    }
+    let mut awaits_store = reading.awaits_store();
+    while !is_over(&reading) {
+        let has_news = async {
+            shard.news_for(&reading.subscription).await;
+            true
+        };
+        let must_end = async {
+            future::or(call.node.connections.stopping(), call.charge.wanted()).await;
+            false
+        };
+        let left = deadline.since(reactor.now());
+        if reactor.timeout(left, future::or(has_news, must_end)).await != Some(true) {
+            shard.metrics().count_one(ShardCounter::FetchesExpired);
+            break;
+        }
+        shard.metrics().count_one(ShardCounter::FetchWakeups);
+        reading.take_news(call, request, session);
+        reading.read(call).await?;
+        if reading.awaits_store() != awaits_store {
+            end_wait(call, awaits_store);
+            awaits_store = !awaits_store;
+        }
+    }
+    end_wait(call, awaits_store);
+    Ok(reading)
+}
+
+/// Records a wait as a delay by the remote store, or as the long poll that the client asked for.
+fn end_wait(call: &Call, was_for_store: bool) {
+    if was_for_store {
+        call.lap(RequestStage::ReadRemote);
+    } else {
+        call.lap(RequestStage::WaitRecords);
+    }
+}
+
+fn wait_time(request: &FetchRequest) -> Duration {
+    Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_TIME_MAX)
+}
+
+impl Reading {
+    fn new(call: &Call, request: &mut FetchRequest, session: Option<&IncrementalFetch>) -> Reading {
+        let subscription = subscribe(call, request, session);
+        let is_follower = subscription.reader().replica.is_some();
+        let size_max = usize::try_from(request.max_bytes).unwrap_or(0);
+        let size_max = size_max.min(call.quota.fetch_size_max.unwrap_or(usize::MAX).max(1));
+        let count = request.topics.iter().map(|it| it.partitions.len()).sum();
+        let mut reading = Reading {
+            subscription,
+            reads: Vec::with_capacity(count),
+            queries: Vec::with_capacity(count),
+            unread: BTreeMap::new(),
+            size_max: size_max.min(call.node.config.fetch_max_bytes),
+            size: 0,
+            is_urgent: false,
+            memory: None,
+        };
+        let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
+        for topic in &request.topics {
+            let found = find_topic(call, topic, by_id, is_follower);
+            for asked in &topic.partitions {
+                let view = found.as_ref().map_err(|&error| error);
+                match view.and_then(|view| check_partition(request, view, asked)) {
+                    Ok(partition) => reading.add(call, partition, asked),
+                    Err(error) => {
+                        reading.is_urgent |= error == KafkaErrorCode::INVALID_REQUEST;
+                        // A follower may know a partition before its leader does.
+                        reading.is_urgent |= is_follower && call.node.shard.is_cluster();
+                        reading.reads.push(PartitionRead::failed(error));
+                        reading.queries.push(None);
+                    }
+                }
+            }
+        }
+        let has_parked = session.is_some_and(|it| it.partition_count() > count);
+        reading.is_urgent |= !has_parked && reading.first_partition().is_none();
+        reading
+    }
+
+    pub(super) fn first_partition(&self) -> Option<TopicIdPartition> {
+        self.queries.iter().flatten().next().map(|it| it.partition)
+    }
+
+    /// Adds a valid partition. The next round reads it unless its result is known.
+    fn add(&mut self, call: &Call, partition: TopicIdPartition, asked: &FetchPartition) {
+        let index = self.reads.len();
+        let query = PartitionQuery {
+            partition,
+            fetch_offset: asked.fetch_offset,
+            current_leader_epoch: asked.current_leader_epoch.max(NO_LEADER_EPOCH),
+            last_fetched_epoch: asked.last_fetched_epoch,
+            log_start_offset: asked.log_start_offset,
+            size_max: asked.partition_max_bytes as usize,
+            earlier_size: 0,
+            slot: self.subscription.enter(partition, index),
+        };
+        let read = self.subscription.known_read(&query).unwrap_or_else(|| {
+            self.read_later(call, partition, index);
+            PartitionRead::failed(KafkaErrorCode::UNKNOWN_SERVER_ERROR)
+        });
+        self.reads.push(read);
+        self.queries.push(Some(query));
+    }
+
+    fn read_later(&mut self, call: &Call, partition: TopicIdPartition, index: usize) {
+        self.unread
+            .entry(call.node.shard.owner(partition))
+            .or_default()
+            .push(index);
+    }
+
+    /// Gives the next round the partitions whose watches have fired.
+    fn take_news(
+        &mut self,
+        call: &Call,
+        request: &mut FetchRequest,
+        session: Option<&IncrementalFetch>,
+    ) {
+        for news in self.subscription.take_news() {
+            if let Some(index) = news.index {
+                let read = &mut self.reads[index];
+                let query = self.queries[index].as_mut().expect("it has a slot");
+                query.earlier_size = read.size_in_bytes();
+                self.size -= query.earlier_size;
+                read.leave_out();
+                self.read_later(call, news.partition, index);
+            } else if let Some(asked) =
+                session.and_then(|it| it.unpark(news.slot, &mut request.topics))
+            {
+                self.add(call, news.partition, asked);
+            }
+        }
+    }
+
+    /// Runs one round: the owners of the unread partitions share what the response has left.
+    async fn read(&mut self, call: &Call) -> Result<(), CloseReason> {
+        let unread = std::mem::take(&mut self.unread);
+        let owner_count = unread.len();
+        if owner_count == 0 {
+            return Ok(());
+        }
+        let held_size_max = WINDOW_SIZE_MAX + owner_count * HELD_OF_OWNER_MIN;
+        let held_size_max = held_size_max.max(HELD_SIZE_MAX);
+        let budget = &call.node.response_memory;
+        let spare_size = budget
+            .available()
+            .saturating_sub(budget.capacity() / 2 + held_size_max);
+        let extra_size = spare_size.min(self.size_max).min(EXTRA_HELD_SIZE_MAX);
+        let granted = grant(budget, held_size_max + extra_size);
+        let taken_size_max = (granted.size / 2).min(WINDOW_SIZE_MAX) + extra_size;
+        let held_size = self.taken_size();
+        let mut asked = Vec::with_capacity(owner_count);
+        for (owner, indexes) in unread {
+            let query = FetchQuery {
+                items: indexes.iter().filter_map(|&it| self.queries[it]).collect(),
+                size_max: self.size_max.saturating_sub(self.size) / owner_count,
+                taken_size_max: taken_size_max.saturating_sub(held_size) / owner_count,
+                cold_size_max: granted.size.saturating_sub(taken_size_max.max(held_size))
+                    / owner_count,
+                reader: self.subscription.reader().clone(),
+                disk_path: match call.session.security.tls {
+                    // Records are encrypted in this process, so they must pass through it.
+                    Some(_) => DiskPath::Direct,
+                    None => call.node.zero_copy.disk_path(owner_count),
+                },
+            };
+            asked.push((
+                indexes,
+                call.node
+                    .shard
+                    .read_partitions(owner, query, &self.subscription),
+            ));
+        }
+        for (indexes, reads) in asked {
+            let reads = reads.await.ok_or(CloseReason::Stopping)?;
+            for (index, read) in indexes.into_iter().zip(reads) {
+                let query = self.queries[index].as_ref().expect("it was read");
+                self.subscription.record(query, &read);
+                self.is_urgent |= read.ends_the_wait() || read.is_cut_short;
+                self.size += read.size_in_bytes();
+                self.reads[index] = read;
+            }
+        }
+        if self.size > self.size_max {
+            self.keep_limit();
+        }
+        let taken_size = self.taken_size();
+        self.memory = granted.permit;
+        if let Some(memory) = &mut self.memory {
+            memory.shrink_to(taken_size);
+        }
+        Ok(())
+    }
+
+    fn taken_size(&self) -> usize {
+        if self.size == 0 {
+            return 0;
+        }
+        self.reads.iter().map(PartitionRead::taken_size).sum()
+    }
+
+    /// Each owner gives its first batch however large it is; in the answer only the first of all
+    /// may go beyond the limit (KIP-74). Clients drop an answer that is much larger than what they
+    /// asked for, and ask for the same again.
+    fn keep_limit(&mut self) {
+        let mut size = 0;
+        for read in &mut self.reads {
+            let more = read.size_in_bytes();
+            if size > 0 && size + more > self.size_max {
+                read.leave_out();
+            } else {
+                size += more;
+            }
+        }
+        (self.size, self.is_urgent) = (size, true);
+    }
+
+    fn is_cold(&self) -> bool {
+        self.reads.iter().any(|read| read.is_from_disk)
+    }
+
+    /// Returns whether a partition has no records only because they have yet to be downloaded.
+    fn awaits_store(&self) -> bool {
+        let is_pending = |read: &PartitionRead| read.size_in_bytes() == 0 && !read.ends_the_wait();
+        (self.reads.iter()).any(|read| read.is_remote && is_pending(read))
+    }
+}
+
+/// Continues the connection's subscription. A session's request gets its partitions with news.
+fn subscribe(
+    call: &Call,
+    request: &mut FetchRequest,
+    session: Option<&IncrementalFetch>,
+) -> Box<Subscription> {
+    let (shard, mut id) = (&call.node.shard, call.session.subscription_id.take());
+    // An error applies to parked partitions too, and a custom authorizer may change at any time.
+    if !is_well_formed(request) || call.node.authorizer.is_some() {
+        shard.take_subscription(id.take());
+    }
+    let terms = SubscriptionTerms {
+        session_id: session.map(IncrementalFetch::session_id),
+        reader: reader_of(request, call.header.api_version),
+    };
+    let mut subscription = shard.subscribe(id, terms);
+    let news = subscription.take_news();
+    if let Some(session) = session {
+        request.topics = session.topics(Some(subscription.id()), news.iter().map(|it| it.slot));
+    }
+    subscription
+}
+
+fn reader_of(request: &FetchRequest, version: i16) -> FetchReader {
+    // The id is in `replica_state` from version 15 on; the field that a version lacks is -1.
+    let replica_id = request.replica_id.0.max(request.replica_state.replica_id.0);
+    FetchReader {
+        replica: (replica_id >= 0).then_some((replica_id, request.replica_state.replica_epoch)),
+        rack: (replica_id < 0 && version >= FOLLOWER_READ_VERSION_MIN)
+            .then(|| request.rack_id.as_str().into()),
+        isolation: match request.isolation_level {
+            READ_COMMITTED => Isolation::ReadCommitted,
+            _ => Isolation::ReadUncommitted,
+        },
+    }
+}
+
+/// A consumer needs READ on the topic; a follower needs CLUSTER_ACTION instead.
+fn find_topic(
+    call: &Call,
+    topic: &FetchTopic,
+    by_id: bool,
+    is_follower: bool,
+) -> Result<TopicView, KafkaErrorCode> {
+    let shard = &call.node.shard;
+    let denied = Err(KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    if is_follower && !call.is_authorized(AclOperation::ClusterAction, Resource::Cluster) {
+        denied
+    } else if by_id {
+        let view = shard.topic(from_uuid(topic.topic_id));
+        let view = view.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_ID)?;
+        match is_follower || call.is_authorized_on_topic_id(AclOperation::Read, view.topic_id) {
+            true => Ok(view),
+            false => denied,
+        }
+    } else if !is_follower && !call.is_authorized(AclOperation::Read, Resource::Topic(&topic.topic))
+    {
+        denied
+    } else {
+        shard
+            .topic_by_name(&topic.topic)
+            .ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    }
+}
+
+fn is_well_formed(request: &FetchRequest) -> bool {
+    request.max_bytes >= 0 && matches!(request.isolation_level, READ_UNCOMMITTED | READ_COMMITTED)
+}
+
+fn check_partition(
+    request: &FetchRequest,
+    view: &TopicView,
+    asked: &FetchPartition,
+) -> Result<TopicIdPartition, KafkaErrorCode> {
+    if !view.has_partition(asked.partition) {
+        return Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    }
+    if asked.partition_max_bytes < 0 || !is_well_formed(request) {
+        return Err(KafkaErrorCode::INVALID_REQUEST);
+    }
+    Ok(TopicIdPartition {
+        topic_id: view.topic_id,
+        partition: asked.partition,
+    })
+}

@@ -1,0 +1,54 @@
+//! Turns a leader's connection into a replication stream.
+
+use super::authorization::{AclOperation, Resource};
+use super::dispatch::{Call, CloseReason, ReplyFuture, ready};
+use super::node::Node;
+use super::session::Session;
+use crate::io::{Closer, Reader, Writer};
+use crate::protocol::Api;
+use crate::protocol::messages::{FetchRequest, FetchResponse};
+use crate::protocol::replication_stream::Greeting;
+use crate::shard::GrantedStream;
+use crate::types::KafkaErrorCode;
+
+/// Responds to a Fetch request with a greeting. After a grant, the connection reads no request.
+pub(super) fn greet(
+    call: &Call,
+    request: &FetchRequest,
+    greeting: Greeting,
+) -> Result<ReplyFuture, CloseReason> {
+    let leader = (
+        request.replica_state.replica_id.0,
+        request.replica_state.replica_epoch,
+    );
+    let granted = if call.is_authorized(AclOperation::ClusterAction, Resource::Cluster) {
+        call.node.shard.grant_stream(leader, greeting)
+    } else {
+        Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+    };
+    let mut response = FetchResponse::default();
+    match granted {
+        Ok(Some(granted)) => {
+            response.unknown_tagged_fields = granted.grant.to_tags();
+            call.session.stream.set(Some(granted));
+        }
+        Ok(None) => {}
+        Err(error) => response.error_code = error.code(),
+    }
+    Ok(ready(call.header.encode_response(&response)?))
+}
+
+/// Serves a stream. It cannot re-authenticate, so it ends with its SASL session.
+pub(super) async fn serve(
+    node: &Node,
+    session: &Session,
+    granted: GrantedStream,
+    halves: (Reader, Writer, Closer),
+) {
+    let is_authorized =
+        || session.admit(Api::Fetch, node.reactor.now()).is_ok() && node.may_replicate(session);
+    let stopping = node.connections.stopping();
+    node.shard
+        .serve_stream(granted, halves, &is_authorized, stopping)
+        .await;
+}

@@ -1,0 +1,241 @@
+//! A pushed partition on the follower's shard that owns it.
+//!
+//! **Invariant:** a replica that has a leader is in a fetcher or has a lane, never both.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::{Rc, Weak};
+
+use bytes::Bytes;
+
+use super::receiver::{StreamId, StreamNotice};
+use crate::io::Notify;
+use crate::metrics::ShardCounter;
+use crate::protocol::replication_stream::{LaneId, LaneMessage, PushedOffsets, StoredOffsets};
+use crate::shard::core::Core;
+use crate::shard::message::Message;
+use crate::shard::replicas::replica::Replica;
+use crate::shard::replication::fetcher::Followed;
+use crate::shard::replication::response::{self, ApplyError};
+use crate::types::{LeaderEpoch, Monotonic, TopicIdPartition};
+
+/// The lanes of a shard's followers.
+#[derive(Default)]
+pub(in crate::shard) struct IncomingLanes {
+    open: RefCell<BTreeMap<(StreamId, LaneId), Rc<Lane>>>,
+    /// Messages for sockets on other shards. Those of one turn leave together.
+    unsent: RefCell<BTreeMap<StreamId, Vec<(LaneId, LaneMessage)>>>,
+    has_unsent: Notify,
+}
+
+/// A follower's lane, if it has one.
+#[derive(Default)]
+pub(in crate::shard) struct IncomingLane(RefCell<Weak<Lane>>);
+
+struct Lane {
+    stream: StreamId,
+    id: LaneId,
+    followed: Rc<Followed>,
+    leader_epoch: LeaderEpoch,
+    /// Appends that arrived during an operation. The stream's window bounds them.
+    waiting: RefCell<VecDeque<(PushedOffsets, Bytes)>>,
+    is_applying: Cell<bool>,
+    reported: Cell<Option<StoredOffsets>>,
+}
+
+impl IncomingLanes {
+    pub(in crate::shard) fn count(&self) -> usize {
+        self.open.borrow().len()
+    }
+}
+
+impl IncomingLane {
+    pub(in crate::shard) fn is_open(&self) -> bool {
+        self.0.borrow().strong_count() > 0
+    }
+
+    /// Acknowledges what the replica has stored since the last call.
+    pub(in crate::shard) fn report(&self, core: &Core) {
+        let Some(lane) = self.0.borrow().upgrade() else {
+            return;
+        };
+        let replica = &lane.followed.replica;
+        // During an operation, the log start offset may not be durable yet.
+        if replica.role.is_busy() {
+            return;
+        }
+        let stored = StoredOffsets {
+            end: replica.stored_end(core),
+            log_start_offset: replica.log().state().log_start_offset,
+        };
+        if lane.reported.replace(Some(stored)) != Some(stored) {
+            send(core, lane.stream, lane.id, LaneMessage::Stored(stored));
+        }
+    }
+
+    /// Closes the lane because the replica no longer follows its leader.
+    pub(in crate::shard) fn close(&self, core: &Core) {
+        if let Some(lane) = self.0.take().upgrade() {
+            lane.close(core);
+        }
+    }
+}
+
+fn send(core: &Core, stream: StreamId, lane: LaneId, message: LaneMessage) {
+    if stream.shard == core.reactor.shard() {
+        return core.replication.receivers.send(stream, lane, message);
+    }
+    let lanes = &core.replication.incoming_lanes;
+    lanes
+        .unsent
+        .borrow_mut()
+        .entry(stream)
+        .or_default()
+        .push((lane, message));
+    lanes.has_unsent.notify_all();
+}
+
+/// Hands messages to the shards that have their streams' sockets.
+pub(in crate::shard) async fn forward_messages(core: Rc<Core>) {
+    let lanes = &core.replication.incoming_lanes;
+    loop {
+        for (stream, messages) in lanes.unsent.take() {
+            let notice = StreamNotice::ToLeader(messages);
+            core.peers
+                .tell(stream.shard, Message::Stream(stream, notice));
+        }
+        lanes.has_unsent.notified().await;
+    }
+}
+
+pub(super) fn receive(core: &Rc<Core>, stream: StreamId, id: LaneId, message: LaneMessage) {
+    let open = &core.replication.incoming_lanes.open;
+    let lane = open.borrow().get(&(stream, id)).cloned();
+    match (message, lane) {
+        (
+            LaneMessage::Offer {
+                partition,
+                leader_epoch,
+            },
+            None,
+        ) => match take_from_fetcher(core, stream, partition, leader_epoch) {
+            Some(followed) => Lane::accept(core, (stream, id), followed, leader_epoch),
+            None => send(core, stream, id, LaneMessage::Close),
+        },
+        (LaneMessage::Append(offsets, records), Some(lane)) => lane.append(core, offsets, records),
+        (_, Some(lane)) => lane.return_to_fetcher(core, core.reactor.recent()),
+        (_, None) => {}
+    }
+}
+
+pub(super) fn stream_ended(core: &Rc<Core>, stream: StreamId, heard_at: Monotonic) {
+    let open = core.replication.incoming_lanes.open.borrow();
+    let lanes = open.range((stream, 0)..=(stream, LaneId::MAX));
+    let lanes: Vec<_> = lanes.map(|(_, lane)| Rc::clone(lane)).collect();
+    drop(open);
+    for lane in lanes {
+        lane.return_to_fetcher(core, heard_at);
+    }
+}
+
+fn take_from_fetcher(
+    core: &Core,
+    stream: StreamId,
+    partition: TopicIdPartition,
+    leader_epoch: LeaderEpoch,
+) -> Option<Rc<Followed>> {
+    let followed = core
+        .replication
+        .fetchers
+        .followed(stream.leader_id, &partition)?;
+    let role = &followed.replica.role;
+    if !role.follows_in(leader_epoch) || role.is_busy() || !followed.can_be_pushed(core) {
+        return None;
+    }
+    core.stop_following(&followed.replica, Some(stream.leader_id));
+    Some(followed)
+}
+
+impl Lane {
+    fn accept(
+        core: &Core,
+        (stream, id): (StreamId, LaneId),
+        followed: Rc<Followed>,
+        leader_epoch: LeaderEpoch,
+    ) {
+        let replica = Rc::clone(&followed.replica);
+        let lane = Rc::new(Lane {
+            stream,
+            id,
+            followed,
+            leader_epoch,
+            waiting: RefCell::default(),
+            is_applying: Cell::new(false),
+            reported: Cell::new(None),
+        });
+        replica.incoming_lane.0.replace(Rc::downgrade(&lane));
+        let open = &core.replication.incoming_lanes.open;
+        open.borrow_mut().insert((stream, id), lane);
+        let last_epoch = replica.log().last_record_epoch().unwrap_or(-1);
+        let end = replica.log().state().log_end_offset;
+        send(core, stream, id, LaneMessage::Accept { end, last_epoch });
+        replica.incoming_lane.report(core);
+    }
+
+    fn replica(&self) -> &Rc<Replica> {
+        &self.followed.replica
+    }
+
+    /// Returns whether the lane was open.
+    fn close(&self, core: &Core) -> bool {
+        let open = &core.replication.incoming_lanes.open;
+        let was_open = open.borrow_mut().remove(&(self.stream, self.id)).is_some();
+        if was_open {
+            self.replica().incoming_lane.0.take();
+            self.waiting.take();
+            send(core, self.stream, self.id, LaneMessage::Close);
+        }
+        was_open
+    }
+
+    fn return_to_fetcher(&self, core: &Rc<Core>, heard_at: Monotonic) {
+        if self.close(core) {
+            core.metrics.count_one(ShardCounter::PushFallbacks);
+            core.resume_fetching(&self.followed, self.stream.leader_id, heard_at);
+        }
+    }
+
+    fn append(self: Rc<Lane>, core: &Rc<Core>, offsets: PushedOffsets, records: Bytes) {
+        let mut waiting = self.waiting.borrow_mut();
+        // The window does not count appends without records, so they must not accumulate.
+        waiting.pop_back_if(|(_, records)| records.is_empty());
+        waiting.push_back((offsets, records));
+        drop(waiting);
+        if self.is_applying.get() {
+            return;
+        }
+        if self.replica().role.is_busy() || core.has_too_much_unwritten(self.replica()) {
+            return self.return_to_fetcher(core, core.reactor.recent());
+        }
+        self.is_applying.set(true);
+        self.replica().begin_operation();
+        let applying = Rc::clone(core);
+        response::start(core, async move {
+            let core = &applying;
+            if let Err(reason) = self.apply_waiting(core).await {
+                self.followed.failed(core, reason);
+                self.return_to_fetcher(core, core.reactor.recent());
+            }
+            self.is_applying.set(false);
+            self.replica().end_operation(core);
+        });
+    }
+
+    async fn apply_waiting(&self, core: &Core) -> Result<(), ApplyError> {
+        let next = || self.waiting.borrow_mut().pop_front();
+        while let Some((offsets, records)) = next() {
+            response::extend(core, self.replica(), self.leader_epoch, offsets, records).await?;
+        }
+        Ok(())
+    }
+}

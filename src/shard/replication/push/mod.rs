@@ -1,0 +1,23 @@
+//! Pushed replication: each shard has one stream to each follower of the partitions that it leads.
+//!
+//! When an in-sync follower fetches from the tail cache, the leader offers it a lane. The follower
+//! stops fetching the partition and accepts with its log end, which the leader checks for a
+//! divergence. From then on the leader sends batches as it appends them, and the follower reports
+//! what it has stored. Either end closes the lane for anything unusual, and Fetch deals with it.
+//!
+//! | Module | Runs on |
+//! |---|---|
+//! | `sender` | The leader's shard, which owns the partitions and the socket |
+//! | `receiver` | The follower's shard that accepted the connection |
+//! | `follower` | The follower's shard that owns a partition |
+//! | `socket` | Both ends |
+//!
+//! # Non-obvious
+//! - A follower can have batches that its leader has not written. The leader never reuses their
+//!   offsets in the same epoch: a log whose write has failed takes no more batches, and a restarted
+//!   broker leads only in a new epoch.
+
+pub(in crate::shard) mod follower;
+pub(in crate::shard) mod receiver;
+pub(in crate::shard) mod sender;
+mod socket;
