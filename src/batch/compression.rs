@@ -111,7 +111,10 @@ impl Compression {
                 snappy::compress(payload, out);
                 Ok(())
             }
-            Codec::Lz4 => lz4::compress(payload, self.level, out),
+            Codec::Lz4 => {
+                lz4::compress(payload, self.level, out);
+                Ok(())
+            }
             Codec::Zstd => zstd::bulk::compress(payload, self.level.unwrap_or(3))
                 .and_then(|compressed| out.write_all(&compressed)),
         };

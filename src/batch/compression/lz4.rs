@@ -2,9 +2,8 @@
 //! Anything else would be stored and then break every Java consumer, so it is refused here. The
 //! frame reader of `lz4_flex` is not used: it takes a frame without its end mark.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 
-use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use twox_hash::XxHash32;
 
 use super::lz4_chains;
@@ -29,28 +28,18 @@ const FAST_LEVEL: i32 = 9;
 const DESCRIPTOR: [u8; 2] = [FLAGS_FIXED, 4 << 4];
 
 /// Appends `payload` as a frame of 64 KiB blocks without checksums, as the Java client writes it.
-pub(super) fn compress(payload: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> io::Result<()> {
-    if let Some(level) = level.filter(|level| *level != FAST_LEVEL) {
-        compress_with_chains(payload, level, out);
-        return Ok(());
-    }
-    let info = FrameInfo::new()
-        .block_size(BlockSize::Max64KB)
-        .block_mode(BlockMode::Independent);
-    let mut encoder = FrameEncoder::with_frame_info(info, out);
-    encoder.write_all(payload)?;
-    encoder.finish().map_err(io::Error::from)?;
-    Ok(())
-}
-
-fn compress_with_chains(payload: &[u8], level: i32, out: &mut Vec<u8>) {
+pub(super) fn compress(payload: &[u8], level: Option<i32>, out: &mut Vec<u8>) {
     out.extend_from_slice(&MAGIC);
     out.extend_from_slice(&DESCRIPTOR);
     out.push((xxh32(&DESCRIPTOR) >> 8) as u8);
     let mut compressed = Vec::new();
     for block in payload.chunks(lz4_chains::BLOCK_SIZE_MAX) {
-        compressed.clear();
-        lz4_chains::compress(block, level, &mut compressed);
+        if let Some(level) = level.filter(|level| *level != FAST_LEVEL) {
+            compressed.clear();
+            lz4_chains::compress(block, level, &mut compressed);
+        } else {
+            compressed = lz4_flex::block::compress(block);
+        }
         let (stored, flag) = match compressed.len() < block.len() {
             true => (&compressed[..], 0),
             false => (block, UNCOMPRESSED_BIT),
