@@ -66,6 +66,9 @@ pub(crate) struct FollowerProgress {
     caught_up_at: Monotonic,
     /// The time of its last fetch, and the leader's end then.
     last_fetch: Option<(Monotonic, Offset)>,
+    /// An earlier such pair, which stays until the follower reaches it. With several appends in
+    /// flight, it never reaches that of its last acknowledgement.
+    target: Option<(Monotonic, Offset)>,
     /// It keeps up but is not in the ISR yet. Under constant load it could never reach a high
     /// watermark that did not wait for it.
     is_joining: bool,
@@ -82,6 +85,7 @@ impl FollowerProgress {
             broker_epoch: -1,
             caught_up_at: now,
             last_fetch: None,
+            target: None,
             is_joining: false,
             told_high_watermark: -1,
         }
@@ -103,9 +107,12 @@ impl FollowerProgress {
         self.end = self.end.max(Some(fetch.offset));
         self.log_start_offset = self.log_start_offset.max(fetch.log_start_offset);
         let previous = self.last_fetch.replace((now, leader_end));
-        let caught_up_at = match previous {
+        let reached = self.target.take_if(|(_, end)| fetch.offset >= *end);
+        self.target.get_or_insert((now, leader_end));
+        let caught_up_at = match (previous, reached) {
             _ if fetch.offset >= leader_end => now,
-            Some((at, end)) if fetch.offset >= end => at,
+            (Some((at, end)), _) if fetch.offset >= end => at,
+            (_, Some((at, _))) => at,
             _ => return false,
         };
         self.caught_up_at = self.caught_up_at.max(caught_up_at);

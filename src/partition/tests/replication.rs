@@ -121,6 +121,19 @@ fn followers_stay_in_sync_while_idle_and_while_they_keep_up() {
 }
 
 #[test]
+fn a_follower_stays_in_sync_with_appends_in_flight_unless_it_falls_further_behind() {
+    let mut driven = Driven::replicated(2, &[7, 8, 9]);
+    driven.store(5);
+    let proposal = (0..100).find_map(|second| {
+        driven.store(1);
+        driven.fetched(second, fetch(8, second as i64));
+        driven.fetched(second, fetch(9, second as i64 / 2));
+        driven.check(second)
+    });
+    assert_eq!(proposal, Some(vec![7, 8]));
+}
+
+#[test]
 fn a_proposed_member_counts_until_the_partition_epoch_moves() {
     let mut driven = Driven::replicated(1, &[7]);
     driven.store(5);
