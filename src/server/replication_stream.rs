@@ -22,7 +22,9 @@ pub(super) fn greet(
         request.replica_state.replica_epoch,
     );
     let granted = if call.is_authorized(AclOperation::ClusterAction, Resource::Cluster) {
-        call.node.shard.grant_stream(leader, greeting)
+        call.node
+            .shard
+            .grant_stream(&call.session.security.name, leader, greeting)
     } else {
         Err(KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED)
     };

@@ -1,8 +1,12 @@
 //! Pushed replication, and the switch between it and Fetch.
 
+use std::net::SocketAddr;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::ReplicaState;
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
+use ringlog::server::authorization::Resource;
 
 use crate::cluster::replication::{MIN_ISR_2, NO_TIMEOUTS};
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
@@ -10,6 +14,7 @@ use crate::monitoring::metrics::page;
 use crate::records::batch;
 use crate::security::acls;
 use crate::topics::{ACKS_ALL, delete_records_in, end_offset, produce_in, produce_request, values};
+use crate::wire::Wire;
 
 fn metric(cluster: &TestCluster, id: i32, name: &str) -> f64 {
     page(cluster.metrics_address(id)).sum(&format!("ringlog_{name}"), &[])
@@ -85,6 +90,7 @@ fn a_paused_follower_gets_one_window_and_delays_only_the_commit() {
     let records = batch(&[&"x".repeat(3000)]);
     cluster.produce(&topic, 0, &records);
     cluster.pause(3);
+    waitid(Id::Pid(cluster.pid(3)), WaitPidFlag::WSTOPPED).unwrap();
     let (mut wire, mut waiting) = (cluster.connect(1), cluster.connect(1));
     for _ in 0..8 {
         assert_eq!(
@@ -106,19 +112,49 @@ fn a_paused_follower_gets_one_window_and_delays_only_the_commit() {
 }
 
 #[test]
-fn a_stream_needs_cluster_action_and_the_leaders_broker_epoch() {
+fn followers_are_authorized_again_after_a_change_of_acls() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let cluster = TestCluster::start(2, &[authorizer, "super.users=User:ANONYMOUS"]);
+    cluster.create_topic("t", &[&[1, 2]], &[]);
+    wait_for_replicas(&cluster, 2, 1, 0);
+    acls::add(
+        &mut cluster.connect(1),
+        [acls::allow_all(Resource::Topic("t"))],
+    );
+    wait_for("a fetch", || {
+        (metric(&cluster, 2, "push_fallbacks_total") > 0.0).then_some(())
+    });
+    wait_for_replicas(&cluster, 2, 1, 0);
+}
+
+#[test]
+fn a_stream_needs_cluster_action_the_inter_broker_listener_and_the_leaders_broker_epoch() {
     let leader = ReplicaState::default()
         .with_replica_id(1.into())
         .with_replica_epoch(1 << 40);
     let greeting = FetchRequest::default()
         .with_replica_state(leader)
         .with_unknown_tagged_field(10_100, vec![0, 0, 0, 1, 0, 0, 1, 0].into());
-    let (broker, cluster) = (acls::start(&[]), TestCluster::start(1, &[]));
+    let (broker, mut cluster) = (
+        acls::start(&[]),
+        TestCluster::new(&[(1, Roles::Combined)], &[]),
+    );
+    let (own, controller) = (cluster.address(1), cluster.controller_address(1));
+    let public = SocketAddr::new(own.ip(), own.port() + 500);
+    for line in [
+        &format!("listeners=PLAINTEXT://{own},PUBLIC://{public},CONTROLLER://{controller}"),
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PUBLIC:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    ] {
+        cluster.configure(1, line);
+    }
+    cluster.format_and_start(&[1]);
     for (mut wire, error) in [
         (
             acls::user(&broker),
             ResponseError::ClusterAuthorizationFailed,
         ),
+        (Wire::connect(public), ResponseError::ListenerNotFound),
         (cluster.connect(1), ResponseError::StaleBrokerEpoch),
     ] {
         let response = wire.call(15, &greeting);

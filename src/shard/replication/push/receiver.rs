@@ -60,12 +60,17 @@ impl Shard {
     /// Decides on an authorized leader's greeting. Returns `None` if this node takes no streams.
     pub(crate) fn grant_stream(
         &self,
+        listener: &str,
         (leader_id, broker_epoch): (NodeId, i64),
         greeting: Greeting,
     ) -> Result<Option<GrantedStream>, KafkaErrorCode> {
         let core = &self.core;
         if !core.is_cluster() || !core.replication.config.pushes {
             return Ok(None);
+        }
+        // Without an authorizer, only the listener tells brokers from clients.
+        if !listener.eq_ignore_ascii_case(&core.replication.config.inter_broker_listener) {
+            return Err(KafkaErrorCode::LISTENER_NOT_FOUND);
         }
         if core.broker_epoch_of(leader_id) != Some(broker_epoch) {
             return Err(KafkaErrorCode::STALE_BROKER_EPOCH);

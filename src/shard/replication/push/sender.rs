@@ -15,6 +15,7 @@ use crate::protocol::messages::fetch_request::ReplicaState;
 use crate::protocol::replication_stream::{
     Grant, Greeting, LaneId, LaneMessage, PushedOffsets, RECORDS_SIZE_MAX, StoredOffsets,
 };
+use crate::security::acl::Acls;
 use crate::shard::PartitionQuery;
 use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Core;
@@ -162,6 +163,7 @@ impl Core {
         );
         if sender.opens_at.take().is_some() {
             let stream = Outgoing {
+                acls: self.image().acls().clone(),
                 core: Rc::clone(self),
                 sender,
             };
@@ -214,6 +216,8 @@ impl Sender {
 
 /// One stream of a sender.
 struct Outgoing {
+    /// Those that authorized the follower's fetch.
+    acls: Acls,
     core: Rc<Core>,
     sender: Rc<Sender>,
 }
@@ -425,6 +429,9 @@ impl End for Outgoing {
     fn tick(&self) -> Result<(), StreamError> {
         if self.core.replication.is_stopping() {
             return Err(StreamError::Obsolete);
+        }
+        if *self.core.image().acls() != self.acls {
+            return Err(StreamError::AclsChanged);
         }
         let stalled = self.sender.lanes.borrow().stalled(self.core.reactor.now());
         stalled.into_iter().for_each(|lane| self.sender.close(lane));

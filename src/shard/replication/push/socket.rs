@@ -47,6 +47,8 @@ pub(super) enum StreamError {
     ReusedLane,
     #[error("the leader's SASL session has expired, or it has lost CLUSTER_ACTION")]
     Unauthorized,
+    #[error("the ACLs have changed, so the follower must be authorized again")]
+    AclsChanged,
     #[error("the peer has restarted, or this broker is stopping")]
     Obsolete,
 }
