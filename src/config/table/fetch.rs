@@ -22,5 +22,5 @@ pub(super) const KEYS: &[Key] = &[
     Key::broker("max.incremental.fetch.session.cache.slots", Kind::Int)
         .default("1000")
         .valid(Valid::AtLeast(0))
-        .doc("Maximum number of incremental fetch sessions (KIP-227) that the broker keeps."),
+        .doc("Maximum number of incremental fetch sessions (KIP-227) of consumers."),
 ];

@@ -41,6 +41,8 @@ pub(crate) struct Subscription {
     topics: BTreeMap<TopicId, Vec<Option<Slot>>>,
     slots: Vec<Watched>,
     request_count: u64,
+    /// It is not kept, because each request would add more slots.
+    has_duplicates: bool,
     size: usize,
 }
 
@@ -102,7 +104,7 @@ impl Subscription {
             return slot;
         }
         let slot = self.slots.len() as Slot;
-        topic[number].get_or_insert(slot);
+        self.has_duplicates |= *topic[number].get_or_insert(slot) != slot;
         self.slots.push(Watched {
             partition,
             entry,
@@ -187,6 +189,7 @@ impl Shard {
                 topics: BTreeMap::new(),
                 slots: Vec::new(),
                 request_count: 0,
+                has_duplicates: false,
                 size: 0,
             })
         });
@@ -196,6 +199,9 @@ impl Shard {
 
     /// Keeps a subscription for its connection's next request, and returns its ID if there is room.
     pub(crate) fn keep_subscription(&self, subscription: Box<Subscription>) -> Option<u64> {
+        if subscription.has_duplicates {
+            return None;
+        }
         let mut all = self.core.fetches.subscriptions.borrow_mut();
         let (id, now) = (subscription.id(), self.core.reactor.recent());
         while all.size + subscription.size > KEPT_SIZE_MAX {

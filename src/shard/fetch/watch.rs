@@ -136,6 +136,7 @@ impl Watches {
         if set.len() >= 2 * self.live_count.get() + ABANDONED_COUNT_MAX {
             set.retain(|(_, _, inbox)| inbox.strong_count() > 0);
             self.live_count.set(set.len());
+            set.shrink_to(2 * self.live_count.get() + ABANDONED_COUNT_MAX);
         }
         if let Err(index) = set.binary_search_by_key(&(watcher.id, slot), |it| (it.0, it.1)) {
             set.insert(index, (watcher.id, slot, watcher.inbox.clone()));
