@@ -1,6 +1,7 @@
 //! Codecs of record batches: compressing a payload, and bounded decompression as a stream.
 
 mod lz4;
+mod lz4_block;
 mod lz4_chains;
 mod snappy;
 
@@ -25,8 +26,8 @@ pub const DECOMPRESSED_SIZE_MAX: usize = 128 * 1024 * 1024;
 /// is touched only as far as data is decompressed into it.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
-/// Bytes decompressed at a time.
-const WINDOW_SIZE: usize = 64 * 1024;
+/// Bytes decompressed at a time. An LZ4 block or a zstd frame of known size that fits needs no copy.
+const WINDOW_SIZE: usize = 136 * 1024;
 
 /// A block buffer, or zstd's state with its window, that grew beyond this is not kept for the next
 /// batch: the largest LZ4 block, and the window of zstd's usual levels.
@@ -256,35 +257,46 @@ pub(super) struct DecompressedStream<'a> {
     size_max: usize,
 }
 
-impl RecordSource for DecompressedStream<'_> {
-    fn fill(&mut self, want: usize) -> Result<&[u8], BatchError> {
+impl DecompressedStream<'_> {
+    #[inline(never)]
+    fn refill(&mut self, want: usize) -> Result<(), BatchError> {
         debug_assert!(want <= self.window.len());
-        if self.end - self.start < want {
-            self.window.copy_within(self.start..self.end, 0);
-            self.end -= self.start;
-            self.start = 0;
-            while self.end < want {
-                let read = self.reader.read(&mut self.window[self.end..]);
-                let too_large = BatchError::DecompressedTooLarge(self.size_max);
-                let size = read.map_err(|error| match error.kind() {
-                    io::ErrorKind::FileTooLarge => too_large,
-                    _ => BatchError::Decompression(self.codec),
-                })?;
-                if size == 0 {
-                    break;
-                }
-                self.end += size;
-                self.budget = self.budget.checked_sub(size).ok_or(too_large)?;
+        self.window.copy_within(self.start..self.end, 0);
+        self.end -= self.start;
+        self.start = 0;
+        while self.end < want {
+            let read = self.reader.read(&mut self.window[self.end..]);
+            let too_large = BatchError::DecompressedTooLarge(self.size_max);
+            let size = read.map_err(|error| match error.kind() {
+                io::ErrorKind::FileTooLarge => too_large,
+                _ => BatchError::Decompression(self.codec),
+            })?;
+            if size == 0 {
+                break;
             }
+            self.end += size;
+            self.budget = self.budget.checked_sub(size).ok_or(too_large)?;
+        }
+        Ok(())
+    }
+}
+
+impl RecordSource for DecompressedStream<'_> {
+    #[inline(always)]
+    fn fill(&mut self, want: usize) -> Result<&[u8], BatchError> {
+        if self.end - self.start < want {
+            self.refill(want)?;
         }
         Ok(&self.window[self.start..self.end])
     }
 
+    #[inline(always)]
     fn consume(&mut self, size: usize) {
         self.start += size;
         debug_assert!(self.start <= self.end);
     }
 
+    #[inline(always)]
     fn skip(&mut self, mut size: usize) -> Result<bool, BatchError> {
         loop {
             let step = size.min(self.end - self.start);

@@ -22,17 +22,17 @@ pub(super) trait RecordSource {
 }
 
 impl RecordSource for &[u8] {
-    #[inline]
+    #[inline(always)]
     fn fill(&mut self, _want: usize) -> Result<&[u8], BatchError> {
         Ok(self)
     }
 
-    #[inline]
+    #[inline(always)]
     fn consume(&mut self, size: usize) {
         *self = &self[size..];
     }
 
-    #[inline]
+    #[inline(always)]
     fn skip(&mut self, size: usize) -> Result<bool, BatchError> {
         let rest = self.get(size..);
         *self = rest.unwrap_or_default();
@@ -182,7 +182,7 @@ struct Body<'a, S> {
 }
 
 impl<S: RecordSource> Body<'_, S> {
-    #[inline]
+    #[inline(always)]
     fn value_and_headers(&mut self) -> Result<(), BatchError> {
         let value_length = self.varint()?;
         self.skip(value_length)?;
@@ -205,7 +205,7 @@ impl<S: RecordSource> Body<'_, S> {
         Ok(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn varint(&mut self) -> Result<i32, BatchError> {
         let bytes = self.source.fill(VARINT_SIZE_MAX)?;
         let Some((value, size)) = read_varint(bytes) else {
@@ -217,7 +217,7 @@ impl<S: RecordSource> Body<'_, S> {
     }
 
     /// Skips a key or value of that length; a negative one is null.
-    #[inline]
+    #[inline(always)]
     fn skip(&mut self, length: i32) -> Result<(), BatchError> {
         let size = length.max(0) as usize;
         self.charge(size)?;
@@ -228,7 +228,7 @@ impl<S: RecordSource> Body<'_, S> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn charge(&mut self, size: usize) -> Result<(), BatchError> {
         let Some(rest) = self.rest.checked_sub(size) else {
             return Err(self.fault(CUT_OFF));
@@ -237,6 +237,7 @@ impl<S: RecordSource> Body<'_, S> {
         Ok(())
     }
 
+    #[inline(always)]
     fn fault(&self, fault: &'static str) -> BatchError {
         BatchError::Record {
             index: self.index,

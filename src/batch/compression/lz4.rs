@@ -6,7 +6,7 @@ use std::io::{self, Read};
 
 use twox_hash::XxHash32;
 
-use super::lz4_chains;
+use super::{lz4_block, lz4_chains};
 
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 
@@ -110,7 +110,8 @@ impl<'a> Frame<'a> {
         Ok(())
     }
 
-    fn next_block(&mut self) -> io::Result<()> {
+    /// Decodes a block into `out` if any block fits there, and returns the bytes that `out` got.
+    fn next_block(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let field = self.take_u32()?;
         let size = (field & !UNCOMPRESSED_BIT) as usize;
         if size == 0 {
@@ -121,7 +122,7 @@ impl<'a> Frame<'a> {
             }
             self.stage = Stage::End;
             return if self.rest.is_empty() {
-                Ok(())
+                Ok(0)
             } else {
                 Err(invalid())
             };
@@ -133,18 +134,21 @@ impl<'a> Frame<'a> {
         if self.has_block_checksum && self.take_u32()? != xxh32(stored) {
             return Err(invalid());
         }
+        let decode = |room: &mut [u8]| {
+            if field & UNCOMPRESSED_BIT == 0 {
+                return lz4_block::decode(stored, room).ok_or_else(invalid);
+            }
+            room[..size].copy_from_slice(stored);
+            Ok(size)
+        };
+        if let Some(room) = out.get_mut(..self.block_size_max) {
+            return decode(room);
+        }
         if self.block.len() < self.block_size_max {
             self.block.resize(self.block_size_max, 0);
         }
-        self.start = 0;
-        self.end = if field & UNCOMPRESSED_BIT != 0 {
-            self.block[..size].copy_from_slice(stored);
-            size
-        } else {
-            let room = &mut self.block[..self.block_size_max];
-            lz4_flex::block::decompress_into(stored, room).map_err(|_| invalid())?
-        };
-        Ok(())
+        (self.start, self.end) = (0, decode(&mut self.block[..self.block_size_max])?);
+        Ok(0)
     }
 
     fn take(&mut self, size: usize) -> io::Result<&'a [u8]> {
@@ -164,7 +168,11 @@ impl Read for Frame<'_> {
         while self.start == self.end {
             match self.stage {
                 Stage::Header => self.header()?,
-                Stage::Blocks => self.next_block()?,
+                Stage::Blocks => {
+                    if let size @ 1.. = self.next_block(out)? {
+                        return Ok(size);
+                    }
+                }
                 Stage::End => return Ok(0),
             }
         }
