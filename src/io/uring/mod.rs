@@ -45,6 +45,7 @@ mod fast_paths;
 mod file;
 mod handle;
 mod huge_code;
+mod huge_loads;
 mod listener;
 mod locked_memory;
 mod mapped;
