@@ -37,8 +37,9 @@ struct Lane {
     id: LaneId,
     followed: Rc<Followed>,
     leader_epoch: LeaderEpoch,
-    /// Appends that arrived during an operation. The stream's window bounds them.
+    /// Appends that arrived during an operation.
     waiting: RefCell<VecDeque<(PushedOffsets, Bytes)>>,
+    waiting_size: Cell<usize>,
     is_applying: Cell<bool>,
     reported: Cell<Option<StoredOffsets>>,
 }
@@ -170,6 +171,7 @@ impl Lane {
             followed,
             leader_epoch,
             waiting: RefCell::default(),
+            waiting_size: Cell::new(0),
             is_applying: Cell::new(false),
             reported: Cell::new(None),
         });
@@ -206,6 +208,11 @@ impl Lane {
     }
 
     fn append(self: Rc<Lane>, core: &Rc<Core>, offsets: PushedOffsets, records: Bytes) {
+        // A leader that respects its window never gets here.
+        if self.waiting_size.get() > core.replication.config.push_window_size_max as usize {
+            return self.return_to_fetcher(core, core.reactor.recent());
+        }
+        self.waiting_size.update(|size| size + records.len());
         let mut waiting = self.waiting.borrow_mut();
         // The window does not count appends without records, so they must not accumulate.
         waiting.pop_back_if(|(_, records)| records.is_empty());
@@ -234,6 +241,7 @@ impl Lane {
     async fn apply_waiting(&self, core: &Core) -> Result<(), ApplyError> {
         let next = || self.waiting.borrow_mut().pop_front();
         while let Some((offsets, records)) = next() {
+            self.waiting_size.update(|size| size - records.len());
             response::extend(core, self.replica(), self.leader_epoch, offsets, records).await?;
         }
         Ok(())
