@@ -48,6 +48,7 @@ pub(crate) use cluster::quorum_recovery::QuorumRecovery;
 pub(crate) use cluster::start::Sockets;
 pub use directories::LogDirState;
 pub use error::ShardError;
+pub(crate) use fetch::delivery::DELIVERED_SIZE_MAX;
 pub(crate) use fetch::query::{
     DeferredRange, DeferredRecords, DiskPath, FetchQuery, FetchReader, PartitionQuery,
     PartitionRead, RangeChunk, RangeQuery,

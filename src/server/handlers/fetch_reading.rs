@@ -17,8 +17,8 @@ use crate::server::answer::{WINDOW_SIZE_MAX, grant};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::shard::{
-    DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead, Subscription,
-    SubscriptionTerms, TopicView,
+    DELIVERED_SIZE_MAX, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead,
+    Subscription, SubscriptionTerms, TopicView,
 };
 use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
 
@@ -190,19 +190,42 @@ impl Reading {
             earlier_size: 0,
             slot: self.subscription.enter(partition, index),
         };
-        let read = self.subscription.known_read(&query).unwrap_or_else(|| {
-            self.read_later(call, partition, index);
-            PartitionRead::failed(KafkaErrorCode::UNKNOWN_SERVER_ERROR)
-        });
-        self.reads.push(read);
+        let known = self
+            .subscription
+            .known_read(&query)
+            .or_else(|| self.read_now_or_later(call, &query, index));
+        self.reads.push(
+            known.unwrap_or_else(|| PartitionRead::failed(KafkaErrorCode::UNKNOWN_SERVER_ERROR)),
+        );
         self.queries.push(Some(query));
     }
 
-    fn read_later(&mut self, call: &Call, partition: TopicIdPartition, index: usize) {
-        self.unread
-            .entry(call.node.shard.owner(partition))
-            .or_default()
-            .push(index);
+    /// Returns the records that the owner has delivered, or else leaves them to the next round.
+    fn read_now_or_later(
+        &mut self,
+        call: &Call,
+        query: &PartitionQuery,
+        index: usize,
+    ) -> Option<PartitionRead> {
+        let shard = &call.node.shard;
+        let room = self
+            .size_max
+            .min(DELIVERED_SIZE_MAX)
+            .saturating_sub(self.size);
+        let Some(read) = self.subscription.delivered_read(query, room) else {
+            self.unread
+                .entry(shard.owner(query.partition))
+                .or_default()
+                .push(index);
+            return None;
+        };
+        let size = read.size_in_bytes();
+        self.size += size;
+        shard
+            .metrics()
+            .count(ShardCounter::FetchedBytesMemory, size as u64);
+        shard.metrics().count_one(ShardCounter::FetchPartitionReads);
+        Some(read)
     }
 
     /// Gives the next round the partitions whose watches have fired.
@@ -219,7 +242,10 @@ impl Reading {
                 query.earlier_size = read.size_in_bytes();
                 self.size -= query.earlier_size;
                 read.leave_out();
-                self.read_later(call, news.partition, index);
+                let query = *query;
+                if let Some(read) = self.read_now_or_later(call, &query, index) {
+                    self.reads[index] = read;
+                }
             } else if let Some(asked) =
                 session.and_then(|it| it.unpark(news.slot, &mut request.topics))
             {

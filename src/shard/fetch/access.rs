@@ -163,7 +163,8 @@ fn replicate(
         log_start_offset: item.log_start_offset,
         is_eligible: broker_epoch == registered_epoch && image.is_active(node_id),
     };
-    let is_in_sync = replica.follower_fetched(core, fetch);
+    replica.follower_fetched(core, fetch);
+    let is_in_sync = replica.has_in_isr(node_id);
     if is_in_sync && fetch.is_eligible {
         core.offer_lane(replica, fetch);
     }

@@ -2,6 +2,7 @@
 
 mod aborted;
 mod access;
+pub(super) mod delivery;
 pub(super) mod partition_reads;
 pub(super) mod query;
 pub(super) mod ranges;

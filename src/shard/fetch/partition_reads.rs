@@ -187,7 +187,7 @@ impl<'a> Fetch<'a> {
             } else {
                 &replica.consumer_watches
             };
-            watches.add(watcher, item.slot);
+            watches.add(watcher, item.slot, bounds.quiet_from);
         }
         if bounds.ends_the_wait() || item.fetch_offset >= end_bound {
             return Started::Done(bounds);

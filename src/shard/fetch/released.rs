@@ -94,7 +94,9 @@ impl FetchWait {
     /// Returns the next owner of a watched partition that has more to read.
     pub async fn woken(&self) -> ShardId {
         loop {
-            self.marked.borrow_mut().extend(self.watcher.take_marks());
+            self.marked
+                .borrow_mut()
+                .extend(self.watcher.take_marks().iter().map(|it| it.slot));
             if let Some(owner) = self.marked.borrow_mut().pop_first() {
                 return ShardId(owner as u16);
             }
@@ -108,7 +110,7 @@ impl Shard {
     pub fn fetch_wait(&self) -> FetchWait {
         FetchWait {
             core: Rc::clone(&self.core),
-            watcher: Watcher::new(&self.core),
+            watcher: Watcher::new(&self.core, 0),
             marked: RefCell::default(),
         }
     }

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::delivery::Delivery;
 use super::query::{FetchQuery, PartitionRead};
 use super::subscription::Subscriptions;
 use super::watch::Watcher;
@@ -77,6 +78,17 @@ impl Core {
     /// Must be called whenever a consumer at the end of the partition would get another result.
     pub(in crate::shard) fn wake_watchers(&self, replica: &Replica) {
         replica.consumer_watches.fire(self);
+        self.shares.partition_changed(&replica.partition());
+    }
+
+    /// Like [`Core::wake_watchers`], when nothing but the high watermark has changed.
+    pub(in crate::shard) fn deliver_to_watchers(&self, replica: &Replica) {
+        if !replica.is_leader() || self.broken.promise.is_some() {
+            return self.wake_watchers(replica);
+        }
+        replica
+            .consumer_watches
+            .deliver(self, &|from| Delivery::of(replica, from));
         self.shares.partition_changed(&replica.partition());
     }
 

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use super::delivery::{self, DELIVERED_SIZE_MAX, Delivery};
 use super::query::{FetchQuery, FetchReader, PartitionQuery, PartitionRead};
-use super::watch::{Slot, Watcher};
+use super::watch::{Mark, Slot, Watcher};
 use crate::metadata::MetadataImage;
 use crate::metrics::ShardCounter;
 use crate::shard::core::Shard;
@@ -40,6 +41,8 @@ pub(crate) struct Subscription {
     /// Indexed by partition.
     topics: BTreeMap<TopicId, Vec<Option<Slot>>>,
     slots: Vec<Watched>,
+    /// From the last news, by slot.
+    delivered: Vec<Delivered>,
     request_count: u64,
     /// It is not kept, because each request would add more slots.
     has_duplicates: bool,
@@ -63,6 +66,38 @@ struct Quiet {
     high_watermark: Offset,
     last_stable_offset: Offset,
     log_start_offset: Offset,
+}
+
+impl Quiet {
+    fn answers(&self, query: &PartitionQuery) -> bool {
+        // The leader's own epoch has not ended, so no offset of its log diverges in it.
+        let epochs = [-1, self.last_fetched_epoch, self.current_leader_epoch];
+        query.fetch_offset == self.fetch_offset
+            && query.current_leader_epoch == self.current_leader_epoch
+            && epochs.contains(&query.last_fetched_epoch)
+    }
+
+    /// Returns `None` unless all marks of the slot are deliveries that follow without a gap.
+    fn continued_by(self, marks: &mut [Mark]) -> Option<Delivered> {
+        let (slot, mut end) = (marks[0].slot, self.fetch_offset);
+        let deliveries = marks.iter_mut().map(|mark| {
+            let delivery = mark.delivery.take().filter(|it| it.from == end)?;
+            end = delivery.high_watermark;
+            Some(delivery)
+        });
+        Some(Delivered {
+            slot,
+            after: self,
+            deliveries: deliveries.collect::<Option<_>>()?,
+        })
+    }
+}
+
+/// Everything that has happened to a partition since it was quiet.
+struct Delivered {
+    slot: Slot,
+    after: Quiet,
+    deliveries: Vec<Delivery>,
 }
 
 /// A partition whose watch has fired.
@@ -115,13 +150,9 @@ impl Subscription {
     }
 
     fn quiet(&self, query: &PartitionQuery) -> Option<Quiet> {
-        let quiet = self.slots[query.slot as usize].quiet?;
-        // The leader's own epoch has not ended, so no offset of its log diverges in it.
-        let epochs = [-1, quiet.last_fetched_epoch, quiet.current_leader_epoch];
-        let is_same = query.fetch_offset == quiet.fetch_offset
-            && query.current_leader_epoch == quiet.current_leader_epoch
-            && epochs.contains(&query.last_fetched_epoch);
-        is_same.then_some(quiet)
+        self.slots[query.slot as usize]
+            .quiet
+            .filter(|it| it.answers(query))
     }
 
     /// Returns whether the query finds nothing until its partition has news.
@@ -156,17 +187,46 @@ impl Subscription {
         });
     }
 
+    /// Returns the result of a query from the last news, if that has all its records and they fit.
+    pub(crate) fn delivered_read(
+        &mut self,
+        query: &PartitionQuery,
+        size_max: usize,
+    ) -> Option<PartitionRead> {
+        let index = self
+            .delivered
+            .binary_search_by_key(&query.slot, |it| it.slot)
+            .ok()?;
+        let delivered = self
+            .delivered
+            .get_mut(index)
+            .filter(|it| it.after.answers(query))?;
+        let read = delivery::joined(
+            std::mem::take(&mut delivered.deliveries),
+            size_max.min(query.size_max),
+        )?;
+        self.record(query, &read);
+        Some(read)
+    }
+
+    /// Returns each partition whose watch has fired, once.
     pub(crate) fn take_news(&mut self) -> Vec<News> {
-        let news = self.watcher.take_marks().into_iter().map(|slot| {
-            let watched = &mut self.slots[slot as usize];
-            watched.quiet = None;
-            let (request, index) = watched.entry;
-            News {
-                slot,
-                partition: watched.partition,
-                index: (request == self.request_count).then_some(index),
-            }
-        });
+        self.delivered.clear();
+        let mut marks = self.watcher.take_marks();
+        let news = marks
+            .chunk_by_mut(|one, next| one.slot == next.slot)
+            .map(|marks| {
+                let slot = marks[0].slot;
+                let watched = &mut self.slots[slot as usize];
+                self.delivered
+                    .extend(watched.quiet.take().and_then(|it| it.continued_by(marks)));
+                let (request, index) = watched.entry;
+                News {
+                    slot,
+                    partition: watched.partition,
+                    index: (request == self.request_count).then_some(index),
+                }
+            });
         news.collect()
     }
 }
@@ -182,12 +242,13 @@ impl Shard {
         });
         let mut subscription = kept.unwrap_or_else(|| {
             Box::new(Subscription {
-                watcher: Watcher::new(&self.core),
+                watcher: Watcher::new(&self.core, DELIVERED_SIZE_MAX),
                 terms,
                 image: Arc::downgrade(&self.core.image()),
                 created_at: now,
                 topics: BTreeMap::new(),
                 slots: Vec::new(),
+                delivered: Vec::new(),
                 request_count: 0,
                 has_duplicates: false,
                 size: 0,
@@ -198,7 +259,8 @@ impl Shard {
     }
 
     /// Keeps a subscription for its connection's next request, and returns its ID if there is room.
-    pub(crate) fn keep_subscription(&self, subscription: Box<Subscription>) -> Option<u64> {
+    pub(crate) fn keep_subscription(&self, mut subscription: Box<Subscription>) -> Option<u64> {
+        subscription.delivered = Vec::new();
         if subscription.has_duplicates {
             return None;
         }

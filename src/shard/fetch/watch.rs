@@ -3,15 +3,18 @@
 //! A watch stays on its replica until it fires, however many requests come and go. Firing adds a
 //! mark to shared memory, and sends a message only if the fetch is waiting. A request that starts
 //! after an acknowledgement therefore sees the mark, without asking the owner.
+//!
+//! A mark that carries a [`Delivery`] leaves its watch set, at the end of the delivered records.
 
 use std::cell::{Cell, RefCell};
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use super::delivery::Delivery;
 use crate::io::Notify;
 use crate::shard::core::Core;
 use crate::shard::message::Message;
-use crate::types::ShardId;
+use crate::types::{Offset, ShardId};
 
 /// Abandoned watches are removed when a replica has this many more than twice its live ones.
 const ABANDONED_COUNT_MAX: usize = 4;
@@ -19,15 +22,22 @@ const ABANDONED_COUNT_MAX: usize = 4;
 /// A watcher's number for one of its watches.
 pub(crate) type Slot = u32;
 
+pub(super) struct Mark {
+    pub(super) slot: Slot,
+    pub(super) delivery: Option<Delivery>,
+}
+
 struct Inbox {
     shard: ShardId,
+    delivered_size_max: usize,
     state: Mutex<Marks>,
 }
 
 #[derive(Default)]
 struct Marks {
-    /// At most one for each time that a watch was set.
-    slots: Vec<Slot>,
+    /// Besides deliveries, at most one for each time that a watch was set.
+    list: Vec<Mark>,
+    delivered_size: usize,
     is_awaited: bool,
 }
 
@@ -51,13 +61,14 @@ pub(in crate::shard) struct WatcherHandle {
 }
 
 impl Watcher {
-    pub(super) fn new(core: &Core) -> Watcher {
+    pub(super) fn new(core: &Core, delivered_size_max: usize) -> Watcher {
         let (shard, count) = (core.reactor.shard(), &core.fetches.watcher_count);
         count.update(|it| it + 1);
         Watcher {
             id: count.get() << u16::BITS | u64::from(shard.0),
             inbox: Arc::new(Inbox {
                 shard,
+                delivered_size_max,
                 state: Mutex::default(),
             }),
         }
@@ -70,12 +81,14 @@ impl Watcher {
         }
     }
 
-    /// Returns the slots whose watches have fired, each once.
-    pub(super) fn take_marks(&self) -> Vec<Slot> {
-        let mut slots = std::mem::take(&mut self.inbox.marks().slots);
-        slots.sort_unstable();
-        slots.dedup();
-        slots
+    /// Returns the marks by slot, and those of one slot in the order of their arrival.
+    pub(super) fn take_marks(&self) -> Vec<Mark> {
+        let mut marks = self.inbox.marks();
+        marks.delivered_size = 0;
+        let mut list = std::mem::take(&mut marks.list);
+        drop(marks);
+        list.sort_by_key(|it| it.slot);
+        list
     }
 
     /// Waits until there is a mark.
@@ -98,7 +111,7 @@ impl Watcher {
 
     fn expects_wake(&self) -> bool {
         let mut marks = self.inbox.marks();
-        marks.is_awaited = marks.slots.is_empty();
+        marks.is_awaited = marks.list.is_empty();
         marks.is_awaited
     }
 }
@@ -122,42 +135,81 @@ impl Drop for Waiting<'_> {
     }
 }
 
+struct Watch {
+    watcher_id: u64,
+    slot: Slot,
+    inbox: Weak<Inbox>,
+    /// Where the next delivery starts.
+    from: Option<Offset>,
+}
+
 /// The watches on one replica, sorted by watcher and slot.
 #[derive(Default)]
 pub(in crate::shard) struct Watches {
-    set: RefCell<Vec<(u64, Slot, Weak<Inbox>)>>,
+    set: RefCell<Vec<Watch>>,
     /// After the last removal of abandoned watches.
     live_count: Cell<usize>,
 }
 
 impl Watches {
-    pub(super) fn add(&self, watcher: &WatcherHandle, slot: Slot) {
+    pub(super) fn add(&self, watcher: &WatcherHandle, slot: Slot, from: Option<Offset>) {
         let mut set = self.set.borrow_mut();
         if set.len() >= 2 * self.live_count.get() + ABANDONED_COUNT_MAX {
-            set.retain(|(_, _, inbox)| inbox.strong_count() > 0);
+            set.retain(|it| it.inbox.strong_count() > 0);
             self.live_count.set(set.len());
             set.shrink_to(2 * self.live_count.get() + ABANDONED_COUNT_MAX);
         }
-        if let Err(index) = set.binary_search_by_key(&(watcher.id, slot), |it| (it.0, it.1)) {
-            set.insert(index, (watcher.id, slot, watcher.inbox.clone()));
+        match set.binary_search_by_key(&(watcher.id, slot), |it| (it.watcher_id, it.slot)) {
+            Ok(index) => set[index].from = from,
+            Err(index) => {
+                let watch = Watch {
+                    watcher_id: watcher.id,
+                    slot,
+                    inbox: watcher.inbox.clone(),
+                    from,
+                };
+                set.insert(index, watch);
+            }
         }
     }
 
     /// Marks all watchers, and removes their watches.
     pub(in crate::shard) fn fire(&self, core: &Core) {
-        for (id, slot, inbox) in self.set.borrow_mut().drain(..) {
-            let Some(inbox) = inbox.upgrade() else {
-                continue;
+        self.deliver(core, &|_| None);
+    }
+
+    /// Marks all watchers, and removes the watches of those that get no delivery.
+    pub(super) fn deliver(&self, core: &Core, read: &dyn Fn(Offset) -> Option<Delivery>) {
+        let (mut read_from, mut shared) = (None, None);
+        self.set.borrow_mut().retain_mut(|watch| {
+            let Some(inbox) = watch.inbox.upgrade() else {
+                return false;
             };
+            if watch.from != read_from {
+                (read_from, shared) = (watch.from, watch.from.and_then(read));
+            }
             let mut marks = inbox.marks();
-            marks.slots.push(slot);
+            let room = inbox.delivered_size_max - marks.delivered_size;
+            let delivery = shared.as_ref().filter(|it| it.memory_size() <= room);
+            marks.delivered_size += delivery.map_or(0, Delivery::memory_size);
+            marks.list.push(Mark {
+                slot: watch.slot,
+                delivery: delivery.cloned(),
+            });
             let is_awaited = std::mem::take(&mut marks.is_awaited);
             drop(marks);
             if is_awaited && inbox.shard == core.reactor.shard() {
-                core.fetches.wake(id);
+                core.fetches.wake(watch.watcher_id);
             } else if is_awaited {
-                core.peers.tell(inbox.shard, Message::Wake { fetch: id });
+                core.peers.tell(
+                    inbox.shard,
+                    Message::Wake {
+                        fetch: watch.watcher_id,
+                    },
+                );
             }
-        }
+            watch.from = delivery.map(|it| it.high_watermark);
+            delivery.is_some()
+        });
     }
 }

@@ -14,6 +14,7 @@ pub(super) mod list_offsets;
 pub(super) mod markers;
 mod mover;
 pub(super) mod moves;
+mod partition_map;
 pub(super) mod produce;
 mod produce_limits;
 pub(super) mod producer_expiry;

@@ -21,6 +21,7 @@ use crate::partition::{
 };
 use crate::shard::broken_promise;
 use crate::shard::core::Core;
+use crate::shard::fetch::delivery::FetchedDeliveries;
 use crate::shard::fetch::watch::Watches;
 use crate::shard::hanging_disk::HANGS_AFTER;
 use crate::shard::message::DivergingEpoch;
@@ -78,6 +79,7 @@ pub(in crate::shard) struct Replica {
     pub(super) is_draining: Cell<bool>,
     /// Shared with the reads that wait for the disk.
     pub(in crate::shard) traffic: Rc<TrafficCounter>,
+    pub(in crate::shard) fetched_deliveries: FetchedDeliveries,
     pub(in crate::shard) tier: Tier,
 }
 
@@ -114,6 +116,7 @@ impl Replica {
             is_in_retention: Cell::new(false),
             is_draining: Cell::new(false),
             traffic: Rc::default(),
+            fetched_deliveries: FetchedDeliveries::default(),
             tier: Tier::default(),
         };
         replica.configure_tier(core, config);
@@ -155,6 +158,11 @@ impl Replica {
 
     pub(in crate::shard) fn leader(&self) -> std::cell::Ref<'_, Leader> {
         self.leader.borrow()
+    }
+
+    pub(super) fn current_traffic(&self) -> &TrafficCounter {
+        self.traffic.add_out(self.fetched_deliveries.take_size());
+        &self.traffic
     }
 
     pub(in crate::shard) fn timer(&self) -> Option<Monotonic> {

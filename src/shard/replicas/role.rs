@@ -272,7 +272,7 @@ impl Replica {
         state.producers.transactions.stabilize(high_watermark);
         drop(state);
         // The last stable offset moves only with the high watermark.
-        core.wake_watchers(self);
+        core.deliver_to_watchers(self);
         if core.is_cluster() {
             self.log().set_high_watermark(high_watermark);
             self.changed.notify_all();
@@ -344,17 +344,20 @@ impl Replica {
         }
     }
 
-    /// Counts a follower's fetch, and returns whether that follower is in the ISR.
-    pub(in crate::shard) fn follower_fetched(&self, core: &Core, fetch: FollowerFetch) -> bool {
+    /// Counts a follower's fetch.
+    pub(in crate::shard) fn follower_fetched(&self, core: &Core, fetch: FollowerFetch) {
         self.fetching_follower.set(Some(fetch.node_id));
         self.with_leader(core, |leader, now, log, effects| {
             leader.follower_fetched(now, fetch, log, effects);
         });
         self.fetching_follower.set(None);
         core.send_isr_proposal(self);
+    }
+
+    pub(in crate::shard) fn has_in_isr(&self, follower_id: NodeId) -> bool {
         let leader = self.leader();
         let mut followers = leader.followers().iter();
-        followers.any(|it| it.node_id == fetch.node_id && it.is_in_sync)
+        followers.any(|it| it.node_id == follower_id && it.is_in_sync)
     }
 
     pub(in crate::shard) fn tell_high_watermark(&self, node_id: NodeId) -> bool {

@@ -1,12 +1,13 @@
 //! The set of partitions that a shard owns.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use super::handover::Handovers;
 use super::moves::Moves;
+use super::partition_map::PartitionMap;
 use super::replica::Replica;
 use crate::io::Notify;
 use crate::metrics::{Baseline, Traffic};
@@ -19,7 +20,7 @@ pub(in crate::shard) type OfflinePartitions = Arc<RwLock<BTreeSet<TopicIdPartiti
 
 #[derive(Default)]
 pub(in crate::shard) struct Replicas {
-    pub(super) open: RefCell<BTreeMap<TopicIdPartition, Rc<Replica>>>,
+    pub(super) open: RefCell<PartitionMap<Rc<Replica>>>,
     /// Partitions whose log cannot be opened or whose directory has failed.
     offline: RefCell<BTreeSet<TopicIdPartition>>,
     offline_on_node: OfflinePartitions,
@@ -60,7 +61,10 @@ impl Replicas {
 
     pub(in crate::shard) fn traffic_baseline(&self) -> Baseline<TopicIdPartition> {
         let open = self.open.borrow();
-        Baseline::new(open.iter().map(|(&id, replica)| (id, &*replica.traffic)))
+        Baseline::new(
+            open.values()
+                .map(|it| (it.partition(), it.current_traffic())),
+        )
     }
 
     pub(in crate::shard) fn busiest_since(
@@ -68,7 +72,10 @@ impl Replicas {
         baseline: Baseline<TopicIdPartition>,
     ) -> Vec<(TopicIdPartition, Traffic)> {
         let open = self.open.borrow();
-        baseline.busiest(open.iter().map(|(&id, replica)| (id, &*replica.traffic)))
+        baseline.busiest(
+            open.values()
+                .map(|it| (it.partition(), it.current_traffic())),
+        )
     }
 
     pub(in crate::shard) fn insert(&self, replica: Rc<Replica>) {

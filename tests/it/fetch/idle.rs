@@ -99,6 +99,75 @@ fn each_new_batch_costs_one_read() {
 }
 
 #[test]
+fn small_new_batches_are_fetched_without_asking_their_owners() {
+    const ROUND_COUNT: i64 = 50;
+    let broker = TestBroker::start(&["metrics.listener=127.0.0.1:0", "shards=2"]);
+    let messages =
+        || page(broker.info().metrics_address.unwrap()).sum("ringlog_mesh_messages_total", &[]);
+    let mut wire = broker.connect();
+    for has_session in [false, true] {
+        let topic = create(&mut wire, &has_session.to_string(), 2, &[]);
+        let mut consumer = Consumer::start(broker.connect(), &topic, 2, has_session);
+        let before = messages();
+        for round in 1..=ROUND_COUNT {
+            for index in 0..2 {
+                produce(&mut wire, &topic, index, &batch(&["x"]));
+            }
+            consumer.poll();
+            assert_eq!(consumer.offsets, [(0, round), (1, round)]);
+        }
+        // One Produce request of each round takes two messages, and asking would take two more.
+        let per_round = (messages() - before) / ROUND_COUNT as f64;
+        assert!((2.0..4.0).contains(&per_round), "{per_round}");
+    }
+}
+
+#[test]
+fn a_consumer_that_pauses_and_seeks_gets_what_a_new_connection_gets() {
+    let broker = TestBroker::start(&[]);
+    let (mut wire, mut random) = (broker.connect(), fastrand::Rng::with_seed(1));
+    let with_records = |partitions: Vec<PartitionData>| {
+        let mut partitions = Vec::from_iter(
+            partitions
+                .into_iter()
+                .filter(|it| !records_of(it).is_empty()),
+        );
+        partitions.sort_by_key(|it| it.partition_index);
+        partitions
+    };
+    for has_session in [false, true] {
+        let topic = create(&mut wire, &has_session.to_string(), 3, &[]);
+        let mut consumer = Consumer::start(broker.connect(), &topic, 3, has_session);
+        for round in 0..30 {
+            for _ in 0..random.usize(..8) {
+                let value = "x".repeat([1, 1, 12_000, 12_000, 20_000][random.usize(..5)]);
+                produce(
+                    &mut wire,
+                    &topic,
+                    random.i32(0..3),
+                    &batch(&[value.as_str()]),
+                );
+            }
+            if random.bool() {
+                consumer.offsets[0].1 = (consumer.offsets[0].1 - 1).max(0);
+                consumer.changed = consumer.offsets.clone();
+            }
+            let request = fetch_request(
+                FETCH_VERSION,
+                &topic,
+                &consumer.offsets,
+                FetchOptions::default(),
+            );
+            let expected = partitions_of(broker.connect().call(FETCH_VERSION, &request));
+            assert!(
+                with_records(consumer.poll()) == with_records(expected),
+                "round {round}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_new_log_start_and_acl_changes_reach_an_idle_partition() {
     let broker = acls::start(&[]);
     let mut wire = acls::admin(&broker);

@@ -61,9 +61,7 @@ impl Source {
     /// Only members of the ISR have lanes. Fetch has the rules for joining and throttling.
     fn serves(&self, follower_id: NodeId) -> bool {
         let leader = self.replica.leader();
-        let mut followers = leader.followers().iter();
-        leader.check_leadership(self.leader_epoch).is_ok()
-            && followers.any(|it| it.node_id == follower_id && it.is_in_sync)
+        leader.check_leadership(self.leader_epoch).is_ok() && self.replica.has_in_isr(follower_id)
     }
 
     fn offsets(&self, from: Offset) -> PushedOffsets {

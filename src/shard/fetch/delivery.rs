@@ -1,0 +1,94 @@
+//! Small amounts of newly committed records, which an owner hands to the consumers that watch the
+//! end of a partition. Their shards can then respond without a round trip to the owner.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+
+use super::query::PartitionRead;
+use super::ranges::copied;
+use crate::batch::{BatchIter, CrcCheck};
+use crate::log::{ReadOutcome, ReadRequest};
+use crate::shard::replicas::replica::Replica;
+use crate::types::{KafkaErrorCode, Offset};
+
+/// The most delivered bytes that wait for one connection, and that one response takes.
+pub(crate) const DELIVERED_SIZE_MAX: usize = 32 << 10;
+/// More records than this are not worth their copy.
+const RECORDS_SIZE_MAX: usize = 16 << 10;
+
+/// The batches from `from` to the high watermark. Both isolation levels get the same result.
+#[derive(Clone)]
+pub(super) struct Delivery {
+    pub(super) from: Offset,
+    pub(super) high_watermark: Offset,
+    log_start_offset: Offset,
+    /// A copy, so that a consumer that pauses keeps no other memory.
+    pub(super) records: Bytes,
+    fetched: FetchedDeliveries,
+}
+
+/// The bytes of a replica's deliveries that responses have taken.
+#[derive(Clone, Default)]
+pub(in crate::shard) struct FetchedDeliveries(Arc<AtomicUsize>);
+
+impl FetchedDeliveries {
+    pub(in crate::shard) fn take_size(&self) -> usize {
+        self.0.swap(0, Ordering::Relaxed)
+    }
+}
+
+impl Delivery {
+    /// Returns `None` if a fetch at `from` needs more than a small read of the leader's tail cache.
+    pub(super) fn of(replica: &Replica, from: Offset) -> Option<Delivery> {
+        let (log, high_watermark) = (replica.log(), replica.high_watermark());
+        if from >= high_watermark || log.state().last_stable_offset(high_watermark) < high_watermark
+        {
+            return None;
+        }
+        let request = ReadRequest {
+            offset: from,
+            size_max: RECORDS_SIZE_MAX,
+            end_bound: high_watermark,
+        };
+        let Ok(ReadOutcome::Batches(batches)) = log.read(request) else {
+            return None;
+        };
+        if batches.next_offset != high_watermark || batches.size > RECORDS_SIZE_MAX {
+            return None;
+        }
+        let records = copied(&batches.pieces, 0, batches.size);
+        // No transaction is open, so an aborted one that overlaps the records has its marker here.
+        if BatchIter::new(&records, CrcCheck::Skip).any(|it| it.is_transactional()) {
+            return None;
+        }
+        Some(Delivery {
+            from,
+            high_watermark,
+            log_start_offset: replica.readable_start()?,
+            records,
+            fetched: replica.fetched_deliveries.clone(),
+        })
+    }
+
+    /// What it counts against [`DELIVERED_SIZE_MAX`] while it waits.
+    pub(super) fn memory_size(&self) -> usize {
+        self.records.len() + size_of::<Delivery>()
+    }
+}
+
+/// Joins consecutive deliveries into the result of a fetch, unless they exceed `size_max`.
+pub(super) fn joined(deliveries: Vec<Delivery>, size_max: usize) -> Option<PartitionRead> {
+    let size: usize = deliveries.iter().map(|it| it.records.len()).sum();
+    let last = deliveries.last().filter(|_| size <= size_max)?;
+    last.fetched.0.fetch_add(size, Ordering::Relaxed);
+    Some(PartitionRead {
+        high_watermark: last.high_watermark,
+        last_stable_offset: last.high_watermark,
+        log_start_offset: last.log_start_offset,
+        quiet_from: Some(last.high_watermark),
+        records: deliveries.into_iter().map(|it| it.records).collect(),
+        ..PartitionRead::failed(KafkaErrorCode::NONE)
+    })
+}
