@@ -293,6 +293,10 @@ impl Shard {
     /// Waits until a subscription has news.
     pub(crate) async fn news_for(&self, subscription: &Subscription) {
         subscription.watcher.marked(&self.core).await;
+        // This shard may have more batches of the same Produce request, and its response to send.
+        if self.core.reactor.shard_count() > 1 {
+            self.core.reactor.yield_now().await;
+        }
     }
 
     /// Reads and watches partitions that one shard owns. The request is sent before this returns.
