@@ -265,6 +265,7 @@ impl Worker {
             topic.with_partitions(partitions.collect())
         });
         let request = ShareFetchRequest::default()
+            .with_forgotten_topics_data(self.forgotten(epoch, &unsent))
             .with_group_id(Some(GroupId(text(SHARE_GROUP))))
             .with_member_id(Some(text(&self.member_id)))
             .with_share_session_epoch(epoch)
@@ -298,6 +299,22 @@ impl Worker {
         let (has_records, epoch, unsent) = (!received.is_empty(), epoch + 1, received);
         self.sessions.insert(node, Session { epoch, unsent });
         Some(has_records)
+    }
+
+    /// Returns the partitions that other brokers lead. Their errors would end every long poll.
+    fn forgotten(&self, epoch: i32, fetched: &Acknowledgements) -> Vec<fetch::ForgottenTopic> {
+        let topics = self.topics.iter().map(|(id, name)| {
+            let others = self
+                .assignment
+                .iter()
+                .filter(|it| it.0 == *name && !fetched.contains_key(it));
+            fetch::ForgottenTopic::default()
+                .with_topic_id(*id)
+                .with_partitions(others.map(|it| it.1).collect())
+        });
+        topics
+            .filter(|it| epoch > 0 && !it.partitions.is_empty())
+            .collect()
     }
 
     /// Checks the acquired records, and decides how to acknowledge each offset.
