@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use io_uring::opcode;
 use io_uring::types::Timespec;
 
-use super::ring::{Operation, Ring};
+use super::idle::SleepRate;
+use super::ring::{Awaited, Operation, Ring};
 use super::timers::Timers;
 use super::wakes::Wakes;
 use crate::types::Monotonic;
@@ -41,6 +42,7 @@ struct Alarms {
     /// hardware timer for each would cost more than the rest of the sleep.
     timeouts: Vec<(Monotonic, Operation<Box<Timespec>>)>,
     other_threads: Option<Operation<()>>,
+    sleep_rate: SleepRate,
 }
 
 impl Driver {
@@ -98,7 +100,11 @@ impl Driver {
                 if let Some(deadline) = deadline {
                     self.set_timeout(alarms, now, deadline);
                 }
-                self.wakes.sleep(&self.ring, &mut alarms.other_threads);
+                let is_outside = self.ring.always_counts_iowait() && alarms.sleep_rate.record(now);
+                let timeout = || deadline.map_or(TIMEOUT_MAX, |it| it.since(now).min(TIMEOUT_MAX));
+                let outside = is_outside.then(timeout);
+                self.wakes
+                    .sleep(&self.ring, &mut alarms.other_threads, outside);
             }
             now = self.now();
             self.timers.fire(now);
@@ -118,6 +124,7 @@ impl Driver {
         let time = Box::new(Timespec::from(duration));
         let entry = opcode::Timeout::new(&raw const *time).build();
         // SAFETY: the operation owns the time, which is on the heap.
-        timeouts.push((now + duration, unsafe { self.ring.start(entry, time) }));
+        let timeout = unsafe { self.ring.start_for(Awaited::Time, entry, time) };
+        timeouts.push((now + duration, timeout));
     }
 }

@@ -7,6 +7,7 @@
 //! | `start` | the threads, their placement, their end |
 //! | `handle`, `tasks`, `timers`, `threads` | clocks, randomness, tasks, timers, blocking calls |
 //! | `driver`, `ring`, `wakes` | submissions, completions, sleep and wake-up |
+//! | `idle`, `poll_set` | sleep outside the ring |
 //! | `memory`, `huge_code` | aligned memory for direct I/O; huge pages for the code |
 //! | `locked_memory` | ring sizes and registered buffers under RLIMIT_MEMLOCK |
 //! | `file`, `direct`, `primer`, `extents` | files opened for direct IO |
@@ -45,6 +46,7 @@ mod fast_paths;
 mod file;
 mod handle;
 mod huge_code;
+mod idle;
 mod listener;
 mod locked_memory;
 mod mapped;
@@ -52,6 +54,7 @@ mod memory;
 mod memory_limit;
 mod mesh;
 mod page_cache;
+mod poll_set;
 mod preflight;
 mod primer;
 mod ring;

@@ -2,24 +2,37 @@
 //!
 //! **Invariant:** what the kernel may access for an operation lives until its completion, even if
 //! its future is dropped.
+//!
+//! # Non-obvious
+//! - The kernel accounts a sleep in the ring as iowait. That is kept while a disk operation runs,
+//!   where it is true and raises the CPU's frequency. Other sleeps pass `IORING_ENTER_NO_IOWAIT`.
+//! - Before Linux 6.15 that flag is missing, so an idle shard polls the descriptors that the ring
+//!   waits for. A deferred completion does not end a poll of the ring itself, and may signal a
+//!   registered eventfd only after an RCU grace period.
 
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{Error, Result};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use io_uring::squeue::Entry;
 use io_uring::types::Fd;
-use io_uring::{IoUring, opcode};
+use io_uring::{EnterFlags, IoUring, opcode};
 use nix::libc;
 use nix::poll::PollFlags;
 
+use super::poll_set::PollSet;
+
 /// The user data of an entry whose completion is ignored.
 const UNTRACKED: u64 = u64::MAX;
+
+/// With more operations a shard sleeps in the ring, because ppoll visits every descriptor.
+const POLLED_OPERATIONS_MAX: usize = 1024;
 
 /// Stays on the thread that created it. Clones are the same ring.
 #[derive(Clone)]
@@ -30,9 +43,21 @@ struct State {
     /// Entries that the submission queue has not taken yet; at most two for each operation.
     queued: VecDeque<Entry>,
     slots: Vec<Slot>,
+    /// For each slot.
+    awaited: Vec<Awaited>,
+    disk_operation_count: usize,
+    has_no_iowait: bool,
     free: Vec<u32>,
     /// The high half of the user data, so that a late cancellation misses a slot's next operation.
     serial: u32,
+}
+
+/// What completes an operation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaited {
+    Disk,
+    Descriptor(RawFd, PollFlags),
+    Time,
 }
 
 enum Slot {
@@ -71,25 +96,50 @@ impl Ring {
 
     fn of(ring: IoUring) -> Ring {
         Ring(Rc::new(RefCell::new(State {
+            has_no_iowait: ring.params().is_feature_no_iowait(),
             ring,
             queued: VecDeque::new(),
             slots: Vec::new(),
+            awaited: Vec::new(),
+            disk_operation_count: 0,
             free: Vec::new(),
             serial: 0,
         })))
     }
 
-    /// Queues an operation for the next [`Ring::enter`].
+    /// Returns whether only [`Ring::sleep_outside`] avoids iowait.
+    pub(super) fn always_counts_iowait(&self) -> bool {
+        !self.0.borrow().has_no_iowait
+    }
+
+    /// Queues a disk operation for the next [`Ring::enter`].
     ///
     /// # Safety
     /// `resources` must keep the entry's descriptor and memory valid, also when it is moved.
     pub(super) unsafe fn start<T>(&self, entry: Entry, resources: T) -> Operation<T> {
+        // SAFETY: the caller guarantees it.
+        unsafe { self.start_for(Awaited::Disk, entry, resources) }
+    }
+
+    /// Queues an operation of any kind.
+    ///
+    /// # Safety
+    /// As for [`Ring::start`].
+    pub(super) unsafe fn start_for<T>(
+        &self,
+        awaited: Awaited,
+        entry: Entry,
+        resources: T,
+    ) -> Operation<T> {
         let state = &mut *self.0.borrow_mut();
         let index = state.free.pop().unwrap_or_else(|| {
             state.slots.push(Slot::Free);
+            state.awaited.push(awaited);
             state.slots.len() as u32 - 1
         });
         state.slots[index as usize] = Slot::Running(None);
+        state.awaited[index as usize] = awaited;
+        state.disk_operation_count += usize::from(awaited == Awaited::Disk);
         state.serial = state.serial.wrapping_add(1);
         let user_data = u64::from(state.serial) << 32 | u64::from(index);
         state.queued.push_back(entry.user_data(user_data));
@@ -105,8 +155,9 @@ impl Ring {
     pub(super) fn ready(&self, descriptor: impl AsFd, events: PollFlags) -> Operation<()> {
         let descriptor = Fd(descriptor.as_fd().as_raw_fd());
         let entry = opcode::PollAdd::new(descriptor, events.bits() as u32).build();
+        let awaited = Awaited::Descriptor(descriptor.0, events);
         // SAFETY: a poll accesses no memory, and changes nothing if the number has been reused.
-        let mut operation = unsafe { self.start(entry, ()) };
+        let mut operation = unsafe { self.start_for(awaited, entry, ()) };
         operation.is_poll = true;
         operation
     }
@@ -134,12 +185,58 @@ impl Ring {
             }
         }
     }
+
+    /// Like `enter(true)`, but sleeps in ppoll if it can. `timeout` then replaces the ring's own.
+    #[cold]
+    pub(super) fn sleep_outside(&self, timeout: Duration) {
+        if !self.0.borrow().can_sleep_outside() {
+            return self.enter(true);
+        }
+        let waiting_count = self.0.borrow().descriptors().count();
+        self.enter(false);
+        let mut state = self.0.borrow_mut();
+        let is_submitted = state.queued.is_empty() && state.ring.submission().is_empty();
+        if !is_submitted || state.descriptors().count() < waiting_count {
+            return;
+        }
+        // A ring that does not defer completions can read the eventfd before ppoll sees its count.
+        let is_deferring = state.ring.params().is_setup_single_issuer();
+        let own = (!is_deferring).then(|| (state.ring.as_raw_fd(), PollFlags::POLLIN));
+        PollSet::new(state.descriptors().chain(own)).wait(timeout);
+        drop(state);
+        self.enter(false);
+    }
 }
 
 impl State {
+    fn can_sleep_outside(&self) -> bool {
+        let operation_count = self.slots.len() - self.free.len();
+        self.disk_operation_count == 0 && operation_count <= POLLED_OPERATIONS_MAX
+    }
+
+    /// Returns what the running operations wait for.
+    fn descriptors(&self) -> impl Iterator<Item = (RawFd, PollFlags)> {
+        (self.slots.iter().zip(&self.awaited)).filter_map(|pair| match pair {
+            (Slot::Running(_), &Awaited::Descriptor(fd, events)) => Some((fd, events)),
+            _ => None,
+        })
+    }
+
     /// Returns `false` if the kernel wants to be called again later.
-    fn submit(&self, sleeps: bool) -> bool {
-        let Err(error) = self.ring.submit_and_wait(usize::from(sleeps)) else {
+    fn submit(&mut self, sleeps: bool) -> bool {
+        let ring = &mut self.ring;
+        let entered = if sleeps && self.has_no_iowait && self.disk_operation_count == 0 {
+            let count = ring.submission().len() as u32;
+            let flags = (EnterFlags::GETEVENTS | EnterFlags::NO_IOWAIT).bits();
+            // SAFETY: these flags take no argument.
+            unsafe {
+                ring.submitter()
+                    .enter::<libc::sigset_t>(count, 1, flags, None)
+            }
+        } else {
+            ring.submit_and_wait(usize::from(sleeps))
+        };
+        let Err(error) = entered else {
             return true;
         };
         let is_temporary = matches!(
@@ -154,6 +251,7 @@ impl State {
         let completions = self.ring.completion();
         for completion in completions.filter(|it| it.user_data() != UNTRACKED) {
             let index = completion.user_data() as u32;
+            self.disk_operation_count -= usize::from(self.awaited[index as usize] == Awaited::Disk);
             let slot = &mut self.slots[index as usize];
             match std::mem::replace(slot, Slot::Completed(completion.result())) {
                 Slot::Running(waker) => waker.into_iter().for_each(Waker::wake),
@@ -284,6 +382,43 @@ mod tests {
                 ring.enter(true);
             }
             assert_eq!((Rc::strong_count(&byte), byte.get()), (1, 7));
+        }
+    }
+
+    #[test]
+    fn a_sleep_outside_the_ring_ends_with_a_read_unless_the_disk_is_awaited() {
+        const DEADLINE: Duration = Duration::from_secs(60);
+        let path = format!("/proc/self/task/{}/syscall", nix::unistd::gettid());
+        let is_in = |call| {
+            std::fs::read_to_string(&path)
+                .unwrap()
+                .starts_with(&format!("{call} "))
+        };
+        for ring in rings() {
+            let (output, mut input) = std::io::pipe().unwrap();
+            let readable = Awaited::Descriptor(output.as_raw_fd(), PollFlags::POLLIN);
+            for (awaited, call) in [
+                (Awaited::Disk, libc::SYS_io_uring_enter),
+                (readable, libc::SYS_ppoll),
+            ] {
+                let mut byte = vec![0_u8];
+                let read = opcode::Read::new(Fd(output.as_raw_fd()), byte.as_mut_ptr(), 1).build();
+                // SAFETY: the operation owns the byte, and the pipe outlives it.
+                let read = unsafe { ring.start_for(awaited, read, byte) };
+                let began = std::time::Instant::now();
+                std::thread::scope(|scope| {
+                    scope.spawn(|| {
+                        while !is_in(call) && began.elapsed() < DEADLINE {
+                            std::thread::yield_now();
+                        }
+                        input.write_all(b"x").unwrap();
+                    });
+                    while !read.has_completed() {
+                        ring.sleep_outside(DEADLINE);
+                    }
+                });
+                assert!(began.elapsed() < DEADLINE, "system call {call}");
+            }
         }
     }
 }

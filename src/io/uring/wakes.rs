@@ -7,13 +7,15 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
 use io_uring::opcode;
 use io_uring::types::Fd;
 use nix::libc;
+use nix::poll::PollFlags;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-use super::ring::{Operation, Ring};
+use super::ring::{Awaited, Operation, Ring};
 
 /// Takes the counts of all eventfds. Nothing reads it, and it outlives every ring.
 static DISCARDED_COUNT: AtomicU64 = AtomicU64::new(0);
@@ -103,17 +105,28 @@ impl Wakes {
         has_scheduled
     }
 
-    /// Sleeps in the ring until an operation completes or another thread wakes a task.
-    pub(super) fn sleep(&self, ring: &Ring, listening: &mut Option<Operation<()>>) {
+    /// Sleeps until an operation completes or another thread wakes a task. With `outside`, it
+    /// sleeps outside the ring for at most that time.
+    pub(super) fn sleep(
+        &self,
+        ring: &Ring,
+        listening: &mut Option<Operation<()>>,
+        outside: Option<Duration>,
+    ) {
         if listening.as_ref().is_none_or(Operation::has_completed) {
             let (event, count) = (Fd(self.event.as_fd().as_raw_fd()), DISCARDED_COUNT.as_ptr());
             let read = opcode::Read::new(event, count.cast(), size_of::<u64>() as u32);
+            let awaited = Awaited::Descriptor(event.0, PollFlags::POLLIN);
             // SAFETY: the memory is static, and the driver keeps `self` while it enters the ring.
-            *listening = Some(unsafe { ring.start(read.build(), ()) });
+            *listening = Some(unsafe { ring.start_for(awaited, read.build(), ()) });
         }
         // Either this sees the other thread's task, or that thread sees the flag.
         self.is_asleep.store(true, SeqCst);
-        ring.enter(!self.has_remote.load(SeqCst));
+        let may_sleep = !self.has_remote.load(SeqCst);
+        match outside {
+            Some(timeout) if may_sleep => ring.sleep_outside(timeout),
+            _ => ring.enter(may_sleep),
+        }
         self.is_asleep.store(false, Relaxed);
     }
 }

@@ -102,6 +102,30 @@ fn shards_keep_no_buffers_pinned() {
     assert_eq!(pinned.map(str::trim), Some("0 kB"));
 }
 
+/// The kernel reports iowait only for the whole host, so this reads the shard's system call.
+#[test]
+fn an_idle_shard_sleeps_without_iowait() {
+    const IORING_ENTER_NO_IOWAIT: u64 = 1 << 7;
+    let directory = directory();
+    let broker = BrokerProcess::start(directory.path(), &["shards=1"]);
+    works(&mut broker.connect(), "t");
+    let sleeps_without_iowait = |task: std::fs::DirEntry| {
+        let read = |name| std::fs::read_to_string(task.path().join(name)).unwrap_or_default();
+        let call = read("syscall");
+        let fields: Vec<_> = call.split(" 0x").collect();
+        let flags = || u64::from_str_radix(fields[4], 16).unwrap();
+        read("comm") == "shard-0\n"
+            && match fields[0].parse() {
+                Ok(libc::SYS_io_uring_enter) => flags() & IORING_ENTER_NO_IOWAIT != 0,
+                number => number == Ok(libc::SYS_ppoll),
+            }
+    };
+    crate::eventually("the shard sleeps without iowait", || {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap();
+        tasks.flatten().any(sleeps_without_iowait).then_some(())
+    });
+}
+
 fn affinity(thread: Pid) -> Vec<usize> {
     let mask = sched_getaffinity(thread).unwrap();
     let cpus = 0..CpuSet::count();
