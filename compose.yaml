@@ -68,10 +68,6 @@ services:
       - monitor
       - --listen=0.0.0.0:8048
       - --bootstrap-server=node-1:29092,node-2:29092,node-3:29092
-    # The monitor's Kafka client uses io_uring too.
-    security_opt: ["seccomp=tuning/seccomp.json"]
-    ulimits:
-      memlock: -1
     ports: ["127.0.0.1:8048:8048"]
     volumes: ["monitor:/var/lib/ringlog"]
 

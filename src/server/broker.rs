@@ -78,7 +78,8 @@ impl Broker {
         let layout = layout.map_err(StartError::Machine)?;
         let budgets = config.io_budgets();
         let shard_count = layout.shard_count;
-        io::preflight_threads(shard_count, config.log_dirs.len())
+        let workers = thread_demand(&config, shard_count)
+            .worker_limits(budgets.kernel_workers_max)
             .map_err(|error| StartError::Machine(error.to_string()))?;
         let options = ReactorOptions {
             name: "shard".to_owned(),
@@ -107,11 +108,12 @@ impl Broker {
             .map_err(|error| StartError::Machine(format!("cannot start a thread: {error}")))?;
         let plan = plan.with_authorizer(authorizer).with_watchdog(watchdog);
         let snapshot_requests = plan.snapshot_requests();
-        let shards = io::start(options, move |reactor| run_shard(reactor, plan.clone()))
+        let body = move |reactor| run_shard(reactor, plan.clone());
+        let shards = io::start_with_io_uring(options, workers.at_startup, body)
             .map_err(|error| StartError::Machine(error.to_string()))?;
         match started.recv() {
             Ok(Ok(info)) => {
-                io::set_worker_limit(budgets.kernel_workers_max);
+                io::set_worker_limit(workers.running);
                 // One probe creates a ring, which must not take locked memory from the shards.
                 io::warn_of_slow_paths(send_call);
                 io::use_huge_pages_for_code();
@@ -192,6 +194,16 @@ impl Broker {
             }
         }
         Ok(())
+    }
+}
+
+fn thread_demand(config: &BrokerConfig, shard_count: usize) -> io::ThreadDemand {
+    let store = config.store_settings();
+    let of_store = store.map(|it| it.reader_threads + it.copier_threads + it.metadata_threads);
+    io::ThreadDemand {
+        shard_count,
+        directory_count: config.log_dirs.len(),
+        store_thread_count: of_store.unwrap_or(0),
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn run(args: &AgentArgs) -> Result<()> {
         properties: args.properties.load(&[])?,
         permit: Mutex::new(()),
     });
-    ringlog::io::preflight()?;
+    ringlog::io::preflight_client()?;
     let address = with_port(&args.listen);
     let listener =
         TcpListener::bind(&address).with_context(|| format!("cannot listen on {address}"))?;

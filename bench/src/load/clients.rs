@@ -30,7 +30,13 @@ where
     Fut: Future<Output = T> + 'static,
     T: Send + 'static,
 {
-    io::preflight()?;
+    static CHECKED: std::sync::Once = std::sync::Once::new();
+    io::preflight_client()?;
+    CHECKED.call_once(|| {
+        if let Err(cause) = io::preflight() {
+            tracing::warn!("the clients use ppoll, which can lower the results, because {cause}");
+        }
+    });
     let options = ReactorOptions {
         name: THREAD_NAME.to_owned(),
         shard_count: count,

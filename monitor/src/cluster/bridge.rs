@@ -57,7 +57,7 @@ struct Session {
 
 impl Bridge {
     pub(super) fn start(settings: ClientSettings) -> anyhow::Result<Bridge> {
-        ringlog::io::preflight()?;
+        ringlog::io::preflight_client()?;
         let reactor_options = ReactorOptions {
             name: "client".to_owned(),
             spin_before_park: Duration::ZERO,

@@ -8,7 +8,7 @@ use clap::Args;
 use super::properties::{PropertyArgs, PropertyOption};
 use crate::client::{Admin, Client, ClientOptions, ClientProperties, ClientRole};
 use crate::http::{DEFAULT_URL, Url};
-use crate::io::{ReactorOptions, preflight, start};
+use crate::io::{ReactorOptions, preflight_client, start};
 use crate::profile::find_listeners;
 
 const API_TIMEOUT: Duration = Duration::from_secs(15);
@@ -71,7 +71,7 @@ impl NodeArgs {
 
 /// Uses no session, because the commands handle signals themselves.
 pub(in crate::cli) fn discover(properties: &ClientProperties) -> Result<Vec<Node>> {
-    preflight()?;
+    preflight_client()?;
     let defaults = ClientOptions {
         api_timeout: API_TIMEOUT,
         ..ClientOptions::new("127.0.0.1")

@@ -10,7 +10,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use super::properties::{PropertyArgs, PropertyOption};
 use crate::cli::terminal::signals::FirstSignal;
 use crate::client::{Client, ClientOptions, ClientProperties, ClientRole};
-use crate::io::{Reactor, ReactorOptions, StopSignal, preflight, start};
+use crate::io::{Reactor, ReactorOptions, StopSignal, preflight_client, start};
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 
@@ -92,7 +92,7 @@ where
 {
     let stop = StopSignal::new();
     let signal = FirstSignal::register(&[SIGINT, SIGTERM], &stop, FAREWELL)?;
-    preflight()?;
+    preflight_client()?;
     let defaults = ClientOptions {
         api_timeout: API_TIMEOUT,
         allow_auto_create_topics: role == ClientRole::Producer,

@@ -23,6 +23,10 @@ const REFUSAL_PAUSE: Duration = Duration::from_millis(1);
 /// Bytes of one operation; the kernel would shorten a larger one.
 const TRANSFER_SIZE_MAX: usize = 1 << 30;
 
+const NO_WORKER: &str = "the kernel could not start an io_uring worker thread (ECANCELED); raise \
+                         the thread limit, which other processes may share, with `ulimit -u`, \
+                         TasksMax= or `docker run --pids-limit`";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transfer {
     Read,
@@ -86,7 +90,7 @@ impl Handle {
                 .await
                 .0
         };
-        until_taken(self, submit).await
+        until_taken(self, submit).await.map_err(explain)
     }
 
     pub(super) async fn sync_data(&self, file: &Rc<File>) -> Result<()> {
@@ -94,6 +98,10 @@ impl Handle {
         let sync = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC);
         // SAFETY: the operation shares the file.
         let (synced, _) = unsafe { self.ring().start(sync.build(), Rc::clone(file)) }.await;
+        // The error keeps its number, by which callers recognise a failed flush.
+        if synced.as_ref().is_err_and(lacks_worker) {
+            tracing::error!("a sync failed: {NO_WORKER}");
+        }
         synced.map(drop)
     }
 
@@ -102,7 +110,7 @@ impl Handle {
         let entry = opcode::Fallocate::new(Fd(file.as_raw_fd()), size).offset(from);
         // SAFETY: the operation shares the file.
         let (allocated, _) = unsafe { self.ring().start(entry.build(), Rc::clone(file)) }.await;
-        allocated.map(drop)
+        allocated.map(drop).map_err(explain)
     }
 }
 
@@ -120,6 +128,19 @@ where
             ended => return ended,
         }
         handle.sleep(REFUSAL_PAUSE).await;
+    }
+}
+
+/// Only the kernel cancels disk operations.
+fn lacks_worker(error: &Error) -> bool {
+    error.raw_os_error() == Some(Errno::ECANCELED as i32)
+}
+
+fn explain(error: Error) -> Error {
+    if lacks_worker(&error) {
+        Error::other(NO_WORKER)
+    } else {
+        error
     }
 }
 

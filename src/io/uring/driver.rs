@@ -97,10 +97,12 @@ impl Driver {
             if now.since(began) < spin || deadline.is_some_and(|it| it <= now) {
                 self.ring.enter(false);
             } else {
-                if let Some(deadline) = deadline {
+                let has_io_uring = self.ring.has_io_uring();
+                if let Some(deadline) = deadline.filter(|_| has_io_uring) {
                     self.set_timeout(alarms, now, deadline);
                 }
-                let is_outside = self.ring.always_counts_iowait() && alarms.sleep_rate.record(now);
+                let is_outside = !has_io_uring
+                    || (self.ring.always_counts_iowait() && alarms.sleep_rate.record(now));
                 let timeout = || deadline.map_or(TIMEOUT_MAX, |it| it.since(now).min(TIMEOUT_MAX));
                 let outside = is_outside.then(timeout);
                 self.wakes

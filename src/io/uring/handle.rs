@@ -84,6 +84,7 @@ impl Handle {
         options: &ReactorOptions,
         driver: Driver,
         threads: Threads,
+        tasks: Tasks,
     ) -> Handle {
         Handle {
             blocking_calls: Semaphore::new(BLOCKING_CALLS_MAX),
@@ -96,7 +97,7 @@ impl Handle {
                 pool: Rc::default(),
                 scratch: RefCell::default(),
                 background: Semaphore::new(options.background_bytes_in_flight_max),
-                tasks: Tasks::default(),
+                tasks,
 
                 in_flight: Rc::default(),
 

@@ -8,8 +8,10 @@
 //! | `handle`, `tasks`, `timers`, `threads` | clocks, randomness, tasks, timers, blocking calls |
 //! | `driver`, `ring`, `wakes` | submissions, completions, sleep and wake-up |
 //! | `idle`, `poll_set` | sleep outside the ring |
+//! | `plain_executor` | tasks of clients without io_uring |
 //! | `memory`, `huge_code` | aligned memory for direct I/O; huge pages for the code |
 //! | `locked_memory` | ring sizes and registered buffers under RLIMIT_MEMLOCK |
+//! | `thread_limit`, `workers` | threads and kernel workers under the thread limit |
 //! | `file`, `direct`, `primer`, `extents` | files opened for direct IO |
 //! | `page_cache` | files read through the page cache, for sendfile and splice |
 //! | `mapped` | files written through a shared mapping |
@@ -54,6 +56,7 @@ mod memory;
 mod memory_limit;
 mod mesh;
 mod page_cache;
+mod plain_executor;
 mod poll_set;
 mod preflight;
 mod primer;
@@ -64,6 +67,7 @@ mod stream;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod thread_limit;
 mod thread_usage;
 mod threads;
 mod timers;
@@ -84,11 +88,14 @@ pub use memory::DmaMemory;
 pub(crate) use memory_limit::memory_limit;
 pub use mesh::{UringMesh, UringMeshBuilder};
 pub(crate) use page_cache::{UringCachedFile, UringSlice};
-pub use preflight::{PreflightError, available_cpus, preflight, preflight_threads};
+pub use preflight::{PreflightError, available_cpus, preflight, preflight_client};
 pub(crate) use preflight::{allowed_cpus, pinnable_cpus};
 pub(crate) use scheduler_clock::SchedulerClock;
+pub(crate) use start::start_with_io_uring;
 pub use start::{ShardError, Shards, StartError, start};
 pub use stream::{UringCloser, UringReader, UringStream, UringWriter};
+pub(crate) use thread_limit::ThreadDemand;
+pub use thread_limit::preflight_threads;
 pub(crate) use thread_usage::ThreadUsage;
 pub(crate) use watchdog::Watchdog;
 pub(crate) use workers::set_worker_limit;

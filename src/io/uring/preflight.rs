@@ -4,23 +4,18 @@ use std::fs;
 use std::num::NonZeroUsize;
 
 use nix::errno::Errno;
-use nix::libc;
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::utsname::uname;
 use nix::unistd::Pid;
 
 use super::locked_memory;
-use super::start::blocking_thread_count;
 
 /// glommio does not start below this limit, even as root. The rings may need more: see
 /// `locked_memory`.
 const MEMLOCK_MIN: u64 = 512 << 10;
 /// Open files below which not even a small broker gets anywhere.
 const OPEN_FILES_MIN: u64 = 1024;
-/// Threads of a shard beside those for blocking calls: its own, glommio's, and what the kernel
-/// begins with for its ring.
-const OTHER_THREADS_PER_SHARD: usize = 4;
 /// The first kernel with all that is used. The operations are there since 5.8; files are opened
 /// through `/proc/self/fd`, which the threads of an io_uring know since 5.12, where they are the
 /// process's own. 5.10.162 has that io_uring, too; 5.11 never got it.
@@ -53,15 +48,11 @@ pub enum PreflightError {
         needed: u64,
     },
     #[error(
-        "io_uring is disabled (kernel.io_uring_disabled={setting}): enable it with `sysctl -w \
-         kernel.io_uring_disabled=0`"
+        "io_uring is disabled (kernel.io_uring_disabled={setting}): on the host, write \
+         kernel.io_uring_disabled=0 to /etc/sysctl.d/99-ringlog.conf and run `sysctl --system`"
     )]
     SwitchedOff { setting: String },
-    #[error(
-        "io_uring is blocked ({errno}), probably by a container's seccomp profile: allow \
-         io_uring_setup, io_uring_enter and io_uring_register in the profile, or use `docker run \
-         --security-opt seccomp=unconfined`"
-    )]
+    #[error("io_uring is unavailable ({errno}), {}", denial(*errno))]
     Forbidden { errno: Errno },
     #[error(
         "Linux {release} lacks io_uring features that Ringlog needs: upgrade to Linux {}.{}.{} or \
@@ -75,13 +66,43 @@ pub enum PreflightError {
     Setup { errno: Errno },
 }
 
+fn denial(errno: Errno) -> String {
+    const REMEDY: &str = "allow io_uring_setup, io_uring_enter and io_uring_register, as `docker \
+                          run --security-opt seccomp=tuning/seccomp.json` does";
+    match errno {
+        // Podman's profile returns this error too.
+        Errno::ENOSYS => format!(
+            "because the kernel was built without it or a seccomp profile hides it: install a \
+             kernel with CONFIG_IO_URING, or {REMEDY}"
+        ),
+        Errno::EACCES => "probably because SELinux or AppArmor denies it: find the denial in the \
+                          audit log, and allow it in the policy"
+            .to_owned(),
+        _ => format!("probably because a seccomp profile blocks it: {REMEDY}"),
+    }
+}
+
 fn setup_failure(errno: Errno) -> std::io::Error {
     locked_memory::explain(errno.into(), 1, locked_memory::FULL_RING_DEPTH)
 }
 
-/// Checks that reactors can start, and raises the limits on locked memory and open files as far as
-/// this process may.
+/// Checks that reactors can start with io_uring, which a broker needs, and raises the limits on
+/// locked memory and open files as far as this process may.
 pub fn preflight() -> Result<(), PreflightError> {
+    preflight_client()?;
+    check_io_uring()
+}
+
+/// Raises and checks the limit on open files. Clients need nothing else, not even io_uring.
+pub fn preflight_client() -> Result<(), PreflightError> {
+    let hard = raise_limit(Resource::RLIMIT_NOFILE);
+    if hard < OPEN_FILES_MIN {
+        return Err(PreflightError::OpenFiles { hard });
+    }
+    Ok(())
+}
+
+pub(super) fn check_io_uring() -> Result<(), PreflightError> {
     if let Ok(name) = uname() {
         let release = name.release().to_string_lossy().into_owned();
         if is_too_old(&release, &name.version().to_string_lossy()) {
@@ -92,50 +113,11 @@ pub fn preflight() -> Result<(), PreflightError> {
     if hard < MEMLOCK_MIN {
         return Err(PreflightError::LockedMemory { hard });
     }
-    let hard = raise_limit(Resource::RLIMIT_NOFILE);
-    if hard < OPEN_FILES_MIN {
-        return Err(PreflightError::OpenFiles { hard });
-    }
     try_ring()
 }
 
-/// Checks that this process may have the threads of so many shards with so many log directories.
-/// What else the user or the cgroup runs counts, too, and is not known here.
-pub fn preflight_threads(shard_count: usize, directory_count: usize) -> Result<(), PreflightError> {
-    let of_shard = blocking_thread_count(directory_count) + OTHER_THREADS_PER_SHARD;
-    // The main thread and the watchdog.
-    let needed = 2 + (of_shard * shard_count) as u64;
-    // SAFETY: it only returns a number.
-    let user = unsafe { libc::getuid() };
-    // The kernel does not hold root to it.
-    let of_user = match user == 0 {
-        true => u64::MAX,
-        false => raise_limit(Resource::RLIMIT_NPROC),
-    };
-    let limits = [
-        ("RLIMIT_NPROC", of_user),
-        ("pids.max", cgroup_threads_max().unwrap_or(u64::MAX)),
-    ];
-    match limits.into_iter().find(|&(_, limit)| limit < needed) {
-        None => Ok(()),
-        Some((place, limit)) => Err(PreflightError::Threads {
-            limit,
-            place,
-            needed,
-        }),
-    }
-}
-
-/// `pids.max` of the cgroup (version 2) of this process; `None` when there is no limit.
-fn cgroup_threads_max() -> Option<u64> {
-    let cgroups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let cgroup = cgroups.lines().find_map(|line| line.strip_prefix("0::"))?;
-    let max = fs::read_to_string(format!("/sys/fs/cgroup{cgroup}/pids.max")).ok()?;
-    max.trim().parse().ok()
-}
-
 /// Raises the soft limit to the hard one; returns what holds now.
-fn raise_limit(resource: Resource) -> u64 {
+pub(super) fn raise_limit(resource: Resource) -> u64 {
     let Ok((soft, hard)) = getrlimit(resource) else {
         return u64::MAX;
     };

@@ -39,7 +39,8 @@ const POLLED_OPERATIONS_MAX: usize = 1024;
 pub(super) struct Ring(Rc<RefCell<State>>);
 
 struct State {
-    ring: IoUring,
+    /// `None` without io_uring: ppoll completes the waits for descriptors, and the rest fails.
+    ring: Option<IoUring>,
     /// Entries that the submission queue has not taken yet; at most two for each operation.
     queued: VecDeque<Entry>,
     slots: Vec<Slot>,
@@ -88,15 +89,26 @@ impl Ring {
         match deferring {
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
                 tracing::debug!("completions interrupt the shards before Linux 6.1");
-                IoUring::new(depth as u32).map(Ring::of)
+                IoUring::new(depth as u32).map(Some).map(Ring::of)
             }
-            ring => ring.map(Ring::of),
+            ring => ring.map(Some).map(Ring::of),
         }
     }
 
-    fn of(ring: IoUring) -> Ring {
+    /// Returns a stand-in that supports only [`Ring::ready`] and [`Ring::sleep_outside`].
+    pub(super) fn without_io_uring() -> Ring {
+        Ring::of(None)
+    }
+
+    pub(super) fn has_io_uring(&self) -> bool {
+        self.0.borrow().ring.is_some()
+    }
+
+    fn of(ring: Option<IoUring>) -> Ring {
         Ring(Rc::new(RefCell::new(State {
-            has_no_iowait: ring.params().is_feature_no_iowait(),
+            has_no_iowait: ring
+                .as_ref()
+                .is_some_and(|it| it.params().is_feature_no_iowait()),
             ring,
             queued: VecDeque::new(),
             slots: Vec::new(),
@@ -167,7 +179,10 @@ impl Ring {
     pub(super) fn enter(&self, may_sleep: bool) {
         let (state, mut may_sleep) = (&mut *self.0.borrow_mut(), may_sleep);
         loop {
-            let mut queue = state.ring.submission();
+            let Some(ring) = &mut state.ring else {
+                return state.poll(Duration::ZERO);
+            };
+            let mut queue = ring.submission();
             while let Some(entry) = state.queued.pop_front_if(|_| !queue.is_full()) {
                 // SAFETY: the callers of `start` guarantee it.
                 unsafe { queue.push(&entry) }.expect("the queue is not full");
@@ -189,19 +204,23 @@ impl Ring {
     /// Like `enter(true)`, but sleeps in ppoll if it can. `timeout` then replaces the ring's own.
     #[cold]
     pub(super) fn sleep_outside(&self, timeout: Duration) {
+        if !self.has_io_uring() {
+            return self.0.borrow_mut().poll(timeout);
+        }
         if !self.0.borrow().can_sleep_outside() {
             return self.enter(true);
         }
         let waiting_count = self.0.borrow().descriptors().count();
         self.enter(false);
         let mut state = self.0.borrow_mut();
-        let is_submitted = state.queued.is_empty() && state.ring.submission().is_empty();
+        let ring = state.ring.as_mut().expect("checked above");
+        // A ring that does not defer completions can read the eventfd before ppoll sees its count.
+        let is_deferring = ring.params().is_setup_single_issuer();
+        let own = (!is_deferring).then(|| (ring.as_raw_fd(), PollFlags::POLLIN));
+        let is_submitted = ring.submission().is_empty() && state.queued.is_empty();
         if !is_submitted || state.descriptors().count() < waiting_count {
             return;
         }
-        // A ring that does not defer completions can read the eventfd before ppoll sees its count.
-        let is_deferring = state.ring.params().is_setup_single_issuer();
-        let own = (!is_deferring).then(|| (state.ring.as_raw_fd(), PollFlags::POLLIN));
         PollSet::new(state.descriptors().chain(own)).wait(timeout);
         drop(state);
         self.enter(false);
@@ -222,9 +241,36 @@ impl State {
         })
     }
 
+    /// Does the kernel's part without io_uring, and sleeps for at most `timeout`.
+    #[cold]
+    fn poll(&mut self, timeout: Duration) {
+        self.queued.clear();
+        let has_failures = std::mem::take(&mut self.disk_operation_count) > 0;
+        let mut set = PollSet::new(self.descriptors());
+        set.wait(if has_failures {
+            Duration::ZERO
+        } else {
+            timeout
+        });
+        for index in 0..self.slots.len() {
+            let code = match self.awaited[index] {
+                Awaited::Descriptor(fd, events) => set.found(fd, events).bits().into(),
+                Awaited::Disk | Awaited::Time => -libc::ENOSYS,
+            };
+            match &mut self.slots[index] {
+                Slot::Running(waker) if code != 0 => {
+                    waker.take().into_iter().for_each(Waker::wake);
+                    self.slots[index] = Slot::Completed(code);
+                }
+                Slot::Abandoned(_) => self.release(index as u32),
+                _ => {}
+            }
+        }
+    }
+
     /// Returns `false` if the kernel wants to be called again later.
     fn submit(&mut self, sleeps: bool) -> bool {
-        let ring = &mut self.ring;
+        let ring = self.ring.as_mut().expect("the caller has checked");
         let entered = if sleeps && self.has_no_iowait && self.disk_operation_count == 0 {
             let count = ring.submission().len() as u32;
             let flags = (EnterFlags::GETEVENTS | EnterFlags::NO_IOWAIT).bits();
@@ -248,7 +294,8 @@ impl State {
     }
 
     fn reap(&mut self) {
-        let completions = self.ring.completion();
+        let ring = self.ring.as_mut().expect("the caller has checked");
+        let completions = ring.completion();
         for completion in completions.filter(|it| it.user_data() != UNTRACKED) {
             let index = completion.user_data() as u32;
             self.disk_operation_count -= usize::from(self.awaited[index as usize] == Awaited::Disk);
@@ -339,7 +386,10 @@ mod tests {
 
     /// With the flags of this kernel, and with those of Linux 5.10.
     fn rings() -> [Ring; 2] {
-        [Ring::new(4).unwrap(), Ring::of(IoUring::new(4).unwrap())]
+        [
+            Ring::new(4).unwrap(),
+            Ring::of(Some(IoUring::new(4).unwrap())),
+        ]
     }
 
     fn running_count(ring: &Ring) -> usize {
@@ -420,5 +470,24 @@ mod tests {
                 assert!(began.elapsed() < DEADLINE, "system call {call}");
             }
         }
+    }
+
+    #[test]
+    fn without_io_uring_each_wait_gets_its_own_events_and_disk_operations_fail() {
+        let ring = Ring::without_io_uring();
+        let (socket, peer) = std::os::unix::net::UnixStream::pair().unwrap();
+        let readable = ring.ready(&socket, PollFlags::POLLIN);
+        let writable = ring.ready(&socket, PollFlags::POLLOUT);
+        drop(ring.ready(&peer, PollFlags::POLLIN));
+        // SAFETY: the entry accesses nothing.
+        let disk = unsafe { ring.start(opcode::Nop::new().build(), ()) };
+        ring.enter(false);
+        assert!(writable.has_completed() && disk.has_completed() && !readable.has_completed());
+        let error = futures_lite::future::block_on(disk).0.unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::Unsupported);
+        drop(peer);
+        ring.sleep_outside(Duration::from_secs(60));
+        assert!(readable.has_completed());
+        assert_eq!(running_count(&ring), 2);
     }
 }

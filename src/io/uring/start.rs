@@ -10,14 +10,19 @@ use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
+use nix::sched::{CpuSet, sched_setaffinity};
+use nix::unistd::Pid;
 
 use super::driver::Driver;
 use super::handle::{BLOCKING_CALLS_MAX, Handle};
 use super::locked_memory;
 use super::memory::bound_kept_memory;
+use super::plain_executor::PlainExecutor;
+use super::preflight::check_io_uring;
 use super::ring::Ring;
+use super::tasks::{GlommioTasks, Tasks};
 use super::threads::Threads;
-use super::workers::raise_worker_limit;
+use super::workers::{WORKERS_MAX, set_worker_limit};
 use crate::io::reactor::Side;
 use crate::io::{Reactor, ReactorOptions};
 use crate::types::ShardId;
@@ -66,10 +71,63 @@ pub struct Shards<T> {
 /// What a shard's thread is told when all reactors are there.
 struct Go;
 
+#[derive(Clone, Copy)]
+enum Backend {
+    IoUring { ring_depth: usize, workers_max: u32 },
+    Poll,
+}
+
+enum Executor {
+    Glommio(Box<LocalExecutor>),
+    Plain(Rc<PlainExecutor>),
+}
+
 /// Starts `options.shard_count` threads with a reactor each, and runs `body` on every one. When one
 /// reactor cannot start, no body runs. A shard ends when its body has returned and its last disk
 /// operations are over; other tasks end with it.
+///
+/// Where io_uring is unavailable, this logs the cause and the reactors wait with ppoll(2). Clients
+/// work on them, but a [`File`](crate::io::File) fails with [`std::io::ErrorKind::Unsupported`].
 pub fn start<F, Fut, T>(options: ReactorOptions, body: F) -> Result<Shards<T>, StartError>
+where
+    F: Fn(Reactor) -> Fut + Clone + Send + 'static,
+    Fut: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
+    let Err(cause) = check_io_uring() else {
+        return start_with_io_uring(options, WORKERS_MAX, body);
+    };
+    tracing::info!("using ppoll, which is slower with many connections, because {cause}");
+    start_on(options, Backend::Poll, body)
+}
+
+/// Like [`start`], but never uses ppoll instead. `workers_max` limits each shard's kernel workers.
+pub(crate) fn start_with_io_uring<F, Fut, T>(
+    options: ReactorOptions,
+    workers_max: u32,
+    body: F,
+) -> Result<Shards<T>, StartError>
+where
+    F: Fn(Reactor) -> Fut + Clone + Send + 'static,
+    Fut: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
+    let ring_depth = locked_memory::ring_depth(options.shard_count);
+    start_on(
+        options,
+        Backend::IoUring {
+            ring_depth,
+            workers_max,
+        },
+        body,
+    )
+}
+
+fn start_on<F, Fut, T>(
+    options: ReactorOptions,
+    backend: Backend,
+    body: F,
+) -> Result<Shards<T>, StartError>
 where
     F: Fn(Reactor) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = T> + 'static,
@@ -77,7 +135,6 @@ where
 {
     bound_kept_memory();
     let epoch = Instant::now();
-    let ring_depth = locked_memory::ring_depth(options.shard_count);
     let (outcome_sender, outcomes) = mpsc::channel();
     let mut threads = Vec::with_capacity(options.shard_count);
     let mut starters = Vec::with_capacity(options.shard_count);
@@ -90,7 +147,7 @@ where
         let thread = Builder::new()
             .name(format!("{}-{index}", options.name))
             .spawn(move || {
-                let made = make_shard(&options, shard, ring_depth, epoch);
+                let made = make_shard(&options, shard, backend, epoch);
                 let (executor, made) = match made {
                     Ok(executor) => (Some(executor), Ok(())),
                     Err(error) => (None, Err(error)),
@@ -100,6 +157,9 @@ where
                 let (Some((executor, handle)), Ok(Go)) = (executor, go.recv()) else {
                     return;
                 };
+                if let Backend::IoUring { workers_max, .. } = backend {
+                    set_worker_limit(workers_max);
+                }
                 let outcome = run(executor, handle, options.spin_before_park, body);
                 let _ = outcome_sender.send((shard, outcome));
             })
@@ -125,12 +185,24 @@ pub(super) fn blocking_thread_count(directory_count: usize) -> usize {
 fn make_shard(
     options: &ReactorOptions,
     shard: ShardId,
-    ring_depth: usize,
+    backend: Backend,
     epoch: Instant,
-) -> std::io::Result<(LocalExecutor, Handle)> {
+) -> std::io::Result<(Executor, Handle)> {
     // Before the executor pins this thread, so that they are not pinned.
     let threads = Threads::start(blocking_thread_count(options.directory_count))?;
     let cpu = options.cpus.get(shard.index() % options.cpus.len().max(1));
+    let Backend::IoUring { ring_depth, .. } = backend else {
+        if let Some(&cpu) = cpu {
+            let mut cpus = CpuSet::new();
+            cpus.set(cpu)?;
+            sched_setaffinity(Pid::from_raw(0), &cpus)?;
+        }
+        let executor = Rc::<PlainExecutor>::default();
+        let tasks = Tasks::Plain(Rc::clone(&executor));
+        let driver = Driver::new(Ring::without_io_uring(), epoch)?;
+        let handle = Handle::new(shard, options, driver, threads, tasks);
+        return Ok((Executor::Plain(executor), handle));
+    };
     let explain = |error| locked_memory::explain(error, options.shard_count, ring_depth);
     let executor = locked_memory::create_executor(|| {
         LocalExecutorBuilder::new(cpu.map_or(Placement::Unbound, |&cpu| Placement::Fixed(cpu)))
@@ -144,7 +216,9 @@ fn make_shard(
     let executor = executor.map_err(explain)?;
     let ring = locked_memory::with_retries(|| Ring::new(ring_depth)).map_err(explain)?;
     let driver = Driver::new(ring, epoch)?;
-    Ok((executor, Handle::new(shard, options, driver, threads)))
+    let tasks = Tasks::Glommio(GlommioTasks::default());
+    let handle = Handle::new(shard, options, driver, threads, tasks);
+    Ok((Executor::Glommio(Box::new(executor)), handle))
 }
 
 /// Returns the error of the system call with its number, which glommio's own conversion loses.
@@ -156,7 +230,7 @@ fn os_error(error: GlommioError<()>) -> std::io::Error {
 }
 
 fn run<F, Fut, T>(
-    executor: LocalExecutor,
+    executor: Executor,
     handle: Handle,
     spin: Duration,
     body: F,
@@ -167,24 +241,29 @@ where
     T: 'static,
 {
     let shard = handle.shard();
-    let ended = catch_unwind(AssertUnwindSafe(|| {
-        executor.run(async move {
-            raise_worker_limit();
-            let side = Side::Uring(handle.clone());
-            let body = Box::pin(body(Reactor { side }));
-            let has_ended = Rc::new(Cell::new(false));
-            let (ending, end) = (handle.clone(), Rc::clone(&has_ended));
-            let main = handle.driver().wakes.watch(Box::pin(async move {
-                let result = body.await;
-                ending.wind_up().await;
-                ending.let_go();
-                end.set(true);
-                result
-            }));
-            let main = glommio::spawn_local(main);
+    let has_ended = Rc::new(Cell::new(false));
+    let main = |handle: &Handle, end: Rc<Cell<bool>>| {
+        let side = Side::Uring(handle.clone());
+        let (body, ending) = (Box::pin(body(Reactor { side })), handle.clone());
+        handle.driver().wakes.watch(Box::pin(async move {
+            let result = body.await;
+            ending.wind_up().await;
+            ending.let_go();
+            end.set(true);
+            result
+        }))
+    };
+    let ended = catch_unwind(AssertUnwindSafe(|| match &executor {
+        Executor::Glommio(executor) => executor.run(async move {
+            let main = glommio::spawn_local(main(&handle, Rc::clone(&has_ended)));
             handle.driver().run(spin, &has_ended).await;
             main.await
-        })
+        }),
+        Executor::Plain(executor) => {
+            let main = main(&handle, Rc::clone(&has_ended));
+            let driver = handle.driver().run(spin, &has_ended);
+            executor.run(futures_lite::future::zip(main, driver)).0
+        }
     }));
     ended.map_err(|panic| {
         // What the panic has left of the executor is not touched again.

@@ -9,10 +9,16 @@ use std::sync::Arc;
 
 use glommio::{Task, TaskQueueHandle};
 
+use super::plain_executor::PlainExecutor;
 use super::wakes::Wakes;
 
+pub(super) enum Tasks {
+    Glommio(GlommioTasks),
+    Plain(Rc<PlainExecutor>),
+}
+
 #[derive(Clone, Default)]
-pub(super) struct Tasks {
+pub(super) struct GlommioTasks {
     slots: Rc<RefCell<Slots>>,
 }
 
@@ -25,6 +31,32 @@ struct Slots {
 impl Tasks {
     /// Starts a task. It is not polled inside this call.
     pub(super) fn spawn(&self, wakes: &Arc<Wakes>, future: Pin<Box<dyn Future<Output = ()>>>) {
+        match self {
+            Tasks::Glommio(tasks) => tasks.spawn(wakes, future),
+            Tasks::Plain(executor) => executor.spawn(Box::pin(wakes.watch(future))),
+        }
+    }
+
+    /// Returns how many have not ended.
+    pub(super) fn count(&self) -> usize {
+        match self {
+            Tasks::Glommio(tasks) => tasks.count(),
+            Tasks::Plain(executor) => executor.count(),
+        }
+    }
+
+    /// Cancels all tasks, which are dropped by the executor's next iteration. Returns whether there
+    /// were any; dropping one may start others.
+    pub(super) fn give_up(&self) -> bool {
+        match self {
+            Tasks::Glommio(tasks) => tasks.give_up(),
+            Tasks::Plain(executor) => executor.drop_tasks(),
+        }
+    }
+}
+
+impl GlommioTasks {
+    fn spawn(&self, wakes: &Arc<Wakes>, future: Pin<Box<dyn Future<Output = ()>>>) {
         let mut slots = self.slots.borrow_mut();
         let slot = slots.free.pop().unwrap_or_else(|| {
             slots.running.push(None);
@@ -39,8 +71,7 @@ impl Tasks {
         slots.running[slot] = Some(task.expect("the default queue is always there"));
     }
 
-    /// How many have not ended.
-    pub(super) fn count(&self) -> usize {
+    fn count(&self) -> usize {
         let slots = self.slots.borrow();
         slots.running.len() - slots.free.len()
     }
@@ -53,9 +84,7 @@ impl Tasks {
         }
     }
 
-    /// Gives all tasks up: none is polled again, the executor drops them in its next turn. Returns
-    /// whether there were any; dropping one may start others.
-    pub(super) fn give_up(&self) -> bool {
+    fn give_up(&self) -> bool {
         // Out of the cell first: the slots are no longer borrowed when a task is dropped.
         let slots = self.slots.take();
         slots.running.into_iter().flatten().count() > 0

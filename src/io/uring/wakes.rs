@@ -114,6 +114,10 @@ impl Wakes {
         outside: Option<Duration>,
     ) {
         if listening.as_ref().is_none_or(Operation::has_completed) {
+            if listening.is_some() && !ring.has_io_uring() {
+                // ppoll has only waited for the count.
+                self.event.read().expect("the eventfd is readable");
+            }
             let (event, count) = (Fd(self.event.as_fd().as_raw_fd()), DISCARDED_COUNT.as_ptr());
             let read = opcode::Read::new(event, count.cast(), size_of::<u64>() as u32);
             let awaited = Awaited::Descriptor(event.0, PollFlags::POLLIN);

@@ -14,18 +14,13 @@ use nix::libc;
 
 /// Of each kind, for a shard: as many syncs of files as a directory has under way, and as many
 /// writes beside them.
-const WORKERS_MAX: u32 = 32;
+pub(super) const WORKERS_MAX: u32 = 32;
 
 /// `IORING_REGISTER_IOWQ_MAX_WORKERS`, since Linux 5.15.
 const REGISTER_MAX_WORKERS: libc::c_uint = 19;
 
-/// Raises the limit of the calling thread, which has made its rings. A kernel that does not know
-/// the call keeps its own.
-pub(super) fn raise_worker_limit() {
-    set_worker_limit(WORKERS_MAX);
-}
-
 /// Sets the limit of every thread in this process that uses a ring. Starting a reactor resets it.
+/// A kernel that lacks the call keeps its own limit.
 pub(crate) fn set_worker_limit(limit: u32) {
     for ring in rings() {
         register(ring, limit);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::cli::client::session::reactor_options;
 use crate::cli::terminal::text::{write_json, write_table};
 use crate::config::{StoreLocation, StoreSettings};
-use crate::io::{Reactor, preflight, start, store};
+use crate::io::{Reactor, preflight_client, start, store};
 use crate::remote::catalog::{Catalog, StoredTopic, find_topics};
 use crate::remote::{Manifest, RemoteError, Store};
 use crate::types::{Offset, PartitionIndex, TopicId};
@@ -39,7 +39,7 @@ pub(super) fn with_store<
     settings: &StoreSettings,
     work: impl Fn(Reactor, Store) -> F + Clone + Send + Sync + 'static,
 ) -> Result<T> {
-    preflight()?;
+    preflight_client()?;
     let backend = store::open(settings);
     let shards = start(reactor_options(), move |reactor| {
         let store = Store::new(&reactor, backend.clone());
