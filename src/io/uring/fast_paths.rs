@@ -7,9 +7,11 @@ use io_uring::IoUring;
 use nix::errno::Errno;
 use nix::libc;
 
+use super::memory::uses_huge_pages_of;
 use crate::io::SendCall;
 
 const HUGE_PAGES: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
+const HUGE_PAGE_SIZE: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size";
 
 /// Logs a warning for each fast path that the kernel or a system call filter denies. `send_call`
 /// is the call with which fetches send files, if they do.
@@ -61,6 +63,12 @@ fn supports_advice(advice: libc::c_int) -> bool {
 }
 
 fn huge_page_problem() -> Option<String> {
+    let size = std::fs::read_to_string(HUGE_PAGE_SIZE).unwrap_or_default();
+    if size.trim().parse().is_ok_and(|it| !uses_huge_pages_of(it)) {
+        // No setting changes their size, so this is not a warning.
+        tracing::info!("this kernel's huge pages are too large for the broker's write buffers");
+        return None;
+    }
     let mode = std::fs::read_to_string(HUGE_PAGES).unwrap_or_default();
     let remedy = if !supports_advice(libc::MADV_HUGEPAGE) {
         "use a kernel with CONFIG_TRANSPARENT_HUGEPAGE".to_owned()

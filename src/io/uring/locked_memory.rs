@@ -89,10 +89,17 @@ fn locked_size(shard_count: usize, depth: usize, page_size: usize) -> u64 {
     (shard_count * (ring(depth) + EXECUTOR_RING_COUNT * ring(EXECUTOR_RING_DEPTH))) as u64
 }
 
+/// Returns the limit, in bytes, of which full-size rings take half. `page_size` defaults to this
+/// host's.
+pub(crate) fn locked_memory_wanted(shard_count: usize, page_size: Option<usize>) -> u64 {
+    let page_size = page_size.unwrap_or_else(self::page_size);
+    2 * locked_size(shard_count, FULL_RING_DEPTH, page_size)
+}
+
 /// Returns a limit in KiB that fits full-size rings even if other processes use all of the current
 /// limit.
 fn recommended_kib(shard_count: usize) -> u64 {
-    let wanted = 2 * locked_size(shard_count, FULL_RING_DEPTH, page_size());
+    let wanted = locked_memory_wanted(shard_count, None);
     let total_kib = soft_limit().saturating_add(wanted) >> 10;
     total_kib.next_multiple_of(1024)
 }

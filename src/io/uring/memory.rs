@@ -29,6 +29,12 @@ const MAPPED_SIZE_MIN: libc::c_int = 4 << 20;
 #[cfg(target_env = "gnu")]
 const KEPT_SIZE_MAX: libc::c_int = 8 << 20;
 
+/// Returns whether the pool can use huge pages of `size` bytes.
+/// With 64 KiB pages they have 512 MiB.
+pub(crate) fn uses_huge_pages_of(size: u64) -> bool {
+    size <= AREA_SIZE as u64
+}
+
 /// Bounds the memory that is freed and not given back. Left alone, glibc raises both limits by the
 /// largest block that was ever freed, up to 64 MiB for each thread: one large answer, and the
 /// process stays larger by as much.

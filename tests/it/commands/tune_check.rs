@@ -15,7 +15,7 @@ fn a_two_socket_server_is_checked_down_to_its_nvme_queues() {
         "cpu.governor numa.balancing irq.network disk.scheduler disk.scheduler memory.thp \
          memory.swappiness net.send_buffer"
     );
-    assert_eq!(findings.with_status("manual"), "limits.locked_memory");
+    assert_eq!(findings.with_status("manual"), "");
     assert_eq!(findings.with_status("unknown"), "");
     assert_eq!(findings.field("fs.type", "current"), "xfs");
     assert_eq!(
@@ -41,7 +41,7 @@ fn a_two_socket_server_is_checked_down_to_its_nvme_queues() {
     assert!(text.contains("[fixable] cpu.governor: CPUs 0-63\n    current:     powersave\n"));
     assert!(text.rfind("[fixable]") < text.find("[ok]"), "{text}");
     assert!(text.lines().all(|line| line.len() <= 80), "{text}");
-    assert!(host.tune_fails("check --strict").contains("in 9 of"));
+    assert!(host.tune_fails("check --strict").contains("in 8 of"));
     assert_eq!(host.values(), before);
     assert!(!host.path("var").exists());
 }
@@ -91,6 +91,25 @@ fn the_configuration_and_the_profile_select_what_is_checked() {
         findings.with_status("manual"),
         "irq.network irq.balancer limits.open_files"
     );
+}
+
+#[test]
+fn locked_memory_and_huge_pages_follow_the_page_size() {
+    let host = FakeHost::server();
+    let huge_pages = "sys/kernel/mm/transparent_hugepage";
+    host.put(&format!("{huge_pages}/enabled"), "always madvise [never]");
+    for (page_kib, huge_size, shards, locked, thp) in [
+        (4, "2097152", 78, "ok", "fixable"),
+        (4, "2097152", 79, "manual", "fixable"),
+        (64, "536870912", 8, "ok", "ok"),
+        (64, "536870912", 9, "manual", "ok"),
+    ] {
+        host.put("proc/self/smaps", &format!("KernelPageSize: {page_kib} kB"));
+        host.put(&format!("{huge_pages}/hpage_pmd_size"), huge_size);
+        let findings = host.check(&format!("-o shards={shards}"));
+        assert_eq!(findings.field("limits.locked_memory", "status"), locked);
+        assert_eq!(findings.field("memory.thp", "status"), thp);
+    }
 }
 
 #[test]

@@ -43,6 +43,7 @@ impl FakeHost {
             (BOOT_ID, "first-boot"),
             ("proc/meminfo", "SwapTotal:  0 kB\nHugePages_Free:  0"),
             ("proc/self/limits", limits),
+            ("proc/self/smaps", "KernelPageSize:   4 kB"),
             ("proc/sys/kernel/numa_balancing", "1"),
             ("proc/sys/vm/swappiness", "60"),
             ("proc/sys/vm/zone_reclaim_mode", "0"),

@@ -1,17 +1,18 @@
 //! Resource limits, and access to io_uring. Only the operator can change them.
 
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use super::setting::sysctl;
 use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
 use crate::cli::tune::tree::{Tree, unexpected};
+use crate::io::locked_memory_wanted;
 
 /// Enough for 25,000 partitions and about 45,000 connections (docs/resources.md).
 const OPEN_FILES_MIN: u64 = 100_000;
 
-/// In bytes. With 4 KiB pages a shard's rings take under 84 KiB, and may use half of the limit.
-const LOCKED_PER_SHARD: u64 = 2 * (84 << 10);
+/// In bytes.
 const LOCKED_MIN: u64 = 8 << 20;
 
 pub(super) fn check(host: &Host, pid: Option<u32>) -> Vec<Finding> {
@@ -22,8 +23,8 @@ pub(super) fn check(host: &Host, pid: Option<u32>) -> Vec<Finding> {
         recommended: format!("at least {OPEN_FILES_MIN} (LimitNOFILE= or `ulimit -n`)"),
         reason: "Each partition needs two file descriptors, and each connection one.",
     };
-    let shard_count = host.cpus.as_ref().map_or(1, |it| it.shard_count as u64);
-    let locked_min = LOCKED_MIN.max(shard_count * LOCKED_PER_SHARD);
+    let shard_count = host.cpus.as_ref().map_or(1, |it| it.shard_count);
+    let locked_min = LOCKED_MIN.max(locked_memory_wanted(shard_count, page_size(host.tree)));
     let locked = Advice {
         check: "limits.locked_memory",
         subject,
@@ -52,6 +53,16 @@ pub(super) fn check(host: &Host, pid: Option<u32>) -> Vec<Finding> {
         judge(locked, "Max locked memory", locked_min),
         io_uring(host.tree),
     ]
+}
+
+/// Returns the inspected host's page size in bytes.
+fn page_size(tree: &Tree) -> Option<usize> {
+    let text = tree.read("/proc/self/smaps").ok()?;
+    let size = text
+        .lines()
+        .find_map(|it| it.strip_prefix("KernelPageSize:"))?;
+    let kib: NonZeroU16 = size.split_whitespace().next()?.parse().ok()?;
+    Some(usize::from(kib.get()) << 10)
 }
 
 fn io_uring(tree: &Tree) -> Finding {

@@ -6,6 +6,7 @@ use super::setting::{compare, sysctl_within};
 use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
 use crate::cli::tune::tree::{Tree, unexpected};
+use crate::io::uses_huge_pages_of;
 
 const HUGE_PAGES: &str = "/sys/kernel/mm/transparent_hugepage";
 const HUGE_PAGE_MODES: [&str; 5] = ["always", "defer", "defer+madvise", "madvise", "never"];
@@ -13,12 +14,20 @@ const MEMINFO: &str = "/proc/meminfo";
 const SWAPPINESS_MAX: u64 = 1;
 
 pub(super) fn check(host: &Host) -> Vec<Finding> {
+    let size = host
+        .tree
+        .number(Path::new(HUGE_PAGES).join("hpage_pmd_size"));
+    let (recommended, unwanted): (_, &[_]) = if size.ok().is_none_or(uses_huge_pages_of) {
+        ("madvise", &["always", "never"])
+    } else {
+        ("madvise or never (too large for the broker)", &["always"])
+    };
     let enabled = Advice {
         check: "memory.thp",
         subject: "transparent huge pages".to_owned(),
-        recommended: "madvise or never".to_owned(),
+        recommended: recommended.to_owned(),
         reason: "With `always`, each fault zeroes a whole huge page, which stalls a shard while \
-                 its tail cache grows.",
+                 its tail cache grows. Without huge pages, large writes cost more CPU time.",
     };
     let defrag = Advice {
         check: "memory.thp_defrag",
@@ -27,17 +36,19 @@ pub(super) fn check(host: &Host) -> Vec<Finding> {
         reason: "With `always`, a page fault can wait for memory compaction.",
     };
     vec![
-        not_always(host.tree, enabled, "enabled"),
-        not_always(host.tree, defrag, "defrag"),
+        check_mode(host.tree, enabled, "enabled", unwanted),
+        check_mode(host.tree, defrag, "defrag", &["always"]),
         reserved_huge_pages(host.tree),
         swappiness(host.tree),
     ]
 }
 
-fn not_always(tree: &Tree, advice: Advice, file: &str) -> Finding {
+fn check_mode(tree: &Tree, advice: Advice, file: &str, unwanted: &[&str]) -> Finding {
     let path = Path::new(HUGE_PAGES).join(file);
     match tree.value(&path) {
-        Ok(mode) if mode == "always" => compare(advice, &path, mode, "madvise".to_owned()),
+        Ok(mode) if unwanted.contains(&&*mode) => {
+            compare(advice, &path, mode, "madvise".to_owned())
+        }
         Ok(mode) if HUGE_PAGE_MODES.contains(&&*mode) => advice.judge(true, mode),
         Ok(_) => advice.unknown(unexpected(&path)),
         Err(error) => advice.unreadable(&error, "the kernel has no transparent huge pages"),
