@@ -32,6 +32,9 @@ use super::scheduler_clock::{cpu_clock_of, read_clock_ns};
 
 const THREAD_NAME: &str = "profiler";
 
+/// Writable even in a container with a read-only root.
+const SHARED_MEMORY: &str = "/dev/shm";
+
 /// pprof iterates over its samples with a recursion depth of 4,096.
 const STACK_SIZE: usize = 32 << 20;
 
@@ -128,23 +131,36 @@ fn leave_the_shards_cpu() {
     }
 }
 
+/// Finds a place for pprof's temporary file. If pprof fails to create its first one, it never
+/// tries again.
+fn choose_temporary_directory() -> Result<()> {
+    let Err(error) = tempfile::NamedTempFile::new() else {
+        return Ok(());
+    };
+    if tempfile::NamedTempFile::new_in(SHARED_MEMORY).is_ok()
+        && tempfile::env::override_temp_dir(SHARED_MEMORY.as_ref()).is_ok()
+    {
+        return Ok(());
+    }
+    Err(Error::other(format!(
+        "the profiler cannot create a temporary file: {error}; make the broker's TMPDIR or \
+         {SHARED_MEMORY} writable"
+    )))
+}
+
 fn profile(
     progress: &Progress,
     orders: &mpsc::Receiver<Order>,
     frequency: u64,
     time_max: Duration,
 ) -> Result<Samples> {
-    let failed = |error| {
-        Error::other(format!(
-            "{error}; the profiler needs a writable temporary directory (TMPDIR) from its first use"
-        ))
-    };
+    choose_temporary_directory()?;
     let guard = pprof::ProfilerGuardBuilder::default()
         .frequency(DISARMED_FREQUENCY)
         // The handler calls into libgcc, so it must not interrupt it.
         .blocklist(&["libgcc"])
         .build()
-        .map_err(failed)?;
+        .map_err(Error::other)?;
     SigSet::from(Signal::SIGPROF).thread_unblock()?;
     raise(Signal::SIGPROF)?;
     progress.is_prepared.store(true, Ordering::Release);
@@ -161,7 +177,7 @@ fn profile(
     drop(timers);
     let duration = began.elapsed();
     let used = CpuTimes::read().since(&before, &threads);
-    let report = guard.report().build_unresolved().map_err(failed)?;
+    let report = guard.report().build_unresolved().map_err(Error::other)?;
     drop(guard);
     let samples = resolve(&report);
     Ok(Samples {
