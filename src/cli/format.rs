@@ -12,6 +12,7 @@ use clap::Args;
 
 pub(super) use self::features::{FeatureLevel, level_name};
 use self::scram::ScramArgument;
+use super::ownership::OwnerGuard;
 use super::start::ConfigArgs;
 use super::terminal::escapes::escape_control;
 use super::terminal::output::Output;
@@ -176,6 +177,7 @@ impl FormatArgs {
     ) -> Result<Option<FormatOutcome>> {
         let credentials = scram::parse_all(&self.add_scram)?;
         io::preflight()?;
+        let _owner = OwnerGuard::new(&config.log_dirs);
         let options = ReactorOptions {
             name: "format".to_owned(),
             ..ReactorOptions::default()

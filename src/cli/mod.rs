@@ -29,6 +29,7 @@ mod group;
 mod log;
 mod man;
 mod monitor;
+mod ownership;
 mod produce;
 mod profile;
 mod security;

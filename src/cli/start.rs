@@ -12,6 +12,7 @@ use clap::Args;
 use nix::libc::c_int;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
+use super::ownership::OwnerGuard;
 use super::terminal::signals::FirstSignal;
 use super::time_options::convert_durations;
 use crate::config::{BrokerConfig, Inputs, decode_properties};
@@ -105,6 +106,8 @@ pub(super) fn run(args: &ConfigArgs) -> Result<()> {
     let config = args.load()?;
     directories::check_persistent(&config)?;
     directories::log_upgrade_notices(&config);
+    let owner = OwnerGuard::new(&config.log_dirs);
+    owner.warn_of_crash();
     let stop = StopSignal::new();
     FirstSignal::register(&stop_signals(), &stop, FAREWELL)?;
     // Else a limit on the size of files ends the process; so the write fails, as on a full disk.

@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::confirm::counted;
 use super::layout::id_list;
+use crate::cli::ownership::OwnerGuard;
 use crate::cli::start::ConfigArgs;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
@@ -34,6 +35,7 @@ pub(super) struct RecoverArgs {
 pub(super) fn run(args: &RecoverArgs) -> Result<()> {
     let (config, args) = (args.config.load()?, args.clone());
     io::preflight()?;
+    let _owner = OwnerGuard::new(&config.log_dirs);
     let options = ReactorOptions {
         name: "recover".to_owned(),
         ..ReactorOptions::default()

@@ -9,12 +9,14 @@ use anyhow::{Context, Result, bail};
 use super::args::AcceptLossArgs;
 use super::disk_files::DiskFiles;
 use super::verify::lock_out_brokers;
+use crate::cli::ownership::OwnerGuard;
 use crate::cli::terminal::output::Output;
 use crate::inspect::{Files, JournalContents};
 use crate::log::PARTITION_METADATA;
 use crate::log_state::journal::UNREPLAYED_FILE;
 
 pub(super) fn run(args: &AcceptLossArgs) -> Result<()> {
+    let _owner = OwnerGuard::new(&args.directories);
     let mut accepted = Vec::new();
     for directory in &args.directories {
         let failed = || format!("cannot change {}", directory.display());
