@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail, ensure};
 use clap::Parser;
+use ringlog::cli::systemd::{self, WithPriority};
 use ringlog::cli::{LocalCluster, escape_control, parse_arguments};
 use ringlog_monitor::cluster::bootstrap_servers_in;
 use ringlog_monitor::{ClusterConfig, Config, Demo, Monitor, SchemaRegistryConfig};
@@ -20,6 +21,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[used]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_OPTIONS: &[u8; 10] = b"narenas:1\0";
+
+const STDERR: WithPriority<std::io::Stderr> = WithPriority(std::io::stderr);
 
 const PASSWORD_VARIABLE: &str = "RINGLOG_MONITOR_ADMIN_PASSWORD";
 const TLS_PASSWORD_VARIABLE: &str = "RINGLOG_MONITOR_TLS_PASSWORD";
@@ -152,15 +155,16 @@ fn main() -> ExitCode {
     let filter = EnvFilter::try_from_env("RINGLOG_LOG");
     tracing_subscriber::fmt()
         .with_env_filter(filter.unwrap_or_else(|_| "warn,sqlx=error,ringlog_monitor=info".into()))
-        .with_writer(std::io::stderr)
+        .with_writer(STDERR)
         .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
         .log_internal_errors(false)
         .init();
+    STDERR.report_panics();
     match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let message = escape_control(&format!("{error:#}"));
-            let _ = writeln!(std::io::stderr(), "ringlog-monitor: {message}");
+            STDERR.error(&format!("ringlog-monitor: {message}"));
             ExitCode::FAILURE
         }
     }
@@ -199,10 +203,12 @@ async fn run(arguments: &Arguments) -> Result<()> {
         Demo::add_alert_rules(&monitor).await?;
     }
     let _ = writeln!(std::io::stdout(), "The monitor is at {}", monitor.url());
+    systemd::notify("READY=1");
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
+    systemd::notify("STOPPING=1");
     monitor.stop().await;
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The subcommands, and how the process ends.
 
-use std::io::{ErrorKind, IsTerminal, Write};
+use std::io::{ErrorKind, IsTerminal};
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -23,6 +23,7 @@ use super::security::quota::{self, QuotaArgs};
 use super::security::user::{self, UserArgs};
 use super::sim::{self, SimArgs};
 use super::start::{self, ConfigArgs};
+use super::systemd::WithPriority;
 use super::terminal::escapes::escape_control;
 use super::terminal::log_output::LogOutput;
 use super::terminal::signals::Stopped;
@@ -30,6 +31,8 @@ use super::top::{self, TopArgs};
 use super::topic::{self, TopicArgs};
 use super::transaction::{self, TransactionArgs};
 use super::tune::{self, TuneArgs};
+
+const STDERR: WithPriority<LogOutput> = WithPriority(|| LogOutput);
 
 #[derive(Parser)]
 #[command(name = "ringlog", version, about = "A Kafka-compatible event log")]
@@ -126,8 +129,7 @@ pub fn main() -> ExitCode {
             let message = format!("{error:#}");
             let lines = message.split(|c| c == '\n' && has_multiline_errors);
             let message = lines.map(escape_control).collect::<Vec<_>>().join("\n");
-            // `eprintln!` would panic if standard error cannot be written.
-            let _ = LogOutput.write_all(format!("ringlog: {message}\n").as_bytes());
+            STDERR.error(&format!("ringlog: {message}"));
             let stopped = error.downcast_ref::<Stopped>();
             stopped.map_or(ExitCode::FAILURE, Stopped::exit_code)
         }
@@ -184,7 +186,7 @@ fn log_to_stderr(default_level: &str) {
     let initial = filter.to_string();
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(|| LogOutput)
+        .with_writer(STDERR)
         // In a file they would stand between the names and the values that people look for.
         .with_ansi(std::io::stderr().is_terminal() && !wants_no_color())
         // A line that cannot be written, on a full disk say, is lost: to complain of it there
@@ -193,6 +195,7 @@ fn log_to_stderr(default_level: &str) {
         .with_filter_reloading();
     let handle = subscriber.reload_handle();
     subscriber.init();
+    STDERR.report_panics();
     crate::server::Loggers::install(initial, move |filter| {
         let reloaded = handle.reload(filter);
         reloaded.expect("the global subscriber is never dropped");

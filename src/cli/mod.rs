@@ -35,6 +35,8 @@ mod profile;
 mod security;
 mod sim;
 mod start;
+#[doc(hidden)]
+pub mod systemd;
 mod terminal;
 mod time_options;
 mod top;

@@ -2,6 +2,7 @@
 
 mod directories;
 pub(super) mod security;
+mod service;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use clap::Args;
 use nix::libc::c_int;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
+use self::service::ServiceReports;
 use super::ownership::OwnerGuard;
 use super::terminal::signals::FirstSignal;
 use super::time_options::convert_durations;
@@ -19,6 +21,7 @@ use crate::config::{BrokerConfig, Inputs, decode_properties};
 use crate::io::StopSignal;
 use crate::security::machine;
 use crate::server::{Broker, BrokerInfo, StartError};
+use crate::shard::StartupProgress;
 
 /// Printed when a second signal interrupts the shutdown. No acknowledged record is lost.
 const FAREWELL: &str = "ringlog: a second signal has ended the broker immediately; the logs will \
@@ -105,6 +108,7 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 pub(super) fn run(args: &ConfigArgs) -> Result<()> {
     let config = args.load()?;
     directories::check_persistent(&config)?;
+    directories::log_sandbox_errors(&config);
     directories::log_upgrade_notices(&config);
     let owner = OwnerGuard::new(&config.log_dirs);
     owner.warn_of_crash();
@@ -112,13 +116,16 @@ pub(super) fn run(args: &ConfigArgs) -> Result<()> {
     FirstSignal::register(&stop_signals(), &stop, FAREWELL)?;
     // Else a limit on the size of files ends the process; so the write fails, as on a full disk.
     signal_hook::flag::register(SIGXFSZ, Arc::default())?;
-    let broker = match Broker::start(config.clone(), stop) {
+    let progress = StartupProgress::default();
+    let service = ServiceReports::start(&progress, &stop)?;
+    let broker = match Broker::start_observed(config.clone(), stop, None, progress) {
         Err(StartError::Shard(error)) if error.is_interrupted() => {
             tracing::info!("{error}");
             return Ok(());
         }
         started => started?,
     };
+    service.ready(broker.info());
     banner(broker.info(), broker.memory_budget(), &config);
     if let Err(error) = broker.wait() {
         bail!("the broker ended: {error}");

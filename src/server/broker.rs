@@ -13,7 +13,7 @@ use crate::config::{BrokerConfig, FetchPath, MemoryBudget};
 use crate::io::{self, ReactorOptions, SendCall, StopSignal};
 use crate::metrics::Snapshot;
 use crate::profile::{Profile, ProfileError, WindowId};
-use crate::shard::{LogDirState, ShardError};
+use crate::shard::{LogDirState, ShardError, StartupProgress};
 
 /// How long shards may take to hand out their metrics; they need some milliseconds.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(5);
@@ -69,9 +69,19 @@ impl Broker {
     /// Like [`Broker::start`], for tests of authorization. Not part of the stable API.
     #[doc(hidden)]
     pub fn start_with_authorizer(
+        config: BrokerConfig,
+        stop: StopSignal,
+        authorizer: Option<Arc<dyn Authorizer>>,
+    ) -> Result<Broker, StartError> {
+        Broker::start_observed(config, stop, authorizer, StartupProgress::default())
+    }
+
+    /// Like [`Broker::start`], and keeps `progress` up to date meanwhile.
+    pub(crate) fn start_observed(
         mut config: BrokerConfig,
         stop: StopSignal,
         authorizer: Option<Arc<dyn Authorizer>>,
+        progress: StartupProgress,
     ) -> Result<Broker, StartError> {
         io::preflight().map_err(|error| StartError::Machine(error.to_string()))?;
         let layout = CpuLayout::of(&config, &HostCpus::of_this_process(&config));
@@ -107,6 +117,7 @@ impl Broker {
         let watchdog = io::Watchdog::start(shard_count)
             .map_err(|error| StartError::Machine(format!("cannot start a thread: {error}")))?;
         let plan = plan.with_authorizer(authorizer).with_watchdog(watchdog);
+        let plan = plan.with_progress(progress);
         let snapshot_requests = plan.snapshot_requests();
         let body = move |reactor| run_shard(reactor, plan.clone());
         let shards = io::start_with_io_uring(options, workers.at_startup, body)

@@ -36,7 +36,7 @@ use crate::metrics::ShardGauge;
 use crate::security::listener::ListenerSecurity;
 use crate::shard::{
     Broken, BrokenReplication, ImageLog, Incoming, Opened, ServerEvent, ServerStart, Shard,
-    ShardError, ShardPlan, Sockets,
+    ShardError, ShardPlan, Sockets, StartupProgress,
 };
 use crate::types::{Monotonic, ShardId};
 
@@ -154,6 +154,11 @@ impl BrokerPlan {
 
     pub(super) fn with_watchdog(mut self, watchdog: Watchdog) -> BrokerPlan {
         self.watchdog = Some(watchdog);
+        self
+    }
+
+    pub(super) fn with_progress(mut self, progress: StartupProgress) -> BrokerPlan {
+        self.shards.startup = progress;
         self
     }
 

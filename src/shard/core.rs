@@ -29,6 +29,7 @@ use super::replicas::{
 use super::replication::state::Replication;
 use super::share::{self, registry::Shares};
 use super::startup::lifecycle;
+use super::startup::progress::StartupProgress;
 use super::startup::state::Lifecycle;
 use super::tiering::{self, Tiering};
 use super::transactions::coordinators::{self as transactions, Transactions};
@@ -53,6 +54,7 @@ pub(super) struct Core {
     pub(super) broken: Broken,
     pub(super) landmarks: Landmarks,
     pub(super) image_log: Option<ImageLog>,
+    pub(super) startup: StartupProgress,
     pub(super) peers: Peers,
     pub(super) inter_broker: InterBrokerSecurity,
     pub(super) metrics: ShardMetrics,
@@ -111,6 +113,7 @@ impl Shard {
                 broken: plan.broken,
                 landmarks: plan.landmarks,
                 image_log: plan.image_log,
+                startup: plan.startup,
                 peers: Peers::new(mesh, metrics.clone()),
                 metrics,
                 recorder,

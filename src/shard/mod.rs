@@ -76,3 +76,4 @@ pub(crate) use share::message::{AcquireTerms, AcquiredRecords, Capacity};
 pub(crate) use share::session::{ShareConnection, ShareSession, ShareWait};
 pub(crate) use startup::format::FormatOutcome;
 pub use startup::lifecycle::{Formatted, Opened, ServerStart};
+pub(crate) use startup::progress::{StartupProgress, StartupState};

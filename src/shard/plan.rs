@@ -12,6 +12,7 @@ use super::replication::BrokenReplication;
 use super::replication::throttle::Throttles;
 use super::share::session::SessionTable;
 use super::startup::prepare::DirectoryLocks;
+use super::startup::progress::StartupProgress;
 use super::tiering::NodeTiering;
 use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
@@ -44,6 +45,7 @@ pub struct ShardPlan {
     pub(super) published: Published,
     pub(super) offline: OfflinePartitions,
     pub(super) timelines: Timelines,
+    pub(crate) startup: StartupProgress,
     pub(super) locks: DirectoryLocks,
     pub(super) inter_broker: InterBrokerSecurity,
 }
@@ -70,6 +72,7 @@ impl ShardPlan {
             image_log: None,
             offline: OfflinePartitions::default(),
             timelines: Timelines::new(shard_count),
+            startup: StartupProgress::default(),
             locks: DirectoryLocks::default(),
             inter_broker: InterBrokerSecurity::default(),
         }

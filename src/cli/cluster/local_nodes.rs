@@ -151,6 +151,7 @@ fn ringlog(subcommand: &str, files: &NodeFiles) -> Result<Command> {
     let mut command = Command::new(program);
     command.arg0(LocalCluster::PROGRAM_NAME);
     command.args([subcommand, "-c"]).arg(&files.properties);
+    command.env_remove(crate::cli::systemd::NOTIFY_SOCKET);
     // In its own process group, a node gets Ctrl-C only through its parent.
     command.stdin(Stdio::null()).process_group(0);
     Ok(command)

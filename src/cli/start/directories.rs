@@ -16,7 +16,7 @@ use crate::types::Release;
 /// Rejects log directories and a directory store in a service's private `/tmp` or `/var/tmp`.
 pub(super) fn check_persistent(config: &BrokerConfig) -> Result<()> {
     let is_erased =
-        |path: &Path| mount_root(path).is_some_and(|it| it.contains("/systemd-private-"));
+        |path: &Path| mount_of(path).is_some_and(|it| it.root.contains("/systemd-private-"));
     for path in &config.log_dirs {
         ensure!(
             !is_erased(path),
@@ -38,9 +38,38 @@ pub(super) fn check_persistent(config: &BrokerConfig) -> Result<()> {
     Ok(())
 }
 
-/// Returns the source directory of the mount that holds `path`, or will hold it once it exists.
+/// Names the setting that keeps the broker out of a log directory. Startup then treats the
+/// directory like any other that it cannot write.
+pub(super) fn log_sandbox_errors(config: &BrokerConfig) {
+    for path in &config.log_dirs {
+        let (Some(mount), path) = (mount_of(path), path.display()) else {
+            continue;
+        };
+        if mount.root.contains("/systemd/inaccessible/") {
+            tracing::error!(
+                "log directory {path} is hidden from the service; move it, or set \
+                 ProtectHome=read-only and ReadWritePaths={path} with `systemctl edit ringlog`"
+            );
+        } else if mount.is_read_only_view {
+            tracing::error!(
+                "log directory {path} is mounted read-only for this process; create it and add \
+                 ReadWritePaths={path} with `systemctl edit ringlog`, or give the container a \
+                 writable volume"
+            );
+        }
+    }
+}
+
+struct Mount {
+    /// The source directory.
+    root: String,
+    /// The mount is read-only but its file system is not, so no disk error is the cause.
+    is_read_only_view: bool,
+}
+
+/// Returns the mount that holds `path`, or will hold it once it exists.
 /// Asking the kernel for the mount accounts for symbolic links and for disks mounted below `/tmp`.
-fn mount_root(path: &Path) -> Option<String> {
+fn mount_of(path: &Path) -> Option<Mount> {
     let mut options = File::options();
     options.read(true).custom_flags(libc::O_PATH);
     let path = std::path::absolute(path).ok()?;
@@ -49,9 +78,14 @@ fn mount_root(path: &Path) -> Option<String> {
     let id = info.lines().find_map(|it| it.strip_prefix("mnt_id:"))?;
     let mounts = fs::read("/proc/self/mountinfo").ok()?;
     let mounts = String::from_utf8_lossy(&mounts);
-    // Each line begins with the mount's ID, its parent's ID, the device and the root.
+    // Each line begins with the mount's ID, its parent's ID, the device, the root, the mount point
+    // and the mount's options. It ends with the file system's options.
     let mount = (mounts.lines()).find(|line| line.split(' ').next() == Some(id.trim()))?;
-    mount.split(' ').nth(3).map(str::to_owned)
+    let fields: Vec<_> = mount.split(' ').collect();
+    Some(Mount {
+        root: (*fields.get(3)?).to_owned(),
+        is_read_only_view: fields.get(5)?.starts_with("ro") && fields.last()?.starts_with("rw"),
+    })
 }
 
 /// Logs the upgrade notices if an older release wrote the first log directory.

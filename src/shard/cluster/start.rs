@@ -68,11 +68,16 @@ impl Starting<'_> {
             loop {
                 let reason = self.node.quorum.waiting_reason();
                 tracing::warn!("waiting for the metadata quorum: {reason}");
+                self.core
+                    .startup
+                    .update(|it| it.waiting_reason = Some(reason));
                 reactor.sleep(REPORT_INTERVAL).await;
             }
         };
         let ended = future::or(future::or(self.core.failure(), stopped), reports);
-        future::or(async { Err(ended.await) }, async { Ok(work.await) }).await
+        let result = future::or(async { Err(ended.await) }, async { Ok(work.await) }).await;
+        self.core.startup.update(|it| it.waiting_reason = None);
+        result
     }
 
     /// Repeats a request until the controller has decided it and this node has replayed the result.

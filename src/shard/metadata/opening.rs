@@ -137,6 +137,7 @@ impl Core {
         image: &Arc<MetadataImage>,
         partitions: &[TopicIdPartition],
     ) -> Result<(), ShardError> {
+        self.startup.update(|it| it.log_count += partitions.len());
         let turns = Semaphore::new(LOGS_OPENING_MAX);
         let mut opening = Vec::with_capacity(partitions.len());
         for &partition in partitions {
@@ -144,6 +145,7 @@ impl Core {
             let (core, image) = (Rc::clone(self), Arc::clone(image));
             opening.push(self.reactor.spawn(async move {
                 let opened = core.open_partition(&image, partition).await;
+                core.startup.update(|it| it.opened_count += 1);
                 drop(turn);
                 opened
             }));

@@ -10,6 +10,7 @@ mod journals;
 pub(super) mod lifecycle;
 mod membership;
 pub(super) mod prepare;
+pub(super) mod progress;
 mod room;
 pub(super) mod state;
 pub(super) mod survey;
