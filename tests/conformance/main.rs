@@ -9,5 +9,7 @@ mod net;
 mod sync;
 mod time;
 
+#[path = "../it/harness/seccomp.rs"]
+mod seccomp;
 mod sim;
 mod uring;

@@ -23,6 +23,7 @@ pub(crate) mod fake_host;
 pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod records;
+pub(crate) mod seccomp;
 pub(crate) mod share_worker;
 pub(crate) mod small_disk;
 pub(crate) mod topics;

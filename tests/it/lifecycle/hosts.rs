@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use nix::libc;
 use nix::sched::{CloneFlags, CpuSet, sched_getaffinity, unshare};
@@ -12,7 +12,10 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::Pid;
 
 use crate::broker::{TestBroker, directory};
-use crate::process::{BrokerProcess, start_in_vain};
+use crate::harness::seccomp::fail_with;
+use crate::monitoring::metrics::free_address;
+use crate::process::{BrokerProcess, command, start_in_vain};
+use crate::program::{Ran, ringlog};
 use crate::topics::works;
 use crate::wire::Wire;
 
@@ -124,6 +127,43 @@ fn an_idle_shard_sleeps_without_iowait() {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap();
         tasks.flatten().any(sleeps_without_iowait).then_some(())
     });
+}
+
+#[test]
+fn client_commands_need_neither_io_uring_nor_locked_memory() {
+    let broker = TestBroker::start(&[]);
+    let hosts: [fn() -> std::io::Result<()>; 3] = [
+        || fail_with(libc::SYS_io_uring_setup, libc::EPERM),
+        || fail_with(libc::SYS_io_uring_setup, libc::ENOSYS),
+        || Ok(setrlimit(Resource::RLIMIT_MEMLOCK, 64 << 10, 64 << 10)?),
+    ];
+    let (input, records) = (tempfile::NamedTempFile::new().unwrap(), "a\nb\n");
+    std::fs::write(&input, records).unwrap();
+    for (index, host) in hosts.into_iter().enumerate() {
+        let run = |line: String| {
+            let mut command = ringlog();
+            command.args(format!("{line} -b {}", broker.address()).split(' '));
+            command.stdin(input.reopen().unwrap());
+            // SAFETY: the hook makes only plain system calls.
+            Ran::from(unsafe { command.pre_exec(host) }.output().unwrap()).done()
+        };
+        run(format!("topic create t{index}"));
+        run(format!("produce -t t{index}"));
+        assert_eq!(run(format!("consume -t t{index} -e")), records);
+    }
+}
+
+#[test]
+fn a_flame_graph_needs_no_writable_temporary_directory() {
+    let (directory, pages) = (directory(), free_address());
+    let mut start = command(directory.path(), &[&format!("metrics.listener={pages}")]);
+    start.env("TMPDIR", "/proc");
+    let _broker = BrokerProcess::spawn(start, "error", Stdio::inherit());
+    let file = directory.path().join("cpu.svg");
+    let mut profile = ringlog();
+    profile.args(format!("profile --url http://{pages} --seconds 1 --flame").split(' '));
+    Ran::from(profile.arg(&file).output().unwrap()).done();
+    assert!(std::fs::read_to_string(file).unwrap().contains("<svg"));
 }
 
 fn affinity(thread: Pid) -> Vec<usize> {

@@ -3,5 +3,6 @@
 pub(crate) mod hosts;
 pub(crate) mod kill;
 pub(crate) mod restart;
+pub(crate) mod service;
 pub(crate) mod startup;
 pub(crate) mod stop;

@@ -12,15 +12,11 @@ use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
 
 use crate::broker::{TestBroker, directory};
+use crate::harness::seccomp::{fail_with, forbid};
 use crate::monitoring::metrics::free_address;
 use crate::process::{BrokerProcess, Failed, command, start_in_vain};
 use crate::storage::formats::{FORMAT_1, copy_of};
 use crate::topics::{create, works};
-
-/// `BPF_RET | BPF_K`, `BPF_JMP | BPF_JEQ | BPF_K`, `BPF_LD | BPF_W | BPF_ABS`.
-const RETURN: u16 = 0x06;
-const JUMP_IF_EQUAL: u16 = 0x15;
-const LOAD_WORD: u16 = 0x20;
 
 type Before = fn() -> std::io::Result<()>;
 
@@ -168,6 +164,8 @@ fn io_uring_forbidden() {
     let directory = directory();
     let failed = start_in_vain(directory.path(), &[], || forbid(libc::SYS_io_uring_setup));
     failed.check(&["io_uring", "seccomp"]);
+    let missing = || fail_with(libc::SYS_io_uring_setup, libc::ENOSYS);
+    start_in_vain(directory.path(), &[], missing).check(&["CONFIG_IO_URING"]);
 }
 
 /// Starts and stops a broker, and returns its log. `before` runs in the child before the binary.
@@ -226,36 +224,6 @@ fn upgrade_notices_appear_only_for_data_of_an_older_release() {
         std::fs::write(&file, format!("{identity}{release}ringlog.format=2\n")).unwrap();
         assert_eq!(notices(new.path()), [is_older, false], "{release}");
     }
-}
-
-/// Installs a filter like a container's, under which `call` fails with EPERM.
-fn forbid(call: libc::c_long) -> std::io::Result<()> {
-    let step = |code, if_equal, if_not, value| libc::sock_filter {
-        code,
-        jt: if_equal,
-        jf: if_not,
-        k: value,
-    };
-    let forbidden = libc::SECCOMP_RET_ERRNO | libc::EPERM as u32;
-    let mut filter = [
-        step(LOAD_WORD, 0, 0, 0),
-        step(JUMP_IF_EQUAL, 0, 1, call as u32),
-        step(RETURN, 0, 0, forbidden),
-        step(RETURN, 0, 0, libc::SECCOMP_RET_ALLOW),
-    ];
-    let program = libc::sock_fprog {
-        len: filter.len() as u16,
-        filter: filter.as_mut_ptr(),
-    };
-    // SAFETY: the program is sound and outlives the calls; the kernel copies it.
-    let failed = unsafe {
-        libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0
-            || libc::prctl(libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER, &program) != 0
-    };
-    if failed {
-        return Err(std::io::Error::last_os_error());
-    }
-    Ok(())
 }
 
 /// The profile for containers: valid JSON, each call once, and the calls without which nothing
