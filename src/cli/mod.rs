@@ -29,11 +29,14 @@ mod group;
 mod log;
 mod man;
 mod monitor;
+mod ownership;
 mod produce;
 mod profile;
 mod security;
 mod sim;
 mod start;
+#[doc(hidden)]
+pub mod systemd;
 mod terminal;
 mod time_options;
 mod top;

@@ -13,7 +13,7 @@ use crate::config::{BrokerConfig, FetchPath, MemoryBudget};
 use crate::io::{self, ReactorOptions, SendCall, StopSignal};
 use crate::metrics::Snapshot;
 use crate::profile::{Profile, ProfileError, WindowId};
-use crate::shard::{LogDirState, ShardError};
+use crate::shard::{LogDirState, ShardError, StartupProgress};
 
 /// How long shards may take to hand out their metrics; they need some milliseconds.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(5);
@@ -69,16 +69,27 @@ impl Broker {
     /// Like [`Broker::start`], for tests of authorization. Not part of the stable API.
     #[doc(hidden)]
     pub fn start_with_authorizer(
+        config: BrokerConfig,
+        stop: StopSignal,
+        authorizer: Option<Arc<dyn Authorizer>>,
+    ) -> Result<Broker, StartError> {
+        Broker::start_observed(config, stop, authorizer, StartupProgress::default())
+    }
+
+    /// Like [`Broker::start`], and keeps `progress` up to date meanwhile.
+    pub(crate) fn start_observed(
         mut config: BrokerConfig,
         stop: StopSignal,
         authorizer: Option<Arc<dyn Authorizer>>,
+        progress: StartupProgress,
     ) -> Result<Broker, StartError> {
         io::preflight().map_err(|error| StartError::Machine(error.to_string()))?;
         let layout = CpuLayout::of(&config, &HostCpus::of_this_process(&config));
         let layout = layout.map_err(StartError::Machine)?;
         let budgets = config.io_budgets();
         let shard_count = layout.shard_count;
-        io::preflight_threads(shard_count, config.log_dirs.len())
+        let workers = thread_demand(&config, shard_count)
+            .worker_limits(budgets.kernel_workers_max)
             .map_err(|error| StartError::Machine(error.to_string()))?;
         let options = ReactorOptions {
             name: "shard".to_owned(),
@@ -106,12 +117,14 @@ impl Broker {
         let watchdog = io::Watchdog::start(shard_count)
             .map_err(|error| StartError::Machine(format!("cannot start a thread: {error}")))?;
         let plan = plan.with_authorizer(authorizer).with_watchdog(watchdog);
+        let plan = plan.with_progress(progress);
         let snapshot_requests = plan.snapshot_requests();
-        let shards = io::start(options, move |reactor| run_shard(reactor, plan.clone()))
+        let body = move |reactor| run_shard(reactor, plan.clone());
+        let shards = io::start_with_io_uring(options, workers.at_startup, body)
             .map_err(|error| StartError::Machine(error.to_string()))?;
         match started.recv() {
             Ok(Ok(info)) => {
-                io::set_worker_limit(budgets.kernel_workers_max);
+                io::set_worker_limit(workers.running);
                 // One probe creates a ring, which must not take locked memory from the shards.
                 io::warn_of_slow_paths(send_call);
                 io::use_huge_pages_for_code();
@@ -192,6 +205,16 @@ impl Broker {
             }
         }
         Ok(())
+    }
+}
+
+fn thread_demand(config: &BrokerConfig, shard_count: usize) -> io::ThreadDemand {
+    let store = config.store_settings();
+    let of_store = store.map(|it| it.reader_threads + it.copier_threads + it.metadata_threads);
+    io::ThreadDemand {
+        shard_count,
+        directory_count: config.log_dirs.len(),
+        store_thread_count: of_store.unwrap_or(0),
     }
 }
 
