@@ -74,6 +74,11 @@ impl Mask {
         }
     }
 
+    /// Returns whether a masked field has this lower-case name, below whichever ancestors.
+    pub(crate) fn names(&self, name: &str) -> bool {
+        (self.fields.iter()).any(|field| field.0.last().is_some_and(|it| it == name))
+    }
+
     fn hides_header(&self, name: &str) -> bool {
         let path: Vec<String> = segments(name).take(PATH_LENGTH_MAX + 1).collect();
         path.len() > PATH_LENGTH_MAX || self.hides(&path)

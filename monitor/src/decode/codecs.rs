@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result, ensure};
-use apache_avro::Uuid;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use serde_json::Value;
 use tokio::task::spawn_blocking;
+use uuid::Uuid;
 
 use super::format::{Choice, TopicFormat};
 use super::protobuf;
@@ -124,7 +124,9 @@ impl Codecs {
     async fn encode_latest(&self, target: Target, text: String) -> Result<Vec<u8>> {
         let registry = self.require_registry()?;
         let id = registry.latest(&target.subject).await?.id;
-        let schema = registry.schema(SchemaId::Number(id)).await?;
+        let schema = registry
+            .schema(SchemaId::Number(id), &target.subject)
+            .await?;
         let task = spawn_blocking(move || {
             let encode = |json: &str| schema.encode(id, target.message_type.as_deref(), json);
             match encode(&text) {

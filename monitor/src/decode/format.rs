@@ -20,6 +20,15 @@ pub(crate) struct Decoded {
     pub(crate) schema_id: Option<i32>,
     /// JSON, except that a single string or UUID has no quotes.
     pub(crate) text: String,
+    /// The full name of the Avro type or the Protobuf message.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub(crate) type_name: Option<String>,
+    /// Why the data is only partly decoded. It can quote the record.
+    #[serde(skip)]
+    pub(crate) problem: Option<String>,
+    /// Whether the writer's schema could be another one with the same ID.
+    #[serde(skip)]
+    pub(crate) is_ambiguous: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -1,4 +1,8 @@
 //! A read-only client of a Confluent-compatible schema registry.
+//!
+//! # Non-obvious
+//! An ID is unique only within a context. Given a subject, the registry searches all contexts for
+//! it, and otherwise returns the default context's schema, which need not be the writer's.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +18,7 @@ use url::Url;
 
 use super::cache::Cache;
 use super::schema::{Definition, Schema, SchemaId, SchemaType};
+use super::subject::{self, qualify_subject};
 use crate::config::{SchemaRegistryConfig, read_file};
 use crate::outbound;
 
@@ -36,6 +41,9 @@ pub(crate) enum RegistryError {
     NotFound,
     #[error("the schema registry is unavailable: {0}")]
     Unavailable(String),
+    /// A server error that may concern only this request.
+    #[error("the schema registry failed: {0}")]
+    Failed(String),
     #[error("the schema registry denied access ({0}); check the credentials in schema_registry")]
     Denied(String),
     #[error("the schema registry's response is unusable: {0}")]
@@ -70,12 +78,18 @@ pub(crate) struct Usage {
     pub(crate) version: i32,
 }
 
-/// Returns the topic of a subject that follows the default naming strategy.
-pub(crate) fn subject_topic(subject: &str) -> Option<&str> {
-    subject
-        .strip_suffix("-value")
-        .or(subject.strip_suffix("-key"))
+/// The response for an ID. Older registries omit the subject.
+#[derive(Deserialize)]
+struct Found {
+    subject: Option<String>,
+    #[serde(flatten)]
+    definition: Definition,
+    #[serde(skip)]
+    is_ambiguous: bool,
 }
+
+/// The name and the value of a query parameter.
+type Query<'a> = Option<(&'a str, &'a str)>;
 
 pub(crate) struct Registry {
     config: SchemaRegistryConfig,
@@ -83,8 +97,10 @@ pub(crate) struct Registry {
     /// The index of the server to try first.
     preferred: AtomicUsize,
     outage: Cache<(), RegistryError>,
-    schemas: Cache<SchemaId, Arc<Schema>>,
-    failures: Cache<SchemaId, RegistryError>,
+    has_contexts: Cache<(), bool>,
+    /// By ID and subject.
+    schemas: Cache<(SchemaId, String), Arc<Schema>>,
+    failures: Cache<(SchemaId, String), RegistryError>,
     summaries: Cache<String, Option<Summary>>,
 }
 
@@ -120,6 +136,7 @@ impl Registry {
             servers,
             preferred: AtomicUsize::new(0),
             outage: Cache::default(),
+            has_contexts: Cache::default(),
             schemas: Cache::default(),
             failures: Cache::default(),
             summaries: Cache::default(),
@@ -137,12 +154,13 @@ impl Registry {
     /// Also finds a soft-deleted version, which old records can still need.
     pub(crate) async fn version(&self, subject: &str, version: i32) -> Result<Version> {
         let path = ["subjects", subject, "versions", &version.to_string()];
-        self.get(&path, Some("deleted=true")).await
+        self.get(&path, Some(("deleted", "true"))).await
     }
 
-    pub(crate) async fn usages(&self, id: i32) -> Result<Vec<Usage>> {
-        self.get(&["schemas", "ids", &id.to_string(), "versions"], None)
-            .await
+    /// Lists the versions that have an ID, in the context that `subject` selects.
+    pub(crate) async fn usages(&self, id: i32, subject: Option<&str>) -> Result<Vec<Usage>> {
+        let path = ["schemas", "ids", &id.to_string(), "versions"];
+        Ok(self.get_for(&path, subject).await?.0)
     }
 
     pub(super) async fn latest(&self, subject: &str) -> Result<Summary> {
@@ -165,87 +183,167 @@ impl Registry {
         Ok(summary)
     }
 
-    pub(super) fn cached_schema(&self, id: SchemaId) -> Option<Arc<Schema>> {
-        self.schemas.get(&id)
+    pub(super) fn cached_schema(&self, id: SchemaId, subject: &str) -> Option<Arc<Schema>> {
+        self.schemas.get(&(id, subject.to_owned()))
     }
 
     /// Keeps using a cached schema while the registry is unavailable.
-    pub(super) async fn schema(&self, id: SchemaId) -> Result<Arc<Schema>> {
-        if let Some(schema) = self.schemas.get_recent(&id, SCHEMA_AGE_MAX) {
+    pub(super) async fn schema(&self, id: SchemaId, subject: &str) -> Result<Arc<Schema>> {
+        let key = (id, subject.to_owned());
+        if let Some(schema) = self.schemas.get_recent(&key, SCHEMA_AGE_MAX) {
             return Ok(schema);
         }
-        if let Some(error) = self.failures.get_recent(&id, FAILURE_AGE_MAX) {
+        if let Some(error) = self.failures.get_recent(&key, FAILURE_AGE_MAX) {
             return Err(error);
         }
-        let loaded = tokio::time::timeout(LOAD_TIME_MAX, self.load(id)).await;
+        let loaded = tokio::time::timeout(LOAD_TIME_MAX, self.load(id, subject)).await;
         let too_slow = RegistryError::Unavailable("loading the schema took too long".to_owned());
         let result = match loaded.unwrap_or(Err(too_slow)) {
-            Err(error @ RegistryError::Unavailable(_)) => self.schemas.get(&id).ok_or(error),
+            Err(error @ (RegistryError::Unavailable(_) | RegistryError::Failed(_))) => {
+                self.schemas.get(&key).ok_or(error)
+            }
             other => other.map(Arc::new),
         };
         match &result {
-            Ok(schema) => self.schemas.insert(id, Arc::clone(schema), schema.size),
-            Err(error) => self.failures.insert(id, error.clone(), 0),
+            Ok(schema) => self.schemas.insert(key, Arc::clone(schema), schema.size),
+            Err(error) => self.failures.insert(key, error.clone(), 0),
         }
         result
     }
 
-    async fn load(&self, id: SchemaId) -> Result<Schema> {
-        let (kind, id) = match id {
-            SchemaId::Number(id) => ("ids", id.to_string()),
-            SchemaId::Guid(guid) => ("guids", guid.to_string()),
+    /// Returns whether the registry could have several contexts, of which the URL selects none.
+    async fn has_contexts(&self) -> Result<bool> {
+        if self
+            .servers
+            .iter()
+            .all(|it| it.0.path().contains("/contexts/"))
+        {
+            return Ok(false);
+        }
+        if let Some(known) = self.has_contexts.get_recent(&(), SUMMARY_AGE_MAX) {
+            return Ok(known);
+        }
+        let found = match self.get::<Vec<String>>(&["contexts"], None).await {
+            Ok(contexts) => contexts.len() > 1,
+            Err(RegistryError::NotFound) => false,
+            Err(error @ RegistryError::Unavailable(_)) => return Err(error),
+            Err(_) => true,
         };
-        let root: Definition = self.get(&["schemas", kind, &id], None).await?;
-        let schema_type = root.schema_type;
-        let mut texts = self.with_references(root).await?;
+        self.has_contexts.insert((), found, 0);
+        Ok(found)
+    }
+
+    async fn find_id(&self, id: i32, subject: &str) -> Result<Found> {
+        let path = ["schemas", "ids", &id.to_string(), "versions"];
+        let (mut found, query) = self.get_for::<Found>(&path[..3], Some(subject)).await?;
+        let is_own = |it: &String| subject::split(it).1 == subject::split(subject).1;
+        if found.subject.as_ref().is_some_and(is_own) || !self.has_contexts().await? {
+            return Ok(found);
+        }
+        let usages: Vec<Usage> = optional(self.get(&path, query).await)?;
+        match usages.into_iter().map(|it| it.subject).find(is_own) {
+            Some(own) => found.subject = Some(own),
+            // JSON has its own field names.
+            None => found.is_ambiguous = found.definition.schema_type != SchemaType::Json,
+        }
+        Ok(found)
+    }
+
+    /// A GUID is the same in all contexts, but the schema's references are relative to one.
+    async fn find_guid(&self, guid: &str) -> Result<Found> {
+        let path = ["schemas", "guids", guid, "ids"];
+        let mut found: Found = self.get(&path[..3], None).await?;
+        let has_references = found.definition.references.iter().any(|it| !it.is_empty());
+        if has_references && self.has_contexts().await? {
+            let ids: Value = optional(self.get(&path, None).await)?;
+            found.subject = ids[0]["context"].as_str().map(|it| format!(":{it}:"));
+            found.is_ambiguous = found.subject.is_none();
+        }
+        Ok(found)
+    }
+
+    async fn load(&self, id: SchemaId, subject: &str) -> Result<Schema> {
+        let root = match id {
+            SchemaId::Number(id) => self.find_id(id, subject).await?,
+            SchemaId::Guid(guid) => self.find_guid(&guid.to_string()).await?,
+        };
+        let (schema_type, subject) = (
+            root.definition.schema_type,
+            root.subject.unwrap_or_default(),
+        );
+        let mut texts = self.with_references(root.definition, subject).await?;
         let text = texts.pop().unwrap_or_default().1;
         let compile = move || Schema::compile(schema_type, &text, &texts);
         let compiled = tokio::task::spawn_blocking(compile).await;
         let compiled = compiled.unwrap_or_else(|error| Err(error.into()));
-        compiled.map_err(|error| RegistryError::Invalid(shorten(&format!("{error:#}"))))
+        let mut schema =
+            compiled.map_err(|error| RegistryError::Invalid(shorten(&format!("{error:#}"))))?;
+        schema.is_ambiguous = root.is_ambiguous;
+        Ok(schema)
     }
 
     /// Returns the names and texts of a schema's references, each after those that it uses, and
     /// then the schema itself.
-    async fn with_references(&self, root: Definition) -> Result<Vec<(String, String)>> {
+    async fn with_references(
+        &self,
+        root: Definition,
+        subject: String,
+    ) -> Result<Vec<(String, String)>> {
         if root.schema_type == SchemaType::Json {
             // JSON is readable without its schema.
             return Ok(Vec::new());
         }
         let (mut size, mut seen, mut texts) = (root.schema.len(), BTreeSet::new(), Vec::new());
-        let mut stack = vec![(String::new(), root)];
-        while let Some((_, top)) = stack.last() {
+        let mut stack = vec![(String::new(), subject, root)];
+        while let Some((_, parent, top)) = stack.last() {
             if size > SCHEMA_SIZE_MAX || seen.len() > REFERENCES_MAX {
                 let message = format!("it exceeds 2 MiB or {REFERENCES_MAX} references");
                 return Err(RegistryError::Invalid(message));
             }
             let mut references = top.references.iter().flatten();
             let Some(next) = references.find(|it| seen.insert(it.name.clone())).cloned() else {
-                texts.extend(stack.pop().map(|(name, it)| (name, it.schema)));
+                texts.extend(stack.pop().map(|(name, _, it)| (name, it.schema)));
                 continue;
             };
-            let found = self.version(&next.subject, next.version).await;
+            let subject = qualify_subject(&next.subject, parent);
+            let found = self.version(&subject, next.version).await;
             if let Err(RegistryError::NotFound) = found {
-                let message = format!("version {} of {} is missing", next.version, next.subject);
+                let message = format!("version {} of {subject} is missing", next.version);
                 return Err(RegistryError::Invalid(shorten(&message)));
             }
             let definition = found?.definition;
             size += definition.schema.len();
-            stack.push((next.name, definition));
+            stack.push((next.name, subject, definition));
         }
         Ok(texts)
     }
 
-    /// Tries each server once. After all have failed, requests fail at once for a short time.
-    async fn get<T: DeserializeOwned>(&self, path: &[&str], query: Option<&str>) -> Result<T> {
+    /// Repeats a rejected request without the subject, because other naming strategies do not
+    /// register it. Also returns the query that succeeded.
+    async fn get_for<'a, T: DeserializeOwned>(
+        &self,
+        path: &[&str],
+        subject: Option<&'a str>,
+    ) -> Result<(T, Query<'a>)> {
+        let query = subject.map(|it| ("subject", it));
+        match self.get(path, query).await {
+            Err(RegistryError::NotFound | RegistryError::Denied(_)) if query.is_some() => {}
+            other => return Ok((other?, query)),
+        }
+        Ok((self.get(path, None).await?, None))
+    }
+
+    /// Tries each server once. If all are unavailable, requests fail at once for a short time.
+    async fn get<T: DeserializeOwned>(&self, path: &[&str], query: Query<'_>) -> Result<T> {
         if let Some(error) = self.outage.get_recent(&(), FAILURE_AGE_MAX) {
             return Err(error);
         }
         let (first, count) = (self.preferred.load(Ordering::Relaxed), self.servers.len());
-        let mut cause = String::new();
+        let (mut cause, mut failure) = (String::new(), None);
         for index in first..first + count {
             match self.get_from(index % count, path, query).await {
                 Err(RegistryError::Unavailable(message)) => cause = message,
+                Err(error @ RegistryError::Failed(_)) => failure = Some(error),
                 other => {
                     let parsed = serde_json::from_str(&other?);
                     return parsed.map_err(|it| RegistryError::Response(shorten(&it.to_string())));
@@ -253,17 +351,23 @@ impl Registry {
             }
             self.preferred.store((index + 1) % count, Ordering::Relaxed);
         }
+        if let Some(error) = failure {
+            return Err(error);
+        }
         let error = RegistryError::Unavailable(cause);
         self.outage.insert((), error.clone(), 0);
         Err(error)
     }
 
-    async fn get_from(&self, server: usize, path: &[&str], query: Option<&str>) -> Result<String> {
+    async fn get_from(&self, server: usize, path: &[&str], query: Query<'_>) -> Result<String> {
         let (mut url, client) = self.servers[server].clone();
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(path);
         }
-        url.set_query(query);
+        url.set_query(None);
+        if let Some((name, value)) = query {
+            url.query_pairs_mut().append_pair(name, value);
+        }
         let types = "application/vnd.schemaregistry.v1+json, application/json";
         let mut request = client.get(url).header(header::ACCEPT, types);
         if let Some(token) = &self.config.token {
@@ -277,13 +381,25 @@ impl Registry {
             200 => Ok(body),
             404 => Err(RegistryError::NotFound),
             401 | 403 => Err(RegistryError::Denied(status.to_string())),
-            429 | 502..=504 => Err(RegistryError::Unavailable(status.to_string())),
+            408 | 429 | 502..=504 => Err(RegistryError::Unavailable(status.to_string())),
             _ => {
                 let body: Value = serde_json::from_str(&body).unwrap_or_default();
                 let message = format!("{status} {}", body["message"].as_str().unwrap_or_default());
-                Err(RegistryError::Response(shorten(message.trim_end())))
+                let message = shorten(message.trim_end());
+                if status.is_server_error() {
+                    return Err(RegistryError::Failed(message));
+                }
+                Err(RegistryError::Response(message))
             }
         }
+    }
+}
+
+/// Returns an empty result for a request that the registry lacks or forbids.
+fn optional<T: Default>(result: Result<T>) -> Result<T> {
+    match result {
+        Err(error @ (RegistryError::Unavailable(_) | RegistryError::Failed(_))) => Err(error),
+        other => Ok(other.unwrap_or_default()),
     }
 }
 

@@ -3,13 +3,14 @@
 use std::fmt;
 
 use anyhow::{Context, Result};
-use apache_avro::Uuid;
 use prost_reflect::FileDescriptor;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::avro::{self, AvroSchema};
 use super::format::Format;
+use super::json::{Json, JsonWriter};
 use super::protobuf;
 use super::wire::Input;
 
@@ -100,6 +101,8 @@ pub(crate) struct Schema {
     pub(super) format: Format,
     /// Of its text, including references.
     pub(super) size: usize,
+    /// Whether its ID could stand for another schema, in another context of the registry.
+    pub(super) is_ambiguous: bool,
 }
 
 enum Compiled {
@@ -119,6 +122,7 @@ impl Schema {
         Ok(Schema {
             size: texts.clone().map(str::len).sum(),
             format: schema_type.format(),
+            is_ambiguous: false,
             compiled: match schema_type {
                 SchemaType::Avro => Compiled::Avro(Box::new(AvroSchema::parse(texts)?)),
                 SchemaType::Protobuf => Compiled::Protobuf(protobuf::compile(text, imports)?),
@@ -127,18 +131,17 @@ impl Schema {
         })
     }
 
-    /// Returns JSON.
-    pub(super) fn decode(&self, frame: &Frame<'_>) -> Result<String> {
+    pub(super) fn decode(&self, frame: &Frame<'_>, out: JsonWriter) -> Result<Json> {
         match &self.compiled {
-            Compiled::Avro(schema) => avro::decode(schema, frame.data),
+            Compiled::Avro(schema) => avro::decode(schema, frame.data, out),
             Compiled::Protobuf(file) => {
                 let (indexes, data) = frame.split_protobuf()?;
-                protobuf::decode(&protobuf::message_at(file, &indexes)?, data)
+                protobuf::decode(&protobuf::message_at(file, &indexes)?, data, out)
             }
             Compiled::Json => {
                 let text = str::from_utf8(frame.data)?;
                 serde_json::from_str::<IgnoredAny>(text)?;
-                Ok(text.to_owned())
+                Ok(text.to_owned().into())
             }
         }
     }

@@ -4,13 +4,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use apache_avro::Uuid;
 use tokio::runtime::Handle;
+use uuid::Uuid;
 
 use super::cache::Cache;
 use super::codecs::Codecs;
 use super::format::{Choice, Decoded, Decoding, Format, TopicFormat};
-use super::json::SIZE_MAX;
+use super::json::{Json, JsonWriter, SIZE_MAX};
 use super::registry::RegistryError;
 use super::schema::{Frame, Schema, SchemaId};
 use super::{offsets, protobuf};
@@ -30,9 +30,12 @@ pub(crate) struct TopicDecoder {
     topic: String,
     format: TopicFormat,
     runtime: Handle,
-    schemas: Cache<SchemaId, Result<Arc<Schema>, RegistryError>>,
+    /// By ID, and by whether it is that of a key.
+    schemas: Cache<(SchemaId, bool), Result<Arc<Schema>, RegistryError>>,
     has_key_subject: OnceLock<Result<bool, RegistryError>>,
     lookups: Mutex<Lookups>,
+    /// Shows decimals that the schema declares as records or messages with their fields.
+    pub(crate) keeps_decimal_fields: bool,
 }
 
 #[derive(Default)]
@@ -51,6 +54,7 @@ impl TopicDecoder {
             schemas: Cache::default(),
             has_key_subject: OnceLock::new(),
             lookups: Mutex::default(),
+            keeps_decimal_fields: false,
         }
     }
 
@@ -58,12 +62,7 @@ impl TopicDecoder {
     pub(crate) fn decode(&self, record: &Record) -> (Decoding, Decoding) {
         let decode = |is_key| match self.decode_part(record, is_key) {
             Ok(decoded) => decoded.map_or(Decoding::Plain, Decoding::Decoded),
-            Err(error) => Decoding::Failed(
-                format!("{error:#}")
-                    .chars()
-                    .take(REASON_LENGTH_MAX)
-                    .collect(),
-            ),
+            Err(error) => Decoding::Failed(shorten(&format!("{error:#}"))),
         };
         (decode(true), decode(false))
     }
@@ -104,7 +103,7 @@ impl TopicDecoder {
                 (None, None) => &Choice::Raw,
             };
         }
-        self.decode_as(choice, bytes, frame)
+        self.decode_as(choice, bytes, frame, is_key)
     }
 
     fn decode_as(
@@ -112,11 +111,14 @@ impl TopicDecoder {
         choice: &Choice,
         bytes: &[u8],
         frame: Option<Frame<'_>>,
+        is_key: bool,
     ) -> Result<Option<Decoded>> {
         ensure!(
             *choice == Choice::Raw || bytes.len() <= SIZE_MAX,
             "the data exceeds 4 MiB"
         );
+        let mut out = JsonWriter::default();
+        out.keeps_decimal_fields = self.keeps_decimal_fields;
         Ok(Some(match choice {
             Choice::Auto | Choice::Raw => return Ok(None),
             Choice::Int32 => decoded(Format::Int32, i32::from_be_bytes(exact(bytes)?).to_string()),
@@ -131,13 +133,15 @@ impl TopicDecoder {
                 // No message starts with a zero byte, so a prefix is unambiguous.
                 let framed = frame.map(|it| it.split_protobuf()).transpose()?;
                 let data = framed.map_or(bytes, |it| it.1);
-                let json = protobuf::decode(&self.codecs.message_type(name)?, data);
+                let json = protobuf::decode(&self.codecs.message_type(name)?, data, out);
                 decoded(Format::Protobuf, json.with_context(|| name.clone())?)
             }
             Choice::Registry => {
                 let frame = frame.context("the data does not start with a schema ID")?;
-                let schema = self.schema(frame.id).context(frame.id)?;
-                let mut result = decoded(schema.format, schema.decode(&frame).context(frame.id)?);
+                let schema = self.schema(frame.id, is_key).context(frame.id)?;
+                let json = schema.decode(&frame, out).context(frame.id)?;
+                let mut result = decoded(schema.format, json);
+                result.is_ambiguous = schema.is_ambiguous;
                 if let SchemaId::Number(id) = frame.id {
                     result.schema_id = Some(id);
                 }
@@ -146,33 +150,44 @@ impl TopicDecoder {
         }))
     }
 
+    fn subject(&self, is_key: bool) -> String {
+        format!("{}-{}", self.topic, if is_key { "key" } else { "value" })
+    }
+
     fn has_key_subject(&self) -> Result<bool, RegistryError> {
         let Some(registry) = &self.codecs.registry else {
             return Ok(false);
         };
         let look_up = || {
-            let summary = registry.summary(format!("{}-key", self.topic));
+            let summary = registry.summary(self.subject(true));
             Ok(self.runtime.block_on(summary)?.is_some())
         };
         self.has_key_subject.get_or_init(look_up).clone()
     }
 
-    fn schema(&self, id: SchemaId) -> Result<Arc<Schema>> {
-        if let Some(known) = self.schemas.get(&id) {
+    fn schema(&self, id: SchemaId, is_key: bool) -> Result<Arc<Schema>> {
+        if let Some(known) = self.schemas.get(&(id, is_key)) {
             return Ok(known?);
         }
         let registry = self.codecs.require_registry()?;
         let mut lookups = self.lookups.lock().unwrap_or_else(PoisonError::into_inner);
         if lookups.failed_count >= FAILED_LOOKUPS_MAX || lookups.time >= LOOKUP_TIME_MAX {
-            let cached = registry.cached_schema(id);
+            let cached = registry.cached_schema(id, &self.subject(is_key));
             return cached.context("not requested, because too many lookups failed or were slow");
         }
         let started = Instant::now();
-        let found = self.runtime.block_on(registry.schema(id));
+        let found = self
+            .runtime
+            .block_on(registry.schema(id, &self.subject(is_key)));
         lookups.time += started.elapsed();
-        lookups.failed_count += usize::from(found.is_err());
+        lookups.failed_count += match &found {
+            Ok(_) => 0,
+            // The ID was looked up with and without the subject.
+            Err(RegistryError::NotFound | RegistryError::Denied(_)) => 2,
+            Err(_) => 1,
+        };
         let size = found.as_ref().map_or(0, |it| it.size);
-        self.schemas.insert(id, found.clone(), size);
+        self.schemas.insert((id, is_key), found.clone(), size);
         Ok(found?)
     }
 }
@@ -193,8 +208,17 @@ fn exact<const N: usize>(bytes: &[u8]) -> Result<[u8; N]> {
     array.with_context(|| format!("expected {N} bytes, found {}", bytes.len()))
 }
 
+fn shorten(reason: &str) -> String {
+    reason.chars().take(REASON_LENGTH_MAX).collect()
+}
+
 /// Removes the quotes of a single string, so that a key compares equal to the same plain key.
-fn decoded(format: Format, text: String) -> Decoded {
+fn decoded(format: Format, json: impl Into<Json>) -> Decoded {
+    let Json {
+        text,
+        type_name,
+        problem,
+    } = json.into();
     let string = text
         .starts_with('"')
         .then(|| serde_json::from_str::<String>(&text).ok());
@@ -205,5 +229,8 @@ fn decoded(format: Format, text: String) -> Decoded {
         format,
         schema_id: None,
         text: string.unwrap_or(text),
+        type_name,
+        problem: problem.as_deref().map(shorten),
+        is_ambiguous: false,
     }
 }

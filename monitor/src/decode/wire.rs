@@ -33,8 +33,7 @@ impl<'a> Input<'a> {
     }
 
     pub(super) fn zigzag(&mut self) -> Result<i64> {
-        let number = self.varint()?;
-        Ok((number >> 1) as i64 ^ -((number & 1) as i64))
+        self.varint().map(unzigzag)
     }
 
     /// Fails if bytes remain, which usually means that the schema is not the writer's.
@@ -43,6 +42,10 @@ impl<'a> Input<'a> {
         ensure!(size == 0, "unread bytes after the last field: {size}");
         Ok(())
     }
+}
+
+pub(super) fn unzigzag(number: u64) -> i64 {
+    (number >> 1) as i64 ^ -((number & 1) as i64)
 }
 
 pub(super) fn put_zigzag(out: &mut Vec<u8>, number: i64) {

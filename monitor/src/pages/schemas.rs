@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 use similar::{ChangeTag, TextDiff};
 use tokio::time::{Instant, timeout_at};
 
-use crate::decode::{Reference, Registry, RegistryError, Summary, Version, subject_topic};
+use crate::decode::{
+    Reference, Registry, RegistryError, Summary, Version, qualify_subject, subject_topic,
+};
 use crate::records::indent_json;
 use crate::web::{Context, Error, Key, Result, Routes, Table, encode};
 
@@ -80,6 +82,8 @@ struct Line {
 struct Query {
     name: Option<String>,
     id: Option<i32>,
+    /// Selects the context of `id`.
+    topic: Option<String>,
     version: Option<i32>,
     compare: Option<i32>,
 }
@@ -97,6 +101,10 @@ impl SubjectPage<'_> {
             .references
             .as_deref()
             .unwrap_or_default()
+    }
+
+    fn reference_link(&self, subject: &str) -> String {
+        self.cx.subject_link(&qualify_subject(subject, &self.name))
     }
 
     /// Returns each version, newest first, and whether it is the shown and the compared one.
@@ -160,7 +168,13 @@ async fn show(cx: Context) -> Result<Response> {
     let (name, version) = match (query.name, query.id) {
         (Some(name), _) => (name, query.version),
         (None, Some(id)) => {
-            let usages = registry.usages(id).await?.into_iter();
+            let part = if cx.param("part") == "key" {
+                "key"
+            } else {
+                "value"
+            };
+            let subject = query.topic.map(|topic| format!("{topic}-{part}"));
+            let usages = registry.usages(id, subject.as_deref()).await?.into_iter();
             let usages = usages.filter(|it| cx.cluster.rights.sees_subject(&it.subject));
             let usage =
                 usages.min_by_key(|it| subject_topic(&it.subject) != Some(cx.param("topic")));

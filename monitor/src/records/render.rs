@@ -42,7 +42,9 @@ pub(crate) struct Part {
 }
 
 impl Renderer {
-    pub(crate) fn new(decoder: TopicDecoder, mask: Option<Mask>) -> Renderer {
+    pub(crate) fn new(mut decoder: TopicDecoder, mask: Option<Mask>) -> Renderer {
+        // A mask can name the field that has a decimal's digits.
+        decoder.keeps_decimal_fields = mask.as_ref().is_some_and(|it| it.names("value"));
         Renderer { decoder, mask }
     }
 
@@ -101,7 +103,10 @@ impl Rendered {
     pub(crate) fn size(&self) -> usize {
         let decoded = self.parts().filter_map(Part::decoded);
         let errors = self.parts().filter_map(Part::error).map(str::len);
-        let text: usize = decoded.map(|it| it.text.len()).chain(errors).sum();
+        let text: usize = decoded
+            .map(|it| it.text.len() + it.type_name.as_ref().map_or(0, String::len))
+            .chain(errors)
+            .sum();
         size_of::<Rendered>() + size_of_val(self.headers.as_slice()) + self.data_size() + text
     }
 
@@ -111,15 +116,19 @@ impl Rendered {
 }
 
 impl Part {
-    /// Returns the content, unless it is binary or could not be decoded.
+    /// Returns the content if a mask can rely on its field names. Data that does not fit its
+    /// schema may have been written with another one, where the same bytes are a masked field.
     fn text(&self) -> Option<&str> {
-        Payload::text(self.content()).filter(|_| self.error().is_none())
+        let is_ambiguous = self.decoded().is_some_and(|it| it.is_ambiguous);
+        Payload::text(self.content()).filter(|_| self.error().is_none() && !is_ambiguous)
     }
 
     /// Drops the stored bytes, and the reason of a failure, which can quote them.
     fn replace(&mut self, text: String) {
         match &mut self.decoding {
-            Decoding::Decoded(decoded) => decoded.text.clone_from(&text),
+            Decoding::Decoded(decoded) if decoded.problem.is_none() => {
+                decoded.text.clone_from(&text)
+            }
             other => *other = Decoding::Plain,
         }
         self.bytes = text.into_bytes();
@@ -137,11 +146,12 @@ impl Part {
         }
     }
 
-    /// Returns why decoding failed.
+    /// Returns why decoding failed, or is incomplete.
     pub(crate) fn error(&self) -> Option<&str> {
         match &self.decoding {
             Decoding::Failed(reason) => Some(reason),
-            _ => None,
+            Decoding::Decoded(decoded) => decoded.problem.as_deref(),
+            Decoding::Plain => None,
         }
     }
 }

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 
 use super::bounds::comparable_time;
 use super::source::{Source, TopicSource};
-use super::table;
+use super::{decimal, table};
 use crate::cluster::{Cluster, KafkaError, Topic};
 use crate::records::{Reader, Rendered, parse_time};
 
@@ -267,6 +267,7 @@ fn connect(meter: &Arc<Meter>) -> rusqlite::Result<Connection> {
     db.create_collation(table::TIME_COLLATION, |a, b| {
         comparable_time(a).cmp(&comparable_time(b))
     })?;
+    decimal::register(&db)?;
     let meter = Arc::clone(meter);
     db.progress_handler(CHECK_INTERVAL, Some(move || meter.must_interrupt()))?;
     Ok(db)

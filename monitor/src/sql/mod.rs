@@ -4,6 +4,7 @@
 //! tables. That database has no other tables, and its authorizer permits nothing but `SELECT`.
 
 mod bounds;
+mod decimal;
 mod engine;
 mod source;
 mod table;

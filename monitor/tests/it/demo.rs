@@ -36,6 +36,13 @@ async fn the_sql_and_api_examples_return_rows() {
     let path = between(include_str!("../../../docs/monitor.md"), "\"$API/", "\"");
     let has_groups = |page: &Value| page["groups"]["rows"][0].is_object();
     admin.json_when(&format!("/{path}"), has_groups).await;
+    for query in [
+        "SELECT json->>'stars' AS stars, count(*) FROM reviews GROUP BY stars",
+        "SELECT key->>'group', key->>'topic', json->>'offset' FROM __consumer_offsets \
+         WHERE key->>'type' = 'OffsetCommit'",
+    ] {
+        check_query(&admin, query).await;
+    }
     for page in [
         include_str!("../../../docs/monitor-pages.md"),
         include_str!("../../../docs/monitor-decoding.md"),

@@ -12,6 +12,7 @@ mod lagging_broker;
 mod pages;
 mod permissions;
 mod receivers;
+mod registry;
 mod security;
 mod share_groups;
 mod tiering;

@@ -1,7 +1,7 @@
 //! Avro's binary encoding, to and from plain JSON.
 //!
-//! `apache-avro` parses the schemas. Its `Value` loses the scale of decimals and the order of maps,
-//! so data is converted directly.
+//! The crate `apache-avro` rejects schemas that registries hold, and its `Value` loses the scale
+//! of decimals and the order of maps.
 
 mod read;
 mod schema;

@@ -1,11 +1,11 @@
 //! Avro's dates, times and timestamps as ISO 8601 text.
 
-use apache_avro::Schema;
-use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, SecondsFormat};
+use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, SecondsFormat, Utc};
 
 const SECOND_NS: i128 = 1_000_000_000;
 const DAY_NS: i128 = 86_400 * SECOND_NS;
 
+#[derive(Clone, Copy, PartialEq)]
 enum Style {
     Date,
     Time,
@@ -13,25 +13,37 @@ enum Style {
     Local,
 }
 
-/// Returns a logical type's style, and its unit in nanoseconds.
-fn describe(schema: &Schema) -> Option<(Style, i128)> {
-    Some(match schema {
-        Schema::Date => (Style::Date, DAY_NS),
-        Schema::TimeMillis => (Style::Time, 1_000_000),
-        Schema::TimeMicros => (Style::Time, 1000),
-        Schema::TimestampMillis => (Style::Utc, 1_000_000),
-        Schema::TimestampMicros => (Style::Utc, 1000),
-        Schema::TimestampNanos => (Style::Utc, 1),
-        Schema::LocalTimestampMillis => (Style::Local, 1_000_000),
-        Schema::LocalTimestampMicros => (Style::Local, 1000),
-        Schema::LocalTimestampNanos => (Style::Local, 1),
-        _ => return None,
-    })
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct TimeType {
+    style: Style,
+    unit_ns: i128,
+    pub(super) is_long: bool,
 }
 
-/// Returns `None` for a plain integer, or one outside the range of its logical type.
-pub(super) fn format(schema: &Schema, number: i64) -> Option<String> {
-    let (style, unit_ns) = describe(schema)?;
+impl TimeType {
+    pub(super) fn find(underlying: &str, logical: &str) -> Option<TimeType> {
+        let (style, unit_ns) = match (underlying, logical) {
+            ("int", "date") => (Style::Date, DAY_NS),
+            ("int", "time-millis") => (Style::Time, 1_000_000),
+            ("long", "time-micros") => (Style::Time, 1000),
+            ("long", "timestamp-millis") => (Style::Utc, 1_000_000),
+            ("long", "timestamp-micros") => (Style::Utc, 1000),
+            ("long", "timestamp-nanos") => (Style::Utc, 1),
+            ("long", "local-timestamp-millis") => (Style::Local, 1_000_000),
+            ("long", "local-timestamp-micros") => (Style::Local, 1000),
+            ("long", "local-timestamp-nanos") => (Style::Local, 1),
+            _ => return None,
+        };
+        Some(TimeType {
+            style,
+            unit_ns,
+            is_long: underlying == "long",
+        })
+    }
+}
+
+/// Returns `None` for an integer outside the range of its logical type.
+pub(super) fn format(TimeType { style, unit_ns, .. }: TimeType, number: i64) -> Option<String> {
     let ns = i128::from(number) * unit_ns;
     let seconds = ns.div_euclid(SECOND_NS).try_into().ok()?;
     let time = DateTime::from_timestamp(seconds, ns.rem_euclid(SECOND_NS) as u32)?;
@@ -52,12 +64,11 @@ pub(super) fn format(schema: &Schema, number: i64) -> Option<String> {
     }
 }
 
-pub(super) fn parse(schema: &Schema, text: &str) -> Option<i64> {
-    let (style, unit_ns) = describe(schema)?;
+pub(super) fn parse(TimeType { style, unit_ns, .. }: TimeType, text: &str) -> Option<i64> {
     let time: NaiveDateTime = match style {
         Style::Date => text.parse::<NaiveDate>().ok()?.and_time(NaiveTime::MIN),
         Style::Time => NaiveDate::default().and_time(text.parse().ok()?),
-        Style::Utc => DateTime::parse_from_rfc3339(text).ok()?.naive_utc(),
+        Style::Utc => text.parse::<DateTime<Utc>>().ok()?.naive_utc(),
         Style::Local => text.parse().ok()?,
     };
     let time = time.and_utc();

@@ -3,17 +3,15 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use apache_avro::schema::{
-    DecimalSchema, InnerDecimalSchema, RecordField, RecordSchema, UuidSchema,
-};
-use apache_avro::{BigDecimal, Decimal, Schema, Uuid};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use uuid::Uuid;
 
-use super::schema::{AvroSchema, DECIMAL_SIZE_MAX, DEFAULT};
+use super::schema::{AvroSchema, Content, Field, Record, Type};
 use super::time;
+use crate::decode::decimal;
 use crate::decode::json::check_depth;
 use crate::decode::wire::put_zigzag;
 
@@ -24,8 +22,8 @@ const WORK_PER_VALUE: usize = 128;
 type Object<'a> = BTreeMap<String, &'a RawValue>;
 
 pub(in crate::decode) fn encode(schema: &AvroSchema, json: &str) -> Result<Vec<u8>> {
-    if matches!(schema.root, Schema::Bytes) {
-        return binary(json, false);
+    if let Type::Binary(None, content) = schema.root {
+        return binary(None, content, json.trim());
     }
     let mut writer = Writer {
         schema,
@@ -50,28 +48,33 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn value(&mut self, schema: &Schema, json: &str, depth: usize) -> Result<()> {
+    fn value(&mut self, schema: &Type, json: &str, depth: usize) -> Result<()> {
         check_depth(depth)?;
         self.work += json.len() + WORK_PER_VALUE;
         ensure!(self.work <= WORK_MAX, "the value is too complex");
         match schema {
-            Schema::Ref { name } => self.value(self.schema.named(name)?, json, depth)?,
-            Schema::Union(union) => self.branch(union.variants(), json, depth)?,
-            Schema::Record(record) => self.record(record, json, depth + 1)?,
-            Schema::Array(array) => {
+            Type::Named(name) => self.value(self.schema.named(name)?, json, depth)?,
+            Type::Union(branches) => self.branch(branches, json, depth)?,
+            Type::Record(record) if record.is_decimal() && !json.starts_with('{') => {
+                let (unscaled, scale) = decimal::split(&decimal::parse(json)?);
+                put_zigzag(&mut self.out, scale);
+                put_bytes(&mut self.out, &unscaled);
+            }
+            Type::Record(record) => self.record(record, json, depth + 1)?,
+            Type::Array(inner) => {
                 let items: Vec<&RawValue> = parse(json, "an array")?;
                 put_zigzag(&mut self.out, items.len() as i64);
                 for item in &items {
-                    self.value(&array.items, item.get(), depth + 1)?;
+                    self.value(inner, item.get(), depth + 1)?;
                 }
                 self.out.extend((!items.is_empty()).then_some(0));
             }
-            Schema::Map(map) => {
+            Type::Map(inner) => {
                 let entries: Object<'_> = parse(json, "an object")?;
                 put_zigzag(&mut self.out, entries.len() as i64);
                 for (key, item) in &entries {
                     put_bytes(&mut self.out, key.as_bytes());
-                    self.value(&map.types, item.get(), depth + 1)?;
+                    self.value(inner, item.get(), depth + 1)?;
                 }
                 self.out.extend((!entries.is_empty()).then_some(0));
             }
@@ -81,13 +84,13 @@ impl Writer<'_> {
     }
 
     /// Writes the first branch of a union that accepts the value.
-    fn branch(&mut self, branches: &[Schema], json: &str, depth: usize) -> Result<()> {
+    fn branch(&mut self, branches: &[Type], json: &str, depth: usize) -> Result<()> {
         let (start, mut cause) = (self.out.len(), None);
         for (index, branch) in (0..).zip(branches) {
             put_zigzag(&mut self.out, index);
             match self.value(branch, json, depth) {
                 Ok(()) => return Ok(()),
-                Err(_) if matches!(branch, Schema::Null) => {}
+                Err(_) if matches!(branch, Type::Null) => {}
                 Err(error) => cause = Some(error),
             }
             self.out.truncate(start);
@@ -95,7 +98,7 @@ impl Writer<'_> {
         Err(cause.unwrap_or_else(|| anyhow!("expected null")))
     }
 
-    fn record(&mut self, record: &RecordSchema, json: &str, depth: usize) -> Result<()> {
+    fn record(&mut self, record: &Record, json: &str, depth: usize) -> Result<()> {
         let mut given: Object<'_> = parse(json, "an object")?;
         for field in &record.fields {
             let written = match given.remove(&field.name) {
@@ -110,8 +113,8 @@ impl Writer<'_> {
         }
     }
 
-    fn omitted(&mut self, field: &RecordField, depth: usize) -> Result<()> {
-        let default = field.custom_attributes.get(DEFAULT);
+    fn omitted(&mut self, field: &Field, depth: usize) -> Result<()> {
+        let default = field.default.as_ref();
         let default = default.context("it is missing and has no default")?;
         let outer = std::mem::replace(&mut self.is_default, true);
         let written = self.value(&field.schema, &default.to_string(), depth);
@@ -120,53 +123,49 @@ impl Writer<'_> {
     }
 }
 
-fn scalar(out: &mut Vec<u8>, schema: &Schema, json: &str, is_default: bool) -> Result<()> {
+fn scalar(out: &mut Vec<u8>, schema: &Type, json: &str, is_default: bool) -> Result<()> {
     let string = || parse::<String>(json, "a string");
-    let uuid = || parse::<Uuid>(json, "a UUID");
     match schema {
-        Schema::Null => parse::<()>(json, "null")?,
-        Schema::Boolean => out.push(parse::<bool>(json, "true or false")?.into()),
-        Schema::Int => put_zigzag(out, parse::<i32>(json, "a 32-bit integer")?.into()),
-        Schema::Long => put_zigzag(out, parse(json, "a 64-bit integer")?),
-        Schema::Float => out.extend((float(json)? as f32).to_le_bytes()),
-        Schema::Double => out.extend(float(json)?.to_le_bytes()),
-        Schema::String => put_bytes(out, string()?.as_bytes()),
-        Schema::Bytes => put_bytes(out, &binary(json, is_default)?),
-        Schema::Fixed(fixed) | Schema::Duration(fixed) => {
-            let bytes = binary(json, is_default)?;
-            ensure!(bytes.len() == fixed.size, "expected {} bytes", fixed.size);
+        Type::Null => parse::<()>(json, "null")?,
+        Type::Boolean => out.push(parse::<bool>(json, "true or false")?.into()),
+        Type::Int => put_zigzag(out, parse::<i32>(json, "a 32-bit integer")?.into()),
+        Type::Long => put_zigzag(out, parse(json, "a 64-bit integer")?),
+        Type::Float => out.extend((float(json)? as f32).to_le_bytes()),
+        Type::Double => out.extend(float(json)?.to_le_bytes()),
+        Type::String => put_bytes(out, string()?.as_bytes()),
+        Type::UuidString if is_default => put_bytes(out, string()?.as_bytes()),
+        Type::UuidString => put_bytes(out, parse::<Uuid>(json, "a UUID")?.to_string().as_bytes()),
+        Type::Binary(size, content) => {
+            let bytes = if is_default {
+                string()?
+                    .chars()
+                    .map(u8::try_from)
+                    .collect::<Result<_, _>>()?
+            } else {
+                binary(*size, *content, json)?
+            };
+            match size {
+                Some(size) => ensure!(bytes.len() == *size, "expected {size} bytes"),
+                None => put_zigzag(out, bytes.len() as i64),
+            }
             out.extend(bytes);
         }
-        Schema::Uuid(UuidSchema::String) => put_bytes(out, uuid()?.to_string().as_bytes()),
-        Schema::Uuid(UuidSchema::Bytes) => put_bytes(out, uuid()?.as_bytes()),
-        Schema::Uuid(UuidSchema::Fixed(_)) => out.extend(uuid()?.as_bytes()),
-        Schema::Enum(it) => {
+        Type::Enum(symbols) => {
             let symbol = string()?;
-            let index = it.symbols.iter().position(|it| *it == symbol);
-            let index = index.with_context(|| format!("{} has no symbol {symbol}", it.name))?;
+            let index = symbols.iter().position(|it| *it == symbol);
+            let index = index.with_context(|| format!("the enum has no symbol {symbol}"))?;
             put_zigzag(out, index as i64);
         }
-        Schema::Decimal(it) if is_default => {
-            let unscaled = Decimal::new(binary(json, true)?)?.into();
-            put_decimal(out, it, &BigDecimal::new(unscaled, it.scale.try_into()?))?;
-        }
-        Schema::Decimal(it) => put_decimal(out, it, &decimal(json)?)?,
-        Schema::BigDecimal => {
-            let ((unscaled, scale), mut inner) =
-                (decimal(json)?.into_bigint_and_exponent(), vec![]);
-            put_bytes(&mut inner, &unscaled.to_signed_bytes_be());
-            put_zigzag(&mut inner, scale);
-            put_bytes(out, &inner);
-        }
-        // The logical types of time.
-        _ => {
-            let is_long = !matches!(schema, Schema::Date | Schema::TimeMillis);
-            let number = (json.parse().ok()).or_else(|| time::parse(schema, &string().ok()?));
-            let number = number.filter(|it| is_long || i32::try_from(*it).is_ok());
+        Type::Time(unit) => {
+            let number = (json.parse().ok()).or_else(|| time::parse(*unit, &string().ok()?));
+            let number = number.filter(|it| unit.is_long || i32::try_from(*it).is_ok());
             put_zigzag(
                 out,
-                number.with_context(|| format!("expected a {schema} in ISO 8601"))?,
+                number.context("expected a date or a time in ISO 8601")?,
             );
+        }
+        Type::Array(_) | Type::Map(_) | Type::Union(_) | Type::Record(_) | Type::Named(_) => {
+            unreachable!("the type is not a scalar")
         }
     }
     Ok(())
@@ -184,46 +183,36 @@ fn float(json: &str) -> Result<f64> {
     text.parse().ok().context("expected a number")
 }
 
-fn binary(json: &str, is_default: bool) -> Result<Vec<u8>> {
-    let text: String = parse(json, "a Base64 string")?;
-    if is_default {
-        return Ok(text.chars().map(u8::try_from).collect::<Result<_, _>>()?);
-    }
-    BASE64_STANDARD.decode(text).context("expected Base64")
-}
-
-fn decimal(json: &str) -> Result<BigDecimal> {
-    ensure!(json.len() <= DECIMAL_SIZE_MAX, "the decimal is too long");
-    let number: BigDecimal = json.parse().ok().context("expected a number")?;
-    let scale = number.fractional_digit_count().unsigned_abs() as usize;
-    ensure!(scale <= DECIMAL_SIZE_MAX, "the exponent is too large");
-    Ok(number)
-}
-
-fn put_decimal(out: &mut Vec<u8>, schema: &DecimalSchema, number: &BigDecimal) -> Result<()> {
-    let (precision, scale) = (schema.precision.get(), schema.scale);
-    ensure!(scale <= DECIMAL_SIZE_MAX, "the scale is too large");
-    let scaled = number.with_scale(scale as i64);
-    ensure!(
-        scaled == *number && scaled.digits() <= precision as u64,
-        "expected at most {precision} digits, {scale} of them after the point"
-    );
-    let bytes = scaled.into_bigint_and_exponent().0.to_signed_bytes_be();
-    match &schema.inner {
-        InnerDecimalSchema::Bytes => put_bytes(out, &bytes),
-        InnerDecimalSchema::Fixed(fixed) => {
-            let fits = (bytes.len()..=DECIMAL_SIZE_MAX).contains(&fixed.size);
-            ensure!(fits, "cannot write the decimal in {} bytes", fixed.size);
-            let sign = if bytes.first() >= Some(&0x80) {
-                0xff
-            } else {
-                0
-            };
-            out.resize(out.len() + fixed.size - bytes.len(), sign);
-            out.extend(bytes);
+fn binary(size: Option<usize>, content: Content, json: &str) -> Result<Vec<u8>> {
+    Ok(match content {
+        Content::Opaque => {
+            let text: String = parse(json, "a Base64 string")?;
+            BASE64_STANDARD.decode(text).context("expected Base64")?
         }
-    }
-    Ok(())
+        Content::Uuid => parse::<Uuid>(json, "a UUID")?.into_bytes().into(),
+        Content::BigDecimal => {
+            let ((unscaled, scale), mut out) = (decimal::split(&decimal::parse(json)?), vec![]);
+            put_bytes(&mut out, &unscaled);
+            put_zigzag(&mut out, scale);
+            out
+        }
+        Content::Decimal { precision, scale } => {
+            let (number, size) = (decimal::parse(json)?, size.unwrap_or(0));
+            let largest = size.max(scale.unsigned_abs() as usize);
+            ensure!(
+                largest <= decimal::SIZE_MAX,
+                "the size or scale is too large"
+            );
+            let scaled = number.with_scale(scale);
+            ensure!(
+                scaled == number && scaled.digits() <= precision,
+                "expected at most {precision} digits, {scale} of them after the point"
+            );
+            let bytes = decimal::split(&scaled).0;
+            let sign = if bytes[0] >= 0x80 { 0xff } else { 0 };
+            [vec![sign; size.saturating_sub(bytes.len())], bytes].concat()
+        }
+    })
 }
 
 fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {

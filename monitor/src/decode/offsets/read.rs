@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
     /// Like Kafka, it ignores bytes after the known fields.
     fn finish(mut self, fields: &[Field]) -> Result<String> {
         self.fields(fields)?;
-        self.out.close("}")?;
+        self.out.close()?;
         self.out.finish()
     }
 
@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
             Type::Struct(fields) => {
                 out.open("{")?;
                 self.fields(fields)?;
-                self.out.close("}")
+                self.out.close()
             }
             _ => self.sized(kind),
         }
@@ -137,7 +137,7 @@ impl<'a> Reader<'a> {
             Type::Array(item) => {
                 self.out.open("[")?;
                 (0..length).try_for_each(|_| self.value(item))?;
-                self.out.close("]")
+                self.out.close()
             }
             Type::Consumer(fields) if self.is_consumer_protocol => {
                 let bytes = self.input.take(length)?;

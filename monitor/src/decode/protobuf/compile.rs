@@ -10,10 +10,10 @@ use prost_reflect::prost_types::FileDescriptorSet;
 use prost_reflect::{DescriptorPool, FileDescriptor, Kind};
 use protox::Compiler;
 use protox::file::{File, FileResolver, GoogleFileResolver};
-use regex_lite::Regex;
 
+use super::options;
+use super::relax::relax;
 use crate::config;
-use crate::decode::json::check_depth;
 
 const ROOT: &str = "(schema)";
 const DIRECTORY_ENTRIES_MAX: usize = 100_000;
@@ -28,6 +28,8 @@ static IMPLICIT: LazyLock<BTreeMap<String, String>> =
 struct Imports {
     files: BTreeMap<String, File>,
     directories: Vec<PathBuf>,
+    /// A registry ignores an import without a reference, which can serve only options.
+    ignores_missing: bool,
 }
 
 impl FileResolver for Imports {
@@ -48,23 +50,33 @@ impl FileResolver for Imports {
                     &format!("syntax = 'proto3'; package {package}; {body}"),
                 )
             }
+            _ if self.ignores_missing => File::from_source(name, ""),
             _ => Err(protox::Error::file_not_found(name)),
         }
     }
 }
 
+/// Returns the file that message indexes refer to.
+///
 /// `imports` has the name and the text of each file that the schema uses.
 pub(in crate::decode) fn compile(
     text: &str,
     imports: &[(String, String)],
 ) -> Result<FileDescriptor> {
-    let mut resolver = Imports::default();
+    let mut resolver = Imports {
+        ignores_missing: true,
+        ..Imports::default()
+    };
     for (name, text) in imports {
         resolver.files.insert(name.clone(), parse(name, text)?);
     }
     resolver.files.insert(ROOT.to_owned(), parse(ROOT, text)?);
     let file = link(resolver, vec![ROOT.to_owned()])?.get_file_by_name(ROOT);
-    file.context("the schema was not compiled")
+    let file = file.context("the schema was not compiled")?;
+    // A schema that consists of one public import stands for the imported file.
+    let is_wrapper = file.messages().len() == 0 && file.dependencies().len() == 1;
+    let imported = file.public_dependencies().next().filter(|_| is_wrapper);
+    Ok(imported.unwrap_or(file))
 }
 
 /// Loads directories of `.proto` files, single `.proto` files and descriptor sets.
@@ -157,24 +169,9 @@ fn read_source(name: &str, path: &Path) -> Result<File> {
 }
 
 fn parse(name: &str, text: &str) -> Result<File> {
-    static TOKENS: LazyLock<Regex> = LazyLock::new(|| {
-        let pattern =
-            r#""(?:[^"\\]|\\.)*"?|'(?:[^'\\]|\\.)*'?|(?://|#).*|/\*(?s:.*?)(?:\*/|$)|[{<>}.;=,]"#;
-        Regex::new(pattern).expect("the pattern is valid")
-    });
-    // The compiler does not limit its recursion in the names and values of options.
-    let (mut brackets, mut dots) = (0_usize, 0);
-    for token in TOKENS.find_iter(text) {
-        match token.as_str() {
-            "{" | "<" => brackets += 1,
-            "}" | ">" => brackets = brackets.saturating_sub(1),
-            "." => dots += 1,
-            ";" | "=" | "," => dots = 0,
-            _ => {}
-        }
-        check_depth(brackets.max(dots)).with_context(|| name.to_owned())?;
-    }
-    File::from_source(name, text.trim_start_matches('\u{feff}')).map_err(located)
+    let text = options::strip(text.trim_start_matches('\u{feff}'));
+    let file = File::from_source(name, &text.with_context(|| name.to_owned())?);
+    Ok(relax(file.map_err(located)?.into()).into())
 }
 
 fn link(imports: Imports, names: Vec<String>) -> Result<DescriptorPool> {

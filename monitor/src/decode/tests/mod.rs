@@ -1,0 +1,6 @@
+//! Tests of the decoders.
+
+mod codec;
+mod examples;
+mod java;
+mod properties;
