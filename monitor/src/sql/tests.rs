@@ -245,6 +245,7 @@ fn an_oversized_value_is_null_and_its_record_is_named() {
 #[test]
 fn connect_decimal_converts_base64_and_nothing_else() {
     let query = "SELECT connect_decimal('BNI=', 2), connect_decimal('+y4=', '1'), \
-                 connect_decimal('***', 2), connect_decimal(NULL, 2), connect_decimal('BNI=', 9999)";
+                 connect_decimal('***', 2), connect_decimal(NULL, 2), \
+                 connect_decimal('BNI=', 9999)";
     assert_eq!(rows(query), json!([[12.34, -123.4, null, null, null]]));
 }

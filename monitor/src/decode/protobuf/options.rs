@@ -1,6 +1,7 @@
 //! Removes the options that do not affect data from `.proto` text.
 //!
 //! A registry accepts options without a definition, and values such as lists that protoc rejects.
+//! `packed` is removed too, because readers accept both encodings.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -37,7 +38,7 @@ pub(super) fn strip(text: &str) -> Result<String> {
         let (mut next, mut has_kept) = (start + 1, false);
         while next < end {
             let stop = find(&tokens[..end], next, ",").unwrap_or(end);
-            let is_kept = matches!(tokens[next], "packed" | "json_name" | "map_entry");
+            let is_kept = matches!(tokens[next], "json_name" | "map_entry");
             if !is_kept {
                 erase(next..stop);
             }

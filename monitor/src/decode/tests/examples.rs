@@ -25,19 +25,20 @@ fn round_trip(schema: &Schema, data: &[u8], text: &str) {
 }
 
 #[test]
-fn options_need_no_definition_and_packed_still_applies() {
+fn options_need_no_definition_and_json_name_still_applies() {
     for options in [
-        "packed = false",
-        "(confluent.field_meta) = { params: [{ key: 'a]', value: ';' }, {}] }, packed = false",
-        "packed = false, (confluent.field_meta).tags = ['A', 'é'] /* ] */",
-        "a = 1, json_name = 'b', (c) = { d <e: 1>; }, packed = false, deprecated = true",
+        "json_name = 'b'",
+        "(confluent.field_meta) = { params: [{ key: 'a]', value: ';' }, {}] }, json_name = 'b'",
+        "json_name = 'b', (confluent.field_meta).tags = ['A', 'é'] /* ] */",
+        "a = 1, (c) = { d <e: 1>; }, json_name = 'b', packed = false",
     ] {
         let schema = proto(&format!(
             "import 'validate/validate.proto'; option (a) = [1, 2]; option b = {{ c: 1; }};
-             message M {{ option (d).e = -1; repeated int32 option = 1 [{options}]; }}
+             message M {{ option (d).e = -1; int32 option = 1 [{options}]; }}
              enum E {{ A = 0 [(f) = 'g']; B = 0; }} service S {{ rpc R (X) returns (Y); }}"
         ));
-        round_trip(&schema, b"\0\x08\x07", r#"{"option":[7]}"#);
+        round_trip(&schema, b"\0\x08\x07", r#"{"option":7}"#);
+        assert_eq!(encode(&schema, r#"{"b":7}"#), b"\0\x08\x07");
     }
 }
 
