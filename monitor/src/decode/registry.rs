@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
-use reqwest::{Certificate, Client, Identity, header};
+use anyhow::anyhow;
+use reqwest::{Client, header};
+use ringlog::security::tls::client_config;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -19,7 +20,7 @@ use url::Url;
 use super::cache::Cache;
 use super::schema::{Definition, Schema, SchemaId, SchemaType};
 use super::subject::{self, qualify_subject};
-use crate::config::{SchemaRegistryConfig, read_file};
+use crate::config::SchemaRegistryConfig;
 use crate::outbound;
 
 const RESPONSE_SIZE_MAX: usize = 8 << 20;
@@ -107,27 +108,12 @@ pub(crate) struct Registry {
 impl Registry {
     /// Reads the certificates, but does not connect.
     pub(super) fn new(config: &SchemaRegistryConfig) -> anyhow::Result<Registry> {
-        let mut servers = Vec::new();
+        let (tls, mut servers) = (load_tls(config)?, Vec::new());
         for url in &config.url {
             let url = Url::parse(url)?;
             let mut builder = outbound::builder(&url, true);
-            if let Some(path) = &config.tls_ca {
-                let trusted = Certificate::from_pem_bundle(&read_file(path)?).unwrap_or_default();
-                ensure!(
-                    !trusted.is_empty(),
-                    "{} has no PEM certificate",
-                    path.display()
-                );
-                builder = builder.tls_certs_only(trusted);
-            }
-            if config.tls_certificate.is_some() {
-                let files = config.tls_certificate.iter().chain(&config.tls_key);
-                let files: Vec<_> = files
-                    .map(|it| read_file(it))
-                    .collect::<anyhow::Result<_>>()?;
-                let identity = Identity::from_pem(&files.join(&b'\n'));
-                let rule = "tls_certificate and tls_key must be unencrypted PEM";
-                builder = builder.identity(identity.context(rule)?);
+            if let Some(tls) = &tls {
+                builder = builder.tls_backend_preconfigured(tls.clone());
             }
             servers.push((url, builder.build()?));
         }
@@ -393,6 +379,33 @@ impl Registry {
             }
         }
     }
+}
+
+/// Reads the certificates as a broker does. Returns `None` if the settings name none.
+fn load_tls(config: &SchemaRegistryConfig) -> anyhow::Result<Option<rustls::ClientConfig>> {
+    let certificate = match config.tls_key {
+        Some(_) => "ssl.certificate.location",
+        None => "ssl.keystore.location",
+    };
+    let files = [
+        ("ssl.truststore.location", "tls_ca", &config.tls_ca),
+        (certificate, "tls_certificate", &config.tls_certificate),
+        ("ssl.key.location", "tls_key", &config.tls_key),
+    ];
+    if files.iter().all(|it| it.2.is_none()) {
+        return Ok(None);
+    }
+    let pairs = files
+        .iter()
+        .filter_map(|(key, _, path)| Some((*key, path.as_ref()?.to_string_lossy())));
+    client_config(pairs).map(Some).map_err(|error| {
+        let text = files
+            .iter()
+            .fold(error.to_string(), |text, (kafka, own, _)| {
+                text.replace(kafka, own)
+            });
+        anyhow!("cannot load the certificates (unencrypted PEM): {text}")
+    })
 }
 
 /// Returns an empty result for a request that the registry lacks or forbids.

@@ -1,14 +1,17 @@
-//! Contexts, failover and masks, with a mock that looks up IDs as Confluent's registry does.
+//! Contexts, failover, TLS and masks, with a mock that looks up IDs like Confluent's registry.
 
 use std::collections::BTreeMap;
 
 use axum::extract::Query;
 use axum::http::{StatusCode, Uri};
 use axum::{Json, Router};
+use ringlog::security::tls::ServerTls;
+use ringlog::security::tls::generate::Authority;
 use ringlog_monitor::{Config, SchemaRegistryConfig};
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::harness::{Site, Visitor};
+use crate::harness::{Site, Visitor, host, issue};
 
 const WITHHELD: &str = "(withheld: cannot be masked)";
 const DECIMAL: &str =
@@ -175,5 +178,50 @@ async fn partly_decoded_records_and_decimals_show_no_masked_field() {
         assert!(admin.html(&path).await.contains("secret"));
         let masked = viewer.html(&path).await;
         assert!(!masked.contains("secret") && !masked.contains("not UTF-8"));
+    }
+}
+
+#[tokio::test]
+async fn mutual_tls_trusts_the_servers_own_certificate_or_its_authority() {
+    let (directory, authority) = (tempfile::tempdir().unwrap(), Authority::new("CA").unwrap());
+    let (server, client) = (issue(&authority), issue(&authority));
+    let write = |name: &str, text: &str| {
+        std::fs::write(directory.path().join(name), text).unwrap();
+        directory.path().join(name)
+    };
+    let tls = ServerTls::from_pairs([
+        (
+            "ssl.keystore.location",
+            write("server", &server.key_store_pem()).to_str().unwrap(),
+        ),
+        ("ssl.truststore.certificates", authority.certificate_pem()),
+        ("ssl.client.auth", "required"),
+    ]);
+    let acceptor = tokio_rustls::TlsAcceptor::from(tls.unwrap().config());
+    let listener = tokio::net::TcpListener::bind((host(), 0)).await.unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            if let Ok(mut stream) = acceptor.accept(stream).await {
+                _ = stream.read_u8().await;
+                _ = stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n[]").await;
+                _ = stream.shutdown().await;
+            }
+        }
+    });
+    let mut site = Site::start().await;
+    for (trusted, is_key_separate, status) in [
+        (&*server.certificate_pem, true, 200),
+        (authority.certificate_pem(), false, 200),
+        (&*client.certificate_pem, false, 502),
+    ] {
+        let mut registry = SchemaRegistryConfig::new(&url);
+        registry.tls_ca = Some(write("ca", trusted));
+        registry.tls_certificate = Some(write("client", &client.key_store_pem()));
+        registry.tls_key = is_key_separate.then(|| write("key", &client.key_pem));
+        site.config.clusters[0].schema_registry = Some(registry);
+        site.restart_monitor().await;
+        let response = site.admin().await.get("/clusters/test/schemas").await;
+        assert_eq!(response.status(), status);
     }
 }

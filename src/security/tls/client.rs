@@ -52,6 +52,17 @@ impl fmt::Debug for ClientTls {
     }
 }
 
+/// Loads Kafka's `ssl.*` settings for a client of another protocol, which then accepts the same
+/// certificates as a broker. Blocks while it reads their files.
+pub fn client_config(
+    pairs: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>,
+) -> Result<ClientConfig, SecurityError> {
+    let pairs = pairs.into_iter();
+    let pairs = pairs.map(|(key, value)| (key.as_ref().to_owned(), value.as_ref().to_owned()));
+    let tls = ClientTls::load(&SecurityProperties::from_pairs(pairs))?;
+    Ok(Arc::unwrap_or_clone(tls.config()))
+}
+
 /// Reads the certificates of the trust store. The result is empty if no trust store is set.
 pub(crate) fn trusted_certificates(
     properties: &SecurityProperties,

@@ -33,6 +33,7 @@ mod subject;
 mod tests;
 mod verify;
 
+pub use client::client_config;
 pub(crate) use client::{ClientTls, trusted_certificates};
 pub(crate) use fuzzing::fuzz;
 pub(crate) use rehearsal::{Explain, why_not_self_compatible};
