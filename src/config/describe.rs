@@ -17,7 +17,7 @@ use super::key::{Key, Kind, Scope, Synonym};
 use super::security::listener_stores::{STORE_KEYS, StoreKey};
 use super::settings::{Setting, Settings, Source, default_of};
 use super::table;
-use super::tiering::RESTORED_FROM;
+use super::tiering::{DISABLE_COUNT, RESTORED_FROM};
 use super::topic::TopicSettings;
 use super::value::Value;
 
@@ -117,6 +117,8 @@ impl TopicDescription {
         let mut described = self.defaults.clone();
         // No topic key of Kafka's is ever null, so clients may not expect that.
         described.retain(|one| one.value.is_some() || overrides.contains_key(one.key.name));
+        // Tools that copy or reconcile settings would try to set it.
+        described.retain(|one| one.key.name != DISABLE_COUNT);
         if overrides.is_empty() {
             return described;
         }

@@ -11,7 +11,7 @@ const HEAD: &str = r#"# Configuration
 
 Ringlog uses Kafka's key names and reads Kafka's `server.properties`. Keys marked *own* exist only
 in Ringlog. Broker keys marked *dynamic* can be changed without a restart, as can all topic keys
-except `remote.storage.restored.from`.
+unless their row says otherwise.
 
 A topic key's row names the broker key that supplies its default, such as `log.segment.bytes` for
 `segment.bytes`. That broker key is dynamic and takes the same values, unless it has its own row.

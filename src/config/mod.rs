@@ -87,8 +87,9 @@ pub(crate) use sources::inputs::{Host, Inputs, Variables};
 pub(crate) use sources::providers;
 pub(crate) use sources::unknown::looks_like_a_key;
 pub(crate) use tiering::{
-    Lender, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RemoteSettings, RestoreSource, STORE_URL,
-    StoreLocation, StoreSettings, TieringConfig, check_tiering, is_tiered,
+    DISABLE_COUNT, Lender, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RemoteSettings, RestoreSource,
+    STORE_URL, StoreLocation, StoreSettings, TieringConfig, check_tiering, disable_count,
+    is_tiered,
 };
 pub(crate) use topic::TopicSettings;
 pub(crate) use topic::compaction::{CleanerConfig, CompactionConfig};

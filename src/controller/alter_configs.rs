@@ -102,6 +102,7 @@ impl Controller {
                 keep_restore_source(&resource.change, &current, &mut wanted)
                     .and_then(|()| self.check_tiered_topic(&target.name, &current, &wanted))
                     .map_err(|message| Refusal(KafkaErrorCode::INVALID_CONFIG, message))?;
+                self.count_disabling(&current, &mut wanted);
                 (target, current, wanted)
             }
             Target::Broker(target, level) => {

@@ -6,8 +6,8 @@
 use super::machine::Controller;
 use super::request::ConfigChange;
 use crate::config::{
-    InvalidTopicConfig, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource,
-    check_tiering, is_tiered,
+    DISABLE_COUNT, InvalidTopicConfig, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM,
+    RestoreSource, check_tiering, disable_count, is_tiered,
 };
 use crate::metadata::{ConfigResource, MetadataRecord, is_internal_topic};
 use crate::types::Release;
@@ -27,7 +27,26 @@ impl Controller {
                  loads the whole log from the local disk."
             ));
         }
+        if wanted
+            .get(DISABLE_COUNT)
+            .is_some_and(|it| current.get(DISABLE_COUNT) != Some(it))
+        {
+            return Err(format!(
+                "{DISABLE_COUNT} is read-only: the controller sets it."
+            ));
+        }
         check_tiering(self.dynamic().settings(), wanted, is_tiered(current))
+    }
+
+    /// Carries the count of switches over into `wanted`, and raises it if tiering is switched off.
+    pub(super) fn count_disabling(&self, current: &Overrides, wanted: &mut Overrides) {
+        let is_counted = is_tiered(current)
+            && !is_tiered(wanted)
+            && self.image.finalized_release() >= Release::V0_4;
+        let count = disable_count(current) + u64::from(is_counted);
+        if count > 0 {
+            wanted.insert(DISABLE_COUNT.to_owned(), count.to_string());
+        }
     }
 
     /// Checks the restore source of a new topic, if it has one. `earlier` are the records of the

@@ -1,21 +1,20 @@
-//! Whole topics in a store: their descriptors, the listing that a restore chooses from, and their
-//! deletion.
+//! Whole topics in a store: their descriptors, and the listing that a restore chooses from.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::claim::{Claim, Listing, read_newest};
-use super::keys::{PartitionKeys, Term, topic_directory, topic_id_of};
+use super::claim::{Listing, read_newest};
+use super::keys::{PartitionKeys, topic_directory, topic_id_of};
 use super::manifest::{Manifest, TopicDescription};
 use super::store::{RemoteError, Store};
 use crate::config::Lender;
 use crate::io::store::Lane;
-use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId};
+use crate::types::{PartitionIndex, TopicId};
 
 const DESCRIPTOR_SIZE_MAX: usize = 64 << 10;
 
-/// The contents of `TOPIC.TOPIC_ID/topic.json`. They never change, so every leader may write them.
+/// The contents of `TOPIC.TOPIC_ID/topic.json`. They never change, so any leader may write them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Descriptor {
     pub(crate) name: String,
@@ -65,7 +64,7 @@ pub(crate) struct StoredTopic {
     pub(crate) manifests: BTreeMap<PartitionIndex, Manifest>,
 }
 
-fn descriptor_key(directory: &str) -> String {
+pub(super) fn descriptor_key(directory: &str) -> String {
     format!("{directory}/topic.json")
 }
 
@@ -78,13 +77,23 @@ pub(crate) async fn directories(store: &Store) -> Result<Vec<(TopicId, String)>,
 }
 
 impl Descriptor {
-    pub(crate) async fn write(&self, store: &Store, topic_id: TopicId) -> Result<(), RemoteError> {
-        let key = descriptor_key(&topic_directory(&self.name, topic_id));
+    /// Writes the descriptor unless the store has it. Some stores limit the writes to one key.
+    pub(crate) async fn ensure(&self, store: &Store, topic_id: TopicId) -> Result<(), RemoteError> {
+        let directory = topic_directory(&self.name, topic_id);
+        match Descriptor::read(store, &directory).await {
+            Ok(Some(stored)) if stored == *self => return Ok(()),
+            Err(error) if !error.is_bad_object() => return Err(error),
+            _ => {}
+        }
+        let key = descriptor_key(&directory);
         let bytes = serde_json::to_vec(self).expect("it has only strings and numbers");
         store.put(Lane::Metadata, key, vec![bytes.into()]).await
     }
 
-    async fn read(store: &Store, directory: &str) -> Result<Option<Descriptor>, RemoteError> {
+    pub(super) async fn read(
+        store: &Store,
+        directory: &str,
+    ) -> Result<Option<Descriptor>, RemoteError> {
         let key = descriptor_key(directory);
         let bytes = match store.get(Lane::Metadata, &key, DESCRIPTOR_SIZE_MAX).await {
             Err(error) if error.is_not_found() => return Ok(None),
@@ -102,7 +111,10 @@ impl Descriptor {
 }
 
 /// Returns the partitions that have objects in a topic's directory, with one request for each.
-async fn partitions(store: &Store, directory: &str) -> Result<Vec<PartitionIndex>, RemoteError> {
+pub(super) async fn partitions(
+    store: &Store,
+    directory: &str,
+) -> Result<Vec<PartitionIndex>, RemoteError> {
     let (prefix, mut start_after, mut found) = (format!("{directory}/"), None, Vec::new());
     loop {
         let page = store.list(&prefix, start_after).await?;
@@ -123,7 +135,7 @@ async fn partitions(store: &Store, directory: &str) -> Result<Vec<PartitionIndex
 }
 
 /// Returns the highest generation that has claimed any of `partitions`, and the key of a hold.
-async fn ownership(
+pub(super) async fn ownership(
     store: &Store,
     directory: &str,
     partitions: &[PartitionIndex],
@@ -194,143 +206,4 @@ async fn read_topic(
         description,
         manifests,
     }))
-}
-
-/// Holds back the deletion of the selected topics until their leaders confirm a manifest.
-pub(crate) async fn hold_topics(
-    store: &Store,
-    is_selected: impl Fn(TopicId) -> bool,
-) -> Result<(), RemoteError> {
-    let all = directories(store).await?.into_iter();
-    for (_, own) in all.filter(|it| is_selected(it.0)) {
-        let directory = match Descriptor::read(store, &own).await {
-            Err(error) if error.is_bad_object() => own,
-            descriptor => descriptor?.map_or(own, |it| it.directory),
-        };
-        for partition in partitions(store, &directory).await? {
-            let key = PartitionKeys::new(&directory, partition).unverified();
-            store.put(Lane::Metadata, key, Vec::new()).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Holds back a topic's deletion, unless each partition has a manifest that was written at `time`
-/// or later. Returns the key of the hold.
-async fn hold_if_older(
-    store: &Store,
-    directory: &str,
-    partitions: &[PartitionIndex],
-    time: Timestamp,
-) -> Result<Option<String>, RemoteError> {
-    // The descriptor may have arrived first.
-    for &partition in partitions.iter().chain(partitions.is_empty().then_some(&0)) {
-        let keys = PartitionKeys::new(directory, partition);
-        let newest = match read_newest(store, &keys).await {
-            Err(error) if error.is_bad_object() => None,
-            newest => newest?,
-        };
-        if newest.is_none_or(|(_, manifest)| manifest.written_at < time) {
-            store
-                .put(Lane::Metadata, keys.unverified(), Vec::new())
-                .await?;
-            return Ok(Some(keys.unverified()));
-        }
-    }
-    Ok(None)
-}
-
-/// The result of [`delete_topic`].
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Deletion {
-    Deleted,
-    /// The topic has no objects. Some stores still list its directory.
-    Empty,
-    /// The partitions stay, because a restored topic has claimed them.
-    TakenOver,
-    /// Everything stays for now. The text has the reason and the remedy.
-    Held(String),
-}
-
-/// The descriptor key of a borrower of each directory. It is read on first use.
-#[derive(Default)]
-pub(crate) struct Borrowers(Option<BTreeMap<String, String>>);
-
-impl Borrowers {
-    async fn of(&mut self, store: &Store, lender: &str) -> Result<Option<&String>, RemoteError> {
-        if self.0.is_none() {
-            let mut found = BTreeMap::new();
-            for (_, directory) in directories(store).await? {
-                // A corrupt descriptor may be that of a borrower.
-                let descriptor = Descriptor::read(store, &directory).await?;
-                let lenders = descriptor.into_iter().flat_map(|it| it.lenders);
-                found.extend(lenders.map(|it| (it.directory, descriptor_key(&directory))));
-            }
-            self.0 = Some(found);
-        }
-        Ok(self.0.as_ref().and_then(|all| all.get(lender)))
-    }
-}
-
-/// Deletes the objects of a deleted topic, whose directory is `own`. It can be repeated after an
-/// error. Manifests from before `mismatch_at` may be another broker's, and hold it back.
-pub(crate) async fn delete_topic(
-    store: &Store,
-    own: &str,
-    borrowers: &mut Borrowers,
-    mismatch_at: Option<Timestamp>,
-) -> Result<Deletion, RemoteError> {
-    if store.list(&format!("{own}/"), None).await?.keys.is_empty() {
-        return Ok(Deletion::Empty);
-    }
-    let descriptor = Descriptor::read(store, own).await?;
-    let (directory, generation) =
-        descriptor.map_or((own.to_owned(), 0), |it| (it.directory, it.generation));
-    let partitions = partitions(store, &directory).await?;
-    let (latest, mut hold) = ownership(store, &directory, &partitions).await?;
-    let is_owner = latest <= generation;
-    if is_owner {
-        if hold.is_none()
-            && let Some(time) = mismatch_at
-        {
-            hold = hold_if_older(store, &directory, &partitions, time).await?;
-        }
-        if let Some(key) = hold {
-            return Ok(Deletion::Held(format!(
-                "a broker's disk did not match the store, so the deleted topic may have been a \
-                 backup. Restore the topic, or delete {} to free them",
-                store.url_of(&key)
-            )));
-        }
-        if let Some(key) = borrowers.of(store, &directory).await? {
-            return Ok(Deletion::Held(format!(
-                "a restored topic reads them. To free them, delete that topic, or {} if its \
-                 cluster is gone",
-                store.url_of(key)
-            )));
-        }
-        let last = Term {
-            generation,
-            leader_epoch: LeaderEpoch::MAX,
-            claim: 0,
-        };
-        for partition in partitions {
-            let keys = PartitionKeys::new(&directory, partition);
-            let mut listing = Listing::read(store, &keys).await?;
-            let claim = Claim::acquire(store, &keys, last, &mut listing).await?;
-            let claim_key = keys.manifest(claim.name(None));
-            // Manifests go first, so that none ever lists a missing object.
-            for prefix in [&keys.manifests(), &keys.prefix] {
-                store.delete_where(prefix, |key| key != claim_key).await?;
-            }
-            store.delete(&[claim_key]).await?;
-        }
-        store.delete(&[descriptor_key(&directory)]).await?;
-    }
-    store.delete(&[descriptor_key(own)]).await?;
-    Ok(if is_owner {
-        Deletion::Deleted
-    } else {
-        Deletion::TakenOver
-    })
 }

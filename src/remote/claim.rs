@@ -92,6 +92,14 @@ impl Listing {
         claim.map(|it| it.term) != self.latest_term()
     }
 
+    /// Returns whether there is a claim that the commit of the newest manifest should have deleted.
+    pub(super) fn has_earlier_claim(&self) -> bool {
+        let first = self.names.iter().find(|it| it.sequence.is_none());
+        first
+            .zip(self.newest())
+            .is_some_and(|(claim, newest)| claim.term < newest.term)
+    }
+
     /// Reads the newest manifest, and its writer's term.
     pub(crate) async fn read_newest(
         &self,

@@ -5,7 +5,11 @@
 //! another location waits until that has stayed unchanged for its lifetime. No clocks are compared.
 //!
 //! The node persists each `RANDOM` before it uses it. A lease with an unknown one therefore shows
-//! that the log directories are a backup, whose original ran after it was taken.
+//! that the log directories are a backup, whose original ran after it was taken. The node also
+//! renews before it uploads newer records, so a backup that knows the lease has all that it stored.
+//!
+//! A copy of a stopped node looks like a node that was moved. It takes the lease, but leaves the
+//! object `copied` beside it, which holds back deletions until an operator removes it.
 
 use std::time::Duration;
 
@@ -40,6 +44,7 @@ pub(crate) struct Lease {
     known: Vec<String>,
     has_prepared: bool,
     mismatch_at: Option<Timestamp>,
+    is_copied: bool,
 }
 
 impl Lease {
@@ -59,6 +64,7 @@ impl Lease {
                 .map(str::to_owned)
                 .collect(),
             has_prepared: false,
+            is_copied: false,
             mismatch_at: known
                 .lines()
                 .find_map(|it| it.strip_prefix(MISMATCH)?.parse().ok()),
@@ -77,7 +83,9 @@ impl Lease {
             )));
         }
         let mut keys = self.store.list_all(&self.prefix).await?;
-        keys.retain(|key| lifetime_of(key).is_some());
+        let copied = self.copied_key();
+        self.is_copied = keys.contains(&copied);
+        keys.retain(|key| *key != copied && lifetime_of(key).is_some());
         let now = self.store.reactor().now();
         if keys != self.seen.0 {
             (self.seen, self.change_count) = ((keys, now), self.change_count + 1);
@@ -87,12 +95,46 @@ impl Lease {
         let lifetime = lifetime.unwrap_or_default();
         if keys.iter().any(|key| key.starts_with(&self.own)) || now.since(*seen_at) >= lifetime {
             self.change_count = 0;
-            return Ok(());
+            return self.record_copy().await;
         }
         Err(RemoteError::Leased(format!(
             "the log directories were copied or moved, or the machine has rebooted; this broker \
              only reads the store until {url} has been unchanged for {lifetime:?}"
         )))
+    }
+
+    fn copied_key(&self) -> String {
+        format!("{}copied", self.prefix)
+    }
+
+    /// Records in the store that the expired lease was another directory's, if it was.
+    async fn record_copy(&mut self) -> Result<(), RemoteError> {
+        let is_own = |key: &String| {
+            let location = key.rsplitn(3, '-').nth(2).unwrap_or_default();
+            is_same_directory(location, self.own.trim_end_matches('-'))
+        };
+        if self.is_copied || self.seen.0.is_empty() || self.seen.0.iter().any(is_own) {
+            return Ok(());
+        }
+        let key = self.copied_key();
+        self.store.put(Lane::Metadata, key, Vec::new()).await?;
+        self.is_copied = true;
+        tracing::warn!(
+            reason = self.copy_hold(),
+            "deleting a topic or stopping its tiering will keep its objects"
+        );
+        Ok(())
+    }
+
+    /// Returns why deletions must wait, and the remedy, while the node may have a stopped twin.
+    pub(crate) fn copy_hold(&self) -> Option<String> {
+        self.is_copied.then(|| {
+            format!(
+                "the log directories were copied or moved, and the other copy may need the \
+                 objects. If it will not run again, delete {}",
+                self.store.url_of(&self.copied_key())
+            )
+        })
     }
 
     /// Returns whether [`Lease::check`] has found a renewal that these log directories do not know.
@@ -125,13 +167,23 @@ impl Lease {
         mismatch.unwrap_or_default() + &self.known.join("\n")
     }
 
-    /// Replaces the objects that a successful [`Lease::check`] has just found.
+    /// Writes the prepared renewal.
     pub(crate) async fn renew(&self, lifetime: Duration) -> Result<(), RemoteError> {
         let random = self.known.last().expect("the renewal is prepared");
         let key = format!("{}{}-{random}", self.own, lifetime.as_millis());
-        self.store.put(Lane::Metadata, key, Vec::new()).await?;
+        self.store.put(Lane::Metadata, key, Vec::new()).await
+    }
+
+    /// Deletes the objects that [`Lease::check`] found before a successful renewal.
+    pub(crate) async fn delete_previous(&self) -> Result<(), RemoteError> {
         self.store.delete(&self.seen.0).await
     }
+}
+
+/// Compares two locations of the form `BOOT-DEVICE-INODE`. A reboot may renumber the devices.
+pub(super) fn is_same_directory(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|it| Vec::from_iter(it.rsplitn(3, '-')));
+    one == other || (one.first() == other.first() && one.last() != other.last())
 }
 
 fn random_of(key: &str) -> &str {

@@ -12,7 +12,8 @@
 //! | `lease` | Telling a node from a running copy of it |
 //! | `inventory` | Checking that a segment's objects exist |
 //! | `orphans` | Deleting the segments that no manifest lists |
-//! | `catalog` | Whole topics: describing, listing and deleting them |
+//! | `catalog` | Whole topics: describing and listing them |
+//! | `deletion` | Deleting whole topics |
 //!
 //! # Non-obvious
 //! - No key is written twice with different contents, so a delayed request overwrites nothing and
@@ -23,6 +24,7 @@
 
 pub(crate) mod catalog;
 mod claim;
+pub(crate) mod deletion;
 mod envelope;
 mod index;
 mod inventory;

@@ -339,3 +339,18 @@ fn overlapping_leaders_lose_nothing_that_was_confirmed() {
     }
     assert!(longest > 8, "several leaders have added to one manifest");
 }
+
+#[test]
+fn a_reboot_is_not_taken_for_a_copy() {
+    for (location, is_same) in [
+        ("a-b-8-2", true),
+        ("c-b-8-2", true),
+        ("c-b-9-2", true),
+        ("a-b-9-2", false),
+        ("a-b-8-3", false),
+        ("c-b-8-3", false),
+    ] {
+        let found = super::lease::is_same_directory("a-b-8-2", location);
+        assert_eq!(found, is_same, "{location}");
+    }
+}

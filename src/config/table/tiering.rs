@@ -143,6 +143,11 @@ pub(super) const TOPIC_KEYS: &[Key] = &[
             "Must be `true` to turn `remote.storage.enable` off, which deletes the topic's remote \
              data.",
         ),
+    Key::topic("remote.storage.disable.count", Kind::Long, &[])
+        .own()
+        .default("0")
+        .valid(Valid::AtLeast(0))
+        .doc("How often tiering was turned off. Clients can neither see nor set it."),
     Key::topic("remote.storage.restored.from", Kind::String, &[])
         .own()
         .doc(

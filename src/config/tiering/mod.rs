@@ -20,4 +20,6 @@ pub(crate) use rules::check_tiering;
 pub(super) use rules::local_retention_mistake;
 pub(super) use store::{POOL_SIZE_KEYS, check_on_load, may_hold_credentials};
 pub(crate) use store::{STORE_URL, StoreLocation, StoreSettings};
-pub(crate) use topic::{REMOTE_STORAGE_ENABLE, TieringConfig, is_tiered};
+pub(crate) use topic::{
+    DISABLE_COUNT, REMOTE_STORAGE_ENABLE, TieringConfig, disable_count, is_tiered,
+};

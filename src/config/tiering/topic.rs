@@ -8,6 +8,7 @@ use super::restore_source::{RESTORED_FROM, RestoreSource};
 use crate::config::broker::dynamic::Overrides;
 
 pub(crate) const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
+pub(crate) const DISABLE_COUNT: &str = "remote.storage.disable.count";
 pub(super) const COPY_DISABLE: &str = "remote.log.copy.disable";
 pub(super) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 
@@ -39,12 +40,19 @@ pub(crate) fn is_tiered(overrides: &Overrides) -> bool {
     text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 
+/// Returns how often the tiering of a topic with these overrides was switched off.
+pub(crate) fn disable_count(overrides: &Overrides) -> u64 {
+    let count = overrides.get(DISABLE_COUNT).and_then(|it| it.parse().ok());
+    count.unwrap_or(0)
+}
+
 /// Part of `TopicSettings`. The limits apply only if `is_enabled` is set.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TieringConfig {
     pub(crate) is_enabled: bool,
     pub(crate) is_copy_disabled: bool,
     pub(crate) deletes_on_disable: bool,
+    pub(crate) disable_count: u64,
     /// At most the total retention; `None` is unlimited.
     pub(crate) local_retention: Option<Duration>,
     /// At most the total retention; `None` is unlimited.
@@ -64,6 +72,7 @@ impl TieringConfig {
             is_enabled: topic.boolean(REMOTE_STORAGE_ENABLE),
             is_copy_disabled: topic.boolean(COPY_DISABLE),
             deletes_on_disable: topic.boolean(DELETE_ON_DISABLE),
+            disable_count: topic.number(DISABLE_COUNT).unsigned_abs(),
             local_retention: BY_TIME.local_retention(topic).map(Duration::from_millis),
             local_retention_bytes: BY_SIZE.local_retention(topic),
             copy_lag: BY_TIME.copy_lag(topic).map(Duration::from_millis),

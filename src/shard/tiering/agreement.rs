@@ -25,6 +25,8 @@ pub(super) struct Inheritance {
     pub(super) stored: Manifest,
     /// The part that the log agrees with.
     pub(super) kept: Manifest,
+    /// Tiering was switched off since, so the records below the local start are deleted.
+    pub(super) was_disabled: bool,
 }
 
 impl Leadership {
@@ -39,7 +41,11 @@ impl Leadership {
             Ok(None) if !self.is_purging() => self.borrowed_manifest().await?,
             newest => newest?,
         };
-        if !self.is_purging() {
+        let was_disabled = match &newest {
+            Some((term, stored)) => self.was_disabled_since(*term, stored).await?,
+            None => false,
+        };
+        if !self.is_purging() && !was_disabled {
             self.check_store(listing, newest.as_ref().map(|it| &it.1))
                 .await?;
         }
@@ -51,7 +57,11 @@ impl Leadership {
             kept.epochs = Default::default();
         }
         kept.reconcile(&self.replica.log().state());
-        Ok(Inheritance { stored, kept })
+        Ok(Inheritance {
+            stored,
+            kept,
+            was_disabled,
+        })
     }
 
     /// Returns the end of the partition's restored records, if it has any.
@@ -113,7 +123,11 @@ impl Leadership {
     pub(super) async fn check_log(
         &self,
         listing: &Listing,
-        Inheritance { stored, kept }: &mut Inheritance,
+        Inheritance {
+            stored,
+            kept,
+            was_disabled,
+        }: &mut Inheritance,
     ) -> Result<(), Failure> {
         let (store, keys) = (&self.store, &self.session.keys);
         // A restore has chosen where an earlier generation ends.
@@ -134,7 +148,7 @@ impl Leadership {
         self.policy()?;
         // With tiering off, the log may have moved past the offsets that it disagreed on.
         let agrees = kept.segments().len() == stored.segments().len()
-            && !(listing.is_disputed && self.is_purging());
+            && !(listing.is_disputed && (self.is_purging() || *was_disabled));
         let is_unclean = unreadable.is_none() && self.may_be_unclean(name.term);
         if agrees || is_unclean || self.is_given_up(name).await? {
             return Ok(());

@@ -17,7 +17,8 @@
 //! | `cache`, `download`, `read` | Serving records, with read-ahead in bounded memory |
 //! | `lookup` | ListOffsets and DeleteRecords |
 //! | `seed` | The producer state of a new replica |
-//! | `sweep` | Deleted topics |
+//! | `purge`, `sweep` | Topics that are no longer tiered, and deleted ones |
+//! | `shared_request` | One request for many partitions |
 //!
 //! **Invariant:** a leader raises its local start only to the end of a segment of a confirmed
 //! manifest, or to that manifest's start. The local start therefore records, on every replica, how
@@ -28,11 +29,13 @@ mod cache;
 mod download;
 mod lookup;
 mod mark;
+mod purge;
 mod read;
 mod release;
 mod rounds;
 mod seed;
 mod session;
+mod shared_request;
 mod standing;
 mod state;
 mod sweep;

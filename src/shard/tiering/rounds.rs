@@ -35,7 +35,7 @@ pub(super) struct Schedule {
     orphans_from: Cell<Option<Offset>>,
     full_scan_at: Cell<Monotonic>,
     /// While tiering is off: when the store is next checked for segments.
-    purge_at: Cell<Monotonic>,
+    pub(super) purge_at: Cell<Monotonic>,
 }
 
 impl Schedule {
@@ -172,36 +172,15 @@ impl Leadership {
     }
 
     /// Opens the session. The previous leader may have been interrupted in an upload or a deletion.
-    async fn open_and_suspect(&self) -> Result<(), Failure> {
-        let was_purging = self.is_purging();
-        self.open().await?;
+    pub(super) async fn open_and_suspect(&self) -> Result<(), Failure> {
+        let forgets_history = self.open().await?;
         let (schedule, claim) = (&self.session.schedule, self.session.claim());
         let (claim, manifest) = (claim.zip(self.session.manifest())).ok_or(Failure::Interrupted)?;
         schedule.has_expired.set(!manifest.segments().is_empty());
         schedule.suspect_tail(&manifest);
-        if was_purging {
+        if forgets_history {
             claim.forget_history().await?;
         }
-        Ok(())
-    }
-
-    /// Deletes the remote segments of a topic whose tiering is off.
-    async fn purge(&self) -> Result<(), Failure> {
-        let (schedule, now) = (&self.session.schedule, self.core.reactor.now());
-        if now < schedule.purge_at.get() {
-            return Ok(());
-        }
-        let page = self.store.list(&self.session.keys.segments(), None).await?;
-        // A restored topic may list segments of another directory.
-        let may_borrow = self.restored_end()?.is_some() && self.session.claim().is_none();
-        if !page.keys.is_empty() || may_borrow {
-            self.open_and_suspect().await?;
-            self.collect().await?;
-            tracing::info!(partition = %self.replica.log().partition(),
-                "deleted the remote segments, because tiering is off");
-        }
-        let interval = self.core.tiering.settings.get().orphan_scan_interval;
-        schedule.purge_at.set(now + interval);
         Ok(())
     }
 
@@ -231,7 +210,7 @@ impl Leadership {
     }
 
     /// Deletes the objects that the manifest does not list, where there may be any.
-    async fn collect(&self) -> Result<(), Failure> {
+    pub(super) async fn collect(&self) -> Result<(), Failure> {
         let (session, now) = (&self.session, self.core.reactor.now());
         let schedule = &session.schedule;
         if now >= schedule.full_scan_at.get() {

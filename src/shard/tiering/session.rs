@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::agreement::Inheritance;
 use super::rounds::Schedule;
 use super::state::Policy;
-use crate::config::RESTORED_FROM;
+use crate::config::{DISABLE_COUNT, RESTORED_FROM};
 use crate::io::store::Lane;
 use crate::io::{Notify, Semaphore};
 use crate::log::LogError;
@@ -52,6 +52,10 @@ pub(super) struct Session {
     pub(super) later_term: Cell<Option<(Term, Monotonic)>>,
     /// The transactions that a restore cut off, for each earlier generation that has been read.
     pub(super) unfinished: RefCell<BTreeMap<u64, Rc<[AbortedTransaction]>>>,
+    /// The records below this offset were durable before a renewal of the lease.
+    pub(super) leased_end: Cell<Offset>,
+    /// The count that this session's manifests record; see [`super::purge`].
+    pub(super) disable_count: Cell<u64>,
     claim: RefCell<Option<Rc<Claim>>>,
     manifest: RefCell<Option<Arc<Manifest>>>,
     /// This session has confirmed `manifest`. Until then it serves only for reading.
@@ -142,8 +146,9 @@ impl Leadership {
     }
 
     /// Claims the partition, and confirms a manifest that fits this leader's log. If it cannot
-    /// claim, what the store and the log agree on still serves for reading.
-    pub(super) async fn open(&self) -> Result<(), Failure> {
+    /// claim, what the store and the log agree on still serves for reading. Returns whether
+    /// earlier manifests are to be deleted, also those in quarantine.
+    pub(super) async fn open(&self) -> Result<bool, Failure> {
         let _turn = self.session.committing.acquire(1).await;
         let listing = Listing::read(&self.store, &self.session.keys).await?;
         let mut inheritance = self.inherit(&listing).await?;
@@ -151,9 +156,17 @@ impl Leadership {
         self.policy()?;
         if self.is_purging() {
             inheritance.kept = Manifest::empty(self.replica.local_start());
+        } else if inheritance.was_disabled {
+            let log = self.replica.log().state();
+            inheritance
+                .kept
+                .raise_start(log.log_start_offset, &log.epochs);
         }
         self.publish(Arc::new(inheritance.kept.clone()), false);
-        self.confirm(claimed?, inheritance).await
+        let claim = claimed?;
+        let forgets_history = !self.keep_if_held(&claim, &inheritance).await? && self.is_purging();
+        self.confirm(claim, inheritance).await?;
+        Ok(forgets_history)
     }
 
     async fn acquire(
@@ -167,7 +180,12 @@ impl Leadership {
         self.core.require_lease().await?;
         self.policy()?;
         let topic_id = self.replica.partition().topic_id;
-        session.descriptor.write(store, topic_id).await?;
+        let describing = session.descriptor.ensure(store, topic_id);
+        self.core
+            .tiering
+            .descriptors
+            .run(topic_id, describing)
+            .await?;
         self.policy()?;
         let compared = listing.newest();
         let claim = Claim::acquire(store, &session.keys, after, &mut listing).await?;
@@ -218,12 +236,6 @@ impl Leadership {
         self.replica.tier.purged_in.take();
         session.changed.notify_all();
         Ok(())
-    }
-
-    /// Returns whether the remote segments are to be given up, because tiering is or was off.
-    pub(super) fn is_purging(&self) -> bool {
-        let tier = &self.replica.tier;
-        !tier.is_enabled() || tier.purged_in.get() == Some(self.session.leader_epoch)
     }
 
     /// Changes the manifest, and returns when the store has confirmed that.
@@ -299,9 +311,15 @@ impl Leadership {
         let configs = overrides.into_iter().flat_map(|it| it.iter());
         // It is long, and a later restore sets its own.
         let configs = configs.filter(|(key, _)| *key != RESTORED_FROM);
+        let mut configs = BTreeMap::from_iter(configs.map(|(k, v)| (k.clone(), v.clone())));
+        // The image may already have a switch that ends this session.
+        match self.session.disable_count.get() {
+            0 => configs.remove(DISABLE_COUNT),
+            count => configs.insert(DISABLE_COUNT.to_owned(), count.to_string()),
+        };
         Some(TopicDescription {
             partition_count: u32::try_from(topic.partitions.len()).ok()?,
-            configs: configs.map(|(k, v)| (k.clone(), v.clone())).collect(),
+            configs,
         })
     }
 }
@@ -322,6 +340,8 @@ fn begin(core: &Core, replica: &Replica, policy: &Policy) -> Rc<Session> {
         changed: Notify::new(),
         later_term: Cell::new(None),
         unfinished: RefCell::default(),
+        leased_end: Cell::new(0),
+        disable_count: Cell::new(policy.config.disable_count),
         claim: RefCell::default(),
         manifest: RefCell::default(),
         is_confirmed: Cell::new(false),

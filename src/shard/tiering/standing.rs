@@ -2,15 +2,16 @@
 //! the result.
 
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use super::rounds::backoff;
+use super::session::Leadership;
 use crate::config::is_tiered;
 use crate::metadata::ConfigResource;
-use crate::remote::{Lease, RemoteError, Store, catalog};
+use crate::remote::{Lease, RemoteError, Store, deletion};
 use crate::shard::core::Core;
-use crate::types::{DirectoryId, Monotonic, Timestamp};
+use crate::types::{DirectoryId, Monotonic, Offset, Timestamp};
 
 /// The lease is renewed after this many task intervals, within the limits below.
 const RENEWAL_INTERVALS: u32 = 8;
@@ -21,6 +22,9 @@ const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(60);
 const LIFETIME_PAUSES: u32 = 3;
 
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
+
+/// How often an upload that waits for a renewal first looks at it.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
 /// The known renewals, in the log directory that names the lease. Losing it only holds back
 /// deletions.
@@ -41,6 +45,10 @@ struct State {
     current_at: Monotonic,
     /// See [`Lease::mismatch_at`].
     mismatch_at: Option<Timestamp>,
+    /// See [`Lease::copy_hold`].
+    copy_hold: Option<String>,
+    /// Receives the outcome of the next renewal to begin, if an upload waits for one.
+    requested: Option<Arc<OnceLock<Result<(), RemoteError>>>>,
 }
 
 impl Standing {
@@ -54,6 +62,10 @@ impl Standing {
 
     pub(super) fn mismatch_at(&self) -> Option<Timestamp> {
         self.state().mismatch_at
+    }
+
+    pub(super) fn copy_hold(&self) -> Option<String> {
+        self.state().copy_hold.clone()
     }
 
     pub(super) fn current_at(&self) -> Monotonic {
@@ -77,6 +89,28 @@ impl Core {
                 Some(result) => return result,
                 None => self.reactor.sleep(poll_interval(self)).await,
             }
+        }
+    }
+}
+
+impl Leadership {
+    /// Waits for a renewal that began after the records below `end` were durable. A backup that
+    /// lacks them then finds the lease unknown. One renewal covers a whole backlog, and all
+    /// partitions that wait.
+    pub(super) async fn renew_lease_for(&self, end: Offset) -> Result<(), RemoteError> {
+        if end <= self.session.leased_end.get() {
+            return Ok(());
+        }
+        let (core, durable_end) = (&self.core, self.replica.log().durable_end());
+        let standing = &core.tiering.node.standing;
+        let renewal = Arc::clone(standing.state().requested.get_or_insert_default());
+        let mut pause = POLL_INTERVAL_MIN;
+        loop {
+            if let Some(outcome) = renewal.get().cloned() {
+                return outcome.map(|()| self.session.leased_end.set(durable_end));
+            }
+            core.reactor.sleep(pause).await;
+            pause = (pause * 2).min(poll_interval(core));
         }
     }
 }
@@ -140,7 +174,7 @@ async fn hold_deletions(core: &Core, store: &Store) -> Result<(), RemoteError> {
     }
     let image = core.image();
     let deleted = image.deleted_topics();
-    catalog::hold_topics(store, |id| {
+    deletion::hold_topics(store, |id| {
         image.topic(id).is_some() || deleted.contains(&id)
     })
     .await
@@ -154,7 +188,9 @@ pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
         let settings = core.tiering.settings.get();
         let pause = settings.task_interval.saturating_mul(RENEWAL_INTERVALS);
         let mut pause = pause.clamp(RENEWAL_PAUSE_MIN, RENEWAL_PAUSE_MAX);
+        let requested = standing.state().requested.take();
         let mut outcome = lease.check().await;
+        standing.state().copy_hold = lease.copy_hold();
         if outcome.is_ok() && lease.has_unknown_renewal() {
             outcome = hold_deletions(&core, &store).await;
         }
@@ -176,13 +212,25 @@ pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
         if !(matches!(outcome, Err(RemoteError::Store(_))) && standing.holds_lease()) {
             standing.state().lease = Some(outcome.clone());
         }
-        if let Err(RemoteError::Store(error)) = outcome {
+        if let Some(requested) = requested {
+            requested.get_or_init(|| outcome.clone());
+        }
+        if outcome.is_ok() {
+            outcome = lease.delete_previous().await;
+        }
+        if let Err(RemoteError::Store(error)) = &outcome {
             tracing::debug!(%error, "failed to renew the lease; retrying");
             failure_count = failure_count.saturating_add(1);
             pause = pause.min(backoff(&core, settings, failure_count));
         } else {
             failure_count = 0;
         }
-        core.reactor.sleep(pause).await;
+        let due_at = core.reactor.now() + pause;
+        while core.reactor.now() < due_at {
+            core.reactor.sleep(poll_interval(&core).min(pause)).await;
+            if outcome.is_ok() && standing.state().requested.is_some() {
+                break;
+            }
+        }
     }
 }

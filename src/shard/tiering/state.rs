@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::cache::ReadCache;
 use super::mark;
 use super::session::Session;
+use super::shared_request::SharedRequests;
 use super::standing::Standing;
 use crate::config::{BrokerConfig, RemoteSettings, TieringConfig, TopicSettings};
 use crate::io::store::ObjectStore;
@@ -14,12 +15,13 @@ use crate::io::{Reactor, Semaphore};
 use crate::log_state::{LeaderEpochCache, LogState};
 use crate::metrics::ShardGauge;
 use crate::remote::catalog::Descriptor;
-use crate::remote::{Limits, Store, Term, topic_directory};
+use crate::remote::deletion::Borrowers;
+use crate::remote::{Limits, RemoteError, Store, Term, topic_directory};
 use crate::shard::core::Core;
 use crate::shard::gauges::gauge;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::replication::throttle::Throttle;
-use crate::types::{LeaderEpoch, Monotonic, Offset};
+use crate::types::{LeaderEpoch, Monotonic, Offset, TopicId};
 
 /// A shard logs a failure at most this often, because an outage fails all partitions alike.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -71,6 +73,8 @@ pub(in crate::shard) struct Tiering {
     pub(super) parts: Semaphore,
     /// The broker is shutting down, so requests stop waiting for the store.
     pub(super) is_draining: Cell<bool>,
+    pub(super) descriptors: SharedRequests<TopicId, Result<(), RemoteError>>,
+    pub(super) borrowers: SharedRequests<(), Result<Rc<Borrowers>, RemoteError>>,
     /// Indexed by [`Activity`].
     logged_at: [Cell<Option<Monotonic>>; 6],
 }
@@ -99,6 +103,8 @@ impl Tiering {
             uploads: Semaphore::new(upload_count),
             parts: Semaphore::new(upload_count),
             is_draining: Cell::new(false),
+            descriptors: SharedRequests::new(),
+            borrowers: SharedRequests::new(),
             logged_at: Default::default(),
         }
     }
@@ -219,11 +225,15 @@ impl Tier {
 impl Replica {
     pub(in crate::shard) fn configure_tier(&self, core: &Core, settings: &TopicSettings) {
         let (tier, config) = (&self.tier, &settings.tiering);
-        let is_switched = tier.is_enabled.replace(config.is_enabled) != config.is_enabled;
+        let is_switched = tier.is_enabled.replace(config.is_enabled) != config.is_enabled
+            || tier
+                .policy()
+                .is_some_and(|it| it.config.disable_count != config.disable_count);
+        let may_purge = config.deletes_on_disable || config.disable_count > 0;
         let may_have_stale_mark = if tier.is_configured.replace(true) {
             is_switched
         } else {
-            !config.is_enabled && config.deletes_on_disable
+            !config.is_enabled && may_purge
         };
         if may_have_stale_mark {
             mark::start_removal(core, self);
@@ -243,7 +253,7 @@ impl Replica {
                 Limits::default()
             }
         };
-        let policy = (tier.was_enabled.get() || config.deletes_on_disable).then(|| Policy {
+        let policy = (tier.was_enabled.get() || may_purge).then(|| Policy {
             config: config.clone(),
             total: limits(settings.retention, settings.retention_bytes),
             local: limits(config.local_retention, config.local_retention_bytes),

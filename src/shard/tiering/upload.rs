@@ -97,6 +97,7 @@ impl Leadership {
             )));
         }
         let end_offset = sealed.end_offset;
+        self.renew_lease_for(end_offset).await?;
         let error = match self.upload_range(claim, from..end_offset).await {
             Err(Failure::Log(error @ LogError::Corrupt { .. })) => error,
             uploaded => return uploaded.map(Some),

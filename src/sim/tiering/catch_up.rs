@@ -23,6 +23,8 @@ impl Store {
     /// `has_lost` selects, it gives up a disputed manifest, and it frees deleted topics.
     pub(in crate::sim) fn settle_disputes(&self, has_lost: impl Fn(TopicIdPartition) -> bool) {
         self.with_bucket(|bucket| {
+            // The simulations replace a node with its copy, and never run both.
+            bucket.objects.retain(|key, _| !key.ends_with("/copied"));
             let holds = bucket.objects.keys().filter(|key| layout::is_hold(key));
             for key in Vec::from_iter(holds.cloned()) {
                 let directory = layout::directory_of(&key);

@@ -1,6 +1,7 @@
 //! Takes the keys of [`crate::remote`] apart.
 
 use crate::io::store::StoreRequest;
+use crate::remote::deletion::TOMBSTONES;
 use crate::remote::{LEASES, ManifestName, SegmentId, Term, parse_gap};
 use crate::types::{PartitionIndex, TopicId};
 
@@ -19,7 +20,10 @@ pub(super) enum Object {
 
 impl Object {
     pub(super) fn of(key: &str) -> Option<Object> {
-        if key.starts_with(LEASES) || is_hold(key) || parse_gap(key).is_some() {
+        if [LEASES, TOMBSTONES].iter().any(|it| key.starts_with(it))
+            || is_hold(key)
+            || parse_gap(key).is_some()
+        {
             return Some(Object::Notice);
         }
         let within = key.strip_prefix(directory_of(key))?;

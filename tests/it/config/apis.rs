@@ -152,6 +152,7 @@ fn a_topic_shows_all_of_its_keys_in_every_version() {
     create(&mut wire, "t", 1, &[("retention.ms", "123456")]);
     let of_topics = table::keys().filter(|key| matches!(key.scope, Scope::Topic(_)));
     let mut names: Vec<_> = of_topics.map(|key| key.name).collect();
+    names.retain(|name| *name != "remote.storage.disable.count");
     // Only a restored topic has it.
     names.retain(|name| *name != "remote.storage.restored.from");
     names.sort_unstable();

@@ -281,3 +281,19 @@ fn a_streams_topology_cannot_restore_a_topic() {
     );
     assert_eq!(acls::visible_topics(wire), ["__consumer_offsets", "t"]);
 }
+
+#[test]
+fn clients_cannot_set_the_count_that_would_delete_a_history() {
+    let (_store, broker) = start();
+    let (wire, counted) = (
+        &mut broker.connect(),
+        [TIERED, ("remote.storage.disable.count", "1")],
+    );
+    assert_eq!(try_create(wire, "t", &[TIERED]).0, 0);
+    for (_, message) in [
+        try_create(wire, "u", &counted),
+        replace(wire, "t", &counted),
+    ] {
+        assert!(message.unwrap().contains("read-only"));
+    }
+}

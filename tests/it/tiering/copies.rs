@@ -22,15 +22,15 @@ use crate::tiering::single_node::{
 };
 use crate::topics::{EARLIEST, Topic, create, delete_records_in};
 
-const ENDINGS: [Signal; 2] = [SIGTERM, SIGKILL];
+pub(super) const ENDINGS: [Signal; 2] = [SIGTERM, SIGKILL];
 const LOCAL_BYTES: &str = "local.retention.bytes";
 
 /// A broker process with the topic `t`.
-struct Node {
+pub(super) struct Node {
     process: BrokerProcess,
     log: NamedTempFile,
     topic: Topic,
-    data: TempDir,
+    pub(super) data: TempDir,
 }
 
 fn spawn(data: &Path, settings: &[&str]) -> (BrokerProcess, NamedTempFile) {
@@ -44,7 +44,7 @@ fn spawn(data: &Path, settings: &[&str]) -> (BrokerProcess, NamedTempFile) {
 
 impl Node {
     /// Offsets 0 to 2 are only in the store, and 3 is local.
-    fn new(store: &TestStore) -> Node {
+    pub(super) fn new(store: &TestStore) -> Node {
         let data = directory();
         let (process, log) = spawn(data.path(), &store.settings(&[]));
         let topic = create(&mut process.connect(), "t", 1, &TIERED);
@@ -59,7 +59,7 @@ impl Node {
     }
 
     /// Starts another broker on `data`.
-    fn beside(&self, data: TempDir, store: &TestStore) -> Node {
+    pub(super) fn beside(&self, data: TempDir, store: &TestStore) -> Node {
         let (process, log) = spawn(data.path(), &store.settings(&[]));
         Node {
             process,
@@ -69,56 +69,56 @@ impl Node {
         }
     }
 
-    fn end(&mut self, signal: Signal) {
+    pub(super) fn end(&mut self, signal: Signal) {
         self.process.signal(signal);
         self.process.wait();
     }
 
-    fn start(&mut self, store: &TestStore, more: &[&str]) {
+    pub(super) fn start(&mut self, store: &TestStore, more: &[&str]) {
         (self.process, self.log) = spawn(self.data.path(), &store.settings(more));
     }
 
-    fn back_up(&mut self, store: &TestStore, signal: Signal) -> TempDir {
+    pub(super) fn back_up(&mut self, store: &TestStore, signal: Signal) -> TempDir {
         self.end(signal);
         let backup = copy_of(self.data.path());
         self.start(store, &[]);
         backup
     }
 
-    fn fill(&self, offsets: Range<i64>) {
+    pub(super) fn fill(&self, offsets: Range<i64>) {
         fill(&mut self.process.connect(), &self.topic, 0, offsets);
     }
 
     /// Writes records, of which all but the last leave the disk.
-    fn upload(&self, offsets: Range<i64>) {
+    pub(super) fn upload(&self, offsets: Range<i64>) {
         self.fill(offsets.clone());
         self.wait_for(EARLIEST_LOCAL, offsets.end - 1);
     }
 
-    fn offset(&self, kind: i64) -> i64 {
+    pub(super) fn offset(&self, kind: i64) -> i64 {
         lookup(&mut self.process.connect(), &self.topic, kind)
     }
 
-    fn wait_for(&self, kind: i64, offset: i64) {
+    pub(super) fn wait_for(&self, kind: i64, offset: i64) {
         eventually("the offset moves", || {
             (self.offset(kind) == offset).then_some(())
         });
     }
 
-    fn assert_serves(&self, offsets: Range<i64>) {
+    pub(super) fn assert_serves(&self, offsets: Range<i64>) {
         assert_filled(&mut self.process.connect(), &self.topic, 0, offsets);
     }
 
-    fn set(&self, key: &str, value: &str) {
+    pub(super) fn set(&self, key: &str, value: &str) {
         set(&mut self.process.connect(), (TOPIC, "t"), key, value);
     }
 
-    fn delete_topic(&self) {
+    pub(super) fn delete_topic(&self) {
         delete_topic(&mut self.process.connect(), "t");
     }
 
     /// Returns the first line of the log with `text`.
-    fn wait_for_log(&self, text: &str) -> String {
+    pub(super) fn wait_for_log(&self, text: &str) -> String {
         eventually(text, || {
             let log = fs::read_to_string(&self.log).unwrap();
             log.lines().find(|it| it.contains(text)).map(str::to_owned)
@@ -126,7 +126,7 @@ impl Node {
     }
 
     /// Copies a manifest into quarantine, as the log says.
-    fn give_up_manifest(&self) {
+    pub(super) fn give_up_manifest(&self) {
         let line = self.wait_for_log("copy file://");
         let paths = line.split_once("copy file://").unwrap().1;
         let (from, to) = paths.split_once(" into file://").unwrap();
@@ -138,7 +138,7 @@ impl Node {
         .unwrap();
     }
 
-    fn command(&self, arguments: &[&str]) -> Vec<u8> {
+    pub(super) fn command(&self, arguments: &[&str]) -> Vec<u8> {
         let mut command = ringlog();
         command
             .args(arguments)
@@ -149,7 +149,7 @@ impl Node {
     }
 
     /// Restores `t` as `name`, and uses that topic from then on.
-    fn restore(&mut self, store: &TestStore, name: &str, flags: &[&str]) {
+    pub(super) fn restore(&mut self, store: &TestStore, name: &str, flags: &[&str]) {
         let url = format!("file://{}", store.path().display());
         self.command(
             &[
@@ -169,7 +169,7 @@ impl Node {
 }
 
 /// Keeps the directory's inode, so that its broker need not wait for the lease.
-fn put_back(backup: &Path, data: &Path) {
+pub(super) fn put_back(backup: &Path, data: &Path) {
     for entry in fs::read_dir(data).unwrap() {
         let path = entry.unwrap().path();
         fs::remove_file(&path)
@@ -179,7 +179,7 @@ fn put_back(backup: &Path, data: &Path) {
     copy(backup, data);
 }
 
-fn all_exist(objects: &[PathBuf]) -> bool {
+pub(super) fn all_exist(objects: &[PathBuf]) -> bool {
     !objects.is_empty() && objects.iter().all(|it| it.exists())
 }
 
@@ -506,7 +506,7 @@ fn a_restore_drill_and_its_original_do_not_delete_each_others_records() {
 
 #[test]
 fn a_corrupt_segment_stays_on_the_disk_while_later_ones_are_uploaded() {
-    for is_restored in [true, false] {
+    for (signal, is_restored) in ENDINGS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let store = TestStore::new();
         let mut node = Node::new(&store);
         store.fail();
@@ -523,7 +523,7 @@ fn a_corrupt_segment_stays_on_the_disk_while_later_ones_are_uploaded() {
         let earlier = file.with_file_name("00000000000000000003.log");
         eventually("it is the oldest", || (!earlier.exists()).then_some(()));
         assert_eq!(node.offset(EARLIEST_LOCAL), 6);
-        node.end(SIGTERM);
+        node.end(signal);
         bytes[5000] ^= 1;
         if is_restored {
             fs::write(&file, &bytes).unwrap();
@@ -537,20 +537,6 @@ fn a_corrupt_segment_stays_on_the_disk_while_later_ones_are_uploaded() {
         let skipped = read(&mut node.process.connect(), &node.topic, 0, 6..9);
         assert_eq!(skipped.is_empty(), !is_restored);
     }
-}
-
-#[test]
-fn disabling_deletes_the_history_although_the_flag_is_reset_at_once() {
-    let store = TestStore::new();
-    let node = Node::new(&store);
-    store.fail();
-    node.set("remote.log.delete.on.disable", "true");
-    node.set("remote.storage.enable", "false");
-    node.set("remote.log.delete.on.disable", "false");
-    store.repair();
-    eventually("no segments", || {
-        store.objects("/segments/").is_empty().then_some(())
-    });
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 pub(crate) mod configs;
 pub(crate) mod copies;
+mod deletions;
 pub(crate) mod failures;
 pub(crate) mod restore;
+mod samples;
 pub(crate) mod single_node;
 pub(crate) mod visibility;

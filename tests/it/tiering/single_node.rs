@@ -77,7 +77,9 @@ impl TestStore {
     pub(crate) fn objects(&self, part: &str) -> Vec<PathBuf> {
         let mut found = files_below(&self.path());
         found.retain(|path| path.to_string_lossy().contains(part));
-        found.retain(|path| !path.starts_with(self.path().join("ringlog-leases")));
+        for other in ["ringlog-leases", "ringlog-deleted"] {
+            found.retain(|path| !path.starts_with(self.path().join(other)));
+        }
         found
     }
 

@@ -10,8 +10,8 @@ use super::stored::offsets;
 use crate::cli::topic::parse_configs;
 use crate::client::NewTopic;
 use crate::config::{
-    Lender, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource, STORE_URL, Settings,
-    StoreLocation, TopicSettings, VALUE_SIZE_MAX,
+    DISABLE_COUNT, Lender, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource,
+    STORE_URL, Settings, StoreLocation, TopicSettings, VALUE_SIZE_MAX,
 };
 use crate::controller::RECORDS_PER_REQUEST_MAX;
 use crate::remote::catalog::StoredTopic;
@@ -70,6 +70,7 @@ impl Plan {
         let count = stored.description.partition_count as usize;
         let mut configs = stored.description.configs.clone();
         configs.retain(|key, _| !DROPPED_KEYS.contains(&key.as_str()));
+        configs.remove(DISABLE_COUNT);
         configs.extend(overridden.clone());
         configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
         let own = (!args.take_over).then(|| topic_directory(&stored.name, unique));
