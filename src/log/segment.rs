@@ -21,6 +21,9 @@ pub(super) const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 
 const UNIT: u64 = WRITE_UNIT as u64;
 
+/// Ends the name of a segment that recovery took out of the log.
+pub(super) const STRAY_SUFFIX: &str = ".stray";
+
 /// The files of a segment, by extension.
 pub mod extension {
     pub const LOG: &str = "log";

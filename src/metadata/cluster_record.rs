@@ -65,6 +65,9 @@ pub(crate) struct PartitionExtra {
     pub(crate) removing: Vec<NodeId>,
     /// Set from an election that may have lost records until every replica is in sync.
     pub(crate) has_unclean_history: bool,
+    /// The leader epoch of the latest such election, once release 0.4.0 is finalized. It stays,
+    /// because a former replica may return at any time.
+    pub(crate) unclean_epoch: Option<LeaderEpoch>,
 }
 
 impl PartitionExtra {

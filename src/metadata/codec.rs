@@ -25,7 +25,7 @@ use crate::types::{DirectoryId, Release, TopicId};
 
 const FRAME_VERSION: u8 = 1;
 
-/// The version of every record type but [`PARTITION`] and [`FEATURE`].
+/// The version of every record type but [`PARTITION`], its extra state and [`FEATURE`].
 const RECORD_VERSION: u64 = 0;
 
 /// Of a partition with directories.
@@ -138,7 +138,7 @@ impl AnyRecord {
                 input.security_record(kind).map(AnyRecord::Security)
             }
             cluster::FIRST_KIND..=cluster::LAST_KIND | cluster::CORDON => {
-                input.cluster_record(kind).map(AnyRecord::Cluster)
+                input.cluster_record(kind, version).map(AnyRecord::Cluster)
             }
             GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
                 group_id: input.string()?,
@@ -169,6 +169,7 @@ fn decode<'a, T>(
     let version = input.unsigned()?;
     let known = match kind {
         PARTITION => PARTITION_VERSION_DIRECTORIES,
+        cluster::PARTITION_EXTRA => cluster::EXTRA_VERSION_UNCLEAN,
         FEATURE => feature_version(Release::CURRENT),
         _ => RECORD_VERSION,
     };

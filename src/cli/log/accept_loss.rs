@@ -1,7 +1,8 @@
-//! `ringlog log accept-loss`: lets partitions open without a journal that is gone for good.
+//! `ringlog log accept-loss`: lets partitions open without a journal or directory that is lost.
 
 use std::fs::File;
 use std::io::Write;
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -15,19 +16,57 @@ use crate::log::PARTITION_METADATA;
 use crate::log_state::journal::UNREPLAYED_FILE;
 
 pub(super) fn run(args: &AcceptLossArgs) -> Result<()> {
-    let mut accepted = Vec::new();
+    let (mut out, mut is_changed) = (Output::new(), false);
     for directory in &args.directories {
         let failed = || format!("cannot change {}", directory.display());
-        accepted.extend(accept(directory).with_context(failed)?);
+        if accept_absence(directory).with_context(failed)? {
+            writeln!(out, "{} will restart at offset 0", directory.display())?;
+            is_changed = true;
+            continue;
+        }
+        for partition in accept(directory).with_context(failed)? {
+            writeln!(out, "{} will open without its journal", partition.display())?;
+            is_changed = true;
+        }
     }
-    let mut out = Output::new();
-    for partition in &accepted {
-        writeln!(out, "{} will open without its journal", partition.display())?;
-    }
-    if accepted.is_empty() {
+    if !is_changed {
         writeln!(out, "no partition lacks its journal; nothing was changed")?;
     }
     Ok(out.flush()?)
+}
+
+/// Lets a partition start empty, if `directory` is its missing or empty directory.
+fn accept_absence(directory: &Path) -> Result<bool> {
+    let directory = std::path::absolute(directory)?;
+    let name = directory.file_name().unwrap_or_default().to_string_lossy();
+    let is_partition = name
+        .rsplit_once('-')
+        .is_some_and(|it| it.1.parse::<u32>().is_ok());
+    let parent = directory
+        .parent()
+        .filter(|it| it.join("meta.properties").exists());
+    let Some(log_directory) = parent.filter(|_| is_partition) else {
+        return Ok(false);
+    };
+    let _locked = lock_out_brokers(log_directory)?;
+    std::fs::create_dir_all(&directory)?;
+    let is_marker = |name: &str, size| name == UNREPLAYED_FILE && size == 0;
+    if !DiskFiles
+        .list(&directory)?
+        .iter()
+        .all(|it| is_marker(&it.name, it.size))
+    {
+        return Ok(false);
+    }
+    // The command may run as root, and the broker must be able to write there.
+    let owner = log_directory.metadata()?;
+    if directory.metadata()?.uid() == 0 {
+        chown(&directory, Some(owner.uid()), Some(owner.gid()))?;
+    }
+    File::create(directory.join(UNREPLAYED_FILE))?.sync_all()?;
+    File::open(&directory)?.sync_all()?;
+    File::open(log_directory)?.sync_all()?;
+    Ok(true)
 }
 
 /// Returns the partitions that lacked their journal.

@@ -19,7 +19,7 @@ enum LogCommand {
     Dump(DumpArgs),
     /// Check a stopped broker's log directories or partitions without modifying them
     Verify(VerifyArgs),
-    /// Let a stopped broker's partitions open without their lost journal, giving up its records
+    /// Let a stopped broker's partitions open without their lost journal or directory
     AcceptLoss(AcceptLossArgs),
 }
 

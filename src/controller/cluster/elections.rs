@@ -82,7 +82,7 @@ impl Controller {
             change.set_isr(vec![best.0]);
             change.extra.elr.clear();
             change.extra.last_known_elr.clear();
-            change.extra.has_unclean_history = true;
+            change.record_unclean_election(image);
             Some((best, reason))
         });
         let Some(((leader, _, end), reason)) = elected.flatten() else {

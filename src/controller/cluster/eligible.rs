@@ -35,7 +35,7 @@ impl Controller {
                 Choice::Leader(id) => change.set_isr(vec![*id]),
                 Choice::Disputed((id, ..)) => {
                     change.set_isr(vec![*id]);
-                    change.extra.has_unclean_history = true;
+                    change.record_unclean_election(image);
                 }
                 Choice::Outdated(ids, _) => {
                     for &id in ids {

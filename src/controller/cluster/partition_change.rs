@@ -5,7 +5,7 @@ use crate::metadata::{
     AnyRecord, ClusterRecord, MetadataImage, MetadataRecord, PartitionExtra, PartitionImage,
     PartitionRecord,
 };
-use crate::types::{DirectoryId, NodeId, TopicIdPartition};
+use crate::types::{DirectoryId, NodeId, Release, TopicIdPartition};
 
 pub(super) const NO_LEADER: NodeId = -1;
 
@@ -38,6 +38,14 @@ impl PartitionChange {
         self.extra.elr.retain(|id| !isr.contains(id));
         self.extra.last_known_elr.retain(|id| !isr.contains(id));
         self.state.isr = isr;
+    }
+
+    /// Records that the leader of the next epoch may lack committed records.
+    pub(super) fn record_unclean_election(&mut self, image: &MetadataImage) {
+        self.extra.has_unclean_history = true;
+        if image.finalized_release() >= Release::V0_4 {
+            self.extra.unclean_epoch = self.state.leader_epoch.checked_add(1);
+        }
     }
 
     /// Removes a replica from the ISR and the ELR. Returns whether the fault is accepted.

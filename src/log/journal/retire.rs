@@ -208,6 +208,23 @@ impl LogDirectory {
         }
     }
 
+    /// Returns the selected partitions that have unreplayed batches and a directory, even a stray.
+    pub(crate) async fn find_journaled(
+        &self,
+        is_selected: impl Fn(&TopicIdPartition) -> bool,
+    ) -> Result<BTreeSet<TopicIdPartition>, LogError> {
+        let mut journaled: BTreeSet<_> = self.journals().with(self.path(), |backlog| {
+            let sets = backlog.entries.keys().chain(&backlog.unclaimed);
+            sets.map(|it| it.partition).filter(is_selected).collect()
+        });
+        if !journaled.is_empty() {
+            let indexes = journaled.iter().map(|it| it.partition).collect();
+            let places = self.find_partitions(&indexes).await?;
+            journaled.retain(|it| places.contains_key(it));
+        }
+        Ok(journaled)
+    }
+
     /// Removes a file that no log will replay, so a failure costs only its space.
     pub(super) async fn remove_unclaimed(&self, path: &Path) {
         if let Err(error) = self.disk().remove_file(path).await {

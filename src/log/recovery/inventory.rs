@@ -5,18 +5,15 @@ use std::path::Path;
 use super::cut::remove_files;
 use super::open::Opening;
 use crate::io::DirEntry;
-use crate::log::segment::{extension, parse_segment_name, segment_path};
+use crate::log::segment::{STRAY_SUFFIX, extension, parse_segment_name, segment_path};
 use crate::log::{LogError, cleaner};
 use crate::log_state::journal::UNREPLAYED_FILE;
 use crate::types::Offset;
 
-/// Ends the name of a segment that recovery took out of the log.
-const STRAY_SUFFIX: &str = ".stray";
-
 fn report_stray(path: &Path) {
     tracing::warn!(path = %path.display(),
-        "keeping a segment that follows lost, torn or corrupt records. It is not served, and \
-         is deleted if the replica moves; save it elsewhere, or delete it");
+        "keeping a segment that follows lost, torn or corrupt records. It is not served; \
+         save it elsewhere, or delete it");
 }
 
 impl Opening<'_> {

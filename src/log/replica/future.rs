@@ -233,6 +233,7 @@ impl FutureLog {
         }
         let directory = &source.directory;
         let moved = directory.path().join(self.moved_name());
+        directory.save_unserved(&source.partition).await?;
         // An earlier move may have failed to delete its source.
         directory.discard(&self.moved_name()).await?;
         if let Err(error) = directory.disk().rename(&source.path, &moved).await {

@@ -16,6 +16,17 @@ use crate::types::{LeaderEpoch, Offset, TopicId};
 const FILE_SIZE_MAX: usize = 4 << 20;
 
 impl Log {
+    /// Stops the log and leaves its whole directory to the operator. An empty log is deleted.
+    pub(crate) async fn stop_and_keep(&self) -> Result<(), LogError> {
+        let directory = &self.inner.directory;
+        let is_empty = self.state().log_end_offset == 0;
+        if is_empty && directory.save_unserved(self.partition()).await.is_ok() {
+            return self.delete().await;
+        }
+        self.stop().await?;
+        directory.keep_unassigned(self.partition()).await
+    }
+
     /// Durably copies the batches from the one that contains `start` up to the log's end or its
     /// first corrupt batch. Returns the directory of the copy.
     pub(crate) async fn save_records(

@@ -9,3 +9,4 @@ pub(super) mod quarantine;
 pub(super) mod replication;
 pub(super) mod restart;
 pub(super) mod truncation;
+mod unserved;

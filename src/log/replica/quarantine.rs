@@ -73,6 +73,7 @@ impl LogDirectory {
         topic_id: TopicId,
     ) -> Result<PathBuf, LogError> {
         self.check_works()?;
+        self.save_unserved(name).await?;
         let key = key(name, topic_id);
         let copies = self.quarantines().borrow().get(&key).cloned();
         let mut copies = copies.unwrap_or_default();
@@ -144,9 +145,22 @@ impl LogDirectory {
         for copy in kept {
             let path = self.mark_stray(&copy).await?;
             tracing::warn!(path = %path.display(),
-                "keeping a reassigned replica's quarantined copy, because the leader was elected \
-                 uncleanly; delete it when you no longer need its records");
+                "keeping a reassigned replica's quarantined copy, because the other replicas may \
+                 lack its records; delete it when you no longer need them");
         }
+        Ok(())
+    }
+
+    /// Leaves the closed log of another broker's partition to the operator.
+    pub(crate) async fn keep_unassigned(&self, name: &TopicPartition) -> Result<(), LogError> {
+        let path = self.mark_stray(&name.to_string()).await?;
+        self.removals()
+            .forget_below(&self.path().join(name.to_string()));
+        self.forget_stopped(name);
+        tracing::warn!(partition = %name, path = %path.display(),
+            "keeping a replica that is not assigned to this broker, because it is newer than the \
+             metadata or the other replicas may lack its records; delete it if you do not need \
+             them");
         Ok(())
     }
 
@@ -158,7 +172,7 @@ impl LogDirectory {
         Ok(to)
     }
 
-    async fn move_directory(&self, from: &Path, to: &Path) -> Result<(), LogError> {
+    pub(super) async fn move_directory(&self, from: &Path, to: &Path) -> Result<(), LogError> {
         let disk = self.disk();
         match self.space_wait().retry(|| disk.rename(from, to)).await {
             Err(error) if error.kind() == ErrorKind::CrossesDevices => {

@@ -12,10 +12,13 @@ use crate::types::{DirectoryId, TopicIdPartition};
 const REGISTER: u64 = 9;
 const BROKER_STATE: u64 = 10;
 const UNREGISTER: u64 = 11;
-const PARTITION_EXTRA: u64 = 12;
+pub(super) const PARTITION_EXTRA: u64 = 12;
 const DELETED_TOPIC: u64 = 13;
 const LATEST_EPOCH: u64 = 14;
 pub(super) const CORDON: u64 = 21;
+
+/// The version of a [`PARTITION_EXTRA`] that has an unclean epoch.
+pub(super) const EXTRA_VERSION_UNCLEAN: u64 = 1;
 
 pub(super) const FIRST_KIND: u64 = REGISTER;
 pub(super) const LAST_KIND: u64 = LATEST_EPOCH;
@@ -89,7 +92,8 @@ impl Writer {
                 self.directories(directories);
             }
             ClusterRecord::PartitionExtra(of, extra) => {
-                self.kind(PARTITION_EXTRA);
+                let version = extra.unclean_epoch.map_or(0, |_| EXTRA_VERSION_UNCLEAN);
+                self.kind_and_version(PARTITION_EXTRA, version);
                 self.id(&of.topic_id.0);
                 self.signed(i64::from(of.partition));
                 self.nodes(&extra.elr);
@@ -97,6 +101,9 @@ impl Writer {
                 self.nodes(&extra.adding);
                 self.nodes(&extra.removing);
                 self.unsigned(u64::from(extra.has_unclean_history));
+                if let Some(epoch) = extra.unclean_epoch {
+                    self.signed(i64::from(epoch));
+                }
             }
             ClusterRecord::DeletedTopic(topic_id) => {
                 self.kind(DELETED_TOPIC);
@@ -111,7 +118,11 @@ impl Writer {
 }
 
 impl Reader<'_> {
-    pub(super) fn cluster_record(&mut self, kind: u64) -> Result<ClusterRecord, RecordError> {
+    pub(super) fn cluster_record(
+        &mut self,
+        kind: u64,
+        version: u64,
+    ) -> Result<ClusterRecord, RecordError> {
         Ok(match kind {
             REGISTER => ClusterRecord::Register(self.broker()?, self.broker_status()?),
             BROKER_STATE => ClusterRecord::BrokerState {
@@ -126,7 +137,7 @@ impl Reader<'_> {
                     topic_id: self.topic_id()?,
                     partition: self.signed("partition")?,
                 };
-                ClusterRecord::PartitionExtra(of, self.partition_extra()?)
+                ClusterRecord::PartitionExtra(of, self.partition_extra(version)?)
             }
             DELETED_TOPIC => ClusterRecord::DeletedTopic(self.topic_id()?),
             LATEST_EPOCH => ClusterRecord::LatestEpoch(self.signed("leader_epoch")?),
@@ -158,7 +169,7 @@ impl Reader<'_> {
         }
     }
 
-    fn partition_extra(&mut self) -> Result<PartitionExtra, RecordError> {
+    fn partition_extra(&mut self, version: u64) -> Result<PartitionExtra, RecordError> {
         Ok(PartitionExtra {
             elr: self.nodes()?,
             last_known_elr: self.nodes()?,
@@ -169,6 +180,32 @@ impl Reader<'_> {
                 1 => true,
                 _ => return Err(RecordError::Invalid("has_unclean_history")),
             },
+            unclean_epoch: (version >= EXTRA_VERSION_UNCLEAN)
+                .then(|| self.signed("unclean_epoch"))
+                .transpose()?,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unclean_epoch_raises_the_version_of_a_partitions_extra_state() {
+        let of = TopicIdPartition {
+            topic_id: crate::types::TopicId([7; 16]),
+            partition: 1,
+        };
+        for (unclean_epoch, version, last) in [(None, 0, &[][..]), (Some(3), 1, &[6])] {
+            let extra = PartitionExtra {
+                unclean_epoch,
+                ..PartitionExtra::default()
+            };
+            let record = AnyRecord::Cluster(ClusterRecord::PartitionExtra(of, extra));
+            let bytes = [&[1, 12, version][..], &[7; 16], &[2, 0, 0, 0, 0, 0], last].concat();
+            assert_eq!(record.encode(), bytes);
+            assert_eq!(AnyRecord::decode(&bytes).unwrap(), record);
+        }
     }
 }

@@ -8,7 +8,9 @@ use crate::metadata::{
     AnyRecord, BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord,
     ConfigResource, MetadataDelta, MetadataRecord, PartitionExtra, RegisterBroker,
 };
-use crate::types::{DirectoryId, NodeId, PartitionIndex, TopicId, TopicIdPartition};
+use crate::types::{
+    DirectoryId, LeaderEpoch, NodeId, PartitionIndex, Release, TopicId, TopicIdPartition,
+};
 
 /// The number of deleted topics whose IDs are kept.
 const DELETED_TOPICS_MAX: usize = 100_000;
@@ -19,6 +21,7 @@ static NO_EXTRA: PartitionExtra = PartitionExtra {
     adding: Vec::new(),
     removing: Vec::new(),
     has_unclean_history: false,
+    unclean_epoch: None,
 };
 
 /// The partitions of one topic whose [`PartitionExtra`] is not the default.
@@ -53,6 +56,23 @@ impl MetadataImage {
         let extras = self.extras.get(&of.topic_id);
         let extra = extras.and_then(|extras| extras.get(&of.partition));
         extra.unwrap_or(&NO_EXTRA)
+    }
+
+    /// Returns whether a partition's replicas are known to have all committed records of a log that
+    /// last agreed with the leader of `epoch`. `None` is an unknown epoch.
+    pub(crate) fn has_records_of(&self, of: TopicIdPartition, epoch: Option<LeaderEpoch>) -> bool {
+        let (Some(state), extra) = (self.partition(of), self.partition_extra(of)) else {
+            return false;
+        };
+        let epoch = epoch.unwrap_or(-1);
+        let is_clean = match extra.unclean_epoch {
+            Some(unclean) => epoch >= unclean,
+            None if extra.has_unclean_history => false,
+            // Removing a replica takes one epoch. Any other may be an unrecorded election.
+            None => self.finalized_release() >= Release::V0_4 || epoch >= state.leader_epoch - 1,
+        };
+        let candidate_count = state.isr.len() + extra.elr.len() + extra.last_known_elr.len();
+        is_clean && candidate_count > 0 && epoch <= state.leader_epoch
     }
 
     /// Returns the partitions whose [`PartitionExtra`] is not the default.

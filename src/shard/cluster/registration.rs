@@ -25,7 +25,7 @@ pub(super) struct Registered {
     pub(super) broker_epoch: i64,
     pub(super) index: u64,
     pub(super) image: Arc<MetadataImage>,
-    /// Replicas that may be in an offline log directory, and must not be created again.
+    /// Replicas that are absent or in an offline log directory, and must not be created again.
     pub(super) missing: BTreeSet<TopicIdPartition>,
 }
 
@@ -40,7 +40,13 @@ pub(super) async fn register(
     let (node_id, mut image) = (core.config.node_id, node.loader.image());
     descriptors::check_start(core, &image)?;
     let mut survey = survey_by(core, &image).await?;
+    let offline = core.find_absent(&survey, &image).await;
     let mut request = registration(core, prepared, (&image, &survey), endpoints)?;
+    for (partition, fault) in &mut request.faults {
+        if offline.contains(partition) {
+            *fault = ReplicaFault::MayLackTail;
+        }
+    }
     if recovery_marker::exists(core).await? {
         tracing::warn!(
             "the previous start ended during recovery; this broker's replicas must catch up before \
@@ -55,9 +61,6 @@ pub(super) async fn register(
     let broker_epoch = submit(starting, request).await?;
     shutdown_record::remove(core).await;
     recovery_marker::create(core).await?;
-    if !core.misses_directories() {
-        core.report_vanished(&survey, &image).await;
-    }
     // The metadata may have changed since the survey.
     loop {
         let (index, latest) = (node.quorum.applied_index(), node.loader.image());
@@ -74,7 +77,9 @@ pub(super) async fn register(
             return Ok(Registered {
                 broker_epoch,
                 index,
-                missing: missing.filter(|_| core.misses_directories()).collect(),
+                missing: missing
+                    .filter(|it| core.misses_directories() || offline.contains(it))
+                    .collect(),
                 image,
             });
         }
@@ -109,10 +114,16 @@ async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, Sha
         state.is_some_and(|it| !it.replicas.contains(&core.config.node_id))
     };
     for (_, directory) in core.online_directories() {
-        directory.release_batches_where(is_reassigned).await;
-        let kept = directory.keep_quarantines_where(|of| {
-            is_reassigned(of) && image.partition_extra(*of).has_unclean_history
-        });
+        // The newest records of a replica that is kept may be only in a journal.
+        let present = directory
+            .find_journaled(is_reassigned)
+            .await
+            .map_err(storage)?;
+        directory
+            .release_batches_where(|of| is_reassigned(of) && !present.contains(of))
+            .await;
+        let kept = directory
+            .keep_quarantines_where(|of| is_reassigned(of) && !image.has_records_of(*of, None));
         kept.await.map_err(storage)?;
         let released = directory.release_quarantines_where(is_reassigned).await;
         released.map_err(storage)?;
@@ -131,21 +142,12 @@ async fn remove_unassigned(
         .peek_checkpoint(&directory.path().join(name.to_string()))
         .await;
     let own_epoch = checkpoint.and_then(|(state, _)| state.epochs.latest_epoch());
-    let extra = image.partition_extra(of);
-    let is_stored_elsewhere = image.partition(of).is_some_and(|state| {
-        let candidate_count = state.isr.len() + extra.elr.len() + extra.last_known_elr.len();
-        candidate_count > 0 && !extra.has_unclean_history && own_epoch <= Some(state.leader_epoch)
-    });
-    if is_stored_elsewhere {
+    if image.has_records_of(of, own_epoch) && directory.save_unserved(name).await.is_ok() {
         tracing::info!(partition = %name,
             "deleting a replica that was reassigned to another broker");
         return directory.delete_unopened(name).await;
     }
-    let path = directory.mark_stray(&name.to_string()).await?;
-    tracing::warn!(partition = %name, path = %path.display(),
-        "keeping a replica that is not assigned to this broker, because it is newer than the \
-         metadata or the other replicas may lack its records; delete it if you do not need them");
-    Ok(())
+    directory.keep_unassigned(name).await
 }
 
 fn registration(

@@ -471,6 +471,13 @@ impl Core {
                 tracing::error!(%error, "failed to apply a metadata change");
             }
         }
+        for &topic_id in delta.topics_deleted.keys() {
+            self.sole_replicas().remove_topic(topic_id);
+        }
+        // A deletion must not need space before it frees any.
+        if !delta.partitions_changed.is_empty() || !self.metadata_directory().is_low_on_space() {
+            self.persist_sole_replicas().await;
+        }
         self.publish(Arc::clone(&image));
         Settling(self.ask_all(|| Command::SettleImage {
             image: Arc::clone(&image),

@@ -29,6 +29,14 @@ use crate::types::{DirectoryId, ShardId, TopicId, TopicIdPartition, TopicPartiti
 /// the logs that it opens, once for the others.
 const LOG_CHANGES_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// What happens to the directory of a partition that leaves this node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Disposal {
+    Delete,
+    /// It becomes a stray.
+    Keep,
+}
+
 /// What a shard has opened at a start.
 #[derive(Default)]
 pub(in crate::shard) struct OpenedLogs {
@@ -123,6 +131,9 @@ impl Core {
             outcome
         };
         let outcome = self.unless_it_hangs(opening).await.unwrap_or(Ok(()));
+        for &partition in &delta.partitions_changed {
+            self.list_if_sole(&image, partition);
+        }
         // From here on requests see the new image.
         self.set_image(image);
         self.assign_roles(delta.partitions_changed.iter().copied());
@@ -310,7 +321,8 @@ impl Core {
             let core = Rc::clone(self);
             deleting.push(self.reactor.spawn(async move {
                 for (topic, partition) in deleted {
-                    core.delete_partition(&topic, partition).await;
+                    core.remove_partition(&topic, partition, Disposal::Delete)
+                        .await;
                 }
                 drop(change);
             }));
@@ -318,10 +330,11 @@ impl Core {
         deleting
     }
 
-    pub(in crate::shard) async fn delete_partition(
+    pub(super) async fn remove_partition(
         self: &Rc<Core>,
         topic: &TopicImage,
         partition: TopicIdPartition,
+        disposal: Disposal,
     ) {
         self.metadata.opening.ended(&partition).await;
         self.metadata.held.ended(&partition).await;
@@ -342,9 +355,12 @@ impl Core {
             }
             crate::shard::replicas::produce::retire(self, &replica);
             replica.operation_ended().await;
-            replica.log().delete().await
+            match disposal {
+                Disposal::Delete => replica.log().delete().await,
+                Disposal::Keep => replica.log().stop_and_keep().await,
+            }
         } else if was_offline {
-            self.delete_unopened(topic, partition).await
+            self.remove_unopened(topic, partition, disposal).await
         } else {
             return;
         };
@@ -357,10 +373,11 @@ impl Core {
 
     /// Makes the place free of a partition that damage has kept offline. What lies in a directory
     /// that is offline itself the next start puts aside.
-    async fn delete_unopened(
+    async fn remove_unopened(
         self: &Rc<Core>,
         topic: &TopicImage,
         partition: TopicIdPartition,
+        disposal: Disposal,
     ) -> Result<(), LogError> {
         let state = topic.partitions.get(partition.partition as usize);
         let id = state.map(|state| state.directory_of(self.config.node_id));
@@ -374,7 +391,10 @@ impl Core {
         if self.is_of_another(&path, partition).await {
             return Ok(());
         }
-        directory.delete_unopened(&name).await
+        match disposal {
+            Disposal::Delete => directory.delete_unopened(&name).await,
+            Disposal::Keep => directory.keep_unassigned(&name).await,
+        }
     }
 
     /// Gives a topic's partitions their settings. Returns those in class P that have shown readers

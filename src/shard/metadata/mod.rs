@@ -9,4 +9,5 @@ mod opening;
 pub(super) mod producer_ids;
 pub(super) mod published;
 mod reassigned;
+mod sole_replicas;
 pub(super) mod state;

@@ -173,11 +173,14 @@ impl Core {
         let directory_id = led.directory_of(self.config.node_id);
         let directory = self.log_directory(directory_id);
         let is_missing = self.metadata.missing.borrow().contains(&partition);
-        let Some(directory) = directory.filter(|_| !is_missing) else {
-            let reason = format!(
-                "its log directory (directory.id={directory_id} in meta.properties) is offline or \
-                 not listed in log.dirs"
-            );
+        let Some(directory) = directory.clone().filter(|_| !is_missing) else {
+            let reason = match directory.filter(|_| !self.misses_directories()) {
+                Some(directory) => absence(&directory, &name),
+                None => format!(
+                    "its log directory (directory.id={directory_id} in meta.properties) is offline \
+                     or not listed in log.dirs"
+                ),
+            };
             self.not_opened(partition, &name, &reason);
             return Ok(());
         };
@@ -203,6 +206,7 @@ impl Core {
             false => Replica::lead(self, partition, log, led, &config),
         };
         self.replicas.insert(Rc::clone(&replica));
+        self.list_if_sole(image, partition);
         if directory.is_lost() && self.has_several_directories() {
             // It was told before this partition was there to hear it.
             self.take_offline(&replica);
@@ -317,6 +321,16 @@ impl Core {
         self.replicas.mark_offline(partition);
         self.report_fault(partition, ReplicaFault::MayLackTail);
     }
+}
+
+/// Explains why a partition whose only directory is absent stays offline.
+fn absence(directory: &LogDirectory, name: &TopicPartition) -> String {
+    format!(
+        "the partition's directory is missing or empty. Put it back and restart the broker. If \
+         its records are lost, delete the topic, or to reuse its offsets from 0, stop the broker \
+         and run `ringlog log accept-loss {}`",
+        directory.path().join(name.to_string()).display()
+    )
 }
 
 /// Opens a log, and waits briefly for free space if the disk is full. A failed attempt leaves the

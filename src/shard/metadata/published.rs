@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use super::sole_replicas::SoleReplicas;
 use crate::config::{BrokerConfig, DynamicBrokerConfig};
 use crate::metadata::MetadataImage;
 
@@ -12,6 +13,7 @@ use crate::metadata::MetadataImage;
 #[derive(Clone)]
 pub(in crate::shard) struct Published {
     now: Arc<RwLock<Metadata>>,
+    pub(super) sole_replicas: SoleReplicas,
 }
 
 #[derive(Clone)]
@@ -28,6 +30,7 @@ impl Published {
         };
         Published {
             now: Arc::new(RwLock::new(metadata)),
+            sole_replicas: SoleReplicas::default(),
         }
     }
 

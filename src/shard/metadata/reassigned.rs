@@ -1,4 +1,5 @@
-//! Deletes the replicas that a reassignment takes away from this node.
+//! Deletes the replicas that a reassignment takes away from this node, or keeps them as strays if
+//! the other replicas may lack their records.
 //!
 //! On a stalled disk a deletion can outlast later images, which may give the replica back. Until it
 //! is gone, such a replica takes no role, because it could join the ISR and then be deleted.
@@ -7,17 +8,18 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::image::Disposal;
 use crate::io::Task;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::shard::core::Core;
-use crate::types::{DirectoryId, TopicIdPartition};
+use crate::types::{DirectoryId, TopicIdPartition, TopicPartition};
 
 impl Core {
     /// Starts to delete the replicas that the shard's image assigns to this node and `next` does
     /// not, although their topic remains. Each directory has its own task.
     pub(super) fn delete_reassigned(
         self: &Rc<Core>,
-        next: &MetadataImage,
+        next: &Arc<MetadataImage>,
         delta: &MetadataDelta,
     ) -> Vec<Task<()>> {
         let image = self.image();
@@ -32,17 +34,41 @@ impl Core {
                 by_directory.entry(directory).or_default().push(partition);
             }
         }
-        // The change that completes a reassignment can also clear the flag.
-        let is_unclean = |of: &TopicIdPartition| {
-            image.partition_extra(*of).has_unclean_history
-                || next.partition_extra(*of).has_unclean_history
-        };
         let start = |removed: Vec<TopicIdPartition>| {
-            let unclean = removed.iter().copied().filter(is_unclean).collect();
-            let deleting = delete(Rc::clone(self), Arc::clone(&image), removed, unclean);
+            let deleting = delete(
+                Rc::clone(self),
+                Arc::clone(&image),
+                Arc::clone(next),
+                removed,
+            );
             self.reactor.spawn(deleting)
         };
         by_directory.into_values().map(start).collect()
+    }
+
+    /// Returns whether the replicas of `next` have all committed records of this node's replica.
+    fn is_replaced(
+        &self,
+        image: &MetadataImage,
+        next: &MetadataImage,
+        of: TopicIdPartition,
+    ) -> bool {
+        let Some(state) = image.partition(of) else {
+            return false;
+        };
+        let (node_id, extra) = (self.config.node_id, image.partition_extra(of));
+        let is_in_sync = state.isr.contains(&node_id);
+        // The change that completes a reassignment can also clear the flag.
+        if extra.has_unclean_history && !is_in_sync {
+            return false;
+        }
+        let epoch = if is_in_sync || extra.adding.contains(&node_id) {
+            Some(state.leader_epoch)
+        } else {
+            self.replica(&of)
+                .and_then(|it| it.log().state().epochs.latest_epoch())
+        };
+        next.has_records_of(of, epoch)
     }
 
     /// Returns whether a replica is to be deleted, whatever the shard's image says by now.
@@ -54,11 +80,15 @@ impl Core {
 async fn delete(
     core: Rc<Core>,
     image: Arc<MetadataImage>,
+    next: Arc<MetadataImage>,
     removed: Vec<TopicIdPartition>,
-    unclean: Vec<TopicIdPartition>,
 ) {
+    let is_unique = |of: &TopicIdPartition| {
+        removed.contains(of)
+            && (image.partition_extra(*of).has_unclean_history || !next.has_records_of(*of, None))
+    };
     for (_, directory) in core.online_directories() {
-        let kept = directory.keep_quarantines_where(|of| unclean.contains(of));
+        let kept = directory.keep_quarantines_where(is_unique);
         if let Err(error) = kept.await {
             tracing::error!(%error,
                 "failed to rename a copy in quarantine; save it before the next restart if you \
@@ -66,11 +96,25 @@ async fn delete(
         }
     }
     for &partition in &removed {
-        if let Some(topic) = image.topic(partition.topic_id) {
+        let Some((topic, state)) = image
+            .topic(partition.topic_id)
+            .zip(image.partition(partition))
+        else {
+            continue;
+        };
+        let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
+        let mut is_obsolete = core.is_replaced(&image, &next, partition);
+        if let Some(directory) = core.log_directory(state.directory_of(core.config.node_id)) {
+            is_obsolete = is_obsolete && directory.save_unserved(&name).await.is_ok();
+        }
+        let disposal = if is_obsolete {
             tracing::info!(topic = %topic.name, partition = partition.partition,
                 "deleting a replica that was reassigned to another broker");
-            core.delete_partition(topic, partition).await;
-        }
+            Disposal::Delete
+        } else {
+            Disposal::Keep
+        };
+        core.remove_partition(topic, partition, disposal).await;
     }
     // The image that removed them waits for this task, so the rest needs another one.
     let reactor = core.reactor.clone();

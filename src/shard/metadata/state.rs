@@ -24,7 +24,7 @@ pub(in crate::shard) struct MetadataState {
     pub(super) dynamic: RefCell<Arc<DynamicBrokerConfig>>,
     /// The resolved settings of the topics in the image.
     pub(super) topic_configs: RefCell<BTreeMap<TopicId, ResolvedTopic>>,
-    /// Partitions that were not found at startup while a log directory was unreadable.
+    /// Partitions that were not found at startup, and must not be created again.
     pub(super) missing: RefCell<Arc<BTreeSet<TopicIdPartition>>>,
     pub(super) opening: Opening,
     /// Partitions that are closed while their files are moved.
@@ -33,6 +33,8 @@ pub(in crate::shard) struct MetadataState {
     pub(super) leaving: RefCell<BTreeSet<TopicIdPartition>>,
     /// Held while an image is applied.
     pub(super) applying: Semaphore,
+    /// Held while the list of sole replicas is written.
+    pub(super) listing: Semaphore,
     /// On shard 0 of a single node: the end offset of the metadata log.
     pub(super) log_end: Cell<i64>,
     pub(super) producer_ids: ProducerIds,
@@ -68,6 +70,7 @@ impl MetadataState {
             held: Opening::default(),
             leaving: RefCell::default(),
             applying: Semaphore::new(1),
+            listing: Semaphore::new(1),
             log_end: Cell::new(0),
             producer_ids: ProducerIds::default(),
             controller: RefCell::default(),

@@ -152,9 +152,13 @@ async fn switch(
         core.reopen_replica(partition).await;
         return outcome;
     }
-    let deleted = match directory.is_lost() {
-        true => Ok(()),
-        false => directory.delete_unopened(source.partition()).await,
+    let epoch = source.state().epochs.latest_epoch();
+    let deleted = if directory.is_lost() {
+        Ok(())
+    } else if is_wanted && !core.image().has_records_of(partition, epoch) {
+        directory.keep_unassigned(source.partition()).await
+    } else {
+        directory.delete_unopened(source.partition()).await
     };
     core.release_replica(partition);
     Err(deleted.err().unwrap_or(LogError::Closed).into())

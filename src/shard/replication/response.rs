@@ -123,10 +123,10 @@ async fn change_log(
             return Err(ApplyError::Divergence { leader_end });
         }
         // The high watermark lags, so an unclean leader may lack committed records above it.
-        let is_unclean = core
-            .image()
-            .partition_extra(replica.partition())
-            .has_unclean_history;
+        let image = core.image();
+        let extra = image.partition_extra(replica.partition());
+        let is_unclean =
+            extra.has_unclean_history || extra.unclean_epoch > Some(position.last_epoch);
         if is_unclean || end < replica.high_watermark() {
             Box::pin(quarantine_committed(replica, position, end)).await?;
         }

@@ -388,7 +388,7 @@ async fn register(
 }
 
 /// Finds out where the partitions are and records what the metadata has elsewhere; gives those that
-/// may be in a directory that nobody can look into.
+/// were not found and must stay offline.
 async fn place(
     core: &Rc<Core>,
     driver: &mut ControllerDriver,
@@ -416,13 +416,7 @@ async fn place(
             "recorded the log directory assignments of partitions"
         );
     }
-    Ok(match core.misses_directories() {
-        true => Arc::new(survey.missing(&image, node_id)),
-        false => {
-            core.report_vanished(&survey, &image).await;
-            Arc::default()
-        }
-    })
+    Ok(Arc::new(core.find_absent(&survey, &image).await))
 }
 
 pub(in crate::shard) async fn open_on_all_shards(
@@ -443,6 +437,7 @@ pub(in crate::shard) async fn open_on_all_shards(
             _ => return Err(ShardError::Stopped),
         }
     }
+    core.persist_sole_replicas().await;
     journals::start_on_all_shards(core).await?;
     Ok(all)
 }
@@ -454,6 +449,9 @@ async fn write_checkpoints(core: Rc<Core>, index: usize) {
         core.reactor.sleep(CHECKPOINT_INTERVAL).await;
         if !core.write_checkpoint_files(index).await {
             return;
+        }
+        if core.lifecycle.is_open.get() {
+            core.persist_sole_replicas().await;
         }
     }
 }

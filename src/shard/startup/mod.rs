@@ -1,5 +1,6 @@
 //! Startup and shutdown: checking and scanning the log directories, and ordering the shards.
 
+mod absent;
 mod acl_notices;
 pub(super) mod bootstrap;
 mod directory_format;

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
 
 use super::identity::{Identity, KnownTopics};
 use super::interrupted_moves::MovedSource;
@@ -27,10 +26,6 @@ use crate::types::{DirectoryId, PartitionIndex, TopicId, TopicIdPartition, Topic
 /// What the name of a directory ends with that belongs to no partition (Kafka's name for it). It is
 /// kept: whoever is sure may remove it.
 const STRAY_SUFFIX: &str = "-stray";
-
-const PUT_BACK: &str = "If you have the original directory, stop the broker, move the new one out \
-    of the log directory and put the original back. Keep the new one: only it has the records \
-    that were produced meanwhile";
 
 const PARTITION_METADATA: &str = "partition.metadata";
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;
@@ -133,7 +128,7 @@ fn is_complete_elsewhere(image: &MetadataImage, of: TopicIdPartition, node_id: i
     let extra = image.partition_extra(of);
     let has_other = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
     let is_in_sync = image.partition(of).is_some_and(|it| has_other(&it.isr));
-    !extra.has_unclean_history && (is_in_sync || has_other(&extra.elr))
+    image.has_records_of(of, None) && (is_in_sync || has_other(&extra.elr))
 }
 
 async fn delete_replica(
@@ -441,56 +436,6 @@ impl Core {
                 Ok(false)
             }
             Err(error) => Err(failed(&below, error)),
-        }
-    }
-
-    /// On shard 0: logs the partitions that will be created empty, as in Kafka, because their
-    /// directories are missing.
-    pub(in crate::shard) async fn report_vanished(&self, survey: &Survey, image: &MetadataImage) {
-        for (directory_id, directory) in self.online_directories() {
-            let own = own_partitions(image, self.config.node_id);
-            let vanished = own
-                .filter(|(of, recorded)| {
-                    *recorded == directory_id && !survey.found.contains_key(of)
-                })
-                .filter_map(|(of, _)| {
-                    let topic = Arc::clone(&image.topic(of.topic_id)?.name);
-                    Some((of, TopicPartition::new(topic, of.partition)))
-                });
-            let vanished: Vec<_> = vanished.collect();
-            if vanished.is_empty() {
-                continue;
-            }
-            let known = directory.read_checkpoints().await;
-            for (of, partition) in vanished {
-                let path = directory.path().join(partition.to_string());
-                let is_replicated = image.partition(of).is_some_and(|it| it.replicas.len() > 1);
-                let offsets = known.get(&partition).filter(|offsets| !offsets.is_empty());
-                let Some(offsets) = offsets else {
-                    // The checkpoint files are up to a minute old, and omit offline partitions.
-                    if !is_replicated {
-                        tracing::warn!(%partition, directory = %path.display(),
-                            "the partition's directory is missing or incomplete. This is normal if \
-                             the broker was down before it could create it; otherwise the \
-                             partition restarts at offset 0. {PUT_BACK}");
-                    }
-                    continue;
-                };
-                let segments = self.segments(&path).await;
-                if segments.is_ok_and(|segments| !segments.is_empty()) {
-                    // It is not recreated, and opening it reports the cause.
-                    continue;
-                }
-                if is_replicated {
-                    tracing::warn!(%partition, directory = %path.display(),
-                        "the replica's directory is missing or empty; copying it from its leader");
-                    continue;
-                }
-                tracing::error!(%partition, from = offsets.start, to = offsets.end,
-                    directory = %path.display(),
-                    "records are lost: the partition's directory is missing or empty, so the \
-                     partition restarts at offset 0. {PUT_BACK}");
-            }
         }
     }
 

@@ -183,7 +183,15 @@ impl Cluster {
                     .second_copies
                     .iter()
                     .any(|it| name.starts_with(&format!("{it}.")) && name.ends_with("-stray"));
+                // Segments that recovery took out of a log outlive their replica.
+                let mut files = self.shared.plan.directories.iter().flat_map(|root| {
+                    self.sim
+                        .files(self.machine(id), &Path::new(root).join(name))
+                });
+                let is_unserved =
+                    name.ends_with("-stray") && files.all(|it| it.ends_with(".stray"));
                 if !is_expected
+                    && !is_unserved
                     && !is_saved
                     && !is_second_copy
                     && !name.starts_with("__cluster_metadata")

@@ -97,10 +97,12 @@ impl World {
         let original = self.take(path);
         self.interrupt_starts();
         if self.below(2) == 0 {
-            self.check_changed(None, |name| name == partition.name())?;
+            self.check_changed(None, |_| false)?;
             self.check_kept(partition, &original)?;
         }
         if self.below(2) == 0 {
+            // `ringlog log accept-loss`
+            self.put(path, &vec![(UNREPLAYED_FILE.into(), Vec::new())]);
             // Records of the empty replacement must not turn up in the original.
             let broker = self.start()?;
             let replacement = Rc::new(Partition {

@@ -5,8 +5,9 @@ use std::fs;
 use crate::cluster::admin::{reassign, reassignments};
 use crate::cluster::replication::{MIN_ISR_2, NO_TIMEOUTS, wait_for_copy, with_own_controller};
 use crate::cluster_harness::{TestCluster, wait_for};
+use crate::commands::log_files::log;
 use crate::records::batch;
-use crate::storage::formats::{copy, copy_of};
+use crate::storage::formats::{contents, copy, copy_of};
 
 pub(super) const ENDINGS: [fn(&mut TestCluster, i32); 2] = [TestCluster::kill, TestCluster::stop];
 
@@ -15,6 +16,25 @@ fn count_entries(cluster: &TestCluster, id: i32, suffix: &str) -> usize {
     entries
         .filter(|it| it.file_name().to_string_lossy().ends_with(suffix))
         .count()
+}
+
+/// Returns whether a file in one of a node's stray directories contains `text`.
+fn has_stray_with(cluster: &TestCluster, id: i32, text: &str) -> bool {
+    let paths = fs::read_dir(cluster.data(id))
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    let strays = paths.filter(|it| it.to_string_lossy().ends_with("-stray"));
+    let mut files = strays.flat_map(|it| contents(&it).into_values());
+    files.any(|it| String::from_utf8_lossy(&it).contains(text))
+}
+
+/// Makes a running broker the only replica of `t-0`.
+fn move_to(cluster: &TestCluster, target: i32) {
+    let wire = &mut cluster.connect(target);
+    assert_eq!(reassign(wire, "t", 0, Some(&[target])), 0);
+    wait_for("the reassignment", || {
+        reassignments(wire).is_empty().then_some(())
+    });
 }
 
 #[test]
@@ -27,15 +47,22 @@ fn one_node_and_then_the_whole_cluster_are_restored() {
         let backups = [1, 2, 3].map(|id| copy_of(&cluster.data(id)));
         cluster.start_nodes(&[1, 2, 3]);
         cluster.produce(&topic, 0, &batch(&["b"]));
-        for (ids, expected) in [(&[1][..], &["a", "b"][..]), (&[1, 2, 3], &["a"])] {
+        for (ids, expected) in [
+            (&[1][..], &["a", "b"][..]),
+            (&[2], &["a", "b"]),
+            (&[1, 2, 3], &["a"]),
+        ] {
             cluster.wait_for_isr(&topic, 0, &[1, 2, 3]);
             for &id in ids {
                 end(&mut cluster, id);
                 cluster.wipe(id);
                 copy(backups[id as usize - 1].path(), &cluster.data(id));
             }
+            if ids == [2] {
+                fs::remove_file(cluster.data(2).join("__cluster_metadata-0/quorum")).unwrap();
+            }
             cluster.start_nodes(ids);
-            wait_for_copy(&cluster, 1, &topic, expected);
+            wait_for_copy(&cluster, ids[0], &topic, expected);
         }
     }
 }
@@ -120,11 +147,7 @@ fn a_replica_that_is_newer_than_restored_metadata_is_kept() {
     cluster.start_nodes(&[9, 2]);
     // Each move raises the leader epoch beyond what the restored controller reaches.
     for target in [2, 3, 2] {
-        let wire = &mut cluster.connect(2);
-        assert_eq!(reassign(wire, "t", 0, Some(&[target])), 0);
-        wait_for("the reassignment", || {
-            reassignments(wire).is_empty().then_some(())
-        });
+        move_to(&cluster, target);
     }
     cluster.produce(&topic, 0, &batch(&["a"]));
     [1, 2, 3, 9].into_iter().for_each(|id| cluster.stop(id));
@@ -152,4 +175,88 @@ fn a_former_replica_keeps_its_quarantined_copy_after_an_unclean_election() {
     );
     cluster.start_nodes(&[3]);
     assert_eq!(count_entries(&cluster, 3, "-stray"), 1);
+}
+
+#[test]
+fn a_broker_that_misses_an_unclean_election_and_a_reassignment_keeps_its_records() {
+    let pause: fn(&mut TestCluster, i32) = TestCluster::pause;
+    for (end, is_paused) in [(ENDINGS[0], false), (ENDINGS[1], false), (pause, true)] {
+        let mut cluster = with_own_controller(&[]);
+        let unclean = ("unclean.leader.election.enable", "true");
+        let topic = cluster.create_topic("t", &[&[1, 2]], &[unclean]);
+        cluster.stop(2);
+        cluster.produce(&topic, 0, &batch(&["given up"]));
+        end(&mut cluster, 1);
+        cluster.start_nodes(&[2]);
+        cluster.wait_for_isr(&topic, 0, &[2]);
+        move_to(&cluster, 2);
+        if is_paused {
+            cluster.resume(1);
+        } else {
+            cluster.start_nodes(&[1]);
+        }
+        cluster.wait_for_log(1, "keeping a replica that is not assigned");
+        cluster.stop(1);
+        assert!(has_stray_with(&cluster, 1, "given up"));
+
+        move_to(&cluster, 3);
+        cluster.wait_for_log(2, "deleting a replica that was reassigned");
+    }
+}
+
+#[test]
+fn a_stray_segment_outlives_the_reassignment_of_its_replica() {
+    let mut cluster = with_own_controller(&NO_TIMEOUTS);
+    let topic = cluster.create_topic("t", &[&[3, 1, 2]], &[]);
+    cluster.produce(&topic, 0, &batch(&["copied"]));
+    for id in [1, 2] {
+        let name = format!("t-0/{:020}-{:016x}.stray", 9, 1);
+        fs::write(cluster.data(id).join(name), "beyond a gap").unwrap();
+    }
+    cluster.kill(1);
+    move_to(&cluster, 3);
+    cluster.start_nodes(&[1]);
+    for id in [1, 2] {
+        wait_for("the deletion", || {
+            (!cluster.data(id).join("t-0").exists()).then_some(())
+        });
+        assert!(has_stray_with(&cluster, id, "beyond a gap"), "{id}");
+        assert!(!has_stray_with(&cluster, id, "copied"), "{id}");
+    }
+}
+
+#[test]
+fn an_absent_replica_is_copied_again_unless_it_is_the_only_one() {
+    for end in ENDINGS {
+        let mut cluster = with_own_controller(&NO_TIMEOUTS);
+        let topic = cluster.create_topic("t", &[&[2, 1]], &[]);
+        cluster.produce(&topic, 0, &batch(&["a"]));
+        let (path, aside) = (
+            cluster.data(1).join("t-0"),
+            cluster.data(1).with_extension("aside"),
+        );
+        end(&mut cluster, 1);
+        fs::remove_dir_all(&path).unwrap();
+        cluster.start_nodes(&[1]);
+        wait_for_copy(&cluster, 1, &topic, &["a"]);
+        move_to(&cluster, 1);
+        for is_returned in [true, false] {
+            end(&mut cluster, 1);
+            fs::rename(&path, &aside).unwrap();
+            cluster.start_nodes(&[1]);
+            cluster.wait_for_log(1, "the partition's directory is missing");
+            end(&mut cluster, 1);
+            assert!(!path.exists());
+            if is_returned {
+                fs::rename(&aside, &path).unwrap();
+            } else {
+                assert_eq!(log("accept-loss", &[], &path).code, Some(0));
+            }
+            cluster.start_nodes(&[1]);
+            assert_eq!(
+                cluster.produce(&topic, 0, &batch(&["b"])),
+                i64::from(is_returned)
+            );
+        }
+    }
 }

@@ -265,7 +265,10 @@ fn the_advice_of_a_start_keeps_the_records() {
         ringlog::types::TopicId(*topic.id.as_bytes())
     );
     assert!(line("partition=t-0").contains(&second_line), "{said}");
-    assert!(line("partition=t-1").contains("records are lost"), "{said}");
+    assert!(
+        line("partition=t-1").contains("directory is missing"),
+        "{said}"
+    );
     assert!(
         line("partition=t-2").contains("move ringlog-checkpoint out"),
         "{said}"
@@ -273,7 +276,6 @@ fn the_advice_of_a_start_keeps_the_records() {
 
     let text = format!("version: 0\n{second_line}");
     std::fs::write(data.join("t-0/partition.metadata"), text).unwrap();
-    std::fs::remove_dir_all(data.join("t-1")).unwrap();
     std::fs::rename(above.path().join("t-1"), data.join("t-1")).unwrap();
     std::fs::remove_file(data.join("t-2/ringlog-checkpoint")).unwrap();
     assert_eq!(said_at_a_start(&data, &log), "");
@@ -312,10 +314,10 @@ fn a_start_tells_of_a_directory_that_was_renamed_and_its_records_can_be_had_back
         let mut lines = said.lines();
         lines.any(|line| words.iter().all(|word| line.contains(word)))
     };
-    assert!(has(["partition=t-0", "records are lost"]), "{said}");
+    assert!(has(["partition=t-0", "directory is missing"]), "{said}");
     assert!(has(["directory=t-old-0", "topic=t"]), "{said}");
     assert!(has(["directory=events-0-1", "topic=events"]), "{said}");
-    assert_eq!(said_at_a_start(&data, &log), "");
+    assert!(said_at_a_start(&data, &log).contains("directory is missing"));
 
     let names = std::fs::read_dir(&data)
         .unwrap()
@@ -324,7 +326,6 @@ fn a_start_tells_of_a_directory_that_was_renamed_and_its_records_can_be_had_back
         let name = path.file_name().unwrap().to_str().unwrap();
         name.starts_with("t-old-0") && name.ends_with("-stray")
     });
-    std::fs::remove_dir_all(data.join("t-0")).unwrap();
     std::fs::rename(aside.expect("it was put aside"), data.join("t-0")).unwrap();
     let broker = BrokerProcess::start(&data, &[]);
     let mut wire = broker.connect();

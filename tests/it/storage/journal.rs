@@ -138,7 +138,7 @@ fn a_partition_of_the_previous_release_that_is_absent_at_the_upgrade_keeps_its_r
         broker.signal(Signal::SIGTERM);
         assert!(broker.wait().success());
     }
-    std::fs::remove_dir_all(&partition).unwrap();
+    assert!(!partition.exists());
     std::fs::rename(&aside, &partition).unwrap();
     check(&[], sample.path());
 }

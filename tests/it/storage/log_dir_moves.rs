@@ -60,7 +60,7 @@ fn other_directory(wire: &mut Wire, topic: &str, directories: &[PathBuf; 2]) -> 
         .clone()
 }
 
-fn wait_until_in(wire: &mut Wire, topic: &str, directory: &Path) {
+pub(crate) fn wait_until_in(wire: &mut Wire, topic: &str, directory: &Path) {
     eventually("the replica has moved", || {
         let places = places(wire, topic);
         assert!(

@@ -5,17 +5,22 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use nix::sys::signal::Signal;
+use ringlog::batch::Codec;
 use ringlog::types::ErrorCode;
 use tempfile::TempDir;
 
 use crate::broker::directory;
 use crate::commands::log_files::log;
 use crate::process::{BrokerProcess, start_in_vain};
-use crate::records::batch;
-use crate::storage::formats::{copy, copy_of, topic};
+use crate::records::{batch, timed};
+use crate::storage::formats::{contents, copy, copy_of, topic};
+use crate::storage::log_dir_moves::{request_move, wait_until_in};
 use crate::topics::{FETCH_VERSION, FetchOptions, code, create, fetch_in, produce, values};
 
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-4-linked");
+const MISSING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-1-missing");
+const FIRST_SEGMENT: &str = "b/t-0/00000000000000000000.log";
+const ABSENT: &str = "the partition's directory is missing";
 const ENDINGS: [Signal; 2] = [Signal::SIGKILL, Signal::SIGTERM];
 const VALUES: [&str; 3] = ["first", "second", "third"];
 const METADATA: &str = "a/__cluster_metadata-0";
@@ -105,6 +110,15 @@ impl Node {
         values
     }
 
+    fn accept_absence(&self) {
+        let ran = log("accept-loss", &[], &self.path("b/t-0"));
+        assert!(
+            ran.stdout.contains("will restart at offset 0"),
+            "{}",
+            ran.stdout
+        );
+    }
+
     fn assert_offline(&self, cause: &str, ending: Signal) {
         let broker = self.start();
         let wire = &mut broker.connect();
@@ -150,6 +164,7 @@ fn a_partition_that_was_absent_gets_its_own_records_back() {
     for ending in ENDINGS {
         let node = Node::filled(ending);
         node.rename("b/t-0", "aside");
+        node.accept_absence();
         let broker = node.start();
         let wire = &mut broker.connect();
         let topic = topic(wire, "t", 1);
@@ -163,16 +178,47 @@ fn a_partition_that_was_absent_gets_its_own_records_back() {
 }
 
 #[test]
-fn an_absent_partition_is_reported_and_so_is_its_return_to_the_wrong_place() {
+fn an_absent_partition_stays_offline_until_it_returns() {
+    for (ending, has_list) in ENDINGS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let node = Node::filled(ending);
+        if !has_list {
+            fs::remove_file(node.path("a/ringlog-partitions")).unwrap();
+        }
+        node.rename("b/t-0", "aside");
+        node.assert_offline(ABSENT, ending);
+        assert!(!node.path("b/t-0").exists());
+        // As a copy that has just begun.
+        fs::create_dir(node.path("b/t-0")).unwrap();
+        node.assert_offline(ABSENT, Signal::SIGTERM);
+        node.replace("b/t-0", "aside");
+        assert_eq!(node.read("t"), VALUES, "{ending}");
+    }
+}
+
+#[test]
+fn a_partition_that_a_crash_kept_from_being_created_starts_empty() {
+    let node = Node::filled(Signal::SIGTERM);
+    let list = fs::read(node.path("a/ringlog-partitions")).unwrap();
+    let broker = node.start();
+    create(&mut broker.connect(), "u", 1, &[]);
+    end(broker, Signal::SIGKILL);
+    fs::remove_dir_all(node.path("b/u-0")).unwrap();
+    fs::write(node.path("a/ringlog-partitions"), list).unwrap();
+    assert!(node.read("u").is_empty());
+}
+
+#[test]
+fn a_partition_that_returns_into_its_replacement_is_reported() {
     for ending in ENDINGS {
         let node = Node::filled(ending);
-        for (from, to, report) in [
-            ("b/t-0", "aside", "the partition's directory is missing"),
-            ("aside", "b/t-0/t-0", "inside a partition's directory"),
-        ] {
-            node.rename(from, to);
+        node.rename("b/t-0", "aside");
+        node.accept_absence();
+        for report in ["restarts at offset 0", "inside a partition's directory"] {
             assert!(node.read("t").is_empty());
             assert!(node.logged().contains(report), "{}", node.logged());
+            if node.path("aside").exists() {
+                node.rename("aside", "b/t-0/t-0");
+            }
         }
         node.rename("b/t-0", "new");
         node.rename("new/t-0", "b/t-0");
@@ -185,6 +231,7 @@ fn an_absent_partition_is_reported_and_so_is_its_return_to_the_wrong_place() {
 fn unclaimed_batches_are_reported_until_their_partition_returns() {
     let node = Node::filled(Signal::SIGKILL);
     node.rename("b/t-0", "aside");
+    node.accept_absence();
     assert!(node.read("t").is_empty());
     node.add_topic("u", Signal::SIGKILL);
     if let Some(to) = std::env::var_os("RINGLOG_SAMPLE") {
@@ -311,6 +358,9 @@ fn the_remains_of_a_move_are_kept_if_the_partition_lacks_their_records() {
     let mut remains = node.path("b/t-0");
     for suffix in ["future", "moved"] {
         fs::rename(remains, node.path(&format!("b/t-0.{id:032x}-{suffix}"))).unwrap();
+        if suffix == "future" {
+            node.accept_absence();
+        }
         assert!(node.read("t").is_empty());
         remains = node.find("-stray").pop().expect(suffix);
     }
@@ -318,28 +368,74 @@ fn the_remains_of_a_move_are_kept_if_the_partition_lacks_their_records() {
     assert_eq!(node.read("t"), VALUES);
 }
 
+/// Returns a node that has run without its first segment, which is in `aside`.
+fn without_first_segment() -> Node {
+    let node = Node::at(directory());
+    let broker = node.start();
+    let wire = &mut broker.connect();
+    let topic = create(
+        wire,
+        "t",
+        1,
+        &[("segment.ms", "60000"), ("retention.ms", "-1")],
+    );
+    for timestamp in [1000, 90_000] {
+        produce(wire, &topic, 0, &timed(&[timestamp], Codec::None));
+    }
+    end(broker, Signal::SIGTERM);
+    node.rename(FIRST_SEGMENT, "aside");
+    assert_eq!(node.read("t"), ["90000"]);
+    node
+}
+
+/// `RINGLOG_SAMPLE` keeps a copy.
 #[test]
 fn a_first_segment_that_was_absent_is_kept_when_it_returns() {
-    let segment = "b/t-0/00000000000000000000.log";
-    let large = ["x", "y"].map(|it| it.repeat(600_000));
-    for ending in ENDINGS {
-        let node = Node::at(directory());
-        let broker = node.start();
-        let wire = &mut broker.connect();
-        let topic = create(wire, "t", 1, &[("segment.bytes", "1048576")]);
-        for value in &large {
-            produce(wire, &topic, 0, &batch(&[value]));
+    let written = without_first_segment();
+    if let Some(to) = std::env::var_os("RINGLOG_SAMPLE") {
+        fs::remove_file(written.path("log")).unwrap();
+        copy(written.root.path(), Path::new(&to));
+    }
+    for root in [written.root.path(), Path::new(MISSING)] {
+        for ending in ENDINGS {
+            let node = Node::at(copy_of(root));
+            node.rename("aside", FIRST_SEGMENT);
+            end(node.start(), ending);
+            end(node.start(), Signal::SIGTERM);
+            assert!(node.path(FIRST_SEGMENT).exists(), "{ending}");
+            assert!(node.logged().contains("missing at an earlier startup"));
+            node.rename("b/t-0/ringlog-checkpoint", "checkpoint");
+            assert_eq!(node.read("t"), ["1000", "90000"], "{ending}");
         }
-        end(broker, Signal::SIGTERM);
-        node.rename(segment, "aside");
-        end(node.start(), Signal::SIGTERM);
-        node.rename("aside", segment);
+    }
+}
+
+#[test]
+fn a_partition_that_release_0_4_has_listed_is_not_created_again() {
+    let node = Node::at(copy_of(Path::new(MISSING)));
+    node.rename("b/t-0", "t-0");
+    fs::remove_file(node.path("b/recovery-point-offset-checkpoint")).unwrap();
+    node.assert_offline(ABSENT, Signal::SIGTERM);
+}
+
+#[test]
+fn segments_outside_the_log_outlive_its_move() {
+    let mut later = batch(&["later"]).to_vec();
+    later[..8].copy_from_slice(&9_i64.to_be_bytes());
+    for ending in ENDINGS {
+        let node = without_first_segment();
+        let first = fs::read(node.path("aside")).unwrap();
+        node.rename("aside", FIRST_SEGMENT);
+        fs::write(node.path("b/t-0/00000000000000000009.log"), &later).unwrap();
         end(node.start(), ending);
-        end(node.start(), Signal::SIGTERM);
-        assert!(node.path(segment).exists(), "{ending}");
-        assert!(node.logged().contains("missing at an earlier startup"));
-        node.rename("b/t-0/ringlog-checkpoint", "checkpoint");
-        assert!(node.read("t") == large, "{ending}");
+        let broker = BrokerProcess::start(node.root.path(), &[&node.setting()]);
+        let wire = &mut broker.connect();
+        assert_eq!(request_move(wire, ("t", 0), &node.path("a")), 0);
+        wait_until_in(wire, "t", &node.path("a"));
+        end(broker, ending);
+        assert_eq!(node.read("t"), ["90000"]);
+        let kept = contents(&node.find("-stray")[0]);
+        assert_eq!(Vec::from_iter(kept.values()), [&first, &later]);
     }
 }
 

@@ -23,6 +23,7 @@ pub(in crate::sim::cluster) struct PartitionState {
     adding: Vec<NodeId>,
     removing: Vec<NodeId>,
     pub(in crate::sim::cluster) has_unclean_history: bool,
+    unclean_epoch: Option<LeaderEpoch>,
 }
 
 impl PartitionState {
@@ -40,6 +41,7 @@ impl PartitionState {
             adding: extra.adding.clone(),
             removing: extra.removing.clone(),
             has_unclean_history: extra.has_unclean_history,
+            unclean_epoch: extra.unclean_epoch,
         }
     }
 
@@ -120,7 +122,9 @@ impl PartitionHistory {
 
     /// Whether a leader was ever elected from outside the ISR and the ELR.
     pub(in crate::sim::cluster) fn was_ever_unclean(&self) -> bool {
-        self.versions.values().any(|it| it.has_unclean_history)
+        self.versions
+            .values()
+            .any(|it| it.has_unclean_history || it.unclean_epoch.is_some())
     }
 }
 
