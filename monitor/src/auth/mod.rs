@@ -2,12 +2,10 @@
 
 mod attempts;
 mod oidc;
-mod oidc_settings;
 mod passwords;
 mod sessions;
 
-pub(crate) use oidc::{LoginSecret, Provider};
-pub(crate) use oidc_settings::OidcSettings;
+pub(crate) use oidc::{Login, LoginSecret, OidcSettings, Provider};
 pub use passwords::reset_password;
 pub(crate) use passwords::verify_password;
 pub(crate) use passwords::{create_first_user, hash_password, is_acceptable_password};

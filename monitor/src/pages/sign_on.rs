@@ -6,7 +6,7 @@ use axum::routing::get;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 
 use super::account::{SESSION_COOKIE, begin_attempt, local_url, start_session};
-use crate::auth::{LoginSecret, Provider};
+use crate::auth::{Login, LoginSecret, Provider};
 use crate::clock::now_ms;
 use crate::store::{Identity, Outcome, Role, User};
 use crate::web::{Context, Error, Result, Routes, cookie};
@@ -60,33 +60,43 @@ async fn record_denial(cx: &Context, name: &str, cause: &str) -> Result<()> {
     Ok(cx.app.store.add_audit_entry(&entry).await?)
 }
 
+/// Records a failed step of the callback in the audit log.
+async fn or_deny<T>(cx: &Context, result: anyhow::Result<T>) -> Result<T> {
+    let result = result.map_err(|error| format!("{error:#}"));
+    if let Err(cause) = &result {
+        record_denial(cx, "", cause).await?;
+    }
+    result.map_err(|cause| failed(&cause))
+}
+
 async fn finish(cx: Context, headers: HeaderMap) -> Result<Response> {
     let provider = provider(&cx)?;
     let (secret, next) = pending(&cx, &headers).ok_or(Error::invalid("users.sso_expired"))?;
     begin_attempt(&cx, cx.param("state"))?;
+    let endpoints = or_deny(&cx, provider.discover().await).await?;
+    or_deny(&cx, endpoints.check_callback(cx.param("iss"))).await?;
     if !cx.param("error").is_empty() {
         let cause = format!("{} {}", cx.param("error"), cx.param("error_description"));
         record_denial(&cx, "", &cause).await?;
         return Err(Error::new(StatusCode::FORBIDDEN, "users.sso_rejected").with(cause));
     }
-    let (name, identity) = match provider.finish(&secret, cx.param("code")).await {
-        Ok(found) => found,
-        Err(error) => {
-            let cause = format!("{error:#}");
-            record_denial(&cx, "", &cause).await?;
-            return Err(failed(&cause));
-        }
-    };
+    let login = provider.finish(&endpoints, &secret, cx.param("code")).await;
+    let Login {
+        name,
+        identity,
+        notes,
+    } = or_deny(&cx, login).await?;
+    let notes: String = notes.iter().flat_map(|it| ["; ", it]).collect();
     let (role, groups) = (
         provider.settings.role(&identity.groups),
         identity.groups.join(", "),
     );
     let Some(user) = update_account(&cx, &name, role, identity).await? else {
-        record_denial(&cx, &name, &format!("no role for groups [{groups}]")).await?;
+        record_denial(&cx, &name, &format!("no role for groups [{groups}]{notes}")).await?;
         return Err(Error::new(StatusCode::FORBIDDEN, "users.sso_no_role").with(name));
     };
     cx.app.auth.attempt_succeeded(cx.param("state"), cx.address);
-    let token = start_session(&cx, &user, &format!("oidc: {}", user.role.name())).await?;
+    let token = start_session(&cx, &user, &format!("oidc: {}{notes}", user.role.name())).await?;
     let mut response = Redirect::to(local_url(&next)).into_response();
     let lifetime_s = provider.settings.session_lifetime_ms() / 1000;
     cx.set_cookie(&mut response, SESSION_COOKIE, &token, lifetime_s);

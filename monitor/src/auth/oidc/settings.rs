@@ -1,16 +1,12 @@
-//! The `[oidc]` table of the configuration file, and what it makes of a user's claims.
+//! The `[oidc]` table of the configuration file, and the role of a user's groups.
 
 use anyhow::{Result, ensure};
 use serde::Deserialize;
-use serde_json::Value;
 use url::Url;
 
 use crate::config::{http_url, list, one_or_many, password};
 use crate::outbound;
 use crate::store::Role;
-
-/// Leaves space in a user name for the suffix that makes it unique.
-const NAME_LENGTH_MAX: usize = 55;
 
 /// It has no `Debug` output, because it holds a secret.
 #[derive(Clone, Deserialize, PartialEq)]
@@ -22,9 +18,9 @@ pub(crate) struct OidcSettings {
     pub(super) client_secret: Option<String>,
     #[serde(deserialize_with = "list")]
     pub(super) scopes: Vec<String>,
-    name_claim: String,
+    pub(super) name_claim: String,
     #[serde(deserialize_with = "list")]
-    group_claims: Vec<String>,
+    pub(super) group_claims: Vec<String>,
     roles: RoleGroups,
     default_role: Option<Role>,
     session_hours: u32,
@@ -63,15 +59,6 @@ pub(super) fn is_secure(url: &Url) -> bool {
     url.scheme() == "https" || (url.scheme() == "http" && outbound::is_loopback(url))
 }
 
-/// Finds a claim by its name, which can be a URL with dots, or else by a path with dots.
-fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
-    let nested = || {
-        name.split('.')
-            .try_fold(claims, |value, key| value.get(key))
-    };
-    claims.get(name).or_else(nested)
-}
-
 impl OidcSettings {
     pub(crate) fn check(&self) -> Result<()> {
         ensure!(
@@ -97,45 +84,28 @@ impl OidcSettings {
 
     /// Returns the highest role of the groups, or `None` if the user may not log in.
     pub(crate) fn role(&self, groups: &[String]) -> Option<Role> {
+        self.role_of_groups(groups).or(self.default_role)
+    }
+
+    pub(super) fn role_of_groups(&self, groups: &[String]) -> Option<Role> {
+        let own = self
+            .mapped_roles()
+            .filter(|it| it.1.iter().any(|group| groups.contains(group)));
+        own.map(|it| it.0).max()
+    }
+
+    /// Returns whether some group has a lower role than the default.
+    pub(super) fn has_restricted_group(&self) -> bool {
+        self.mapped_roles().any(|it| Some(it.0) < self.default_role)
+    }
+
+    fn mapped_roles(&self) -> impl Iterator<Item = (Role, &Vec<String>)> {
         let RoleGroups {
             admin,
             operator,
             viewer,
         } = &self.roles;
         let roles = Role::ALL.into_iter().zip([viewer, operator, admin]);
-        let own = roles.filter(|it| it.1.iter().any(|group| groups.contains(group)));
-        own.map(|it| it.0).max().or(self.default_role)
-    }
-
-    pub(super) fn lacks_groups(&self, claims: &Value) -> bool {
-        self.group_claims
-            .iter()
-            .any(|name| claim(claims, name).is_none())
-    }
-
-    pub(super) fn groups(&self, claims: &Value) -> Vec<String> {
-        let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
-        let names = (self.group_claims.iter()).filter(|name| *name != "email" || is_verified);
-        let values = names.filter_map(|name| claim(claims, name));
-        let values = values.flat_map(|it| {
-            it.as_array()
-                .map_or(std::slice::from_ref(it), Vec::as_slice)
-        });
-        values
-            .filter_map(Value::as_str)
-            .map(str::to_owned)
-            .collect()
-    }
-
-    /// Returns a name that is safe in a path. It only labels the account, and grants nothing.
-    pub(super) fn name(&self, claims: &Value) -> Option<String> {
-        [self.name_claim.as_str(), "email"]
-            .into_iter()
-            .find_map(|key| {
-                let text = claim(claims, key)?.as_str()?.to_lowercase();
-                let text = text.trim_matches(|c: char| !c.is_alphanumeric());
-                let text = text.replace(|c: char| !c.is_alphanumeric() && !".-@".contains(c), "_");
-                (!text.is_empty()).then(|| text.chars().take(NAME_LENGTH_MAX).collect())
-            })
+        roles.filter(|it| !it.1.is_empty())
     }
 }
