@@ -16,7 +16,7 @@ use crate::config::{ClusterConfig, Config};
 use crate::decode::Codecs;
 use crate::history::{self, History};
 use crate::store::{Location, Store, StoreError};
-use crate::web;
+use crate::{access, web};
 
 const DATABASE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -119,6 +119,7 @@ impl Monitor {
         monitor
             .tasks
             .spawn(watch_database(app.clone(), is_prepared));
+        monitor.tasks.spawn(access::watch_patterns(app.clone()));
         history::spawn_tasks(&app, &mut monitor.tasks);
         alerts::spawn_tasks(&app, monitor.address, &mut monitor.tasks);
         if let Some(tls) = &tls {

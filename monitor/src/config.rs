@@ -222,6 +222,11 @@ impl Config {
         self.tls_certificate.is_some() || public_url.is_some_and(|url| url.scheme() == "https")
     }
 
+    /// Describes each permission and mask in one line of text.
+    pub fn describe_access(&self) -> Vec<String> {
+        access::describe(self)
+    }
+
     /// Fails on the first invalid value. It reads no files.
     pub fn check(&self) -> Result<()> {
         ensure!(

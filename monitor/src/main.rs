@@ -69,7 +69,7 @@ struct Arguments {
     /// Monitor a temporary cluster with traffic and a lagging group, using a temporary database
     #[arg(long, conflicts_with_all = ["config", "bootstrap_server", "metrics_url"])]
     demo: bool,
-    /// Check the configuration and the files that it names, print the clusters and exit
+    /// Check the configuration and its files, print the clusters, permissions and masks, and exit
     #[arg(long, conflicts_with = "demo")]
     check: bool,
     /// Give a user a new random password, print it and exit
@@ -175,6 +175,9 @@ async fn run(arguments: &Arguments) -> Result<()> {
         for cluster in &config.clusters {
             let servers = cluster.bootstrap_servers.join(",");
             writeln!(std::io::stdout(), "{}: {servers}", cluster.name)?;
+        }
+        for line in config.describe_access() {
+            writeln!(std::io::stdout(), "{}", escape_control(&line))?;
         }
         return Ok(());
     }

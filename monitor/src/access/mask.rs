@@ -13,10 +13,15 @@ const DEPTH_MAX: usize = 64;
 /// Names in the path of a field. A key with dots has several.
 const PATH_LENGTH_MAX: usize = 256;
 
-/// A field's name after those of some of its ancestors, as [`segments`] returns them.
+/// A field's name after those of some of its ancestors.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(try_from = "String")]
-pub(super) struct FieldPath(Vec<String>);
+pub(super) struct FieldPath {
+    /// As configured.
+    pub(super) text: String,
+    /// As [`segments`] returns them.
+    names: Vec<String>,
+}
 
 impl TryFrom<String> for FieldPath {
     type Error = String;
@@ -28,7 +33,7 @@ impl TryFrom<String> for FieldPath {
                 "field {text:?} must be one name, or a path such as card.number"
             ));
         }
-        Ok(FieldPath(names))
+        Ok(FieldPath { text, names })
     }
 }
 
@@ -102,7 +107,7 @@ impl Mask {
     fn hides(&self, path: &[String]) -> bool {
         self.fields.iter().any(|field| {
             let mut path = path.iter();
-            field.0.iter().all(|name| path.any(|it| it == name))
+            field.names.iter().all(|name| path.any(|it| it == name))
         })
     }
 

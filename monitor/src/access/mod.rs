@@ -4,7 +4,9 @@
 //! request reaches its cluster through a [`ClusterView`] whose snapshots omit hidden topics, and
 //! a record passes its [`Mask`] before any filter, query or page sees it.
 
+mod dead_letters;
 mod mask;
+mod report;
 mod rights;
 mod routes;
 mod settings;
@@ -13,7 +15,8 @@ mod tests;
 mod view;
 
 pub(crate) use mask::Mask;
-pub(crate) use rights::Rights;
+pub(crate) use report::{describe, watch_patterns};
+pub(crate) use rights::{ClusterRights, Rights};
 pub(crate) use routes::Scope;
 pub(crate) use settings::{Level, MaskRule, Permission, check};
 pub(crate) use view::ClusterView;

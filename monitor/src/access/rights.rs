@@ -117,8 +117,13 @@ impl ClusterRights {
     }
 
     pub(crate) fn mask(&self, topic: &str) -> Option<Mask> {
+        self.mask_where(|topics| topics.matches(topic))
+    }
+
+    /// Combines the masks whose `topics` satisfy `applies`.
+    pub(super) fn mask_where(&self, applies: impl Fn(&Names) -> bool) -> Option<Mask> {
         let mut mask = None;
-        for rule in self.0.masks.iter().filter(|it| it.topics.matches(topic)) {
+        for rule in self.0.masks.iter().filter(|it| applies(&it.topics)) {
             let mask: &mut Mask = mask.get_or_insert_default();
             mask.fields.extend_from_slice(&rule.fields);
             mask.hides_key |= rule.key;

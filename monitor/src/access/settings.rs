@@ -1,5 +1,7 @@
 //! The `[[permissions]]` and `[[masks]]` of the configuration file.
 
+use std::fmt;
+
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +64,17 @@ impl TryFrom<String> for Principal {
     }
 }
 
+impl fmt::Display for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Principal::User(name) => write!(f, "user:{name}"),
+            // The quotes show that a comma belongs to the name.
+            Principal::Group(name) => write!(f, "group:{name:?}"),
+            Principal::Role(role) => write!(f, "role:{}", role.name()),
+        }
+    }
+}
+
 /// A pattern of cluster or topic names, which is `*` by default.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(transparent)]
@@ -79,6 +92,10 @@ impl Names {
 
     pub(super) fn matches(&self, name: &str) -> bool {
         self.pattern.matches(name)
+    }
+
+    pub(super) fn alternatives(&self) -> impl Iterator<Item = &str> {
+        self.text.split(", ")
     }
 
     pub(super) fn is_all(&self) -> bool {
@@ -141,7 +158,7 @@ pub(crate) fn check(config: &Config) -> Result<()> {
         "there can be {RULE_COUNT_MAX} each of [[permissions]] and [[masks]]"
     );
     let check_clusters = |names: &Names| {
-        for text in names.text.split(", ") {
+        for text in names.alternatives() {
             let pattern = Pattern::new(text);
             let is_known = config.clusters.iter().any(|it| pattern.matches(&it.name));
             ensure!(is_known, "no cluster matches {text:?}");

@@ -196,3 +196,48 @@ fn exactly_the_named_fields_are_masked_at_any_depth() {
         );
     }
 }
+
+#[test]
+fn a_dead_letter_combines_the_masks_of_its_topic_and_its_sources() {
+    let rules = "masks = [{ topics = 'a', fields = 'a' }, { topics = 'b', fields = 'b' },
+        { topics = 'dead', fields = 'own' }, { clusters = 'b', fields = 'elsewhere' }]";
+    let rights = Rights::new(&config(rules).unwrap(), "ann", Role::Admin, None).in_cluster("a");
+    let many = Vec::from_iter((0..17).map(|it| format!("x-original-topic={it}"))).join(" ");
+    for (headers, expected) in [
+        ("topic=a __dlq.errors.topic=open", ""),
+        ("__dlq.errors.topic=a", "a own"),
+        (
+            "__connect.errors.topic=b __connect.errors.topic=open",
+            "b own",
+        ),
+        (
+            "kafka_dlt-original-topic=a __streams.errors.topic=b",
+            "a b own",
+        ),
+        ("__dlq.errors.topic=dlq.first", "a b own"),
+        (&many, "a b own"),
+    ] {
+        let pairs = headers.split(' ').filter_map(|it| it.split_once('='));
+        let pairs = Vec::from_iter(pairs.map(|it| (it.0.into(), Some(it.1.into()))));
+        let masks = rights.inherited_mask("dead", &pairs).into_iter();
+        let fields = Vec::from_iter(masks.flat_map(|it| it.mask.fields).map(|it| it.text));
+        assert_eq!(fields.join(" "), expected, "{headers}");
+    }
+}
+
+#[test]
+fn each_pattern_that_misses_its_topics_has_a_warning() {
+    let rules = "permissions = [{ to = 'role:viewer', topics = 'Jobs', allow = 'read' }]
+        masks = [{ topics = 'jobs, job, orders.*, shop.*, shops', key = true },
+        { clusters = 'b', topics = 'unreachable', key = true }]";
+    let topics = ["jobs", "orders.us", "orders-eu", "shop.a", "shops"].map(Into::into);
+    let warnings = report::warnings(&config(rules).unwrap(), &[("a", topics.to_vec())]);
+    assert_eq!(
+        Vec::from_iter(warnings.iter().filter_map(|it| it.split(';').next())),
+        [
+            r#"mask 1: "job" matches no topic in a"#,
+            r#"mask 1: "orders.*" does not match the topic orders-eu in a, but "orders*" would"#,
+            r#"permission 1: "Jobs" matches no topic in a"#,
+        ]
+    );
+}

@@ -271,6 +271,11 @@ impl BrowsePage<'_> {
         url.replacen("/messages?", "/messages/export?", 1)
     }
 
+    fn is_masked(&self) -> bool {
+        self.cx.cluster.rights.mask(&self.topic.name).is_some()
+            || self.page.records.iter().any(|it| it.is_masked)
+    }
+
     fn is_live(&self) -> bool {
         self.cx.param("live") == "true"
     }

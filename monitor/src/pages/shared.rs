@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use crate::cluster::{CatchUp, Group, Rate, Snapshot, Topic};
-use crate::decode::{Codecs, TopicDecoder};
+use crate::decode::Codecs;
 use crate::records::{Reader, Renderer};
 use crate::web::format::{self, Number};
 use crate::web::{Context, Error, Result};
@@ -77,8 +77,7 @@ impl Context {
 
     /// Opens a topic's records for this user. Pages have no other way to read records.
     pub(super) fn reader(&self, topic: &Topic, is_committed_only: bool) -> Reader {
-        let decoder = TopicDecoder::new(self.codecs(), &topic.name);
-        let renderer = Renderer::new(decoder, self.cluster.rights.mask(&topic.name));
+        let renderer = Renderer::new(self.codecs(), &topic.name, &self.cluster.rights);
         Reader::new(&self.cluster, topic, is_committed_only, renderer)
     }
 

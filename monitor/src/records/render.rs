@@ -3,23 +3,32 @@
 //! **Invariant:** Messages, filters, the live tail, downloads, exports and SQL get records only
 //! from [`Renderer::render`].
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ringlog::types::{Offset, PartitionIndex, Timestamp};
 
 use super::Payload;
-use crate::access::Mask;
+use crate::access::{ClusterRights, Mask};
 use crate::cluster::Record;
-use crate::decode::{Decoded, Decoding, TopicDecoder};
+use crate::decode::{Codecs, Decoded, Decoding, TopicDecoder};
 
 /// After rendering one fetch for this long, a reader takes one more record of each partition and
 /// then checks its own deadline.
 pub(crate) const RENDER_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// One request decodes the dead letters of this many masked topics, and leaves others undecoded.
+const SOURCE_COUNT_MAX: usize = 64;
+
 /// Renders the records of one topic for one request.
 pub(crate) struct Renderer {
+    codecs: Arc<Codecs>,
+    topic: String,
+    rights: ClusterRights,
     decoder: TopicDecoder,
     mask: Option<Mask>,
+    source_decoders: Mutex<BTreeMap<String, Arc<TopicDecoder>>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -31,6 +40,7 @@ pub(crate) struct Rendered {
     pub(crate) key: Option<Part>,
     pub(crate) value: Option<Part>,
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub(crate) is_masked: bool,
 }
 
 /// A key or a value.
@@ -42,8 +52,15 @@ pub(crate) struct Part {
 }
 
 impl Renderer {
-    pub(crate) fn new(decoder: TopicDecoder, mask: Option<Mask>) -> Renderer {
-        Renderer { decoder, mask }
+    pub(crate) fn new(codecs: &Arc<Codecs>, topic: &str, rights: &ClusterRights) -> Renderer {
+        Renderer {
+            codecs: Arc::clone(codecs),
+            topic: topic.to_owned(),
+            rights: rights.clone(),
+            decoder: TopicDecoder::new(codecs, topic),
+            mask: rights.mask(topic),
+            source_decoders: Mutex::default(),
+        }
     }
 
     /// Can wait for the schema registry, so it must run on a blocking thread.
@@ -53,43 +70,69 @@ impl Renderer {
         record: &ringlog::batch::Record<'_>,
     ) -> Rendered {
         let record = Record::copy(partition, record);
-        let (key, value) = self.decoder.decode(&record);
+        let Some(inherited) = self.rights.inherited_mask(&self.topic, &record.headers) else {
+            return Rendered::new(record, Some(&self.decoder), self.mask.as_ref());
+        };
+        // The dead-letter topic's own format could give the masked fields other names.
+        let decoder = inherited.source.and_then(|it| self.source_decoder(it));
+        let mask = inherited.mask;
+        Rendered::new(record, decoder.as_deref(), Some(&mask))
+    }
+
+    fn source_decoder(&self, topic: &str) -> Option<Arc<TopicDecoder>> {
+        let mut decoders = self
+            .source_decoders
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if !decoders.contains_key(topic) && decoders.len() < SOURCE_COUNT_MAX {
+            decoders.insert(
+                topic.to_owned(),
+                Arc::new(TopicDecoder::new(&self.codecs, topic)),
+            );
+        }
+        decoders.get(topic).cloned()
+    }
+}
+
+impl Rendered {
+    fn new(record: Record, decoder: Option<&TopicDecoder>, mask: Option<&Mask>) -> Rendered {
+        let (key, value) = decoder.map(|it| it.decode(&record)).unwrap_or_default();
         let part = |bytes: Option<Vec<u8>>, decoding| bytes.map(|bytes| Part { bytes, decoding });
         let mut rendered = Rendered {
-            partition,
+            partition: record.partition,
             offset: record.offset,
             timestamp: record.timestamp,
             key: part(record.key, key),
             value: part(record.value, value),
             headers: record.headers,
+            is_masked: mask.is_some(),
         };
-        if let Some(mask) = &self.mask {
-            self.apply(mask, &mut rendered);
+        if let Some(mask) = mask {
+            rendered.apply(mask, decoder);
         }
         rendered
     }
 
-    fn apply(&self, mask: &Mask, record: &mut Rendered) {
-        if let Some(key) = &mut record.key {
+    fn apply(&mut self, mask: &Mask, decoder: Option<&TopicDecoder>) {
+        if let Some(key) = &mut self.key {
             // A short key with fields can have the size of a number.
             if key
                 .decoded()
-                .is_some_and(|it| self.decoder.is_guessed_key(it))
+                .zip(decoder)
+                .is_some_and(|(key, decoder)| decoder.is_guessed_key(key))
             {
                 key.decoding = Decoding::Plain;
             }
             key.replace(mask.key(key.text()));
         }
-        if let Some(value) = &mut record.value
+        if let Some(value) = &mut self.value
             && let Some(masked) = mask.value(value.text())
         {
             value.replace(masked);
         }
-        mask.apply_to_headers(&mut record.headers);
+        mask.apply_to_headers(&mut self.headers);
     }
-}
 
-impl Rendered {
     /// Returns the stored size of the key, the value and the headers.
     pub(crate) fn data_size(&self) -> usize {
         let headers = self.headers.iter();

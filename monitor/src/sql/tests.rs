@@ -28,6 +28,7 @@ fn record(partition: PartitionIndex, offset: Offset) -> Rendered {
     Rendered {
         partition,
         offset,
+        is_masked: false,
         timestamp: offset * 1000 + if offset % 7 == 3 { 60_000 } else { 0 },
         key: Some(format!("k{}", offset % 2).into_bytes().into()),
         value: match offset {

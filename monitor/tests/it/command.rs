@@ -163,3 +163,18 @@ fn provider_references_and_the_jaas_file_are_resolved() {
     assert_eq!(run(&variables).unwrap(), "default: a:1\n");
     assert!(run(&variables[..1]).unwrap_err().contains("sasl."));
 }
+
+#[test]
+fn check_prints_permissions_and_masks() {
+    let directory = tempfile::tempdir().unwrap();
+    let rules = "[[permissions]]\nto = ['group:a, b', 'user:Deploy']\nallow = 'read'\n[[masks]]\n\
+                 topics = 'orders.*'\nfields = 'e_Mail'\nkey = true\nexcept = 'role:admin'";
+    std::fs::write(directory.path().join("m.toml"), rules).unwrap();
+    assert_eq!(
+        check(directory.path(), &["-c", "m.toml", "-b", "a.test:1"], &[]).unwrap(),
+        "default: a.test:1\n\
+         permission 1: allows read to group:\"a, b\", user:deploy; clusters *; topics *\n\
+         mask 1: hides e_Mail, the key from all users except role:admin; clusters *; topics \
+         orders.* (patterns are not regular expressions, and a dot matches only a dot)\n"
+    );
+}

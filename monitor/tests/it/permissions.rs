@@ -1,11 +1,11 @@
-//! Permissions of local accounts. The browser test covers single sign-on, masks and every route.
+//! Permissions and masks of local accounts. The browser test covers every route.
 
 use ringlog_monitor::Config;
 
 use crate::harness::{PASSWORD, Site};
 
 /// Restarts the monitor with other settings, and a second cluster named `other`.
-async fn reconfigure(site: &mut Site, text: &str) {
+pub(crate) async fn reconfigure(site: &mut Site, text: &str) {
     let old = std::mem::replace(&mut site.config, Config::parse(text).unwrap());
     let config = &mut site.config;
     (config.listen, config.database) = (old.listen, old.database);
@@ -60,4 +60,50 @@ async fn without_password_login_local_accounts_lose_their_sessions() {
     assert_eq!(admin.try_change("/login", &form).await.0, 403);
     assert!(!admin.html("/login").await.contains("type=\"password\""));
     assert_eq!(admin.get("/login/oidc").await.status(), 502);
+}
+
+#[tokio::test]
+async fn a_dead_letter_has_the_masks_and_the_format_of_its_source() {
+    const TOPICS: &str = "/clusters/test/topics";
+    let (mut site, directory) = (Site::start().await, tempfile::tempdir().unwrap());
+    let (admin, operator) = (site.admin().await, site.user("operator").await);
+    let types = "syntax = 'proto3'; message Job { string email = 1; } message X { string x = 1; }";
+    std::fs::write(directory.path().join("job.proto"), types).unwrap();
+    site.config.clusters[0].protobuf_paths = vec![directory.path().to_owned()];
+    let mask = "[[masks]]\ntopics = 'jobs'\nfields = 'email'\nexcept = 'role:admin'";
+    reconfigure(&mut site, mask).await;
+    for (user, name, format) in [
+        (&admin, "jobs", "protobuf:Job"),
+        (&operator, "dead", "protobuf:X"),
+    ] {
+        user.change(TOPICS, &[("name", name), ("partitions", "1")])
+            .await;
+        user.json_when(&format!("{TOPICS}?q={name}"), |it| {
+            it["topics"]["total"] == 1
+        })
+        .await;
+        let form = [("key", "auto"), ("value", format)];
+        user.change(&format!("{TOPICS}/{name}/format"), &form).await;
+    }
+    let clear = r#"{"x":"zz"}"#;
+    let sql = "/clusters/test/sql?query=SELECT value FROM dead ORDER BY offset DESC LIMIT 1";
+    for (source, expected) in [
+        ("open", clear),
+        ("jobs", r#"{"email":"***"}"#),
+        ("dlq.jobs", "(withheld: cannot be masked)"),
+    ] {
+        let header = format!("__dlq.errors.topic={source}");
+        let form = [
+            ("format", "hex"),
+            ("value", "0a027a7a"),
+            ("headers", &header),
+        ];
+        admin.change(&format!("{TOPICS}/dead/records"), &form).await;
+        assert_eq!(admin.json(sql).await["result"]["rows"][0][0], clear);
+        assert_eq!(operator.json(sql).await["result"]["rows"][0][0], expected);
+        let page = operator
+            .html("/clusters/test/messages?topic=dead&limit=1")
+            .await;
+        assert_eq!(page.contains("are masked for you"), expected != clear);
+    }
 }
