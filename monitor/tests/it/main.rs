@@ -14,4 +14,5 @@ mod permissions;
 mod receivers;
 mod security;
 mod share_groups;
+mod sign_on;
 mod tiering;
