@@ -15,4 +15,5 @@ mod receivers;
 mod registry;
 mod security;
 mod share_groups;
+mod sign_on;
 mod tiering;
