@@ -2,6 +2,7 @@
 
 pub(crate) mod input_file;
 pub(crate) mod quantity;
+pub(crate) mod topic;
 pub(crate) mod workload;
 
 use std::path::PathBuf;
@@ -21,6 +22,7 @@ use crate::environment::relay::RTT_MS_MAX;
 use crate::load::backlog::Backlog;
 use crate::load::transactions::TransactionSize;
 use crate::measurement::disk_bytes::DiskArgs;
+use crate::options::topic::TopicArgs;
 use crate::options::workload::WorkloadFile;
 use crate::output::baseline::BaselineArgs;
 use crate::records::payload::PAYLOAD_SIZE_MIN;
@@ -101,10 +103,11 @@ pub(crate) struct BrokerArgs {
 }
 
 impl BrokerArgs {
-    fn load(&self, options: &[PropertyOption]) -> Result<ClientProperties> {
+    fn load(&self, base: ClientProperties, options: &[PropertyOption]) -> Result<ClientProperties> {
         let servers = self.bootstrap_server.as_ref();
         let servers = PropertyOption::new("--bootstrap-server", "bootstrap.servers", servers);
-        self.properties.load(&[options, &[servers]].concat())
+        self.properties
+            .load_over(base, &[options, &[servers]].concat())
     }
 }
 
@@ -243,9 +246,8 @@ pub(crate) struct LoadArgs {
     /// Acknowledgements required for each batch [default: all]
     #[arg(long, value_parser = ACKS, allow_hyphen_values = true)]
     acks: Option<String>,
-    /// Durability mode of the topic [default: the broker's]
-    #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
-    pub(crate) class: Option<AckClass>,
+    #[command(flatten)]
+    pub(crate) topic: TopicArgs,
     /// The producers' batch.size [default: 131072]
     #[arg(long, value_name = "BYTES")]
     #[arg(value_parser = quantity::parse::<usize>)]
@@ -299,16 +301,19 @@ impl LoadArgs {
     pub(crate) fn properties(&self) -> Result<ClientProperties> {
         let codec = self.compression.map(Codec::name);
         let in_flight_key = "max.in.flight.requests.per.connection";
-        self.broker.load(&[
-            PropertyOption::new("--acks", "acks", self.acks.as_ref()),
-            PropertyOption::new("--batch-size", "batch.size", self.batch_size),
-            PropertyOption::new("--linger-ms", "linger.ms", self.linger_ms),
-            PropertyOption::new("--request-size", "max.request.size", self.request_size),
-            PropertyOption::new("--buffer-memory", "buffer.memory", self.buffer_memory),
-            PropertyOption::new("--compression", "compression.type", codec),
-            PropertyOption::new("--in-flight", in_flight_key, self.in_flight),
-            PropertyOption::new("--idempotent", "enable.idempotence", self.idempotent),
-        ])
+        self.broker.load(
+            self.topic.properties()?,
+            &[
+                PropertyOption::new("--acks", "acks", self.acks.as_ref()),
+                PropertyOption::new("--batch-size", "batch.size", self.batch_size),
+                PropertyOption::new("--linger-ms", "linger.ms", self.linger_ms),
+                PropertyOption::new("--request-size", "max.request.size", self.request_size),
+                PropertyOption::new("--buffer-memory", "buffer.memory", self.buffer_memory),
+                PropertyOption::new("--compression", "compression.type", codec),
+                PropertyOption::new("--in-flight", in_flight_key, self.in_flight),
+                PropertyOption::new("--idempotent", "enable.idempotence", self.idempotent),
+            ],
+        )
     }
 }
 
@@ -456,19 +461,22 @@ impl ConsumeArgs {
     /// Loads the client properties, overridden by the options that stand for one.
     pub(crate) fn properties(&self) -> Result<ClientProperties> {
         let partition_bytes = self.partition_fetch_bytes;
-        self.broker.load(&[
-            PropertyOption::new("--fetch-max-bytes", "fetch.max.bytes", self.fetch_max_bytes),
-            PropertyOption::new(
-                "--partition-fetch-bytes",
-                "max.partition.fetch.bytes",
-                partition_bytes,
-            ),
-            PropertyOption::new(
-                "--no-check",
-                "check.crcs",
-                self.reading.no_check.then_some(false),
-            ),
-        ])
+        self.broker.load(
+            ClientProperties::default(),
+            &[
+                PropertyOption::new("--fetch-max-bytes", "fetch.max.bytes", self.fetch_max_bytes),
+                PropertyOption::new(
+                    "--partition-fetch-bytes",
+                    "max.partition.fetch.bytes",
+                    partition_bytes,
+                ),
+                PropertyOption::new(
+                    "--no-check",
+                    "check.crcs",
+                    self.reading.no_check.then_some(false),
+                ),
+            ],
+        )
     }
 }
 
@@ -512,9 +520,8 @@ pub(crate) struct LatencyArgs {
     /// Acknowledgements required for each record [default: all]
     #[arg(long, value_parser = ACKS, allow_hyphen_values = true)]
     acks: Option<String>,
-    /// Durability mode of the topic [default: the broker's]
-    #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
-    pub(crate) class: Option<AckClass>,
+    #[command(flatten)]
+    pub(crate) topic: TopicArgs,
     /// Size of each record's value
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = record_size)]
     pub(crate) record_size: usize,
@@ -536,8 +543,10 @@ pub(crate) struct LatencyArgs {
 impl LatencyArgs {
     /// Loads the client properties, overridden by `--acks`.
     pub(crate) fn properties(&self) -> Result<ClientProperties> {
-        self.broker
-            .load(&[PropertyOption::new("--acks", "acks", self.acks.as_ref())])
+        self.broker.load(
+            self.topic.properties()?,
+            &[PropertyOption::new("--acks", "acks", self.acks.as_ref())],
+        )
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) use net::SendCall;
 pub use net::{Accepted, Closer, Listener, Reader, SentBytes, SocketBuffers, Stream, Writer};
 pub use options::{Descriptors, Mailbox, ReactorOptions, StopSignal};
 pub use reactor::{Reactor, ReactorLoad};
-pub(crate) use shared_semaphore::SharedSemaphore;
+pub(crate) use shared_semaphore::{SharedPermit, SharedSemaphore};
 pub use sync::{
     Acquire, Notified, Notify, OneshotReceiver, OneshotSender, Permit, Semaphore, oneshot,
 };

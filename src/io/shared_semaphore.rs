@@ -19,7 +19,7 @@ struct State {
 }
 
 /// Releases its amount, or withdraws its request, when it is dropped.
-pub(super) struct SharedPermit {
+pub(crate) struct SharedPermit {
     semaphore: SharedSemaphore,
     ticket: u64,
     amount: usize,
@@ -36,7 +36,7 @@ impl SharedSemaphore {
     }
 
     /// Waits for `amount`, which is limited to the capacity.
-    pub(super) async fn acquire(&self, amount: usize) -> SharedPermit {
+    pub(crate) async fn acquire(&self, amount: usize) -> SharedPermit {
         let permit = self.request(amount);
         poll_fn(|cx| match self.lock().waiting.get_mut(&permit.ticket) {
             Some((_, waker)) => {
@@ -47,6 +47,26 @@ impl SharedSemaphore {
         })
         .await;
         permit
+    }
+
+    /// Takes `amount` if it is available and no request waits.
+    pub(crate) fn try_acquire(&self, amount: usize) -> Option<SharedPermit> {
+        let permit = self.request(amount);
+        let is_granted = !self.lock().waiting.contains_key(&permit.ticket);
+        is_granted.then_some(permit)
+    }
+
+    pub(crate) fn capacity(&self) -> usize {
+        self.lock().capacity
+    }
+
+    pub(crate) fn available(&self) -> usize {
+        let state = self.lock();
+        state.capacity - state.used
+    }
+
+    pub(crate) fn has_waiters(&self) -> bool {
+        !self.lock().waiting.is_empty()
     }
 
     fn request(&self, amount: usize) -> SharedPermit {
@@ -111,6 +131,7 @@ mod tests {
         let used = || semaphore.lock().used;
         let [first, large, small, oversized] = [5, 4, 1, 99].map(|it| semaphore.request(it));
         assert_eq!(used(), 5);
+        assert!(semaphore.has_waiters() && semaphore.try_acquire(1).is_none());
         drop(large);
         assert_eq!(used(), 6);
         drop((first, small));

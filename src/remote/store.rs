@@ -12,9 +12,9 @@ use crate::io::store::{
 };
 use crate::io::{Reactor, Semaphore};
 
-/// Requests that a shard has in the store's queue for each lane. Others wait here, where no
-/// timeout runs.
-const LANE_REQUESTS_MAX: usize = 16;
+/// A shard passes a lane as many requests as that can run, and at least this many. Others wait
+/// here, where no timeout runs.
+const LANE_REQUESTS_MIN: usize = 16;
 
 /// Keys that [`Store::list_all`] returns at most.
 const LISTED_KEYS_MAX: usize = 1_000_000;
@@ -67,10 +67,12 @@ pub(crate) struct Store {
 
 impl Store {
     pub(crate) fn new(reactor: &Reactor, backend: ObjectStore) -> Store {
+        let permits = [Lane::Read, Lane::Copy, Lane::Metadata]
+            .map(|lane| Semaphore::new(backend.concurrency(lane).max(LANE_REQUESTS_MIN)));
         Store {
             reactor: reactor.clone(),
             backend,
-            permits: Rc::new(std::array::from_fn(|_| Semaphore::new(LANE_REQUESTS_MAX))),
+            permits: Rc::new(permits),
         }
     }
 

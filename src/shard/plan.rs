@@ -58,7 +58,7 @@ impl ShardPlan {
             cleaner: CleanerResources::new(shard_count * config.log_dirs.len()),
             share_sessions: SessionTable::new(config.share_settings().sessions_max),
             store: config.store_settings().as_ref().map(store::open),
-            tiering: NodeTiering::default(),
+            tiering: NodeTiering::new(&config),
             config,
             produced_bytes: ProducedBytes::default(),
             journals: Journals::default(),

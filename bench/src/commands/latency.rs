@@ -102,7 +102,7 @@ fn run_embedded(
 fn measure_on(args: &LatencyArgs, target: &Target, interrupt: &Interrupt) -> Result<LatencyReport> {
     let topic = format!("ringlog-bench-latency-{}", std::process::id());
     let properties = target.properties();
-    clients::create_topic(properties, &topic, 1, args.class)?;
+    let factor = clients::create_topic_with(properties, &topic, 1, &args.topic)?;
     let steal = StealClock::now();
     let mut measured = measure(args, target, &topic, interrupt);
     let steal_percent = StealClock::now().percent_since(steal);
@@ -126,8 +126,10 @@ fn measure_on(args: &LatencyArgs, target: &Target, interrupt: &Interrupt) -> Res
     };
     Ok(LatencyReport {
         broker: target.describe(),
-        class: class_text(args.class, target),
-        mode: target.class(args.class).map(AckClass::name),
+        class: class_text(args.topic.mode(), target),
+        mode: target.class(args.topic.mode()).map(AckClass::name),
+        replication_factor: (!target.is_embedded()).then_some(factor),
+        topic_config: args.topic.configs(),
         acks: acks_text(producer_options(properties)?.acks).to_owned(),
         record_size: args.record_size,
         acknowledged_us,

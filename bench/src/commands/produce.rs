@@ -134,7 +134,7 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
         args.flame.is_none() || !target.metrics_urls().is_empty(),
         "--flame found no metrics listener of a Ringlog broker; specify --metrics-url"
     );
-    run.create_topics(target, interrupt)?;
+    let factor = run.create_topics(target, interrupt)?;
     let outcome = run.load(target, interrupt).and_then(|loaded| {
         let verified = run.verify(target, &loaded, false, interrupt)?;
         Ok((loaded, verified))
@@ -146,6 +146,7 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
         false => delete_topics_after(outcome, target, &run.topics)?,
     };
     let mut report = run.report(target, loaded);
+    (report.replication_factor, report.is_external) = (Some(factor), true);
     report.verified = report.verified.or(verified);
     if report.agents.is_empty() {
         report.raw.loopback_mb_per_s = run.loopback_rate()?;
@@ -194,7 +195,9 @@ fn run_embedded(
     let free_size = base.free_size()?;
     let factor = (args.load.brokers)
         .map(|count| local_cluster::replication_factor(count, &args.load.broker));
-    let factor = factor.transpose()?;
+    let factor = factor
+        .transpose()?
+        .map(|default| args.load.topic.replication_factor().unwrap_or(default));
     let copies = factor.map_or(1, u64::from);
     let local = local_broker(&args.load, free_size, copies);
     let run = Run::new(args, read_back, properties, machine, Some(local))?;
@@ -213,7 +216,7 @@ fn run_embedded(
 
     let mut target = start()?;
     let mut baselines = None;
-    if let Some((duration, class)) = probe_duration.zip(target.class(args.load.class)) {
+    if let Some((duration, class)) = probe_duration.zip(target.class(args.load.topic.mode())) {
         let spare_size = free_size.saturating_sub(needed);
         let plan = AppendPlan::new(
             class,
@@ -433,25 +436,25 @@ impl<'a> Run<'a> {
         clients::idle_topics(&self.topics[0], self.args.load.idle_partitions.unwrap_or(0))
     }
 
-    /// Creates all topics, or none.
-    fn create_topics(&self, target: &Target, interrupt: &Interrupt) -> Result<()> {
+    /// Creates all topics, or none. Returns their replication factor.
+    fn create_topics(&self, target: &Target, interrupt: &Interrupt) -> Result<u16> {
         let _phase = Phase::start("creating the topic");
-        let (partitions, class) = (self.settings.partitions, self.args.load.class);
+        let (partitions, topic) = (self.settings.partitions, &self.args.load.topic);
         let idle = self
             .idle_topics()
             .into_iter()
             .take_while(|_| !interrupt.is_set());
         let loaded = self.topics.iter().map(|name| (name.clone(), partitions));
-        let mut names: Vec<String> = Vec::new();
+        let (mut names, mut factor) = (Vec::new(), 0);
         // The idle topics come first, so that the followers have opened them before the load.
         for (name, count) in idle.chain(loaded) {
-            let created = clients::create_topic(target.properties(), &name, count, class);
-            if created.is_err() {
-                return delete_topics_after(created, target, &names);
-            }
+            factor = match clients::create_topic_with(target.properties(), &name, count, topic) {
+                Ok(factor) => factor,
+                failed => return delete_topics_after(failed, target, &names),
+            };
             names.push(name);
         }
-        Ok(())
+        Ok(factor)
     }
 
     fn add_baselines(&self, report: &mut ProduceReport, disk: Option<DiskBaselines>) -> Result<()> {
@@ -608,8 +611,10 @@ impl<'a> Run<'a> {
             broker_profiles: loaded.profiled.profiles,
             warnings: loaded.profiled.failures,
             broker: target.describe(),
-            class: class_text(self.args.load.class, target),
-            mode: target.class(self.args.load.class).map(AckClass::name),
+            class: class_text(self.args.load.topic.mode(), target),
+            mode: target
+                .class(self.args.load.topic.mode())
+                .map(AckClass::name),
             settings: self.settings.clone(),
             sizing: self.sizing.clone(),
             workload: self.args.workload.clone(),
@@ -654,6 +659,7 @@ fn settings(
         acks: acks_text(producer.acks).to_owned(),
         topics: Some(args.topic_count()).filter(|count| *count > 1),
         partitions: sizing.partitions,
+        topic_config: args.load.topic.configs(),
         payload: pool.map(|it| it.description.clone()),
         record_size: args.record_size,
         batch_size: producer.batch_size,

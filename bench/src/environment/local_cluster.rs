@@ -14,6 +14,9 @@ use crate::load::interrupt::Interrupt;
 use crate::options::{AckClass, BrokerArgs, LoadArgs};
 use crate::output::progress::Phase;
 
+/// Identifies a local cluster in the `broker` field of a report.
+pub(crate) const DESCRIPTION: &str = "local brokers";
+
 /// A running cluster. Dropping it stops the brokers.
 pub(crate) struct Cluster {
     pub(crate) nodes: LocalCluster,
@@ -69,7 +72,7 @@ impl Cluster {
         let _phase = Phase::start("starting the brokers");
         let overrides = settings(broker_count, &args.broker);
         let class = target::default_class(&target::load_config(&overrides)?);
-        let mut description = format!("{broker_count} local brokers, {}", overrides.join(" "));
+        let mut description = format!("{broker_count} {DESCRIPTION}, {}", overrides.join(" "));
         let options = LocalOptions {
             directory: directory.to_owned(),
             node_count: Some(broker_count),

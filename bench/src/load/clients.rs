@@ -1,6 +1,5 @@
 //! The load generator's own reactors, and the topic of a run.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use ringlog::io::{self, Reactor, ReactorOptions};
 use ringlog::types::KafkaErrorCode;
 
 use crate::options::AckClass;
+use crate::options::topic::TopicArgs;
 
 /// Start of the names of the load generator's threads.
 pub(crate) const THREAD_NAME: &str = "client";
@@ -94,21 +94,37 @@ pub(crate) fn idle_topics(prefix: &str, partition_count: usize) -> Vec<(String, 
         .collect()
 }
 
-/// Creates the topic of a run and waits until its leaders accept requests. If that fails, deletes
-/// the topic again.
+/// As [`create_topic_with`], with the broker's defaults for all but the durability mode.
 pub(crate) fn create_topic(
     properties: &ClientProperties,
     name: &str,
     partition_count: usize,
     class: Option<AckClass>,
 ) -> Result<()> {
-    let (properties, name) = (properties.clone(), name.to_owned());
+    create_topic_with(
+        properties,
+        name,
+        partition_count,
+        &TopicArgs::of_class(class),
+    )
+    .map(drop)
+}
+
+/// Creates the topic of a run and waits until its leaders accept requests. If that fails, deletes
+/// the topic again. Returns the replication factor.
+pub(crate) fn create_topic_with(
+    properties: &ClientProperties,
+    name: &str,
+    partition_count: usize,
+    args: &TopicArgs,
+) -> Result<u16> {
+    let (properties, name, args) = (properties.clone(), name.to_owned(), args.clone());
     let partition_count = i32::try_from(partition_count).context("--partitions is too large")?;
     run(move |reactor| {
-        let (properties, name) = (properties.clone(), name.clone());
+        let (properties, name, args) = (properties.clone(), name.clone(), args.clone());
         async move {
             let client = connect(&reactor, &properties, ClientRole::Admin).await?;
-            let ready = match create(&client, &name, partition_count, class).await {
+            let ready = match create(&client, &name, partition_count, &args).await {
                 Ok(()) => wait_for_leaders(&client, &name, partition_count).await,
                 // A topic of this name, if there is one, is not this run's to delete.
                 Err(error @ ClientError::Broker { .. })
@@ -127,19 +143,20 @@ pub(crate) fn create_topic(
 }
 
 /// Waits until every leader responds to ListOffsets. Metadata can name a leader before it is ready,
-/// and the run would then start with rejected batches.
+/// and the run would then start with rejected batches. Returns the replication factor.
 async fn wait_for_leaders(
     client: &Client,
     topic: &str,
     partition_count: i32,
-) -> Result<(), ClientError> {
-    client.created_topic(topic).await?;
+) -> Result<u16, ClientError> {
+    let view = client.created_topic(topic).await?;
     let specs = (0..partition_count).map(|index| (index, OffsetSpec::Latest));
     let specs: Vec<_> = specs.collect();
-    Admin::new(client)
-        .list_offsets(topic, &specs)
-        .await
-        .map(drop)
+    Admin::new(client).list_offsets(topic, &specs).await?;
+    Ok(view
+        .partitions
+        .first()
+        .map_or(0, |it| it.replicas.len() as u16))
 }
 
 /// Requests the durability mode with Ringlog's key. Kafka rejects that key; there, kill-safe is the
@@ -148,21 +165,22 @@ async fn create(
     client: &Client,
     name: &str,
     partition_count: i32,
-    class: Option<AckClass>,
+    args: &TopicArgs,
 ) -> Result<(), ClientError> {
     let create_with = async |config: Option<(&str, &str)>| {
         let config = config.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let topic = NewTopic {
             name: name.to_owned(),
             partition_count: Some(partition_count),
-            replication_factor: None,
-            configs: BTreeMap::from_iter(config),
+            replication_factor: args.replication_factor().map(u16::cast_signed),
+            configs: args.configs().into_iter().chain(config).collect(),
         };
         let results = Admin::new(client).create_topics(&[topic], false).await?;
         results
             .into_iter()
             .try_for_each(|topic| topic.result.map(drop))
     };
+    let class = args.class;
     let own = class.map(|class| ("flush.before.ack", class.flushes_before_ack()));
     match create_with(own).await {
         Err(error)

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::commands::compare::Spread;
+use crate::environment::local_cluster;
 use crate::options::input_file;
 use crate::output::html::units::number;
 
@@ -22,12 +23,13 @@ const PART_COUNT: usize = 5;
 /// between two runs.
 const DEVIATION_COUNT: f64 = 2.0;
 /// The fields outside `settings` that define a load.
-const LOAD_FIELDS: [&str; 5] = [
+const LOAD_FIELDS: [&str; 6] = [
     "mode",
     "acks",
     "record_size",
     "consumers",
     "replication_factor",
+    "topic_config",
 ];
 
 #[derive(Args, Clone, Debug, Default)]
@@ -214,10 +216,14 @@ fn ensure_same_load(saved: &Value, current: &Value) -> Result<()> {
     let objects = settings.into_iter().filter_map(Value::as_object);
     let keys = objects.flat_map(|it| it.keys()).map(String::as_str);
     let keys = keys.filter(|key| *key != "warmup_s");
+    // Release 0.3.0 reports the replication factor only of a local cluster.
+    let broker = current["broker"].as_str().unwrap_or_default();
+    let lacks_factor =
+        saved["replication_factor"].is_null() && !broker.contains(local_cluster::DESCRIPTION);
     let outside = LOAD_FIELDS.map(|key| (key, [saved, current]));
     for (key, [saved, current]) in outside.into_iter().chain(keys.map(|key| (key, settings))) {
         let (saved, current) = (&saved[key], &current[key]);
-        if saved != current {
+        if saved != current && !(lacks_factor && key == "replication_factor") {
             bail!("its `{key}` is {saved}, but this run's is {current}; use the same options");
         }
     }

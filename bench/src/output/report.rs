@@ -3,6 +3,7 @@
 mod pages;
 pub(crate) mod sections;
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter, Write as _};
 
 use anyhow::Result;
@@ -107,9 +108,11 @@ pub(crate) struct ProduceReport {
     pub(crate) backlog: Option<Backlog>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) workload: Option<WorkloadFile>,
-    /// Set with `--brokers`. The shares of the disk and of loopback count every copy.
+    /// `None` for the embedded broker. With `--brokers`, the shares of the limits count every copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replication_factor: Option<u16>,
+    #[serde(skip)]
+    pub(crate) is_external: bool,
     pub(crate) rate: RateReport,
     /// From sending a batch to its acknowledgement, by batch, us.
     pub(crate) batch_us: LatencySummary,
@@ -165,6 +168,8 @@ pub(crate) struct ProduceSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) topics: Option<usize>,
     pub(crate) partitions: usize,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) topic_config: BTreeMap<String, String>,
     /// The contents of the values, unless they are the default letters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) payload: Option<String>,
@@ -229,6 +234,10 @@ pub(crate) struct LatencyReport {
     pub(crate) mode: Option<&'static str>,
     pub(crate) acks: String,
     pub(crate) record_size: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) replication_factor: Option<u16>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) topic_config: BTreeMap<String, String>,
     /// From handing over a record to its acknowledgement.
     pub(crate) acknowledged_us: LatencySummary,
     /// From handing over a record to reading it, behind its acknowledgement.
@@ -373,6 +382,7 @@ impl ProduceReport {
             "topic",
             format_args!("{partitions}, {mode}, {size}-byte records"),
         )?;
+        topic_lines(f, self.replication_factor, &settings.topic_config)?;
         if let Some(payload) = &settings.payload {
             wrapped_lines(f, "values", payload)?;
         }
@@ -393,7 +403,8 @@ impl ProduceReport {
 
     /// Returns how often each record crosses loopback and is written to the disk.
     fn copies(&self) -> f64 {
-        self.replication_factor.map_or(1.0, f64::from)
+        let local = self.replication_factor.filter(|_| !self.is_external);
+        local.map_or(1.0, f64::from)
     }
 
     /// Returns a warning if the producers did not achieve a fixed rate.
@@ -481,6 +492,15 @@ impl ProduceReport {
         let sent = self.rate.mb_per_s * self.copies();
         loopback_line(f, self.raw.loopback_mb_per_s, sent)
     }
+}
+
+pub(crate) fn topic_lines(
+    f: &mut Formatter<'_>,
+    replication_factor: Option<u16>,
+    configs: &BTreeMap<String, String>,
+) -> fmt::Result {
+    let fact = sections::topic_fact(replication_factor, configs);
+    fact.map_or(Ok(()), |(_, text)| wrapped_lines(f, "topic config", &text))
 }
 
 fn loopback_line(f: &mut Formatter<'_>, limit: Option<f64>, mb_per_s: f64) -> fmt::Result {
@@ -667,6 +687,7 @@ impl Display for LatencyReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         warning_lines(f, &self.warnings)?;
         line(f, "broker", &self.broker)?;
+        topic_lines(f, self.replication_factor, &self.topic_config)?;
         let (size, mode, acks) = (self.record_size, mode_text(self.mode), &self.acks);
         line(
             f,

@@ -72,6 +72,7 @@ fn the_report_merges_every_record_of_every_agent() {
         assert_eq!(report["agents"][index]["records"], records);
         assert_eq!(report["agents"][index]["consumed_records"], 450);
     }
+    assert_eq!(report["replication_factor"], 1);
     assert_eq!(report["record_us"]["count"], 900);
     assert_eq!(report["end_to_end_us"]["count"], 900);
     assert_eq!(report["verified"]["rate"]["records"], 900);

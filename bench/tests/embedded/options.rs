@@ -131,3 +131,26 @@ fn a_workload_can_have_more_producers_than_threads() {
     assert_eq!(report["settings"]["producers"], 260);
     assert_eq!(report["verified"]["rate"]["records"], 1040);
 }
+
+#[test]
+fn topic_options_reach_the_broker() {
+    let directory = directory();
+    let run = |options| bench(directory.path(), &format!("{SHORT_RUN} {options}"));
+    for (options, expected) in [
+        ("--replication-factor 2", "replication factor"),
+        ("--topic-config segment.bytes=1", "at least"),
+    ] {
+        let output = run(options).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap().to_lowercase();
+        assert!(
+            !output.status.success() && error.contains(expected),
+            "{error}"
+        );
+    }
+    let report = report(&mut run("--topic-config flush.before.ack=false"));
+    assert_eq!(
+        report["settings"]["topic_config"]["flush.before.ack"],
+        "false"
+    );
+    assert_eq!(report["mode"], "kill-safe");
+}

@@ -35,7 +35,15 @@ pub struct PropertyArgs {
 impl PropertyArgs {
     /// Reads the files, then `-X`, then `options`, validates the result and logs its warnings.
     pub fn load(&self, options: &[PropertyOption]) -> Result<ClientProperties> {
-        let mut properties = ClientProperties::default();
+        self.load_over(ClientProperties::default(), options)
+    }
+
+    /// As [`PropertyArgs::load`], but starts from `properties`, which everything else overrides.
+    pub fn load_over(
+        &self,
+        mut properties: ClientProperties,
+        options: &[PropertyOption],
+    ) -> Result<ClientProperties> {
         for path in &self.command_config {
             let name = path.display().to_string();
             let contents = read(path).with_context(|| match self.is_file_from_variable {

@@ -53,18 +53,36 @@ pub(super) const STORE_KEYS: &[Key] = &[
     Key::broker("remote.log.storage.s3.ca.location", Kind::String)
         .own()
         .doc("A PEM file with the certificates to trust for the S3 server."),
+    Key::broker("remote.log.storage.s3.instance.role.enable", Kind::Boolean)
+        .own()
+        .default("false")
+        .doc("Whether to ask EC2's metadata service for credentials if there are no others."),
+    Key::broker("remote.log.storage.s3.sse.type", Kind::String)
+        .own()
+        .valid(Valid::OneOf(&["AES256", "aws:kms", "aws:kms:dsse"]))
+        .doc("The server-side encryption of new objects. Uploads fail unless it is confirmed."),
+    Key::broker("remote.log.storage.s3.sse.kms.key.id", Kind::String)
+        .own()
+        .doc("The ID, ARN or alias of the KMS key, instead of the server's default."),
+    Key::broker("remote.log.storage.s3.storage.class", Kind::String)
+        .own()
+        .doc("The storage class of new `.log` objects, such as `STANDARD_IA`."),
+    Key::broker("remote.log.storage.s3.checksum.enable", Kind::Boolean)
+        .own()
+        .default("true")
+        .doc("Whether uploads carry a CRC32C. Without it, only reads detect a corrupt upload."),
     Key::broker("remote.log.storage.request.timeout.ms", Kind::Int)
         .own()
         .default("30000")
         .valid(Valid::AtLeast(1))
-        .doc("The time limit of each attempt of a request to the store."),
+        .doc("How long an attempt of a request to the store may make no progress."),
     Key::broker("remote.log.reader.threads", Kind::Int)
         .dynamic()
-        .default("10")
+        .default("32")
         .valid(Valid::AtLeast(1))
         .doc(
             "The number of threads that download; at most 256 are used. A dynamic value is stored \
-             but does not resize the pool, even after a restart.",
+             but does not resize the pool, even after a restart. Kafka's default is 10.",
         ),
     Key::broker("remote.log.manager.copier.thread.pool.size", Kind::Int)
         .dynamic()

@@ -21,6 +21,9 @@ const REGION: &str = "remote.log.storage.s3.region";
 const PATH_STYLE: &str = "remote.log.storage.s3.path.style.access";
 const ACCESS_KEY_ID: &str = "remote.log.storage.s3.access.key.id";
 const SECRET_ACCESS_KEY: &str = "remote.log.storage.s3.secret.access.key";
+const ENCRYPTION: &str = "remote.log.storage.s3.sse.type";
+const KMS_KEY_ID: &str = "remote.log.storage.s3.sse.kms.key.id";
+const STORAGE_CLASS: &str = "remote.log.storage.s3.storage.class";
 const READER_THREADS: &str = "remote.log.reader.threads";
 pub(super) const COPIER_THREADS: &str = "remote.log.manager.copier.thread.pool.size";
 const METADATA_THREADS: &str = "remote.log.manager.expiration.thread.pool.size";
@@ -61,7 +64,12 @@ pub(crate) struct StoreSettings {
     pub(crate) access_key_id: Option<String>,
     pub(crate) secret_access_key: Option<String>,
     pub(crate) ca_file: Option<PathBuf>,
-    /// The limit of each attempt.
+    pub(crate) uses_instance_role: bool,
+    pub(crate) encryption: Option<String>,
+    pub(crate) kms_key_id: Option<String>,
+    pub(crate) storage_class: Option<String>,
+    pub(crate) sends_checksum: bool,
+    /// How long an attempt may make no progress.
     pub(crate) request_timeout: Duration,
     pub(crate) reader_threads: usize,
     pub(crate) copier_threads: usize,
@@ -108,6 +116,11 @@ impl StoreSettings {
             access_key_id: secret(ACCESS_KEY_ID),
             secret_access_key: secret(SECRET_ACCESS_KEY),
             ca_file: text("remote.log.storage.s3.ca.location").map(PathBuf::from),
+            uses_instance_role: broker.boolean("remote.log.storage.s3.instance.role.enable"),
+            encryption: text(ENCRYPTION),
+            kms_key_id: text(KMS_KEY_ID),
+            storage_class: text(STORAGE_CLASS),
+            sends_checksum: broker.boolean("remote.log.storage.s3.checksum.enable"),
             request_timeout: Duration::from_millis(timeout_ms.unsigned_abs()),
             reader_threads: thread_count(broker, READER_THREADS),
             copier_threads: thread_count(broker, COPIER_THREADS),
@@ -205,6 +218,7 @@ pub(in crate::config) fn check_on_load(
     log_dirs: &[PathBuf],
 ) -> Result<(), ConfigErrors> {
     check_s3_keys(settings)?;
+    check_upload_keys(settings)?;
     let invalid_values = settings.take_invalid_store_values();
     let Some(url) = settings.text_if_set(STORE_URL) else {
         for error in invalid_values {
@@ -271,6 +285,32 @@ fn check_s3_keys(settings: &Settings) -> Result<(), ConfigErrors> {
             let reason = format!("`{other}` is not set");
             return Err(settings.mistake(name, reason, "set both keys or neither"));
         }
+    }
+    Ok(())
+}
+
+fn check_upload_keys(settings: &Settings) -> Result<(), ConfigErrors> {
+    for name in [KMS_KEY_ID, STORAGE_CLASS] {
+        let value = settings.text_if_set(name).unwrap_or_default();
+        if !value
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-_:/.".contains(c))
+        {
+            let reason = "it may have only letters, digits and `-_:/.`".to_owned();
+            return Err(settings.mistake(name, reason, "remove quotes and comments"));
+        }
+    }
+    let uses_kms = settings
+        .text_if_set(ENCRYPTION)
+        .is_some_and(|it| it.starts_with("aws:kms"));
+    if settings.text_if_set(KMS_KEY_ID).is_some() && !uses_kms {
+        let reason = format!("`{ENCRYPTION}` does not select KMS");
+        return Err(settings.mistake(KMS_KEY_ID, reason, "set that key to aws:kms"));
+    }
+    let class = settings.text_if_set(STORAGE_CLASS).unwrap_or_default();
+    if matches!(&*class.to_ascii_uppercase(), "GLACIER" | "DEEP_ARCHIVE") {
+        let reason = "consumers could not read archived objects".to_owned();
+        return Err(settings.mistake(STORAGE_CLASS, reason, "use GLACIER_IR or STANDARD_IA"));
     }
     Ok(())
 }

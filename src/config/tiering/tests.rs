@@ -45,6 +45,11 @@ fn every_key_of_the_store_reaches_its_field() {
         "remote.log.storage.s3.access.key.id=id",
         "remote.log.storage.s3.secret.access.key=secret",
         "remote.log.storage.s3.ca.location=/ca.pem",
+        "remote.log.storage.s3.instance.role.enable=true",
+        "remote.log.storage.s3.sse.type=aws:kms",
+        "remote.log.storage.s3.sse.kms.key.id=alias/k",
+        "remote.log.storage.s3.storage.class=GLACIER_IR",
+        "remote.log.storage.s3.checksum.enable=false",
         "remote.log.storage.request.timeout.ms=7",
         "remote.log.reader.threads=2",
         "remote.log.manager.copier.thread.pool.size=3",
@@ -61,6 +66,11 @@ fn every_key_of_the_store_reaches_its_field() {
         access_key_id: Some("id".to_owned()),
         secret_access_key: Some("secret".to_owned()),
         ca_file: Some("/ca.pem".into()),
+        uses_instance_role: true,
+        encryption: Some("aws:kms".to_owned()),
+        kms_key_id: Some("alias/k".to_owned()),
+        storage_class: Some("GLACIER_IR".to_owned()),
+        sends_checksum: false,
         request_timeout: Duration::from_millis(7),
         reader_threads: 2,
         copier_threads: 3,
@@ -69,6 +79,19 @@ fn every_key_of_the_store_reaches_its_field() {
     let config = config.unwrap();
     assert_eq!(config.store_settings(), Some(expected));
     assert_eq!(config.settings.warnings(), [""; 0]);
+}
+
+#[test]
+fn unusable_upload_settings_are_rejected() {
+    for (setting, expected) in [
+        ("sse.type=kms", "aws:kms"),
+        ("sse.kms.key.id=k", "does not select KMS"),
+        ("storage.class=Glacier", "archived"),
+        ("storage.class=STANDARD # hot", "only letters"),
+    ] {
+        let error = with_store(&[&format!("remote.log.storage.s3.{setting}")]).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
 }
 
 #[test]

@@ -23,6 +23,7 @@ use ring::rand::{SystemRandom, generate};
 
 use super::buffers::Buffers;
 use super::lanes::{BlockingStore, Outcome, locked};
+use super::progress::Progress;
 use super::{KeyPage, StoreError, StoreErrorKind, StoreRequest, StoreResponse};
 
 /// Every page reads its directories again, so pages are larger than S3's.
@@ -45,7 +46,7 @@ pub(super) struct DirectoryStore {
 }
 
 impl BlockingStore for DirectoryStore {
-    fn execute(&self, request: &StoreRequest, _is_awaited: &dyn Fn() -> bool) -> Outcome {
+    fn execute(&self, request: &StoreRequest, _progress: &Progress) -> Outcome {
         let has_root = self.has_root()?;
         let response = match request {
             StoreRequest::Put { key, chunks } => {

@@ -88,11 +88,16 @@ pub(crate) struct KeyPage {
 
 pub(crate) type Pending = Pin<Box<dyn Future<Output = Result<StoreResponse, StoreError>>>>;
 
-/// A store that all shards share. A call never blocks its shard and ends within a bounded time,
-/// including its retries.
+/// A store that all shards share. A call never blocks its shard and fails after a bounded time
+/// without progress, including its retries.
 pub(crate) trait StoreBackend: Send + Sync + RefUnwindSafe {
     /// The store's URL, without credentials and without a trailing slash.
     fn url(&self) -> &str;
+
+    /// Returns how many requests of a lane run at once.
+    fn concurrency(&self, _lane: Lane) -> usize {
+        1
+    }
 
     fn call(&self, reactor: &Reactor, lane: Lane, request: StoreRequest) -> Pending;
 }

@@ -15,6 +15,7 @@ use nix::libc;
 use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 
+use super::progress::{LaneProgress, Progress};
 use super::{Lane, Pending, StoreBackend, StoreError, StoreErrorKind, StoreRequest, StoreResponse};
 use crate::io::Reactor;
 
@@ -29,8 +30,7 @@ pub(super) type Outcome = Result<StoreResponse, StoreError>;
 /// A store whose requests block the calling thread.
 pub(super) trait BlockingStore: Send + Sync + RefUnwindSafe {
     /// Executes a request whose keys are valid. An error's message holds only the cause.
-    /// `is_awaited` returns false once the caller has given up.
-    fn execute(&self, request: &StoreRequest, is_awaited: &dyn Fn() -> bool) -> Outcome;
+    fn execute(&self, request: &StoreRequest, progress: &Progress) -> Outcome;
 }
 
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ pub(super) struct LaneLimits {
     pub(super) reader_threads: usize,
     pub(super) copier_threads: usize,
     pub(super) metadata_threads: usize,
-    /// The longest call, including its time in the queue.
+    /// How long a call may make no [`Progress`].
     pub(super) call_timeout: Duration,
 }
 
@@ -55,6 +55,7 @@ struct Pool {
     store: Arc<dyn BlockingStore>,
     queue: Mutex<Queue>,
     changed: Condvar,
+    progress: LaneProgress,
 }
 
 #[derive(Default)]
@@ -70,6 +71,7 @@ struct Queue {
 struct Job {
     request: StoreRequest,
     reply: Arc<Mutex<Reply>>,
+    progress: Arc<Progress>,
 }
 
 struct Reply {
@@ -83,6 +85,7 @@ struct Ticket {
     pool: Arc<Pool>,
     number: u64,
     reply: Arc<Mutex<Reply>>,
+    progress: Arc<Progress>,
 }
 
 /// Locks a mutex whose value is valid after any panic.
@@ -100,6 +103,7 @@ impl Lanes {
                 store: Arc::clone(&store),
                 queue: Mutex::default(),
                 changed: Condvar::new(),
+                progress: LaneProgress::default(),
             })
         };
         Lanes {
@@ -112,6 +116,11 @@ impl Lanes {
             ],
         }
     }
+
+    fn pool(&self, lane: Lane) -> &Arc<Pool> {
+        let pool = self.pools.iter().find(|pool| pool.lane == lane);
+        pool.expect("every lane has a pool")
+    }
 }
 
 impl StoreBackend for Lanes {
@@ -119,19 +128,27 @@ impl StoreBackend for Lanes {
         &self.url
     }
 
+    fn concurrency(&self, lane: Lane) -> usize {
+        self.pool(lane).threads_max
+    }
+
     fn call(&self, reactor: &Reactor, lane: Lane, request: StoreRequest) -> Pending {
-        let pool = self.pools.iter().find(|pool| pool.lane == lane);
-        let pool = Arc::clone(pool.expect("every lane has a pool"));
+        let pool = Arc::clone(self.pool(lane));
         let (reactor, timeout) = (reactor.clone(), self.call_timeout);
         let operation = describe(&self.url, &request);
         let outcome = async move {
             check_keys(&request)?;
             let ticket = pool.submit(request)?;
-            let outcome = reactor.timeout(timeout, poll_fn(|cx| ticket.poll(cx)));
-            outcome.await.unwrap_or_else(|| {
-                let cause = format!("no response within {} ms", timeout.as_millis());
-                Err(StoreError::new(StoreErrorKind::Unavailable, cause))
-            })
+            let mut remaining = timeout;
+            while !remaining.is_zero() {
+                let outcome = reactor.timeout(remaining, poll_fn(|cx| ticket.poll(cx)));
+                if let Some(outcome) = outcome.await {
+                    return outcome;
+                }
+                remaining = timeout.saturating_sub(ticket.progress.idle_time());
+            }
+            let cause = format!("no response within {} ms", timeout.as_millis());
+            Err(StoreError::new(StoreErrorKind::Unavailable, cause))
         };
         Box::pin(async move {
             let outcome = outcome.await;
@@ -177,9 +194,11 @@ impl Pool {
         }));
         let number = queue.next_ticket;
         queue.next_ticket += 1;
+        let progress = Arc::new(Progress::new(Arc::clone(&self.progress)));
         let job = Job {
             request,
             reply: Arc::clone(&reply),
+            progress: Arc::clone(&progress),
         };
         queue.jobs.insert(number, job);
         drop(queue);
@@ -188,6 +207,7 @@ impl Pool {
             pool: self,
             number,
             reply,
+            progress,
         })
     }
 
@@ -203,10 +223,18 @@ impl Pool {
                 libc::setpriority(libc::PRIO_PROCESS, 0, nice + COPY_NICE_INCREMENT);
             }
         }
-        while let Some(Job { request, reply }) = self.next_job() {
-            let is_awaited = || locked(&reply).waker.is_some();
-            let execute = || self.store.execute(&request, &is_awaited);
+        while let Some(Job {
+            request,
+            reply,
+            progress,
+        }) = self.next_job()
+        {
+            progress.start();
+            let execute = || self.store.execute(&request, &progress);
             let outcome = catch_unwind(AssertUnwindSafe(execute));
+            if matches!(outcome, Ok(Ok(_))) {
+                progress.advance();
+            }
             // Free an upload's memory before the caller reads the next one.
             drop(request);
             let mut reply = locked(&reply);
@@ -246,6 +274,7 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
+        self.progress.abandon();
         locked(&self.reply).waker = None;
         // Bound to a name, so that the request is freed after the lock is released.
         let _job = locked(&self.pool.queue).jobs.remove(&self.number);

@@ -10,6 +10,7 @@ mod directory;
 mod interface;
 mod lanes;
 mod open;
+mod progress;
 mod s3;
 #[cfg(test)]
 mod tests;

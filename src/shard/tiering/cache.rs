@@ -1,4 +1,5 @@
-//! The memory of a shard's remote reads: blocks of downloaded batches, and segment indexes.
+//! The memory of remote reads: blocks of downloaded batches, and segment indexes. All shards draw
+//! on one budget for blocks, but each can evict only its own.
 //!
 //! Downloads wait in order for their memory. A block that its reader has finished gives way at
 //! once; any other does so only after it has been idle for a while, or readers would evict each
@@ -7,11 +8,13 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::io::{Notify, Permit, Semaphore};
+use crate::io::{Notify, SharedPermit, SharedSemaphore};
 use crate::log_state::AbortedTransaction;
 use crate::remote::{SegmentId, SegmentIndex};
 use crate::types::{KafkaErrorCode, Monotonic, Offset};
@@ -29,6 +32,13 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 /// How long a failure is remembered before a read tries again.
 const FAILURE_TIME: Duration = Duration::from_secs(1);
 
+/// The bounds of a partition's read-ahead window, in blocks.
+const WINDOW_MIN: usize = 4;
+const WINDOW_MAX: usize = 256;
+
+/// A longer download is limited by bandwidth, which a wider window would only divide further.
+const WIDENING_TIME_MAX: Duration = Duration::from_secs(2);
+
 /// A session's ID, and the first offset of a block.
 pub(super) type Key = (u64, Offset);
 
@@ -42,7 +52,7 @@ pub(super) struct Downloaded {
     pub(super) ends: Vec<(Offset, usize)>,
     /// The aborted transactions that overlap the batches.
     pub(super) aborted: Vec<AbortedTransaction>,
-    pub(super) _memory: Permit,
+    pub(super) _memory: SharedPermit,
 }
 
 #[derive(Clone)]
@@ -67,15 +77,56 @@ pub(super) struct Block {
     pub(super) content: Content,
     /// It was requested before a reader needed it.
     pub(super) is_ahead: bool,
+    /// A reader needed it before it was loaded.
+    is_awaited: bool,
     usage: Usage,
     touched_at: Monotonic,
+}
+
+/// Shared by the shards of a node.
+#[derive(Clone)]
+pub(super) struct ReadMemory {
+    blocks: SharedSemaphore,
+    index_size_max: usize,
+    /// Sessions that have blocks.
+    reader_count: Arc<AtomicUsize>,
+    /// How often read-ahead has found too little memory.
+    shortage_count: Arc<AtomicUsize>,
+}
+
+impl ReadMemory {
+    pub(super) fn new(size: usize) -> ReadMemory {
+        ReadMemory {
+            blocks: SharedSemaphore::new(size - size / INDEX_SHARE),
+            index_size_max: size / INDEX_SHARE,
+            reader_count: Arc::default(),
+            shortage_count: Arc::default(),
+        }
+    }
+
+    /// Returns the bytes of all shards' blocks.
+    pub(super) fn used_size(&self) -> usize {
+        self.blocks.capacity() - self.blocks.available()
+    }
+}
+
+/// The read-ahead of a session that has blocks.
+struct Reader {
+    /// In blocks. It doubles when the reader has to wait for a block that was requested ahead.
+    window: usize,
+    /// The latest segment whose index was requested ahead.
+    prefetched: Option<SegmentId>,
 }
 
 /// Owned by a shard.
 ///
 /// **Invariant:** the blocks of a session do not overlap.
 pub(super) struct ReadCache {
-    pub(super) memory: Semaphore,
+    node: ReadMemory,
+    /// The node's count at the previous expiry.
+    shortage_count: Cell<usize>,
+    /// By session ID.
+    readers: RefCell<BTreeMap<u64, Reader>>,
     /// Notified when a block has been loaded or has failed.
     pub(super) changed: Notify,
     blocks: RefCell<BTreeMap<Key, Block>>,
@@ -86,14 +137,16 @@ pub(super) struct ReadCache {
 }
 
 impl ReadCache {
-    pub(super) fn new(size: usize) -> ReadCache {
+    pub(super) fn new(node: ReadMemory, shard_count: usize) -> ReadCache {
         ReadCache {
-            memory: Semaphore::new(size - size / INDEX_SHARE),
+            shortage_count: Cell::new(0),
+            readers: RefCell::default(),
             changed: Notify::new(),
             blocks: RefCell::default(),
             indexes: RefCell::default(),
             index_size: Cell::new(0),
-            index_size_max: size / INDEX_SHARE,
+            index_size_max: node.index_size_max / shard_count,
+            node,
             next_owner: Cell::new(0),
         }
     }
@@ -102,8 +155,12 @@ impl ReadCache {
         self.next_owner.replace(self.next_owner.get() + 1)
     }
 
-    pub(super) fn memory_size(&self) -> usize {
-        self.memory.capacity() - self.memory.available() + self.index_size.get()
+    pub(super) fn memory(&self) -> &SharedSemaphore {
+        &self.node.blocks
+    }
+
+    pub(super) fn index_size(&self) -> usize {
+        self.index_size.get()
     }
 
     /// Returns the block that holds an offset, and its key.
@@ -120,12 +177,36 @@ impl ReadCache {
         later.next().map(|(key, _)| key.1)
     }
 
-    /// Returns how many sessions have blocks.
-    pub(super) fn reader_count(&self) -> usize {
-        let mut last = None;
-        let blocks = self.blocks.borrow();
-        let firsts = (blocks.keys()).filter(|key| last.replace(key.0) != Some(key.0));
-        firsts.count()
+    /// Returns the bytes that one session may read ahead.
+    pub(super) fn share(&self) -> usize {
+        self.memory().capacity() / 4 * 3 / self.node.reader_count.load(Relaxed).max(1)
+    }
+
+    pub(super) fn window(&self, owner: u64) -> usize {
+        self.readers
+            .borrow()
+            .get(&owner)
+            .map_or(WINDOW_MIN, |it| it.window)
+    }
+
+    /// Returns whether `size` bytes may be read `distance` blocks ahead. Some memory stays free for
+    /// waiting readers, and a widened window also leaves some for the first blocks of others.
+    pub(super) fn admits_ahead(&self, distance: usize, size: usize) -> bool {
+        let memory = self.memory();
+        let needed = size + memory.capacity() / if distance < WINDOW_MIN { 8 } else { 4 };
+        self.make_room(needed);
+        let is_admitted = !memory.has_waiters() && memory.available() >= needed;
+        if !is_admitted {
+            self.node.shortage_count.fetch_add(1, Relaxed);
+        }
+        is_admitted
+    }
+
+    /// Returns whether an index is to be requested ahead, and records that it is.
+    pub(super) fn begin_prefetch(&self, (owner, id): IndexKey) -> bool {
+        let mut readers = self.readers.borrow_mut();
+        let reader = readers.get_mut(&owner).filter(|it| it.window > WINDOW_MIN);
+        reader.is_some_and(|it| it.prefetched.replace(id) != Some(id))
     }
 
     /// Removes the failed blocks up to `end_offset`. Returns whether no other block is left there.
@@ -141,21 +222,44 @@ impl ReadCache {
     }
 
     /// Adds a block that is being loaded.
-    pub(super) fn reserve(&self, key: Key, end_offset: Offset, is_ahead: bool) {
+    pub(super) fn reserve(&self, key: Key, end_offset: Offset, is_ahead: bool, now: Monotonic) {
         assert!(self.is_free(key, end_offset), "blocks do not overlap");
         let block = Block {
             end_offset,
             content: Content::Loading,
             is_ahead,
+            is_awaited: false,
             usage: Usage::Unused,
-            touched_at: Monotonic(0),
+            touched_at: now,
         };
         self.blocks.borrow_mut().insert(key, block);
+        self.readers.borrow_mut().entry(key.0).or_insert_with(|| {
+            self.node.reader_count.fetch_add(1, Relaxed);
+            Reader {
+                window: WINDOW_MIN,
+                prefetched: None,
+            }
+        });
+    }
+
+    /// Records that a reader waits for a block.
+    pub(super) fn awaited(&self, key: Key) {
+        if let Some(block) = self.blocks.borrow_mut().get_mut(&key) {
+            block.is_awaited = true;
+        }
     }
 
     pub(super) fn complete(&self, key: Key, content: Content, now: Monotonic) {
         let mut blocks = self.blocks.borrow_mut();
         let block = blocks.get_mut(&key).expect("a loading block stays");
+        if block.is_ahead
+            && block.is_awaited
+            && matches!(content, Content::Ready(_))
+            && now.since(block.touched_at) < WIDENING_TIME_MAX
+            && let Some(reader) = self.readers.borrow_mut().get_mut(&key.0)
+        {
+            reader.window = WINDOW_MAX.min(2 * reader.window);
+        }
         (block.content, block.touched_at) = (content, now);
     }
 
@@ -167,14 +271,17 @@ impl ReadCache {
         if let Some(block) = self.blocks.borrow_mut().get_mut(&key) {
             (block.usage, block.touched_at) = (usage, now);
         }
-        if usage == Usage::Finished && self.memory.waiter_count() > 0 {
+        if usage == Usage::Finished && self.memory().has_waiters() {
             self.remove(key);
+        } else if usage == Usage::Finished {
+            // Other shards cannot evict finished blocks, so those stay only in plentiful memory.
+            self.make_room(self.memory().capacity() / 2);
         }
     }
 
     /// Frees finished blocks, oldest first, until `size` bytes are available.
     pub(super) fn make_room(&self, size: usize) {
-        while self.memory.available() < size {
+        while self.memory().available() < size {
             let blocks = self.blocks.borrow();
             let finished = blocks.iter().filter(|(_, it)| it.usage == Usage::Finished);
             let oldest = finished.min_by_key(|(_, it)| it.touched_at);
@@ -188,17 +295,36 @@ impl ReadCache {
 
     /// Frees what has been idle for too long, and forgets old failures.
     pub(super) fn expire(&self, now: Monotonic) {
-        let is_contended = self.memory.waiter_count() > 0;
-        self.blocks.borrow_mut().retain(|_, block| {
+        let is_contended = self.memory().has_waiters();
+        let shortage_count = self.node.shortage_count.load(Relaxed);
+        let is_short = self.shortage_count.replace(shortage_count) != shortage_count;
+        let mut slowed = Vec::new();
+        self.blocks.borrow_mut().retain(|&(owner, _), block| {
+            let gives_way = is_contended || (is_short && self.window(owner) > WINDOW_MIN);
             let idle_max = match (&block.content, block.usage) {
                 (Content::Loading, _) => return true,
                 (Content::Failed(_), _) => FAILURE_TIME,
+                (_, Usage::Finished) if is_contended => Duration::ZERO,
                 (_, Usage::Finished) => CONTENDED_IDLE_MAX,
-                _ if !is_contended => IDLE_MAX,
+                _ if !gives_way => IDLE_MAX,
                 (_, Usage::Used) => CONTENDED_IDLE_MAX,
                 (_, Usage::Unused) => CONTENDED_UNUSED_MAX,
             };
-            now.since(block.touched_at) < idle_max
+            let is_kept = now.since(block.touched_at) < idle_max;
+            if !is_kept && block.usage == Usage::Unused {
+                slowed.push(owner);
+            }
+            is_kept
+        });
+        self.readers.borrow_mut().retain(|owner, reader| {
+            if slowed.contains(owner) {
+                reader.window = WINDOW_MIN.max(reader.window / 2);
+            }
+            let has_blocks = self.next_start((*owner, 0)).is_some();
+            self.node
+                .reader_count
+                .fetch_sub(usize::from(!has_blocks), Relaxed);
+            has_blocks
         });
         self.indexes.borrow_mut().retain(|_, (index, used_at)| {
             let is_kept = now.since(*used_at) < IDLE_MAX;
@@ -231,3 +357,6 @@ impl ReadCache {
         indexes.insert(key, (Rc::clone(index), now));
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,7 +9,7 @@ use super::cache::Downloaded;
 use super::session::Leadership;
 use super::state::Activity;
 use crate::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
-use crate::io::Permit;
+use crate::io::SharedPermit;
 use crate::io::store::StoreErrorKind;
 use crate::log_state::AbortedTransaction;
 use crate::metrics::ShardCounter;
@@ -106,17 +106,16 @@ impl Leadership {
     }
 
     /// Waits for the memory of a download. One that exceeds the limit takes all of it.
-    pub(super) async fn memory_for(&self, extent: &Extent) -> Permit {
+    pub(super) async fn memory_for(&self, extent: &Extent) -> SharedPermit {
         let cache = &self.core.tiering.cache;
-        let size = extent.size().min(cache.memory.capacity());
-        cache.make_room(size);
-        cache.memory.acquire(size).await
+        cache.make_room(extent.size());
+        cache.memory().acquire(extent.size()).await
     }
 
     pub(super) async fn download(
         &self,
         extent: &Extent,
-        memory: Permit,
+        memory: SharedPermit,
     ) -> Result<Downloaded, RemoteError> {
         let mut bytes = self.retry_if_corrupt(|| self.get_verified(extent)).await?;
         if extent.segment.id.term.generation < self.session.descriptor.generation {

@@ -12,7 +12,7 @@
 //! | `mark` | What a log expects of the store |
 //! | `agreement` | What the store expects of a log |
 //! | `rounds` | The periodic work: retention, collection and retries |
-//! | `upload` | Copying segments |
+//! | `upload`, `transfer` | Copying segments, and retrying their puts |
 //! | `release` | Local retention, and replacing segments that the store lacks |
 //! | `cache`, `download`, `read` | Serving records, with read-ahead in bounded memory |
 //! | `lookup` | ListOffsets and DeleteRecords |
@@ -36,6 +36,7 @@ mod session;
 mod standing;
 mod state;
 mod sweep;
+mod transfer;
 mod upload;
 
 pub(super) use lookup::{TieredOffset, delete_records, offset, search};

@@ -17,9 +17,6 @@ use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{KafkaErrorCode, Offset};
 
-/// Blocks that are downloaded ahead of a sequential reader, at most.
-const AHEAD_COUNT_MAX: usize = 4;
-
 /// A result below this fraction of its block is copied, so that it does not keep the block alive.
 const COPIED_SHARE: usize = 8;
 
@@ -98,7 +95,11 @@ impl Leadership {
         let downloaded = match block.content {
             Content::Ready(downloaded) => downloaded,
             Content::Failed(Some(error)) => return Err(error),
-            Content::Loading | Content::Failed(None) => return Ok(None),
+            Content::Failed(None) => return Ok(None),
+            Content::Loading => {
+                cache.awaited(key);
+                return Ok(None);
+            }
         };
         let batches = select(&downloaded, request);
         drop(downloaded);
@@ -131,15 +132,13 @@ impl Leadership {
         }
     }
 
-    /// Starts the downloads that follow `offset`, within the partition's share of the memory. A
-    /// quarter of the memory stays free for readers that are waiting.
+    /// Starts the downloads that follow `offset`, within the partition's window and memory.
     fn read_ahead(&self, manifest: &Manifest, mut offset: Offset) {
         let (cache, sizes) = (&self.core.tiering.cache, self.core.tiering.sizes);
-        let reserve = cache.memory.capacity() / 4;
-        let share = 3 * reserve / cache.reader_count().max(1);
+        let (share, window) = (cache.share(), cache.window(self.session.id));
         let size = (share / 3).clamp(sizes.chunk, sizes.block);
-        let count = (share / size).saturating_sub(1).clamp(1, AHEAD_COUNT_MAX);
-        for _ in 0..count {
+        let count = (share / size).saturating_sub(1).clamp(1, window);
+        for distance in 0..count {
             let key = (self.session.id, offset);
             let segment = manifest
                 .segment_of(offset)
@@ -148,11 +147,11 @@ impl Leadership {
                 return;
             };
             if cache.find(key).is_none() {
-                cache.make_room(reserve + size);
-                if cache.memory.waiter_count() > 0 || cache.memory.available() < reserve + size {
+                if !cache.admits_ahead(distance, size) {
                     return;
                 }
                 self.load(segment, offset, size, true);
+                self.prefetch_index(manifest, segment.end_offset);
             }
             match cache.find(key) {
                 // The extent of a block is unknown until its segment's index is here.
@@ -164,6 +163,24 @@ impl Leadership {
         }
     }
 
+    /// Requests the index for `offset` early, so that a fast reader need not wait for it.
+    fn prefetch_index(&self, manifest: &Manifest, offset: Offset) {
+        if let Some(&segment) = manifest.segment_of(offset)
+            && !segment.is_placeholder()
+            && offset < self.replica.local_start()
+            && self
+                .core
+                .tiering
+                .cache
+                .begin_prefetch((self.session.id, segment.id))
+        {
+            let this = self.clone();
+            // After a failure, the read that needs the index requests it again and reports errors.
+            let loading = async move { this.index(&segment).await };
+            self.core.reactor.spawn(loading).detach();
+        }
+    }
+
     /// Starts to download about `size` bytes from `offset` on, which no block holds.
     fn load(&self, segment: &RemoteSegment, offset: Offset, size: usize, is_ahead: bool) {
         if let Some(index) = self.cached_index(segment) {
@@ -171,7 +188,7 @@ impl Leadership {
         }
         // Until the index is here, a placeholder keeps the reader from asking again.
         let (this, segment, key) = (self.clone(), *segment, (self.session.id, offset));
-        (self.core.tiering.cache).reserve(key, offset + 1, is_ahead);
+        (self.core.tiering.cache).reserve(key, offset + 1, is_ahead, self.core.reactor.now());
         let loading = async move {
             match this.index(&segment).await {
                 Ok(index) => {
@@ -221,9 +238,9 @@ impl Leadership {
         if !cache.clear_failures(key, offsets.end) {
             return;
         }
-        cache.reserve(key, offsets.end, is_ahead);
+        cache.reserve(key, offsets.end, is_ahead, self.core.reactor.now());
         // Read-ahead takes its memory now, because it decides by what is left.
-        let memory = is_ahead.then(|| cache.memory.try_acquire(extent.size()));
+        let memory = is_ahead.then(|| cache.memory().try_acquire(extent.size()));
         let this = self.clone();
         let loading = async move {
             let memory = match memory.flatten() {

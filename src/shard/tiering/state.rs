@@ -4,13 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::cache::ReadCache;
+use super::cache::{ReadCache, ReadMemory};
 use super::mark;
 use super::session::Session;
 use super::standing::Standing;
 use crate::config::{BrokerConfig, RemoteSettings, TieringConfig, TopicSettings};
 use crate::io::store::ObjectStore;
-use crate::io::{Reactor, Semaphore};
+use crate::io::{Reactor, SharedSemaphore};
 use crate::log_state::{LeaderEpochCache, LogState};
 use crate::metrics::ShardGauge;
 use crate::remote::catalog::Descriptor;
@@ -19,7 +19,7 @@ use crate::shard::core::Core;
 use crate::shard::gauges::gauge;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::replication::throttle::Throttle;
-use crate::types::{LeaderEpoch, Monotonic, Offset};
+use crate::types::{LeaderEpoch, Monotonic, Offset, ShardId};
 
 /// A shard logs a failure at most this often, because an outage fails all partitions alike.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -27,12 +27,35 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a throttled transfer looks at its rate limit.
 const THROTTLE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What the shards of a node share: its rate limits and its standing.
-#[derive(Clone, Default)]
+/// Parts that are read from the disk while every copier thread is busy.
+const SPARE_PART_COUNT: usize = 2;
+
+/// What the shards of a node share: its limits and its standing.
+#[derive(Clone)]
 pub(in crate::shard) struct NodeTiering {
     pub(super) copy: Throttle,
     pub(super) fetch: Throttle,
     pub(super) standing: Standing,
+    /// Partitions that are uploading.
+    pub(super) uploads: SharedSemaphore,
+    /// Parts that are in memory for their upload.
+    pub(super) parts: SharedSemaphore,
+    read_memory: ReadMemory,
+}
+
+impl NodeTiering {
+    pub(in crate::shard) fn new(config: &BrokerConfig) -> NodeTiering {
+        let settings = RemoteSettings::of(&config.settings);
+        let part_count = settings.copier_threads + SPARE_PART_COUNT;
+        NodeTiering {
+            copy: Throttle::default(),
+            fetch: Throttle::default(),
+            standing: Standing::default(),
+            uploads: SharedSemaphore::new(part_count),
+            parts: SharedSemaphore::new(part_count),
+            read_memory: ReadMemory::new(settings.read_memory_size),
+        }
+    }
 }
 
 /// The target sizes of what is stored and downloaded, in bytes.
@@ -65,10 +88,6 @@ pub(in crate::shard) struct Tiering {
     pub(super) sizes: Sizes,
     pub(super) node: NodeTiering,
     pub(super) cache: ReadCache,
-    /// Segments that are being uploaded.
-    pub(super) uploads: Semaphore,
-    /// Parts that are in memory for their upload.
-    pub(super) parts: Semaphore,
     /// The broker is shutting down, so requests stop waiting for the store.
     pub(super) is_draining: Cell<bool>,
     /// Indexed by [`Activity`].
@@ -83,7 +102,6 @@ impl Tiering {
         node: NodeTiering,
     ) -> Tiering {
         let (settings, shard_count) = (RemoteSettings::of(&config.settings), reactor.shard_count());
-        let upload_count = settings.copier_threads.div_ceil(shard_count).max(2);
         // A simulation's segments are tiny, and must still have several parts and chunks.
         let chunk = if reactor.is_simulated() { 512 } else { 1 << 20 };
         Tiering {
@@ -94,10 +112,8 @@ impl Tiering {
                 part: 8 * chunk,
                 block: 4 * chunk,
             },
+            cache: ReadCache::new(node.read_memory.clone(), shard_count),
             node,
-            cache: ReadCache::new((settings.read_memory_size / shard_count).max(1)),
-            uploads: Semaphore::new(upload_count),
-            parts: Semaphore::new(upload_count),
             is_draining: Cell::new(false),
             logged_at: Default::default(),
         }
@@ -161,7 +177,11 @@ impl Core {
                 lag += (replica.log()).rolled_size_after(copied_end.max(replica.local_start()));
             }
         }
-        let memory_size = self.tiering.cache.memory_size();
+        let mut memory_size = self.tiering.cache.index_size();
+        // The gauges of all shards are added up.
+        if self.reactor.shard() == ShardId(0) {
+            memory_size += self.tiering.node.read_memory.used_size();
+        }
         for (name, value) in [
             (ShardGauge::RemoteSizeBytes, gauge(size)),
             (ShardGauge::RemoteSegments, gauge(segment_count)),

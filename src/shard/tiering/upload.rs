@@ -7,23 +7,20 @@ use bytes::Bytes;
 
 use super::release::corrupt_segment;
 use super::session::{Failure, Leadership};
+use super::transfer::Transfer;
 use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum, empty_batch};
-use crate::io::Task;
-use crate::io::store::Lane;
 use crate::log::{LogError, ReadRequest};
 use crate::metrics::ShardCounter;
 use crate::partition::Isolation;
 use crate::remote::{
-    Chunk, Claim, INDEX_SIZE_MAX, RemoteError, RemoteSegment, SEGMENTS_MAX, SegmentId, SegmentIndex,
+    Chunk, Claim, INDEX_SIZE_MAX, RemoteSegment, SEGMENTS_MAX, SegmentId, SegmentIndex,
 };
 use crate::shard::fetch::partition_reads::read_in_turn;
 use crate::types::{Offset, Release};
 
-/// One manifest confirms up to this many segments, or segments of this many bytes.
+/// One manifest confirms up to this many segments, and of a backlog at least this many bytes.
 const COMMITTED_COUNT_MAX: usize = 64;
 const COMMITTED_SIZE: u64 = 64 << 20;
-
-type Put = Task<Result<(), RemoteError>>;
 
 impl Leadership {
     /// Uploads and confirms the next segments. Returns whether there were any.
@@ -34,8 +31,15 @@ impl Leadership {
         let mut from = manifest.end_offset().max(self.replica.local_start());
         let (mut uploaded, mut size, mut outcome) = (Vec::new(), 0, Ok(()));
         let policy = self.policy()?;
-        while outcome.is_ok() && uploaded.len() < COMMITTED_COUNT_MAX && size < COMMITTED_SIZE {
-            match self.upload_next(&claim, from, uploaded.len() < room).await {
+        let mut transfer = Transfer::new(self);
+        while outcome.is_ok()
+            && uploaded.len() < COMMITTED_COUNT_MAX
+            && (size < COMMITTED_SIZE || !transfer.is_commit_due())
+        {
+            match self
+                .upload_next(&claim, from, uploaded.len() < room, &mut transfer)
+                .await
+            {
                 Ok(Some(segment)) => {
                     (from, size) = (segment.end_offset, size + segment.size);
                     uploaded.push(segment);
@@ -47,6 +51,10 @@ impl Leadership {
             if !self.policy().is_ok_and(|it| Rc::ptr_eq(&it, &policy)) {
                 break;
             }
+        }
+        if let Err((base_offset, failure)) = transfer.finish().await {
+            uploaded.retain(|it| it.id.base_offset < base_offset);
+            outcome = Err(failure);
         }
         if uploaded.is_empty() {
             return outcome.map(|()| false);
@@ -62,18 +70,19 @@ impl Leadership {
         (self.session.schedule.has_expired).update(|has| has || is_passed);
         let count = uploaded.iter().filter(|it| !it.is_placeholder()).count() as u64;
         (self.core.metrics).count(ShardCounter::RemoteCopiedSegments, count);
-        tracing::debug!(partition = %self.replica.log().partition(), count, end = from,
-            "uploaded segments");
+        tracing::debug!(partition = %self.replica.log().partition(), count,
+            end = uploaded.last().map(|it| it.end_offset), "uploaded segments");
         outcome.map(|()| true)
     }
 
-    /// Uploads the records from `from` to the end of their segment, if that is due. They begin
-    /// inside the segment if an earlier leader rolled at other offsets.
+    /// Starts to upload the records from `from` to the end of their segment, if that is due. They
+    /// begin inside the segment if an earlier leader rolled at other offsets.
     async fn upload_next(
         &self,
         claim: &Claim,
         from: Offset,
         has_room: bool,
+        transfer: &mut Transfer,
     ) -> Result<Option<RemoteSegment>, Failure> {
         let (policy, log) = (self.policy()?, self.replica.log());
         if policy.config.is_copy_disabled {
@@ -97,7 +106,7 @@ impl Leadership {
             )));
         }
         let end_offset = sealed.end_offset;
-        let error = match self.upload_range(claim, from..end_offset).await {
+        let error = match self.copy(claim, from..end_offset, transfer).await {
             Err(Failure::Log(error @ LogError::Corrupt { .. })) => error,
             uploaded => return uploaded.map(Some),
         };
@@ -127,38 +136,32 @@ impl Leadership {
         claim: &Claim,
         offsets: Range<Offset>,
     ) -> Result<RemoteSegment, Failure> {
-        let _turn = self.core.tiering.uploads.acquire(1).await;
-        // A segment must not fill the mount point of a store that has gone.
-        claim.check().await?;
-        let (id, mut puts) = (claim.segment_id(offsets.start), Vec::new());
-        let mut copied = self.copy(id, offsets.end, &mut puts).await;
-        // Also after a failure, so that the collection of orphans finds every object.
-        for put in puts {
-            let put = put.await.map_err(Failure::from);
-            copied = copied.and_then(|segment| put.map(|()| segment));
-        }
+        let mut transfer = Transfer::new(self);
+        let copied = self.copy(claim, offsets, &mut transfer).await;
+        transfer.finish().await.map_err(|(_, failure)| failure)?;
         copied
     }
 
-    /// Starts the puts of a segment's objects, and adds them to `puts`.
+    /// Starts the puts of a segment's objects.
     async fn copy(
         &self,
-        id: SegmentId,
-        end_offset: Offset,
-        puts: &mut Vec<Put>,
+        claim: &Claim,
+        offsets: Range<Offset>,
+        transfer: &mut Transfer,
     ) -> Result<RemoteSegment, Failure> {
-        let (log, offsets) = (self.replica.log(), id.base_offset..end_offset);
+        transfer.begin_segment(claim, offsets.start).await?;
+        let (log, id, end_offset) = (
+            self.replica.log(),
+            claim.segment_id(offsets.start),
+            offsets.end,
+        );
         let (generation, mut index) = (log.generation(), SegmentIndex::default());
         while index
             .chunks
             .last()
             .is_none_or(|it| it.end_offset < end_offset)
         {
-            let part = self.copy_part(id, end_offset, &mut index).await?;
-            puts.push(part);
-            while let Some(at) = puts.iter().position(Task::is_finished) {
-                puts.swap_remove(at).await?;
-            }
+            self.copy_part(id, end_offset, &mut index, transfer).await?;
         }
         index.aborted = log.aborts(&offsets).await?;
         let snapshot = self.snapshot_at(end_offset).await?;
@@ -183,9 +186,7 @@ impl Leadership {
         };
         for (key, bytes) in [(keys.index(id), index_bytes), (keys.snapshot(id), snapshot)] {
             if !bytes.is_empty() {
-                let store = self.store.clone();
-                let put = async move { store.put(Lane::Copy, key, vec![bytes.into()]).await };
-                puts.push(self.core.reactor.spawn(put));
+                transfer.put(key, vec![bytes.into()], || {});
             }
         }
         Ok(segment)
@@ -197,9 +198,10 @@ impl Leadership {
         id: SegmentId,
         end_offset: Offset,
         index: &mut SegmentIndex,
-    ) -> Result<Put, Failure> {
+        transfer: &mut Transfer,
+    ) -> Result<(), Failure> {
         let (core, sizes) = (&self.core, self.core.tiering.sizes);
-        let memory = core.tiering.parts.acquire(1).await;
+        let memory = core.tiering.node.parts.acquire(1).await;
         let last = index.chunks.last();
         let part = last.map_or(0, |it| it.part + 1);
         let mut offset = last.map_or(id.base_offset, |it| it.end_offset);
@@ -222,13 +224,14 @@ impl Leadership {
         let throttle = &core.tiering.node.copy;
         core.pace(throttle, |it| it.copy_rate, size).await;
         self.policy()?;
-        let (this, key) = (self.clone(), self.session.keys.part(id, part));
-        Ok(core.reactor.spawn(async move {
-            this.store.put(Lane::Copy, key, chunks).await?;
-            (this.core.metrics).count(ShardCounter::RemoteCopiedBytes, size as u64);
+        transfer.check()?;
+        let core = Rc::clone(core);
+        transfer.put(self.session.keys.part(id, part), chunks, move || {
+            core.metrics
+                .count(ShardCounter::RemoteCopiedBytes, size as u64);
             drop(memory);
-            Ok(())
-        }))
+        });
+        Ok(())
     }
 
     /// Returns the first batches of `offsets`, and the offset after them.

@@ -36,6 +36,13 @@ def enter_namespace() -> str | None:
     os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], os.environ | {MARKER: current})
 
 
+def enter_loopback_namespace() -> None:
+    """Executes this script again where it can reach only its own loopback, or exits."""
+    if reason := enter_namespace():
+        sys.exit(f"cannot create a network namespace: {reason}")
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
 class Loopback:
     """Free loopback ports. This network cannot be partitioned."""
 

@@ -1,4 +1,4 @@
-"""Three nodes with tiered storage: Ringlog on SeaweedFS, or Kafka on a directory."""
+"""Three nodes with tiered storage: Ringlog on an S3 server, or Kafka on a directory."""
 
 import argparse
 import shutil
@@ -15,7 +15,7 @@ from driver.groups import Partition, check_code
 from driver.network import Loopback
 from driver.nodes import NODE_IDS, Node, Nodes
 from driver.records import check
-from tiering.seaweedfs import SeaweedFs
+from tiering.s3_server import S3Server
 
 # The special timestamps of ListOffsets.
 LATEST, EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, EARLIEST_PENDING_UPLOAD = -1, -2, -4, -5, -6
@@ -52,7 +52,7 @@ class TieredNodes(Nodes):
     """`store` is `None` for Kafka, which has no plugin for S3."""
 
     def __init__(
-        self, store: SeaweedFs | None, arguments: argparse.Namespace, network: Loopback
+        self, store: S3Server | None, arguments: argparse.Namespace, network: Loopback
     ) -> None:
         super().__init__(arguments, network)
         self.store = store

@@ -24,7 +24,7 @@ from tiering.cluster import (
     TieredNodes,
 )
 from tiering.numbered import RECORDS_PER_SEGMENT, REMOTE, TIERED, VALUE_SIZE, Numbered, value
-from tiering.seaweedfs import BUCKET
+from tiering.s3_server import BUCKET
 from transaction.programs import CONFLUENT, JAVA, Producer, Program
 
 POSITIONS = {

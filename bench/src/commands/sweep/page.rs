@@ -43,6 +43,10 @@ impl Report for SweepReport {
         }
         let mut facts = vec![("Broker", self.broker.clone())];
         facts.push(("Durability", mode_text(self.mode).to_owned()));
+        facts.extend(sections::topic_fact(
+            self.replication_factor,
+            &self.settings.topic_config,
+        ));
         facts.extend(sections::producer_facts(&self.settings));
         facts.extend(
             self.consumers

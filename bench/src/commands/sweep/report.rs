@@ -8,7 +8,7 @@ use crate::measurement::latency_log::LatencySummary;
 use crate::output::html::units::{duration, number, thousands};
 use crate::output::report::{
     ACHIEVED_SHARE_MIN, ProduceReport, ProduceSettings, RateReport, explanation_lines, host_lines,
-    line, mode_text, warning_lines,
+    line, mode_text, topic_lines, warning_lines,
 };
 
 /// One combination of the swept options.
@@ -187,6 +187,8 @@ pub(super) const COLUMNS: [&str; 9] = [
 pub(super) struct SweepReport {
     pub(super) broker: String,
     pub(super) mode: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) replication_factor: Option<u16>,
     pub(super) p99_bound_us: f64,
     /// `record` or `end_to_end`: a key of a run's `percentile_curves`.
     pub(super) bounded_latency: &'static str,
@@ -214,6 +216,7 @@ impl SweepReport {
     /// Takes from a run what applies to the whole sweep.
     pub(super) fn describe(&mut self, run: &ProduceReport) {
         (self.broker, self.mode) = (run.broker.clone(), run.mode);
+        self.replication_factor = run.replication_factor;
         (self.host, self.settings) = (run.host.clone(), run.settings.clone());
         // A step that misses its rate is a result here, not a reason to warn.
         let shortfall = run.shortfall_warning();
@@ -261,6 +264,7 @@ impl Display for SweepReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         warning_lines(f, &self.warnings)?;
         line(f, "broker", &self.broker)?;
+        topic_lines(f, self.replication_factor, &self.settings.topic_config)?;
         let (acks, linger_ms) = (&self.settings.acks, self.settings.linger_ms);
         let mode = mode_text(self.mode);
         line(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use saphyr_parser::{Event, Parser, ScalarStyle};
@@ -53,6 +54,18 @@ impl Fields {
         let (_, (last, line)) = (next()?, next()?);
         ensure!(last == Event::StreamEnd, "line {line}: {NOT_A_MAPPING}");
         Ok(Fields(fields))
+    }
+
+    /// Returns a field unchanged. Unlike [`Fields::get`], it puts no value into an error.
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        self.0.get(name)?.text.as_deref()
+    }
+
+    /// Warns about a field of one of the benchmark's forks that does not change the load.
+    pub(super) fn warn_if_set(&self, name: &str, path: &Path) {
+        if self.text(name).is_some() {
+            tracing::warn!("{}: `{name}` has no effect", path.display());
+        }
     }
 
     /// Converts a field, if it has a value. An error names the field and its line.

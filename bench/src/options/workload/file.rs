@@ -19,7 +19,7 @@ const JAVA_INT_MAX: usize = i32::MAX as usize;
 /// The OpenMessaging Benchmark draws its keys from this many.
 const KEY_COUNT: u32 = 10_000;
 
-pub(super) const FIELDS: [&str; 17] = [
+pub(super) const FIELDS: [&str; 18] = [
     "name",
     "topics",
     "partitionsPerTopic",
@@ -37,6 +37,7 @@ pub(super) const FIELDS: [&str; 17] = [
     "backlogDrainRatio",
     "testDurationMinutes",
     "warmupDurationMinutes",
+    "sampleRateMillis",
 ];
 
 /// The parts of a workload that no option expresses.
@@ -70,6 +71,7 @@ pub(crate) fn apply(path: &Path, args: &mut ProduceArgs) -> Result<ReadBack> {
 }
 
 fn translate(fields: &Fields, path: &Path, args: &mut ProduceArgs) -> Result<ReadBack> {
+    fields.warn_if_set("sampleRateMillis", path);
     let count = |name, min| fields.require(name, integer(min..=CLIENT_COUNT_MAX));
     let topic_count = count("topics", 1)?;
     let producers = topic_count * count("producersPerTopic", 1)?;

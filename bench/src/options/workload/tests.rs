@@ -8,7 +8,7 @@ use super::fields::Fields;
 use super::file::FIELDS;
 use crate::commands::produce::ReadBack;
 use crate::load::backlog::Backlog;
-use crate::options::{Cli, Command, ProduceArgs};
+use crate::options::{AckClass, Cli, Command, ProduceArgs};
 use crate::records::payload_pool::Content;
 
 const ORDERS: &str = "\
@@ -50,7 +50,12 @@ fn with(line: &str) -> String {
 #[test]
 fn fields_become_options() {
     let windows = format!("\u{feff}---\r\n{}", ORDERS.replace('\n', "\r\n"));
-    for yaml in [ORDERS, &windows, &with("consumerBacklogSizeGB: 0")] {
+    for yaml in [
+        ORDERS,
+        &windows,
+        &with("consumerBacklogSizeGB: 0"),
+        &with("sampleRateMillis: 1000"),
+    ] {
         let (args, read_back) = load(yaml, "").unwrap();
         assert_eq!(read_back, ReadBack::Concurrently(Some(4)));
         assert_eq!((args.producers, args.partitions), (Some(6), Some(5)));
@@ -144,4 +149,66 @@ fn no_corrupt_file_causes_a_panic() {
         }
     }
     assert!(rejected_count > ORDERS.len());
+}
+
+const DRIVER: &str = "\
+driverClass: io.openmessaging.benchmark.driver.kafka.KafkaBenchmarkDriver
+replicationFactor: 5
+reset: true
+topicConfig: |
+  flush.messages = 1
+  retention.ms=9
+commonConfig: bootstrap.servers=h:1
+producerConfig: |
+  linger.ms=7
+  batch.size=900
+consumerConfig: |
+  fetch.min.bytes=8
+";
+
+fn with_driver(yaml: &str, options: &str) -> Result<ProduceArgs> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, yaml).unwrap();
+    let words = ["bench", "e2e", "--driver", file.path().to_str().unwrap()];
+    let words = words.into_iter().chain(options.split_whitespace());
+    let Command::E2e(args) = Cli::try_parse_from(words)?.command else {
+        panic!("not e2e");
+    };
+    args.run.properties().map(|_| args.run)
+}
+
+#[test]
+fn options_override_a_driver_file() {
+    let overrides = "--replication-factor 2 --topic-config retention.ms=1s -b g:2 -X linger.ms=3";
+    for (options, factor, retention, expected) in [
+        ("--no-profile", 5, "9", ["h:1", "7", "900", "8"]),
+        (overrides, 2, "1000", ["g:2", "3", "900", "8"]),
+    ] {
+        let args = with_driver(&DRIVER.replace('\n', "\r\n"), options).unwrap();
+        let (topic, properties) = (&args.load.topic, args.properties().unwrap());
+        assert_eq!(topic.replication_factor(), Some(factor));
+        assert_eq!(topic.configs()["retention.ms"], retention);
+        assert_eq!(topic.mode(), Some(AckClass::P));
+        let keys = [
+            "bootstrap.servers",
+            "linger.ms",
+            "batch.size",
+            "fetch.min.bytes",
+        ];
+        assert_eq!(keys.map(|key| properties.get(key).unwrap()), expected);
+    }
+}
+
+#[test]
+fn errors_of_a_driver_file_name_the_field() {
+    for (from, to, options, words) in [
+        ("KafkaB", "PulsarB", "", "expected the Kafka driver"),
+        (": 5", ": 0", "", "line 2: `replicationFactor: 0`"),
+        ("topicConfig", "topicConfigs", "", "`topicConfigs` is not"),
+        ("=900", "=many", "", "producerConfig:2: batch.size=many"),
+        ("", "", "--class kill-safe", "--class contradicts"),
+    ] {
+        let error = with_driver(&DRIVER.replace(from, to), options).unwrap_err();
+        assert!(format!("{error:#}").contains(words), "{error:#}");
+    }
 }

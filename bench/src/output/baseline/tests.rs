@@ -76,3 +76,18 @@ fn a_saved_run_of_another_load_is_rejected() {
     assert!(error(|it| it["settings"] = json!([])).contains("another load"));
     assert!(error(|it| it["rate"] = json!(7)).contains("has no produced"));
 }
+
+#[test]
+fn replication_factors_must_match_unless_an_earlier_release_omitted_one() {
+    for (factor, broker, is_accepted) in [
+        (None, "h:1", true),
+        (Some(1), "h:1", false),
+        (None, "3 local brokers", false),
+    ] {
+        let (mut saved, mut current) = (run(&[100.0]), run(&[100.0]));
+        saved["replication_factor"] = json!(factor);
+        current["replication_factor"] = json!(3);
+        current["broker"] = json!(broker);
+        assert_eq!(compare(&[saved], &current).is_ok(), is_accepted, "{broker}");
+    }
+}

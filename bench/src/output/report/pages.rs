@@ -207,6 +207,10 @@ impl ProduceReport {
         ]);
         let read = self.end_to_end.as_ref();
         facts.extend(read.map(|it| ("Consumers", it.consumers_text())));
+        facts.extend(sections::topic_fact(
+            self.replication_factor,
+            &settings.topic_config,
+        ));
         facts.extend(sections::producer_facts(settings));
         facts
     }
@@ -312,13 +316,17 @@ impl Report for LatencyReport {
         page.heading("Explanation of p99.9");
         page.paragraph(&self.explanation.text);
         sections::broker_time(&mut page, &self.broker_profiles, &[])?;
-        let facts = vec![
+        let mut facts = vec![
             ("Broker", self.broker.clone()),
             ("Durability", mode_text(self.mode).to_owned()),
             ("Record size", format!("{} bytes", self.record_size)),
             ("acks", self.acks.clone()),
             ("Steal time", format!("{:.1} %", self.steal_percent)),
         ];
+        facts.extend(sections::topic_fact(
+            self.replication_factor,
+            &self.topic_config,
+        ));
         sections::settings(&mut page, facts);
         page.host(&self.host);
         Ok(page)

@@ -1,5 +1,6 @@
 //! The sections that the HTML reports share.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use anyhow::Result;
@@ -321,4 +322,15 @@ pub(super) fn command_text(arguments: impl Iterator<Item = String>) -> String {
         }
     });
     words.fold("bench".to_owned(), |text, word| text + " " + &word)
+}
+
+/// Describes the replication factor and the settings of a run's topic, if there are any.
+pub(crate) fn topic_fact(
+    replication_factor: Option<u16>,
+    configs: &BTreeMap<String, String>,
+) -> Option<(&'static str, String)> {
+    let factor = replication_factor.map(|it| format!("replication factor {it}"));
+    let configs = configs.iter().map(|(key, value)| format!("{key}={value}"));
+    let text = Vec::from_iter(factor.into_iter().chain(configs)).join(", ");
+    (!text.is_empty()).then_some(("Topic settings", text))
 }

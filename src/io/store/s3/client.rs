@@ -10,17 +10,26 @@ use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
+use ureq::unversioned::transport::{
+    ConnectProxyConnector, Connector, NextTimeout, RustlsConnector,
+};
 use ureq::{Agent, Proxy, ProxyProtocol};
 
 use super::environment::{Environment, Profile, read_file};
 use super::errors::rejected;
+use super::socket::SocketConnector;
 use crate::config::{StoreSettings, decode_properties};
 use crate::io::store::StoreError;
 use crate::io::store::lanes::locked;
 
 /// The largest read from a socket.
 const INPUT_BUFFER_SIZE: usize = 256 << 10;
+
+/// Ends an attempt that makes progress, but too little to be useful.
+const ATTEMPT_TIME_MAX: Duration = Duration::from_mins(15);
+
+/// How long an upload waits for `100 Continue`, which some servers never send.
+const CONTINUE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// How long a host's addresses are reused.
 const ADDRESS_AGE_MAX: Duration = Duration::from_secs(5);
@@ -53,35 +62,13 @@ impl Client {
     ) -> Result<Client, StoreError> {
         let profile = environment.profile()?;
         let bucket = locate(bucket, settings, environment, &profile)?;
-        let (mut roots, mut proxy) = (Vec::new(), None);
-        if bucket.base_url().scheme() == "https" {
-            let bundle = (environment.first(&["AWS_CA_BUNDLE"])).or(profile.get("ca_bundle"));
-            let bundle = bundle.map(|path| environment.expand(path).unwrap_or(path.into()));
-            roots = trusted_roots(settings.ca_file.clone().or(bundle))?;
-            let host = bucket.base_url().host_str().unwrap_or_default();
-            proxy = proxy_for(host, environment)?;
-        }
-        #[allow(deprecated, reason = "`ring` lacks only post-quantum key exchange")]
-        let provider = rustls::crypto::ring::default_provider();
-        let tls = TlsConfig::builder()
-            .root_certs(RootCerts::from(roots))
-            .unversioned_rustls_crypto_provider(Arc::new(provider))
-            .build();
-        let threads = settings.reader_threads + settings.copier_threads + settings.metadata_threads;
-        // A signature is valid for one host, and a redirect would disclose it to another.
-        let config = Agent::config_builder()
-            .tls_config(tls)
-            .max_redirects(0)
-            .proxy(proxy)
-            .http_status_as_error(false)
-            .max_idle_connections(threads)
-            .max_idle_connections_per_host(threads)
-            .input_buffer_size(INPUT_BUFFER_SIZE)
-            .timeout_global(Some(settings.request_timeout))
-            .user_agent(concat!("ringlog/", env!("CARGO_PKG_VERSION")))
-            .build();
-        let resolver = CachingResolver::default();
-        let agent = Agent::with_parts(config, DefaultConnector::default(), resolver);
+        let url = bucket.base_url();
+        let server = url.host_str().zip(url.port_or_known_default());
+        let agent = new_agent(
+            server.filter(|_| url.scheme() == "https"),
+            settings,
+            environment,
+        )?;
         Ok(Client { bucket, agent })
     }
 
@@ -89,6 +76,49 @@ impl Client {
     pub(super) fn origin(&self) -> String {
         self.bucket.base_url().origin().ascii_serialization()
     }
+}
+
+/// Builds a pool of connections. `tls_server` is the host and port, or `None` for plain HTTP.
+pub(super) fn new_agent(
+    tls_server: Option<(&str, u16)>,
+    settings: &StoreSettings,
+    environment: &Environment,
+) -> Result<Agent, StoreError> {
+    let (mut roots, mut proxy) = (Vec::new(), None);
+    if let Some((host, port)) = tls_server {
+        let profile = environment.profile()?;
+        let bundle = (environment.first(&["AWS_CA_BUNDLE"])).or(profile.get("ca_bundle"));
+        let bundle = bundle.map(|path| environment.expand(path).unwrap_or(path.into()));
+        roots = trusted_roots(settings.ca_file.clone().or(bundle))?;
+        proxy = proxy_for(host, port, environment)?;
+    }
+    #[allow(deprecated, reason = "`ring` lacks only post-quantum key exchange")]
+    let provider = rustls::crypto::ring::default_provider();
+    let tls = TlsConfig::builder()
+        .root_certs(RootCerts::from(roots))
+        .unversioned_rustls_crypto_provider(Arc::new(provider))
+        .build();
+    let threads = settings.reader_threads + settings.copier_threads + settings.metadata_threads;
+    // A signature is valid for one host, and a redirect would disclose it to another.
+    let config = Agent::config_builder()
+        .tls_config(tls)
+        .max_redirects(0)
+        .proxy(proxy)
+        .http_status_as_error(false)
+        .max_idle_connections(threads)
+        .max_idle_connections_per_host(threads)
+        .input_buffer_size(INPUT_BUFFER_SIZE)
+        .timeout_connect(Some(settings.request_timeout))
+        .timeout_per_read(Some(settings.request_timeout))
+        .timeout_per_write(Some(settings.request_timeout))
+        .timeout_await_100(Some(CONTINUE_WAIT_MAX.min(settings.request_timeout / 2)))
+        .timeout_global(Some(ATTEMPT_TIME_MAX.max(settings.request_timeout)))
+        .user_agent(concat!("ringlog/", env!("CARGO_PKG_VERSION")))
+        .build();
+    let resolver = CachingResolver::default();
+    let connector = ().chain(ConnectProxyConnector::default()).chain(SocketConnector);
+    let connector = connector.chain(RustlsConnector::default());
+    Ok(Agent::with_parts(config, connector, resolver))
 }
 
 /// Finds the bucket's URL and region in the settings, the variables or the profile.
@@ -119,8 +149,7 @@ pub(super) fn locate(
     } else {
         UrlStyle::VirtualHost
     };
-    let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
-    let of_aws = format!("https://s3.{region}.amazonaws.com{suffix}");
+    let of_aws = aws_endpoint("s3", region);
     // The message omits the endpoint, which could hold a password.
     let invalid = || {
         rejected(
@@ -136,6 +165,11 @@ pub(super) fn locate(
         ),
         _ => invalid(),
     })
+}
+
+pub(super) fn aws_endpoint(service: &str, region: &str) -> String {
+    let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
+    format!("https://{service}.{region}.amazonaws.com{suffix}")
 }
 
 /// Returns the certificates in a PEM file, or without one the system's.
@@ -170,16 +204,13 @@ fn trusted_roots(ca_file: Option<PathBuf>) -> Result<Vec<Certificate<'static>>, 
 /// Returns the proxy for TLS connections to `host`. Plain HTTP never uses one.
 pub(super) fn proxy_for(
     host: &str,
+    port: u16,
     environment: &Environment,
 ) -> Result<Option<Proxy>, StoreError> {
     let host = host.trim_matches(['[', ']']);
-    let is_in = |domain: &str| host == domain || host.ends_with(&format!(".{domain}"));
-    let is_loopback = |address: IpAddr| address.to_canonical().is_loopback();
     let exceptions = environment.first(&["no_proxy", "NO_PROXY"]).unwrap_or("");
-    let is_exception = exceptions.split(',').map(str::trim).any(|entry| {
-        entry == "*" || is_in(&entry.trim_start_matches(['*', '.']).to_ascii_lowercase())
-    });
-    if is_exception || is_in("localhost") || host.parse().is_ok_and(is_loopback) {
+    let mut exceptions = exceptions.split([',', ' ']).chain(["localhost"]);
+    if is_loopback(host) || exceptions.any(|entry| covers(entry.trim(), host, port)) {
         return Ok(None);
     }
     let Some(url) = environment.first(&["https_proxy", "HTTPS_PROXY"]) else {
@@ -193,6 +224,34 @@ pub(super) fn proxy_for(
             "HTTPS_PROXY is not an http: or https: URL; correct it, or add {host} to NO_PROXY"
         ))),
     }
+}
+
+pub(super) fn is_loopback(host: &str) -> bool {
+    host.parse()
+        .is_ok_and(|it: IpAddr| it.to_canonical().is_loopback())
+}
+
+/// Matches an entry of `NO_PROXY`: `*`, a CIDR block, or a domain or address with an optional port.
+fn covers(entry: &str, host: &str, port: u16) -> bool {
+    if let Some((network, length)) = entry.split_once('/') {
+        let common_length = match (network.parse(), host.parse()) {
+            (Ok(IpAddr::V4(a)), Ok(IpAddr::V4(b))) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+            (Ok(IpAddr::V6(a)), Ok(IpAddr::V6(b))) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        return length.parse().is_ok_and(|it: u32| it <= common_length);
+    }
+    // The last group of an IPv6 address is not a port.
+    let name = entry
+        .strip_suffix(&format!(":{port}"))
+        .filter(|_| entry.parse::<IpAddr>().is_err());
+    let name = name.unwrap_or(entry).trim_matches(['[', ']']);
+    if let Ok(address) = name.parse::<IpAddr>() {
+        return host.parse() == Ok(address);
+    }
+    let domain = name.trim_matches(['*', '.']).to_ascii_lowercase();
+    let host = host.trim_end_matches('.');
+    name == "*" || host == domain || host.ends_with(&format!(".{domain}"))
 }
 
 impl Resolver for CachingResolver {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use rusty_s3::Credentials;
 
 use super::errors::rejected;
+use super::roles::Role;
 use crate::config::{StoreSettings, decode_properties};
 use crate::io::store::StoreError;
 
@@ -17,12 +18,18 @@ const FILE_SIZE_MAX: u64 = 4 << 20;
 const KEY_ID_SETTING: &str = "remote.log.storage.s3.access.key.id";
 const SECRET_SETTING: &str = "remote.log.storage.s3.secret.access.key";
 
-/// Profile keys that select a role, whose credentials would come from another service.
+/// Profile keys that select an unsupported source, except for `role_arn` with a web identity.
 const ROLE_KEYS: [&str; 3] = ["role_arn", "sso_session", "sso_start_url"];
 
 /// A copy of the process's environment variables.
 #[derive(Clone, Default)]
 pub(in crate::io::store) struct Environment(pub(super) BTreeMap<String, String>);
+
+/// Where credentials come from.
+pub(super) enum Source {
+    Keys(Credentials),
+    Role(Role),
+}
 
 /// The selected profile of the shared files.
 pub(super) struct Profile {
@@ -48,18 +55,24 @@ impl Environment {
     }
 
     /// Reads the shared files on every call that needs them, so rotation needs no restart.
-    pub(super) fn credentials(&self, settings: &StoreSettings) -> Result<Credentials, StoreError> {
+    pub(super) fn credentials(&self, settings: &StoreSettings) -> Result<Source, StoreError> {
         let key_id = settings.access_key_id.as_deref();
         let secret = settings.secret_access_key.as_deref();
         if let Some(found) = pair([KEY_ID_SETTING, SECRET_SETTING], [key_id, secret], None)? {
-            return Ok(found);
+            return Ok(Source::Keys(found));
         }
         let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
         let token = self.first(&["AWS_SESSION_TOKEN"]);
-        match pair(names, names.map(|name| self.first(&[name])), token)? {
-            Some(found) => Ok(found),
-            None => self.profile()?.credentials(),
+        if let Some(found) = pair(names, names.map(|name| self.first(&[name])), token)? {
+            return Ok(Source::Keys(found));
         }
+        let profile = self.profile()?;
+        if let Some(found) = profile.credentials()? {
+            return Ok(Source::Keys(found));
+        }
+        let role = Role::select(settings, self, &profile)?;
+        role.map(Source::Role)
+            .ok_or_else(|| profile.no_credentials())
     }
 
     pub(super) fn profile(&self) -> Result<Profile, StoreError> {
@@ -121,7 +134,14 @@ impl Profile {
         value.map(String::as_str)
     }
 
-    fn credentials(&self) -> Result<Credentials, StoreError> {
+    fn credentials(&self) -> Result<Option<Credentials>, StoreError> {
+        if self
+            .get("role_arn")
+            .and(self.get("web_identity_token_file"))
+            .is_some()
+        {
+            return Ok(None);
+        }
         let name = &self.name;
         let unsupported = |key| {
             rejected(format!(
@@ -135,21 +155,26 @@ impl Profile {
         let keys = ["aws_access_key_id", "aws_secret_access_key"];
         let token = self.get("aws_session_token");
         if let Some(found) = pair(keys, keys.map(|key| self.get(key)), token)? {
-            return Ok(found);
+            return Ok(Some(found));
         }
         if self.get("credential_process").is_some() {
             return Err(unsupported("credential_process"));
         }
+        Ok(None)
+    }
+
+    fn no_credentials(&self) -> StoreError {
+        let name = &self.name;
         let files = if self.files.is_empty() {
             "AWS_SHARED_CREDENTIALS_FILE".to_owned()
         } else {
             self.files.join(" or ")
         };
-        Err(rejected(format!(
+        rejected(format!(
             "there are no S3 credentials; set {KEY_ID_SETTING} and {SECRET_SETTING}, or \
              AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or an access key for the profile \
-             {name:?} in {files}. Instance, container and web identity roles are not supported"
-        )))
+             {name:?} in {files}. On EC2, set remote.log.storage.s3.instance.role.enable=true"
+        ))
     }
 
     /// Adds the values of an INI file. Both `[NAME]` and `[profile NAME]` start a profile.

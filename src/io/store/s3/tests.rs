@@ -2,6 +2,8 @@
 
 mod environment;
 mod mock;
+mod roles;
+mod servers;
 
 use std::fs;
 use std::sync::Arc;
@@ -17,7 +19,8 @@ use crate::io::store::StoreErrorKind::{Corrupt, Rejected, Unavailable};
 use crate::io::store::StoreRequest;
 use crate::io::store::lanes::BlockingStore;
 use crate::io::store::open::open_in;
-use crate::io::store::tests::{Caller, assert_conforms, assert_fails, settings};
+use crate::io::store::progress::Progress;
+use crate::io::store::tests::{Caller, DEADLINE, assert_conforms, assert_fails, settings};
 use mock::{Mock, NAMESPACE, Scripted, error, listing, response};
 
 const ATTEMPT_COUNT: usize = ATTEMPTS_MAX as usize;
@@ -30,6 +33,12 @@ const KEYS: [(&str, &str); 3] = [
 fn environment(variables: &[(&str, &str)]) -> Environment {
     let owned = variables.iter().map(|it| (it.0.into(), it.1.into()));
     Environment(owned.collect())
+}
+
+fn abandoned_call() -> Progress {
+    let progress = Progress::new(Arc::default());
+    progress.abandon();
+    progress
 }
 
 fn bucket_settings() -> StoreSettings {
@@ -115,7 +124,7 @@ fn retries_end_at_their_limit_or_when_the_caller_gives_up() {
 
     let store = S3Store::new("bucket", "p", &settings_for(&mock), environment(&KEYS));
     let keys = vec!["t/a".to_owned()];
-    let abandoned = store.execute(&StoreRequest::Delete { keys }, &|| false);
+    let abandoned = store.execute(&StoreRequest::Delete { keys }, &abandoned_call());
     assert_fails(abandoned, Unavailable, "SlowDown");
     assert_eq!(mock.take_request_count(), 1);
 }
@@ -128,8 +137,20 @@ fn attempt_times_out_on_a_silent_server() {
     mock.state().script.push_back(Scripted::Hang);
     let store = S3Store::new("bucket", "p", &settings, environment(&KEYS));
     let keys = vec!["t/a".to_owned()];
-    let timed_out = store.execute(&StoreRequest::Delete { keys }, &|| false);
+    let timed_out = store.execute(&StoreRequest::Delete { keys }, &abandoned_call());
     assert_fails(timed_out, Unavailable, "request.timeout.ms");
+}
+
+#[test]
+fn stalled_read_is_retried_before_the_request_timeout() {
+    let (mock, _) = start();
+    let mut settings = settings_for(&mock);
+    settings.request_timeout = 10 * DEADLINE;
+    mock.state().script.push_back(Scripted::Hang);
+    let store = Caller::new(open_in(&settings, environment(&KEYS)));
+    let (sender, read) = std::sync::mpsc::channel();
+    std::thread::spawn(move || sender.send(store.get_range("t/a", 2..4)));
+    assert_eq!(read.recv_timeout(DEADLINE).unwrap().unwrap(), "23");
 }
 
 #[test]
@@ -143,6 +164,16 @@ fn rejections_name_the_remedy_and_are_not_retried() {
         (error(404, "NoSuchBucket", ""), "create the bucket"),
         (error(403, "AccessDenied", "Denied"), "s3:ListBucket"),
         (error(403, "AccessDenied", "Request has expired"), "clock"),
+        (
+            error(403, "AccessDenied", "Request is not yet valid"),
+            "clock",
+        ),
+        (
+            error(400, "ExpiredToken", "The provided token has expired."),
+            "renew",
+        ),
+        (error(400, "InvalidStorageClass", ""), "storage.class"),
+        (error(400, "KMS.DisabledException", ""), "kms:Decrypt"),
         (error(403, "RequestTimeTooSkewed", ""), "clock"),
         (error(403, "InvalidAccessKeyId", ""), "access key ID"),
         (error(403, "SignatureDoesNotMatch", ""), "secret access key"),
@@ -239,7 +270,7 @@ fn invalid_listing_is_never_taken_for_a_complete_one() {
     let mut store = S3Store::new("bucket", "p", &settings_for(&mock), environment(&KEYS));
     store.pages_max = 4;
     mock.reply(4, &listing(&[], true, Some("again")));
-    let endless = store.execute(&StoreRequest::ListTopLevel, &|| true);
+    let endless = store.execute(&StoreRequest::ListTopLevel, &Progress::new(Arc::default()));
     assert_fails(endless, Unavailable, "did not end within 4 pages");
 }
 

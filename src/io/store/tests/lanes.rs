@@ -13,6 +13,7 @@ use super::{Caller, DEADLINE, assert_fails, start_reactor};
 use crate::io::Reactor;
 use crate::io::store::StoreErrorKind::Unavailable;
 use crate::io::store::lanes::{BlockingStore, LaneLimits, Lanes, Outcome, QUEUED_REQUESTS_MAX};
+use crate::io::store::progress::Progress;
 use crate::io::store::{Lane, ObjectStore, StoreRequest, StoreResponse};
 
 /// What a request observed on its thread.
@@ -38,7 +39,7 @@ struct Rig {
 }
 
 impl BlockingStore for Probe {
-    fn execute(&self, request: &StoreRequest, _is_awaited: &dyn Fn() -> bool) -> Outcome {
+    fn execute(&self, request: &StoreRequest, _progress: &Progress) -> Outcome {
         let StoreRequest::Get { key, .. } = request else {
             panic!("{request:?}");
         };

@@ -8,10 +8,11 @@ use super::{bucket_settings, environment};
 use crate::config::StoreSettings;
 use crate::io::store::StoreErrorKind::Rejected;
 use crate::io::store::s3::client::{locate, proxy_for};
+use crate::io::store::s3::environment::Source;
 use crate::io::store::tests::assert_fails;
 
 /// Returns a home directory with these shared files, and its path.
-fn home(config: &str, credentials: impl AsRef<[u8]>) -> (TempDir, String) {
+pub(super) fn home(config: &str, credentials: impl AsRef<[u8]>) -> (TempDir, String) {
     let home = tempfile::tempdir().unwrap();
     fs::create_dir(home.path().join(".aws")).unwrap();
     fs::write(home.path().join(".aws/config"), config).unwrap();
@@ -21,7 +22,9 @@ fn home(config: &str, credentials: impl AsRef<[u8]>) -> (TempDir, String) {
 }
 
 fn credentials(settings: &StoreSettings, variables: &[(&str, &str)]) -> String {
-    let found = environment(variables).credentials(settings).unwrap();
+    let Source::Keys(found) = environment(variables).credentials(settings).unwrap() else {
+        panic!("a role was selected");
+    };
     let token = found.token().unwrap_or("-");
     format!("{} {} {token}", found.key(), found.secret())
 }
@@ -142,11 +145,32 @@ fn proxy_is_skipped_for_loopback_and_for_exceptions() {
     let proxied = environment(&[("HTTPS_PROXY", "proxy.test:3128"), exceptions]);
     let loopback = ["localhost", "b.localhost", "127.0.0.2", "[::1]"];
     for host in loopback.iter().chain(&["a.test", "x.b.test", "10.0.0.1"]) {
-        assert!(proxy_for(host, &proxied).unwrap().is_none(), "{host}");
+        assert!(proxy_for(host, 443, &proxied).unwrap().is_none(), "{host}");
     }
-    let proxy = proxy_for("data.test", &proxied).unwrap().unwrap();
+    let proxy = proxy_for("data.test", 443, &proxied).unwrap().unwrap();
     assert_eq!((proxy.host(), proxy.port()), ("proxy.test", 3128));
     let socks = environment(&[("https_proxy", "socks5://user:password@proxy.test")]);
-    let message = assert_fails(proxy_for("s3.test", &socks), Rejected, "HTTPS_PROXY");
+    let message = assert_fails(proxy_for("s3.test", 443, &socks), Rejected, "HTTPS_PROXY");
     assert!(!message.contains("password"));
+}
+
+#[test]
+fn proxy_exceptions_match_ports_and_networks() {
+    for (entry, host, is_direct) in [
+        ("s3.test:9000", "s3.test", true),
+        ("a.test *.s3.test:9000", "b.s3.test", true),
+        ("s3.test:900", "s3.test", false),
+        ("3.test:9000,", "s3.test.", false),
+        ("192.0.2.1:9000", "192.0.2.1", true),
+        ("192.0.2.0/25", "192.0.2.127", true),
+        ("192.0.2.0/25", "192.0.2.128", false),
+        ("[2001:DB8::1]:9000", "[2001:db8::1]", true),
+        ("2001:db8::1:9000", "[2001:db8::1]", false),
+        ("2001:db8::/32", "[2001:db8::1]", true),
+        ("*", "s3.test", true),
+    ] {
+        let variables = environment(&[("HTTPS_PROXY", "proxy.test:3128"), ("NO_PROXY", entry)]);
+        let proxy = proxy_for(host, 9000, &variables).unwrap();
+        assert_eq!(proxy.is_none(), is_direct, "{entry} {host}");
+    }
 }

@@ -42,11 +42,11 @@ type Responder = dyn FnOnce(&str) -> Vec<u8> + Send;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Request {
-    method: String,
+    pub(super) method: String,
     target: String,
     path: String,
     pub(super) query: BTreeMap<String, String>,
-    headers: BTreeMap<String, String>,
+    pub(super) headers: BTreeMap<String, String>,
 }
 
 impl Mock {
@@ -210,6 +210,11 @@ impl State {
                 }
                 response(200, "", format!("<DeleteResult {NAMESPACE}/>"))
             }
+            // As Google Cloud Storage responds. Amazon S3 returns 204 in both cases.
+            ("DELETE", _) => match self.objects.remove(key) {
+                Some(_) => response(204, "", ""),
+                None => error(404, "NoSuchKey", "The key does not exist"),
+            },
             ("PUT", _) => {
                 let checksum = BASE64_STANDARD.encode(crc32c::crc32c(&body).to_be_bytes());
                 if request.headers.get("x-amz-checksum-crc32c") != Some(&checksum) {
