@@ -125,8 +125,8 @@ class S3Server(ABC):
         assert self.process
         sockets = subprocess.check_output(["ss", "-Hlntup"], text=True).splitlines()
         own = {line.split()[4] for line in sockets if f"pid={self.process.pid}," in line}
-        if self.address not in own or not all(each.startswith(f"{HOST}:") for each in own):
-            raise RuntimeError(f"{self.name} must listen only on {HOST}, but listens on {own}")
+        if self.address not in own or not all(it.startswith((f"{HOST}:", "[::1]:")) for it in own):
+            raise RuntimeError(f"{self.name} must listen only on loopback, but listens on {own}")
         try:
             self.request("GET", "probe", secret="wrong")
         except RequestFailed as failure:

@@ -269,9 +269,10 @@ impl Issuer {
         // The parser's error could quote a secret.
         let invalid = |_| unavailable(format!("{} responded without a valid key", self.name));
         let document = CredentialsDocument::deserialize(json).map_err(invalid)?;
-        let lifetime = SystemTime::from(document.expiration()).duration_since(SystemTime::now());
+        let expiry = u64::try_from(document.expiration().as_second()).unwrap_or(0);
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         Ok(Temporary {
-            lifetime: lifetime.unwrap_or_default(),
+            lifetime: Duration::from_secs(expiry).saturating_sub(now),
             credentials: document.into_credentials(),
         })
     }

@@ -12,6 +12,7 @@ use crate::config::StoreLocation;
 use crate::io::store::StoreErrorKind::{NotFound, Unavailable};
 use crate::io::store::directory::{DirectoryStore, TEMPORARY_PREFIX};
 use crate::io::store::lanes::{BlockingStore, LaneLimits, Lanes};
+use crate::io::store::progress::Progress;
 use crate::io::store::{StoreRequest, open};
 
 fn store_in(root: &Path) -> Caller {
@@ -103,7 +104,9 @@ fn puts_succeed_while_other_brokers_remove_their_directory() {
             },
         ];
         for request in requests.iter().cycle().take(200) {
-            store.execute(request, &|| true).unwrap();
+            store
+                .execute(request, &Progress::new(Arc::default()))
+                .unwrap();
         }
     };
     std::thread::scope(|scope| {
