@@ -196,7 +196,13 @@ impl Config {
         toml::from_str(text).map_err(|error| {
             let start = error.span().map_or(0, |span| span.start);
             let line = text.bytes().take(start).filter(|&b| b == b'\n').count() + 1;
-            anyhow!("line {line}: {}", error.message())
+            let mut chars = text.lines().nth(line - 1).unwrap_or_default().chars();
+            let hint = if chars.any(|c| c.is_whitespace() && !c.is_ascii()) {
+                "; the line has a no-break or other non-ASCII space"
+            } else {
+                ""
+            };
+            anyhow!("line {line}: {}{hint}", error.message())
         })
     }
 
@@ -441,6 +447,7 @@ mod tests {
         let cases = [
             ("\nlisen = 'x'".to_owned(), "line 2: unknown field `lisen`"),
             ("database = mysql://u:secret@h".to_owned(), "line 1"),
+            ("listen\u{a0}= 'x'".to_owned(), "no-break"),
             (cluster.repeat(2), "two clusters are named"),
             (cluster.replace("h:1", "h:x"), "invalid broker address"),
             (cluster.replace("'a'", "'a/b'"), "a name has 1 to 64"),
