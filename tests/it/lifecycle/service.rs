@@ -81,7 +81,10 @@ fn a_failed_startup_is_never_ready_and_only_the_journal_gets_priorities() {
     for (inode_offset, warning, error) in [(0, "<4>2", "<3>ringlog: "), (1, "2", "ringlog: ")] {
         let log = tempfile::NamedTempFile::new().unwrap();
         let file = log.as_file().metadata().unwrap();
-        let mut start = command(&log.path().join("data"), &["unheard.of=1"]);
+        let mut start = command(&log.path().join("data"), &[]);
+        let config = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&config, "unheard.of=1").unwrap();
+        start.arg("-c").arg(config.path());
         let name = format!("@failed-{}-{inode_offset}", std::process::id());
         let socket = Notifications::of(&mut start, &name);
         let stream = format!("{}:{}", file.dev(), file.ino() + inode_offset);
