@@ -150,8 +150,9 @@ impl Attempt<'_> {
             action.query_mut().insert(name, value);
         }
         let document = self.document(self.send(action, None, &[])?)?;
-        ListObjectsV2::parse_response(&in_s3_namespace(&document, "ListBucketResult"))
-            .map_err(|_| self.invalid_document(&document))
+        in_s3_namespace(&document, "ListBucketResult")
+            .and_then(|it| ListObjectsV2::parse_response(&it).ok())
+            .ok_or_else(|| self.invalid_document(&document))
     }
 
     pub(super) fn delete(&self, key: &str) -> Result<(), StoreError> {
@@ -187,8 +188,11 @@ impl Attempt<'_> {
             };
         }
         let document = self.document(response)?;
-        let result = DeleteObjectsResponse::parse(&in_s3_namespace(&document, "DeleteResult"));
-        let errors = result.map_err(|_| self.invalid_document(&document))?.errors;
+        let result = in_s3_namespace(&document, "DeleteResult")
+            .and_then(|it| DeleteObjectsResponse::parse(&it).ok());
+        let errors = result
+            .ok_or_else(|| self.invalid_document(&document))?
+            .errors;
         let Some(failed) = errors.into_iter().find(|it| it.code != "NoSuchKey") else {
             return Ok(true);
         };
@@ -341,19 +345,22 @@ impl<R: Read> Read for Tracked<'_, R> {
 }
 
 /// Gives the element `root` the default namespace that `rusty-s3` requires. Google Cloud Storage
-/// uses another one, and some servers none.
-fn in_s3_namespace(document: &str, root: &str) -> String {
+/// uses another one, and some servers none. Returns `None` unless the element is closed, because
+/// the parser would take a truncated listing for a complete one.
+fn in_s3_namespace(document: &str, root: &str) -> Option<String> {
     let start = format!("<{root}");
-    let tag = document
-        .split_once(&start)
-        .and_then(|(before, rest)| Some((before, rest.split_once('>')?)));
-    let Some((before, (attributes, after))) = tag else {
-        return document.to_owned();
+    let (before, rest) = document.split_once(&start)?;
+    let (attributes, after) = rest.split_once('>')?;
+    let end = if attributes.ends_with('/') {
+        "/>"
+    } else {
+        after.contains(&format!("</{root}")).then_some(">")?
     };
-    let end = if attributes.ends_with('/') { "/>" } else { ">" };
     let kept = attributes.trim_end_matches('/').split_whitespace();
     let kept = Vec::from_iter(kept.filter(|it| it.starts_with("xmlns:"))).join(" ");
-    format!("{before}{start} xmlns=\"{NAMESPACE}\" {kept}{end}{after}")
+    Some(format!(
+        "{before}{start} xmlns=\"{NAMESPACE}\" {kept}{end}{after}"
+    ))
 }
 
 /// Returns the CRC32C of an object in S3's encoding. The server rejects an upload that differs.
