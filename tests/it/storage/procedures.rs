@@ -15,7 +15,9 @@ use crate::process::{BrokerProcess, start_in_vain};
 use crate::records::{batch, timed};
 use crate::storage::formats::{contents, copy, copy_of, topic};
 use crate::storage::log_dir_moves::{request_move, wait_until_in};
-use crate::topics::{FETCH_VERSION, FetchOptions, code, create, fetch_in, produce, values};
+use crate::topics::{
+    FETCH_VERSION, FetchOptions, code, create, fetch_in, produce, read_from, start_offset,
+};
 
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-4-linked");
 const MISSING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-1-missing");
@@ -105,9 +107,10 @@ impl Node {
         let broker = self.start();
         let wire = &mut broker.connect();
         let topic = topic(wire, name, 1);
-        let values = values(wire, &topic, 0);
+        let start = start_offset(wire, &topic, 0);
+        let records = read_from(wire, &topic, 0, start);
         end(broker, Signal::SIGTERM);
-        values
+        records.into_iter().map(|it| it.value).collect()
     }
 
     fn accept_absence(&self) {
