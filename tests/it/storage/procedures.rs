@@ -109,6 +109,7 @@ impl Node {
         let topic = topic(wire, name, 1);
         let start = start_offset(wire, &topic, 0);
         let records = read_from(wire, &topic, 0, start);
+        assert!(records.iter().zip(start..).all(|(it, at)| it.offset == at));
         end(broker, Signal::SIGTERM);
         records.into_iter().map(|it| it.value).collect()
     }
