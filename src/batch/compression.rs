@@ -26,7 +26,7 @@ pub const DECOMPRESSED_SIZE_MAX: usize = 128 * 1024 * 1024;
 /// is touched only as far as data is decompressed into it.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
-/// Bytes decompressed at a time. An LZ4 block or a zstd frame of known size that fits needs no copy.
+/// Bytes decompressed at a time. An LZ4 block or a sized zstd frame that fits needs no copy.
 const WINDOW_SIZE: usize = 136 * 1024;
 
 /// A block buffer, or zstd's state with its window, that grew beyond this is not kept for the next

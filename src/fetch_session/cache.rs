@@ -15,7 +15,7 @@ use crate::types::{KafkaErrorCode, Monotonic, TOPIC_NAME_SIZE_MAX};
 /// goes for a larger one (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
 pub const EVICTION_AGE_MIN: Duration = Duration::from_secs(120);
 
-/// The most partitions in all sessions of a shard. Each takes about 200 bytes plus its topic's name.
+/// The most partitions in all sessions of a shard. Each takes about 200 bytes and a topic name.
 /// A session that would exceed the limit is not created, or is closed.
 pub const PARTITIONS_MAX: usize = 1 << 18;
 

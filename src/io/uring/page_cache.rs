@@ -96,11 +96,17 @@ impl UringCachedFile {
         static REPORTED: Once = Once::new();
         let (file, has_huge_loads) = (self.shared.get()?, self.has_huge_loads);
         let loading = self.handle.blocking(move || {
-// The read below reports an I/O error.
-if !has_huge_loads || huge_loads::load(&file, around).is_err() {
-REPORTED.call_once(|| { tracing::info!("a backlog is loaded in small pages, which costs more CPU time; see docs/fetch.md"); });
-}
-read(&file, range).map(inspect) });
+            // The read below reports an I/O error.
+            if !has_huge_loads || huge_loads::load(&file, around).is_err() {
+                REPORTED.call_once(|| {
+                    tracing::info!(
+                        "a backlog is loaded in small pages, which costs more CPU time; see \
+                         docs/fetch.md"
+                    );
+                });
+            }
+            read(&file, range).map(inspect)
+        });
         loading.await
     }
 
