@@ -72,6 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[allow(clippy::print_stderr, reason = "a skipped test says so")]
     fn reading_loaded_pages_caches_nothing_beyond_them() {
         let file = tempfile::tempfile().unwrap();
         let (end, bytes) = (2 * HUGE_LOAD_SIZE, vec![1; 4 * HUGE_LOAD_SIZE as usize]);
