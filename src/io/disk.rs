@@ -20,7 +20,7 @@ use super::{Permit, Reactor, Semaphore, Task, WriteBuffer, sim, uring};
 use crate::metrics::{BackgroundWork, Distribution, ShardCounter, ShardGauge, ShardMetrics};
 use crate::types::Monotonic;
 
-pub(crate) use cached::{CachedFile, FileSlice, FileStamp, HUGE_LOAD_SIZE};
+pub(crate) use cached::{CachedFile, FileSlice, FileStamp};
 pub(crate) use mapped::MappedFile;
 
 /// The unit of a write: its position and size are multiples of it. Never less than the device's

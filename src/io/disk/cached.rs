@@ -15,9 +15,6 @@ use crate::io::reactor::Side;
 use crate::io::{Task, sim, uring};
 use crate::metrics::{Distribution, ShardCounter};
 
-/// Aligned ranges of this size are the cheapest to load.
-pub(crate) const HUGE_LOAD_SIZE: u64 = 2 << 20;
-
 /// A file that one shard reads through the page cache. Dropping it revokes its slices.
 pub(crate) struct CachedFile {
     disk: Disk,
@@ -83,24 +80,18 @@ impl CachedFile {
     }
 
     /// Loads `range` into the page cache and passes a copy to `inspect`, both off the reactor. The
-    /// copy is shorter where the file ends early. Other pages of `around` may be loaded too.
+    /// copy is shorter where the file ends early.
     ///
     /// **Invariant:** the caller awaits it to its end.
     pub(crate) async fn load<T: Send + 'static>(
         &self,
         range: Range<u64>,
-        around: Range<u64>,
         inspect: impl FnOnce(Vec<u8>) -> T + Send + 'static,
     ) -> Result<T> {
         let size = (range.end - range.start) as usize;
         let _permit = self.disk.budget(IoClass::Background, size).await;
         let inspect = |bytes: Vec<u8>| (bytes.len(), inspect(bytes));
-        let loading = async {
-            match &self.side {
-                CachedSide::Uring(file) => file.load(range, around, inspect).await,
-                CachedSide::Sim(file) => file.load(range, inspect).await,
-            }
-        };
+        let loading = async { on_cached!(self, file => file.load(range, inspect).await) };
         let measured = (IoClass::Background, size, Distribution::DiskReadTime);
         let loaded = self.disk.measure(measured, loading).await;
         let metrics = &self.disk.metrics;

@@ -167,13 +167,6 @@ fn disk_of(device: &Path) -> Option<PathBuf> {
     Some(disk.to_owned())
 }
 
-/// Returns the bytes that the kernel reads ahead on a block device. Never call it on a shard.
-pub(super) fn read_ahead_size(device: u64) -> Option<u64> {
-    let disk = disk_of(&fs::canonicalize(device_directory(device)).ok()?)?;
-    let kib = fs::read_to_string(disk.join("queue/read_ahead_kb")).ok()?;
-    kib.trim().parse::<u64>().ok()?.checked_mul(1024)
-}
-
 /// What a logical volume or an array lies on; a disk itself.
 fn lowest_disks(disk: PathBuf) -> BTreeSet<PathBuf> {
     let slaves = fs::read_dir(disk.join("slaves")).into_iter().flatten();

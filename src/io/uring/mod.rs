@@ -48,7 +48,6 @@ mod fast_paths;
 mod file;
 mod handle;
 mod huge_code;
-mod huge_loads;
 mod idle;
 mod listener;
 mod locked_memory;

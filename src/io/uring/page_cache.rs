@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
@@ -16,7 +16,6 @@ use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
 use nix::unistd::{SysconfVar, sysconf};
 
 use super::handle::Handle;
-use super::huge_loads;
 use crate::io::{FileStamp, WRITE_UNIT};
 
 /// File times advance once per kernel tick, which is at most 10 ms.
@@ -29,7 +28,6 @@ const REVOKE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 pub(crate) struct UringCachedFile {
     handle: Handle,
     shared: Arc<SharedFile>,
-    has_huge_loads: bool,
 }
 
 /// The descriptor, shared with the slices on all shards. `None` after revocation, so that a client
@@ -71,11 +69,10 @@ impl Handle {
         let opening = self.blocking(move || {
             let file = File::open(path)?;
             posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_RANDOM)?;
-            Ok((huge_loads::are_bounded(&file), Arc::new(file)))
+            Ok(file)
         });
-        let (has_huge_loads, file) = opening.await?;
+        let file = Arc::new(opening.await?);
         Ok(UringCachedFile {
-            has_huge_loads,
             handle: self.clone(),
             shared: Arc::new(SharedFile(Mutex::new(Some(file)))),
         })
@@ -90,23 +87,12 @@ impl UringCachedFile {
     pub(in crate::io) async fn load<T: Send + 'static>(
         &self,
         range: Range<u64>,
-        around: Range<u64>,
         inspect: impl FnOnce(Vec<u8>) -> T + Send + 'static,
     ) -> Result<T> {
-        static REPORTED: Once = Once::new();
-        let (file, has_huge_loads) = (self.shared.get()?, self.has_huge_loads);
-        let loading = self.handle.blocking(move || {
-            // The read below reports an I/O error.
-            if !has_huge_loads || huge_loads::load(&file, around).is_err() {
-                REPORTED.call_once(|| {
-                    tracing::info!(
-                        "a backlog is loaded in small pages, which costs more CPU time; see \
-                         docs/fetch.md"
-                    );
-                });
-            }
-            read(&file, range).map(inspect)
-        });
+        let file = self.shared.get()?;
+        let loading = self
+            .handle
+            .blocking(move || read(&file, range).map(inspect));
         loading.await
     }
 
@@ -152,7 +138,7 @@ impl Drop for UringCachedFile {
     }
 }
 
-pub(super) fn page_size() -> u64 {
+fn page_size() -> u64 {
     let size = sysconf(SysconfVar::PAGE_SIZE).ok().flatten();
     size.map_or(0, |size| size as u64).max(WRITE_UNIT as u64)
 }

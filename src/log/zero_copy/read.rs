@@ -9,7 +9,7 @@ use super::files::{self, CachedSegment};
 use super::runs::{self, BATCH_SIZE_MAX, Run};
 use super::scan::{ScanStart, scan};
 use crate::batch::HEADER_SIZE;
-use crate::io::{FileSlice, HUGE_LOAD_SIZE, IoClass};
+use crate::io::{FileSlice, IoClass};
 use crate::log::log::LogInner;
 use crate::log::read::continuity::Continuity;
 use crate::log::read::{reader, sealed_index};
@@ -256,13 +256,8 @@ impl Source {
                 scan(&bytes, start, offset)
             };
             let range = start.position..cached_end;
-            // Only pages that start in the range, so that a seek loads nothing behind it.
-            let around = range.start
-                ..cached_end
-                    .next_multiple_of(HUGE_LOAD_SIZE)
-                    .min(self.settled_end());
-            self.forget_evicted(offset, &around);
-            let scanned = self.cached.file.load(range, around, verify).await.ok()?;
+            self.forget_evicted(offset, &range);
+            let scanned = self.cached.file.load(range, verify).await.ok()?;
             if !scanned.batches.is_empty() {
                 return Some(Loaded {
                     batches: scanned.batches,
