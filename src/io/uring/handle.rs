@@ -184,7 +184,7 @@ impl Handle {
 
     /// Resumes after the driver has next served the ring and the timers.
     pub(in crate::io) async fn yield_now(&self) {
-        self.sleep(Duration::ZERO).await;
+        self.driver().timers.at(self.recent()).await;
     }
 
     pub(in crate::io) fn spawn(&self, future: Pin<Box<dyn Future<Output = ()>>>) {
