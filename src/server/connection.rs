@@ -512,7 +512,7 @@ async fn read_request(
     state.arrival_deadline.set(None);
     let admitted = async { Ok(node.admit(budget, charged_size).await) };
     let memory = future::or(admitted, gone(frames, reader, size)).await?;
-    let admitted = node.reactor.now();
+    let admitted = node.reactor.recent();
     state.expect_arrival(admitted, size);
     state.arriving_in.set(memory.part);
     let went_on = |come| state.has_come(admitted, come, size);
@@ -628,7 +628,7 @@ async fn send_replies(
             },
         };
         let sent = send_one_gather(&node, &state, first, &mut carried, &mut writer).await;
-        state.last_activity.set(node.reactor.now());
+        state.last_activity.set(node.reactor.recent());
         match sent {
             Ok(count) => state.answered(count),
             Err(reason) => {
@@ -712,7 +712,7 @@ async fn send(
     deferred_read.set(Duration::ZERO);
     let mut reading_since = answer.has_deferred().then(|| node.reactor.now());
     while let Some(window) = future::or(answer.next_window(node), state.gone()).await? {
-        let now = node.reactor.now();
+        let now = reading_since.map_or(node.reactor.recent(), |_| node.reactor.now());
         deferred_read.update(|time| time + now.since(reading_since.unwrap_or(now)));
         state.seen_sent.set((state.sent.get(), now));
         state.is_sending.set(true);

@@ -225,7 +225,11 @@ impl Connection {
     fn send(&self, pieces: &[IoSlice<'_>], flags: libc::c_int) -> Result<Option<usize>> {
         let flags = flags | libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
         loop {
-            match self.socket.send_vectored_with_flags(pieces, flags) {
+            let sent = match pieces {
+                [only] => self.socket.send_with_flags(only, flags),
+                _ => self.socket.send_vectored_with_flags(pieces, flags),
+            };
+            match sent {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(size) => return Ok(Some(size)),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -358,7 +362,11 @@ impl UringWriter {
                 sent_in_turn = 0;
                 self.yield_now().await;
             }
-            let Some(sent) = self.connection.send(&left.gather(), flags)? else {
+            let sent = match left.pieces {
+                [_] => self.connection.send(&[IoSlice::new(left.first())], flags),
+                _ => self.connection.send(&left.gather(), flags),
+            };
+            let Some(sent) = sent? else {
                 sent_in_turn = 0;
                 self.connection.writable().await?;
                 continue;

@@ -52,6 +52,9 @@ const HELD_OF_OWNER_MIN: usize = COLD_READ_SIZE + (64 << 10);
 /// The longest wait that is granted, whatever a client asks for.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(600);
 
+/// Space for the partitions of a session that get records during the wait.
+const UNPARKED_COUNT_HINT: usize = 8;
+
 /// The partitions that a request lists, and what was read of them.
 pub(super) struct Reading {
     pub(super) subscription: Box<Subscription>,
@@ -78,7 +81,7 @@ pub(super) async fn read_enough(
     session: Option<&IncrementalFetch>,
 ) -> Result<Reading, CloseReason> {
     let (reactor, shard) = (&call.node.reactor, &call.node.shard);
-    let deadline = reactor.now() + wait_time(request);
+    let deadline = reactor.recent() + wait_time(request);
     let mut reading = Reading::new(call, request, session);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0);
     let min_bytes = min_bytes.min(reading.size_max);
@@ -104,7 +107,7 @@ pub(super) async fn read_enough(
             future::or(call.node.connections.stopping(), call.charge.wanted()).await;
             false
         };
-        let left = deadline.since(reactor.now());
+        let left = deadline.since(reactor.recent());
         if reactor.timeout(left, future::or(has_news, must_end)).await != Some(true) {
             shard.metrics().count_one(ShardCounter::FetchesExpired);
             break;
@@ -140,11 +143,11 @@ impl Reading {
         let is_follower = subscription.reader().replica.is_some();
         let size_max = usize::try_from(request.max_bytes).unwrap_or(0);
         let size_max = size_max.min(call.quota.fetch_size_max.unwrap_or(usize::MAX).max(1));
-        let count = request.topics.iter().map(|it| it.partitions.len()).sum();
+        let count: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
         let mut reading = Reading {
             subscription,
-            reads: Vec::with_capacity(count),
-            queries: Vec::with_capacity(count),
+            reads: Vec::with_capacity(count + UNPARKED_COUNT_HINT),
+            queries: Vec::with_capacity(count + UNPARKED_COUNT_HINT),
             unread: BTreeMap::new(),
             size_max: size_max.min(call.node.config.fetch_max_bytes),
             size: 0,
