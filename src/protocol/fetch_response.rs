@@ -8,8 +8,10 @@ use super::StrBytes;
 use super::codec::{Unencodable, put_response_header};
 use super::frame::Header;
 use super::gather::{FramePiece, Gather};
-use super::messages::fetch_response::{NodeEndpoint, PartitionData};
-use crate::types::{KafkaErrorCode, TopicId};
+use super::messages::fetch_response::{
+    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, SnapshotId,
+};
+use crate::types::{KafkaErrorCode, NodeId, Offset, TopicId};
 
 /// A Fetch response of any version from 4 on; what a version does not have is left out.
 #[derive(Clone, PartialEq, Debug)]
@@ -18,28 +20,42 @@ pub(crate) struct FetchResponseBody {
     pub(crate) error: KafkaErrorCode,
     /// 0 outside of a session.
     pub(crate) session_id: i32,
-    pub(crate) topics: Vec<FetchTopicParts>,
+    pub(crate) topics: Vec<ResponseTopic>,
     /// From v16 on, for leaders named in `current_leader`.
     pub(crate) node_endpoints: Vec<NodeEndpoint>,
 }
 
-/// A topic of a [`FetchResponseBody`]: the name goes out up to v12, the id from v13 on.
+/// The name is sent up to v12, the ID from v13 on.
 #[derive(Clone, PartialEq, Debug)]
-pub struct FetchTopicParts {
-    pub topic: StrBytes,
-    pub topic_id: TopicId,
-    pub partitions: Vec<FetchedPartition>,
+pub(crate) struct ResponseTopic {
+    pub(crate) topic: StrBytes,
+    pub(crate) topic_id: TopicId,
+    pub(crate) partitions: Vec<ResponsePartition>,
 }
 
-/// A partition of a [`FetchTopicParts`].
+/// Kept small, because a response without a session has one for each idle partition.
 #[derive(Clone, PartialEq, Debug)]
-pub struct FetchedPartition {
-    /// All but the records: its `records` and unknown tags are not looked at.
-    pub data: PartitionData,
-    /// The batches, in pieces wherever they lie; none is an empty record set.
-    pub records: Vec<Bytes>,
-    /// Bytes of more batches, which the sender fills in behind `records`.
-    pub gap_size: usize,
+pub(crate) struct ResponsePartition {
+    pub(crate) index: i32,
+    pub(crate) error_code: i16,
+    pub(crate) high_watermark: Offset,
+    pub(crate) last_stable_offset: Offset,
+    pub(crate) log_start_offset: Offset,
+    pub(crate) aborted: Option<Vec<AbortedTransaction>>,
+    pub(crate) preferred_read_replica: NodeId,
+    /// Whole batches, in pieces.
+    pub(crate) records: Vec<Bytes>,
+    /// Bytes of further batches, which the sender fills in after `records`.
+    pub(crate) gap_size: usize,
+    pub(crate) tags: Option<Box<PartitionTags>>,
+}
+
+/// Each is sent only if it differs from its default.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct PartitionTags {
+    pub(crate) diverging_epoch: EpochEndOffset,
+    pub(crate) current_leader: LeaderIdAndEpoch,
+    pub(crate) snapshot_id: SnapshotId,
 }
 
 /// A partition's fields take about this much, bytes; more is no harm.
@@ -80,7 +96,7 @@ impl FetchResponseBody {
     }
 }
 
-impl FetchTopicParts {
+impl ResponseTopic {
     fn put(&self, out: &mut Gather, version: i16) -> Result<(), String> {
         if version >= 13 {
             out.buffer().put_slice(&self.topic_id.0);
@@ -96,48 +112,47 @@ impl FetchTopicParts {
     }
 }
 
-impl FetchedPartition {
+impl ResponsePartition {
     fn put(&self, out: &mut Gather, version: i16) -> Result<(), String> {
-        let data = &self.data;
-        out.buffer().put_i32(data.partition_index);
-        out.buffer().put_i16(data.error_code);
-        out.buffer().put_i64(data.high_watermark);
-        out.buffer().put_i64(data.last_stable_offset);
+        out.buffer().put_i32(self.index);
+        out.buffer().put_i16(self.error_code);
+        out.buffer().put_i64(self.high_watermark);
+        out.buffer().put_i64(self.last_stable_offset);
         if version >= 5 {
-            out.buffer().put_i64(data.log_start_offset);
+            out.buffer().put_i64(self.log_start_offset);
         }
-        out.put_length(data.aborted_transactions.as_ref().map(Vec::len))?;
-        for aborted in data.aborted_transactions.iter().flatten() {
+        out.put_length(self.aborted.as_ref().map(Vec::len))?;
+        for aborted in self.aborted.iter().flatten() {
             out.buffer().put_i64(*aborted.producer_id);
             out.buffer().put_i64(aborted.first_offset);
             out.put_no_tags();
         }
         if version >= 11 {
-            out.buffer().put_i32(*data.preferred_read_replica);
+            out.buffer().put_i32(self.preferred_read_replica);
         }
         out.put_records(&self.records, self.gap_size)?;
-        if version >= 12 {
-            self.put_tags(out, version)
-        } else {
-            Ok(())
+        match &self.tags {
+            Some(tags) if version >= 12 => tags.put(out, version)?,
+            _ => out.put_no_tags(),
         }
+        Ok(())
     }
+}
 
-    /// Tags 0, 1, 2, each only when it says something.
-    fn put_tags(&self, out: &mut Gather, version: i16) -> Result<(), String> {
-        let data = &self.data;
-        let diverging = data.diverging_epoch != Default::default();
-        let leader = data.current_leader != Default::default();
-        let snapshot = data.snapshot_id != Default::default();
+impl PartitionTags {
+    fn put(&self, out: &mut Gather, version: i16) -> Result<(), String> {
+        let diverging = self.diverging_epoch != Default::default();
+        let leader = self.current_leader != Default::default();
+        let snapshot = self.snapshot_id != Default::default();
         out.put_varint(u32::from(diverging) + u32::from(leader) + u32::from(snapshot));
         if diverging {
-            put_tag(out, version, 0, &data.diverging_epoch)?;
+            put_tag(out, version, 0, &self.diverging_epoch)?;
         }
         if leader {
-            put_tag(out, version, 1, &data.current_leader)?;
+            put_tag(out, version, 1, &self.current_leader)?;
         }
         if snapshot {
-            put_tag(out, version, 2, &data.snapshot_id)?;
+            put_tag(out, version, 2, &self.snapshot_id)?;
         }
         Ok(())
     }

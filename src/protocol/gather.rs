@@ -50,6 +50,7 @@ impl Gather {
     }
 
     /// The length of an array or of bytes; `None` is null.
+    #[inline]
     pub(super) fn put_length(&mut self, length: Option<usize>) -> Result<(), String> {
         let too_long = |_| format!("length {length:?} is too large");
         let length = length.map(i32::try_from).transpose().map_err(too_long)?;
@@ -84,6 +85,9 @@ impl Gather {
     pub(super) fn put_records(&mut self, pieces: &[Bytes], gap_size: usize) -> Result<(), String> {
         let size = gap_size + pieces.iter().map(Bytes::len).sum::<usize>();
         self.put_length(Some(size))?;
+        if size == 0 {
+            return Ok(());
+        }
         let position = self.buffer.len();
         let filled = pieces.iter().filter(|piece| !piece.is_empty());
         let filled = filled.map(|piece| FramePiece::Bytes(piece.clone()));
@@ -124,6 +128,9 @@ impl Gather {
             i32::try_from(size).map_err(|_| format!("frame of {size} bytes is too large"))?;
         self.buffer[..FRAME_PREFIX_SIZE].copy_from_slice(&prefix.to_be_bytes());
         let buffer = self.buffer.freeze();
+        if self.records.is_empty() {
+            return Ok(vec![FramePiece::Bytes(buffer)]);
+        }
         let mut pieces = Vec::with_capacity(2 * self.records.len() + 1);
         let mut start = 0;
         for (position, records) in self.records {

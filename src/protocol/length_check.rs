@@ -514,10 +514,35 @@ impl<'a> Walk<'a> {
             self.position += needed;
             return Ok(());
         }
+        let flat_size = match element {
+            Kind::Struct(layout) if depth < DEPTH_MAX => self.flat_size(layout),
+            _ => None,
+        };
         for _ in 0..count {
-            self.value(name, element, false, depth)?;
+            if !flat_size.is_some_and(|size| self.skip_flat(size)) {
+                self.value(name, element, false, depth)?;
+            }
         }
         Ok(())
+    }
+
+    /// Returns the size of a structure without tags, if all its other fields have fixed sizes.
+    fn flat_size(&self, layout: &Struct) -> Option<usize> {
+        let is_present = |it: &&Field| it.tag.is_none() && it.versions.contains(self.version);
+        let sizes = layout
+            .fields
+            .iter()
+            .filter(is_present)
+            .map(|it| it.kind.fixed_size());
+        Some(sizes.sum::<Option<usize>>()? + usize::from(self.flexible))
+    }
+
+    /// Steps over such a structure. Returns `false` if it is truncated or has tags.
+    fn skip_flat(&mut self, size: usize) -> bool {
+        let bytes = self.bytes.get(self.position..self.position + size);
+        let is_flat = bytes.is_some_and(|it| !self.flexible || it.last() == Some(&0));
+        self.position += if is_flat { size } else { 0 };
+        is_flat
     }
 
     /// A header's client id: always an `int16` length, also in flexible versions.

@@ -60,8 +60,9 @@ pub use authorized_operations::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_
 pub use codec::{Unencodable, decode_response, encode_request_frame};
 pub use coordinator_key::{coordinator_partition, java_hash};
 pub use describe_configs_response::encode_described_configs;
-pub(crate) use fetch_response::FetchResponseBody;
-pub use fetch_response::{FetchTopicParts, FetchedPartition};
+pub(crate) use fetch_response::{
+    FetchResponseBody, PartitionTags, ResponsePartition, ResponseTopic,
+};
 pub use frame::{
     FRAME_PREFIX_SIZE, FrameError, Header, Parsed, REQUEST_HEADER_SIZE_MIN, request_frame_size,
     response_correlation_id, response_frame_size,
@@ -75,7 +76,7 @@ pub use length_check::{
     decoded_size_limit,
 };
 pub use produce_request::{ProduceRequestParts, ProduceTopicParts, ProducedPartition};
-pub use released::FetchResponseParts;
+pub use released::{FetchResponseParts, FetchTopicParts, FetchedPartition};
 pub use remote_log::RemoteLog;
 pub(crate) use share_fetch_response::{RecordPieces, encode_share_fetch_response};
 pub use topic_id::{from_uuid, to_uuid};

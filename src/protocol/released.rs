@@ -1,10 +1,13 @@
-//! Released items that mention [`ErrorCode`]. Each adapts a successor that uses `KafkaErrorCode`.
+//! The released form of a Fetch response, which adapts `FetchResponseBody`.
 
+use bytes::Bytes;
+
+use super::StrBytes;
 use super::api_key::{EncodeError, RequestHeader};
-use super::fetch_response::{FetchResponseBody, FetchTopicParts};
+use super::fetch_response::{FetchResponseBody, PartitionTags, ResponsePartition, ResponseTopic};
 use super::gather::FramePiece;
-use super::messages::fetch_response::NodeEndpoint;
-use crate::types::ErrorCode;
+use super::messages::fetch_response::{NodeEndpoint, PartitionData};
+use crate::types::{ErrorCode, TopicId};
 
 /// A Fetch response of any version from 4 on; what a version does not have is left out.
 #[derive(Clone, PartialEq, Debug)]
@@ -16,6 +19,25 @@ pub struct FetchResponseParts {
     pub topics: Vec<FetchTopicParts>,
     /// From v16 on, for leaders named in `current_leader`.
     pub node_endpoints: Vec<NodeEndpoint>,
+}
+
+/// A topic of a [`FetchResponseParts`]: the name goes out up to v12, the id from v13 on.
+#[derive(Clone, PartialEq, Debug)]
+pub struct FetchTopicParts {
+    pub topic: StrBytes,
+    pub topic_id: TopicId,
+    pub partitions: Vec<FetchedPartition>,
+}
+
+/// A partition of a [`FetchTopicParts`].
+#[derive(Clone, PartialEq, Debug)]
+pub struct FetchedPartition {
+    /// All but the records: its `records` and unknown tags are not looked at.
+    pub data: PartitionData,
+    /// The batches, in pieces wherever they lie; none is an empty record set.
+    pub records: Vec<Bytes>,
+    /// Bytes of more batches, which the sender fills in behind `records`.
+    pub gap_size: usize,
 }
 
 impl FetchResponseParts {
@@ -32,8 +54,41 @@ impl From<FetchResponseParts> for FetchResponseBody {
             throttle_time_ms: parts.throttle_time_ms,
             error: parts.error.into(),
             session_id: parts.session_id,
-            topics: parts.topics,
+            topics: parts.topics.into_iter().map(response_topic).collect(),
             node_endpoints: parts.node_endpoints,
         }
+    }
+}
+
+fn response_topic(parts: FetchTopicParts) -> ResponseTopic {
+    ResponseTopic {
+        topic: parts.topic,
+        topic_id: parts.topic_id,
+        partitions: parts
+            .partitions
+            .into_iter()
+            .map(response_partition)
+            .collect(),
+    }
+}
+
+fn response_partition(partition: FetchedPartition) -> ResponsePartition {
+    let data = partition.data;
+    let tags = PartitionTags {
+        diverging_epoch: data.diverging_epoch,
+        current_leader: data.current_leader,
+        snapshot_id: data.snapshot_id,
+    };
+    ResponsePartition {
+        index: data.partition_index,
+        error_code: data.error_code,
+        high_watermark: data.high_watermark,
+        last_stable_offset: data.last_stable_offset,
+        log_start_offset: data.log_start_offset,
+        aborted: data.aborted_transactions,
+        preferred_read_replica: *data.preferred_read_replica,
+        records: partition.records,
+        gap_size: partition.gap_size,
+        tags: (tags != PartitionTags::default()).then(|| Box::new(tags)),
     }
 }

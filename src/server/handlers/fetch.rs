@@ -39,11 +39,11 @@ use crate::fetch_session::{FetchContext, PartitionAnswer};
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::FetchPartition;
 use crate::protocol::messages::fetch_response::{
-    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint,
 };
 use crate::protocol::replication_stream::Greeting;
 use crate::protocol::{
-    CheckedBody, FetchResponseBody, FetchTopicParts, FetchedPartition, from_uuid,
+    CheckedBody, FetchResponseBody, PartitionTags, ResponsePartition, ResponseTopic, from_uuid,
 };
 use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
@@ -167,18 +167,17 @@ fn answer(
             let mut read = reads.next().expect("a read for each partition");
             if is_selected() {
                 let records = read.take_deferred();
-                let data = partition_data(call, &request, partition.partition, &read);
-                let preferred_replica = read.preferred_replica.unwrap_or(NO_REPLICA);
-                partitions.push(FetchedPartition {
-                    data: data.with_preferred_read_replica(preferred_replica.into()),
-                    records: read.records,
+                partitions.push(ResponsePartition {
                     gap_size: records.as_ref().map_or(0, DeferredRecords::size),
+                    ..response_partition(call, &request, partition.partition, read)
                 });
-                deferred.extend(records);
+                if let Some(records) = records {
+                    deferred.push(records);
+                }
             }
         }
         if !partitions.is_empty() {
-            topics.push(FetchTopicParts {
+            topics.push(ResponseTopic {
                 topic: topic.topic.0.clone(),
                 topic_id: from_uuid(topic.topic_id),
                 partitions,
@@ -206,7 +205,7 @@ fn session_answer(read: &PartitionRead) -> PartitionAnswer {
 fn response(
     error: KafkaErrorCode,
     session_id: i32,
-    topics: Vec<FetchTopicParts>,
+    topics: Vec<ResponseTopic>,
 ) -> FetchResponseBody {
     FetchResponseBody {
         throttle_time_ms: 0,
@@ -226,19 +225,18 @@ fn name_leaders(call: &Call, parts: &mut FetchResponseBody) {
     for topic in &mut parts.topics {
         let (topic_id, partitions) = (topic.topic_id, &mut topic.partitions);
         for partition in partitions {
-            let data = &mut partition.data;
             let is_moved = [
                 KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
                 KafkaErrorCode::FENCED_LEADER_EPOCH,
             ]
             .iter()
-            .any(|error| error.code() == data.error_code);
+            .any(|error| error.code() == partition.error_code);
             let key = TopicIdPartition {
                 topic_id,
-                partition: data.partition_index,
+                partition: partition.index,
             };
             if is_moved && let Some((leader, epoch)) = hints.leader_of(call, key) {
-                data.current_leader = LeaderIdAndEpoch::default()
+                partition.tags.get_or_insert_default().current_leader = LeaderIdAndEpoch::default()
                     .with_leader_id(leader)
                     .with_leader_epoch(epoch);
             }
@@ -254,12 +252,12 @@ fn name_leaders(call: &Call, parts: &mut FetchResponseBody) {
     parts.node_endpoints = endpoints.collect();
 }
 
-fn partition_data(
+fn response_partition(
     call: &Call,
     request: &FetchRequest,
     index: i32,
-    read: &PartitionRead,
-) -> PartitionData {
+    read: PartitionRead,
+) -> ResponsePartition {
     call.count_error(read.error);
     let error = match read.error {
         KafkaErrorCode::KAFKA_STORAGE_ERROR
@@ -281,19 +279,22 @@ fn partition_data(
             .with_producer_id(aborted.producer_id.into())
             .with_first_offset(aborted.first_offset)
     });
-    let mut data = PartitionData::default()
-        .with_partition_index(index)
-        .with_error_code(error.code())
-        .with_aborted_transactions(has_aborted.then(|| aborted.collect()))
-        .with_high_watermark(read.high_watermark)
-        .with_last_stable_offset(read.last_stable_offset)
-        .with_log_start_offset(read.log_start_offset);
-    if let Some(diverging) = read.diverging_epoch {
-        data = data.with_diverging_epoch(
-            EpochEndOffset::default()
-                .with_epoch(diverging.epoch)
-                .with_end_offset(diverging.end_offset),
-        );
+    let tags = read.diverging_epoch.map(|it| PartitionTags {
+        diverging_epoch: EpochEndOffset::default()
+            .with_epoch(it.epoch)
+            .with_end_offset(it.end_offset),
+        ..PartitionTags::default()
+    });
+    ResponsePartition {
+        index,
+        error_code: error.code(),
+        high_watermark: read.high_watermark,
+        last_stable_offset: read.last_stable_offset,
+        log_start_offset: read.log_start_offset,
+        aborted: has_aborted.then(|| aborted.collect()),
+        preferred_read_replica: read.preferred_replica.unwrap_or(NO_REPLICA),
+        records: read.records,
+        gap_size: 0,
+        tags: tags.map(Box::new),
     }
-    data
 }

@@ -420,7 +420,7 @@ impl Target {
                 count_bytes(core, Source::Disk, std::slice::from_ref(&records.tail));
                 read.is_from_disk = true;
                 read.is_cut_short = records.next_offset < self.end_bound;
-                read.file = Some(records);
+                read.file = Some(Box::new(records));
             }
             Records::Batches(batches) => {
                 count_bytes(core, batches.source.into(), &batches.pieces);
@@ -428,7 +428,7 @@ impl Target {
                 read.is_from_disk = is_from_disk;
                 read.is_cut_short = batches.size > 0 && batches.next_offset < self.end_bound;
                 read.records = batches.pieces;
-                read.rest = batches.rest.map(|rest| DeferredRange {
+                let rest = batches.rest.map(|rest| DeferredRange {
                     partition: self.partition,
                     offset: rest.offset,
                     skipped_size: 0,
@@ -438,6 +438,7 @@ impl Target {
                     preferred_size: if is_from_disk { rest.size } else { 0 },
                     generation: Some(self.generation),
                 });
+                read.rest = rest.map(Box::new);
             }
         }
         if core.broken.promise.is_some() {

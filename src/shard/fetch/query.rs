@@ -68,7 +68,7 @@ pub(crate) enum DiskPath {
     PageCache { backlog_size_max: Option<u64> },
 }
 
-/// The result for one partition.
+/// The result for one partition. Large parts are boxed, because most results have no records.
 pub(crate) struct PartitionRead {
     pub(crate) error: KafkaErrorCode,
     /// -1 with most errors, as are the next two.
@@ -80,7 +80,7 @@ pub(crate) struct PartitionRead {
     /// Whole batches.
     pub(crate) records: Vec<Bytes>,
     /// Whole batches after `records`.
-    pub(in crate::shard) rest: Option<DeferredRange>,
+    pub(in crate::shard) rest: Option<Box<DeferredRange>>,
     pub(crate) is_from_disk: bool,
     /// The records are from the object store, or the partition has none because it waits for that.
     pub(crate) is_remote: bool,
@@ -89,7 +89,7 @@ pub(crate) struct PartitionRead {
     /// The log's generation before it was read.
     pub(in crate::shard) generation: u64,
     /// If present, `records` and `rest` are empty.
-    pub(in crate::shard) file: Option<FileRecords>,
+    pub(in crate::shard) file: Option<Box<FileRecords>>,
     /// The follower from which the consumer should read instead.
     pub(crate) preferred_replica: Option<NodeId>,
     /// For `read_committed`: the aborted transactions that overlap the records.
@@ -165,8 +165,8 @@ impl PartitionRead {
 
     /// Returns the size of all records, deferred ones included.
     pub(crate) fn size_in_bytes(&self) -> usize {
-        let rest_size = self.rest.map_or(0, |rest| rest.size);
-        self.records_size() + rest_size + self.file.as_ref().map_or(0, FileRecords::size)
+        let rest_size = self.rest.as_ref().map_or(0, |rest| rest.size);
+        self.records_size() + rest_size + self.file.as_deref().map_or(0, FileRecords::size)
     }
 
     /// Returns the size of the records that are held in memory.
@@ -191,8 +191,8 @@ impl PartitionRead {
 
     /// Takes the records that follow `records` in the response.
     pub(crate) fn take_deferred(&mut self) -> Option<DeferredRecords> {
-        let range = self.rest.take().map(DeferredRecords::Range);
-        range.or_else(|| self.file.take().map(DeferredRecords::File))
+        let range = self.rest.take().map(|it| DeferredRecords::Range(*it));
+        range.or_else(|| self.file.take().map(|it| DeferredRecords::File(*it)))
     }
 }
 

@@ -208,7 +208,7 @@ fn fetch_outcome(read: PartitionRead) -> FetchOutcome {
         log_start_offset: read.log_start_offset,
         diverging_epoch: read.diverging_epoch,
         records: read.records,
-        rest: read.rest.map(records_range),
+        rest: read.rest.map(|it| records_range(*it)),
         is_from_disk: read.is_from_disk,
         is_cut_short: read.is_cut_short,
     }

@@ -185,6 +185,7 @@ impl Watches {
             let Some(inbox) = watch.inbox.upgrade() else {
                 return false;
             };
+            watch.from.take_if(|_| inbox.delivered_size_max == 0);
             if watch.from != read_from {
                 (read_from, shared) = (watch.from, watch.from.and_then(read));
             }
