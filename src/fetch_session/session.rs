@@ -20,6 +20,8 @@ type PartitionKey = (SessionTopic, i32);
 /// One partition of a session.
 #[derive(Clone, Debug, Default)]
 struct CachedPartition {
+    /// Its entry in `FetchSession::slots`, if it has been parked.
+    slot: Option<u32>,
     /// Lower ranks are read first.
     rank: u64,
     is_listed: bool,
@@ -54,12 +56,14 @@ pub struct FetchSession {
     pub(super) epoch: i32,
     /// Whether its requests name topics by id.
     pub(super) uses_topic_ids: bool,
-    partitions: BTreeMap<PartitionKey, CachedPartition>,
+    /// In any order. The other fields hold indexes into it, so that a request searches only once.
+    partitions: Vec<(PartitionKey, CachedPartition)>,
+    indexes: BTreeMap<PartitionKey, usize>,
     next_rank: u64,
     /// The partitions that are not parked. During a request, they are in its order.
-    listed: Vec<PartitionKey>,
-    /// The others, by their slots in `watcher`. An entry may outlive its partition's parking.
-    parked: BTreeMap<u32, PartitionKey>,
+    listed: Vec<usize>,
+    /// Those that `watcher` has ever parked, by their slots there.
+    slots: BTreeMap<u32, usize>,
     watcher: Option<u64>,
 }
 
@@ -74,10 +78,11 @@ impl FetchSession {
         let mut session = FetchSession {
             epoch: next_epoch(0),
             uses_topic_ids,
-            partitions: BTreeMap::new(),
+            partitions: Vec::new(),
+            indexes: BTreeMap::new(),
             next_rank: 0,
             listed: Vec::new(),
-            parked: BTreeMap::new(),
+            slots: BTreeMap::new(),
             watcher: None,
         };
         for topic in topics {
@@ -105,41 +110,62 @@ impl FetchSession {
                 self.set(&name, partition);
             }
         }
+        if forgotten.is_empty() {
+            return;
+        }
+        let listed = self.listed.iter().map(|&it| self.partitions[it].0.clone());
+        let listed: Vec<_> = listed.collect();
         for topic in forgotten {
             let name = SessionTopic::new(from_uuid(topic.topic_id), &topic.topic);
             for &partition in &topic.partitions {
-                self.partitions.remove(&(name.clone(), partition));
+                self.remove(&(name.clone(), partition));
             }
         }
-        if !forgotten.is_empty() {
-            self.listed.retain(|key| self.partitions.contains_key(key));
+        self.listed = listed
+            .iter()
+            .filter_map(|it| self.indexes.get(it).copied())
+            .collect();
+        if self.partitions.capacity() > 4 * self.partitions.len() {
+            self.partitions.shrink_to_fit();
         }
-        if self.parked.len() > 2 * self.partitions.len() {
-            self.parked
-                .retain(|_, key| self.partitions.contains_key(key));
+    }
+
+    /// Moves the last partition into the place of `key`. The caller must correct `listed`.
+    fn remove(&mut self, key: &PartitionKey) {
+        let Some(index) = self.indexes.remove(key) else {
+            return;
+        };
+        if let Some(slot) = self.partitions.swap_remove(index).1.slot {
+            self.slots.remove(&slot);
+        }
+        if let Some((key, moved)) = self.partitions.get(index) {
+            self.indexes.insert(key.clone(), index);
+            self.slots.extend(moved.slot.map(|slot| (slot, index)));
         }
     }
 
     /// Adds or changes a partition, and lists it.
     fn set(&mut self, topic: &SessionTopic, asked: &FetchPartition) -> &mut CachedPartition {
-        let key = (topic.clone(), asked.partition);
         self.next_rank += 1;
-        let cached = self
-            .partitions
-            .entry(key.clone())
-            .or_insert(CachedPartition {
+        let entry = self.indexes.entry((topic.clone(), asked.partition));
+        let index = *entry.or_insert_with_key(|key| {
+            let cached = CachedPartition {
                 rank: self.next_rank,
                 high_watermark: -1,
                 log_start_offset: -1,
                 ..CachedPartition::default()
-            });
+            };
+            self.partitions.push((key.clone(), cached));
+            self.partitions.len() - 1
+        });
+        let cached = &mut self.partitions[index].1;
         cached.partition_max_bytes = asked.partition_max_bytes;
         cached.fetch_offset = asked.fetch_offset;
         cached.current_leader_epoch = asked.current_leader_epoch;
         cached.last_fetched_epoch = asked.last_fetched_epoch;
         cached.follower_start_offset = asked.log_start_offset;
         if !std::mem::replace(&mut cached.is_listed, true) {
-            self.listed.push(key);
+            self.listed.push(index);
         }
         cached
     }
@@ -147,29 +173,28 @@ impl FetchSession {
     /// Lists all partitions, unless `watcher` is the one that has parked them.
     pub(super) fn watch_with(&mut self, watcher: Option<u64>) {
         if std::mem::replace(&mut self.watcher, watcher) != watcher {
-            self.parked.clear();
-            self.listed = self.partitions.keys().cloned().collect();
-            self.partitions
-                .values_mut()
-                .for_each(|it| it.is_listed = true);
+            self.slots.clear();
+            self.listed = (0..self.partitions.len()).collect();
+            for (_, cached) in &mut self.partitions {
+                (cached.is_listed, cached.slot) = (true, None);
+            }
         }
     }
 
     /// Lists the partition that is parked in `slot`, and returns whether there is one.
     pub(super) fn unpark(&mut self, slot: u32) -> bool {
-        let Some(key) = self.parked.remove(&slot) else {
+        let Some(&index) = self.slots.get(&slot) else {
             return false;
         };
-        let cached = self.partitions.get_mut(&key);
-        let was_parked = cached.is_some_and(|it| !std::mem::replace(&mut it.is_listed, true));
-        self.listed.extend(was_parked.then_some(key));
+        let was_parked = !std::mem::replace(&mut self.partitions[index].1.is_listed, true);
+        self.listed.extend(was_parked.then_some(index));
         was_parked
     }
 
     /// Returns the listed partitions by rank, as a full request would name them.
     pub(super) fn topics(&mut self) -> Vec<FetchTopic> {
         self.listed
-            .sort_by_cached_key(|key| self.partitions[key].rank);
+            .sort_unstable_by_key(|&it| self.partitions[it].1.rank);
         let mut topics = Vec::new();
         (0..self.listed.len()).for_each(|index| self.list(index, &mut topics));
         topics
@@ -181,8 +206,11 @@ impl FetchSession {
 
     /// Appends a listed partition to `topics`, which has those before it.
     fn list(&self, index: usize, topics: &mut Vec<FetchTopic>) {
-        let key = &self.listed[index];
-        if index == 0 || self.listed[index - 1].0 != key.0 {
+        let (key, cached) = &self.partitions[self.listed[index]];
+        let previous = self.listed[..index]
+            .last()
+            .map(|&it| &self.partitions[it].0);
+        if previous.is_none_or(|(topic, _)| *topic != key.0) {
             topics.push(match &key.0 {
                 SessionTopic::Id(id) => FetchTopic::default().with_topic_id(to_uuid(*id)),
                 SessionTopic::Name(name) => {
@@ -190,10 +218,7 @@ impl FetchSession {
                 }
             });
         }
-        let (cached, topic) = (
-            &self.partitions[key],
-            topics.last_mut().expect("one was pushed"),
-        );
+        let topic = topics.last_mut().expect("one was pushed");
         topic.partitions.push(
             FetchPartition::default()
                 .with_partition(key.1)
@@ -212,11 +237,11 @@ impl FetchSession {
         mut answers: impl Iterator<Item = (PartitionAnswer, Option<u32>)>,
     ) -> Vec<bool> {
         let mut selected = Vec::with_capacity(self.listed.len());
-        self.listed.retain(|key| {
+        self.listed.retain(|&index| {
             let Some((answer, slot)) = answers.next() else {
                 return true;
             };
-            let cached = self.partitions.get_mut(key).expect("it is listed");
+            let cached = &mut self.partitions[index].1;
             let is_news = cached.high_watermark != answer.high_watermark
                 || cached.log_start_offset != answer.log_start_offset;
             selected.push(is_news || answer.has_records || answer.is_error || answer.is_diverging);
@@ -232,7 +257,13 @@ impl FetchSession {
                 cached.rank = self.next_rank;
             }
             if let Some(slot) = slot {
-                self.parked.insert(slot, key.clone());
+                let before = cached.slot.replace(slot);
+                if before != Some(slot) {
+                    if let Some(before) = before {
+                        self.slots.remove(&before);
+                    }
+                    self.slots.insert(slot, index);
+                }
                 cached.is_listed = false;
             }
             cached.is_listed
@@ -252,6 +283,54 @@ impl SessionTopic {
         match id {
             TopicId::ZERO => SessionTopic::Name(StrBytes::from_string(name.to_owned())),
             id => SessionTopic::Id(id),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const IDLE: PartitionAnswer = PartitionAnswer {
+        has_records: false,
+        is_error: false,
+        is_diverging: false,
+        high_watermark: 0,
+        log_start_offset: 0,
+    };
+
+    #[test]
+    fn forgetting_a_partition_keeps_the_offsets_and_slots_of_the_others() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut session = FetchSession::new(&[], false, std::iter::empty());
+        // The fetch offset of each partition, and whether it is listed. Its number is its slot.
+        let mut model = BTreeMap::<i32, (Offset, bool)>::new();
+        for offset in 0..2000 {
+            let [changed, forgotten, woken] = [(); 3].map(|()| random.i32(0..12));
+            let asked = FetchPartition::default()
+                .with_partition(changed)
+                .with_fetch_offset(offset);
+            session.update(
+                &[FetchTopic::default().with_partitions(vec![asked])],
+                &[ForgottenTopic::default().with_partitions(vec![forgotten])],
+            );
+            model.insert(changed, (offset, true));
+            model.remove(&forgotten);
+            let was_listed = model
+                .get_mut(&woken)
+                .map(|it| std::mem::replace(&mut it.1, true));
+            assert_eq!(session.unpark(woken as u32), was_listed == Some(false));
+            let listed = session.topics().into_iter().flat_map(|it| it.partitions);
+            let mut listed: Vec<_> = listed.map(|it| (it.partition, it.fetch_offset)).collect();
+            let expected = model.iter().filter(|it| it.1.1).map(|it| (*it.0, it.1.0));
+            let expected: Vec<_> = expected.collect();
+            session.answer(listed.iter().map(|&(partition, offset)| {
+                let is_parked = random.bool();
+                model.insert(partition, (offset, !is_parked));
+                (IDLE, is_parked.then_some(partition as u32))
+            }));
+            listed.sort_unstable();
+            assert_eq!((listed, session.partition_count()), (expected, model.len()));
         }
     }
 }
