@@ -3,6 +3,8 @@
 //! # Non-obvious
 //! An ID is unique only within a context. Given a subject, the registry searches all contexts for
 //! it, and otherwise returns the default context's schema, which need not be the writer's.
+//! The search starts in the default context and ends at the first match. A record does not name its
+//! context, so masks can rely on that match only if no other context has a different one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +33,11 @@ const SCHEMA_SIZE_MAX: usize = 2 << 20;
 const REFERENCES_MAX: usize = 100;
 const LOAD_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// An ID changes its meaning only if the registry is recreated.
+/// Limits of the comparison with other contexts. A schema that exceeds them is ambiguous.
+const ALTERNATIVE_COUNT_MAX: usize = 100;
+const COMPARISON_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// An ID changes its meaning only if the registry is recreated, or another context reuses it.
 const SCHEMA_AGE_MAX: Duration = Duration::from_secs(300);
 const SUMMARY_AGE_MAX: Duration = Duration::from_secs(30);
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(5);
@@ -87,6 +93,32 @@ struct Found {
     definition: Definition,
     #[serde(skip)]
     is_ambiguous: bool,
+    #[serde(skip)]
+    alternatives: Vec<Alternative>,
+}
+
+/// Where another context may have the writer's schema.
+struct Alternative {
+    id: i32,
+    /// With the context's prefix. The prefix alone stands for any subject.
+    subject: String,
+}
+
+/// The ID of a GUID in one context.
+#[derive(Deserialize)]
+struct ContextId {
+    context: String,
+    id: i32,
+}
+
+#[derive(Clone, PartialEq)]
+enum Contexts {
+    /// The registry has no others, or the URL selects one.
+    One,
+    /// Names such as `.` and `.eu`.
+    Several(Vec<String>),
+    /// The registry rejects the request for the list.
+    Unknown,
 }
 
 /// The name and the value of a query parameter.
@@ -98,7 +130,7 @@ pub(crate) struct Registry {
     /// The index of the server to try first.
     preferred: AtomicUsize,
     outage: Cache<(), RegistryError>,
-    has_contexts: Cache<(), bool>,
+    contexts: Cache<(), Contexts>,
     /// By ID and subject.
     schemas: Cache<(SchemaId, String), Arc<Schema>>,
     failures: Cache<(SchemaId, String), RegistryError>,
@@ -122,7 +154,7 @@ impl Registry {
             servers,
             preferred: AtomicUsize::new(0),
             outage: Cache::default(),
-            has_contexts: Cache::default(),
+            contexts: Cache::default(),
             schemas: Cache::default(),
             failures: Cache::default(),
             summaries: Cache::default(),
@@ -197,40 +229,53 @@ impl Registry {
         result
     }
 
-    /// Returns whether the registry could have several contexts, of which the URL selects none.
-    async fn has_contexts(&self) -> Result<bool> {
+    async fn contexts(&self) -> Result<Contexts> {
         if self
             .servers
             .iter()
             .all(|it| it.0.path().contains("/contexts/"))
         {
-            return Ok(false);
+            return Ok(Contexts::One);
         }
-        if let Some(known) = self.has_contexts.get_recent(&(), SUMMARY_AGE_MAX) {
+        if let Some(known) = self.contexts.get_recent(&(), SUMMARY_AGE_MAX) {
             return Ok(known);
         }
         let found = match self.get::<Vec<String>>(&["contexts"], None).await {
-            Ok(contexts) => contexts.len() > 1,
-            Err(RegistryError::NotFound) => false,
+            Ok(names) if names.len() > 1 => Contexts::Several(names),
+            Ok(_) | Err(RegistryError::NotFound) => Contexts::One,
             Err(error @ RegistryError::Unavailable(_)) => return Err(error),
-            Err(_) => true,
+            Err(_) => Contexts::Unknown,
         };
-        self.has_contexts.insert((), found, 0);
+        self.contexts.insert((), found.clone(), 0);
         Ok(found)
     }
 
     async fn find_id(&self, id: i32, subject: &str) -> Result<Found> {
         let path = ["schemas", "ids", &id.to_string(), "versions"];
         let (mut found, query) = self.get_for::<Found>(&path[..3], Some(subject)).await?;
-        let is_own = |it: &String| subject::split(it).1 == subject::split(subject).1;
-        if found.subject.as_ref().is_some_and(is_own) || !self.has_contexts().await? {
+        // JSON has its own field names.
+        if found.definition.schema_type == SchemaType::Json {
             return Ok(found);
         }
-        let usages: Vec<Usage> = optional(self.get(&path, query).await)?;
-        match usages.into_iter().map(|it| it.subject).find(is_own) {
-            Some(own) => found.subject = Some(own),
-            // JSON has its own field names.
-            None => found.is_ambiguous = found.definition.schema_type != SchemaType::Json,
+        let contexts = self.contexts().await?;
+        if contexts == Contexts::One {
+            return Ok(found);
+        }
+        let name = subject::split(subject).1;
+        let is_own = |it: &String| subject::split(it).1 == name;
+        if !found.subject.as_ref().is_some_and(is_own) {
+            let usages: Vec<Usage> = optional(self.get(&path, query).await)?;
+            let own = usages.into_iter().map(|it| it.subject).find(is_own);
+            found.subject = own.or(found.subject);
+        }
+        match (found.subject.clone().filter(is_own), contexts) {
+            (Some(own), Contexts::Several(contexts)) => {
+                let named = contexts.iter().filter(|it| *it != ".");
+                let subjects = named.map(|context| format!(":{context}:{name}"));
+                let others = subjects.filter(|it| *it != own);
+                found.alternatives = others.map(|subject| Alternative { id, subject }).collect();
+            }
+            _ => found.is_ambiguous = true,
         }
         Ok(found)
     }
@@ -240,12 +285,38 @@ impl Registry {
         let path = ["schemas", "guids", guid, "ids"];
         let mut found: Found = self.get(&path[..3], None).await?;
         let has_references = found.definition.references.iter().any(|it| !it.is_empty());
-        if has_references && self.has_contexts().await? {
-            let ids: Value = optional(self.get(&path, None).await)?;
-            found.subject = ids[0]["context"].as_str().map(|it| format!(":{it}:"));
+        if has_references && self.contexts().await? != Contexts::One {
+            let ids: Vec<ContextId> = optional(self.get(&path, None).await)?;
+            let mut all = ids.into_iter().map(|it| Alternative {
+                id: it.id,
+                subject: format!(":{}:", it.context),
+            });
+            found.subject = all.next().map(|it| it.subject);
             found.is_ambiguous = found.subject.is_none();
+            found.alternatives = all.collect();
         }
         Ok(found)
+    }
+
+    /// Returns whether each alternative is known to be absent or to have the same `texts`.
+    async fn all_agree(&self, alternatives: Vec<Alternative>, texts: &[(String, String)]) -> bool {
+        if alternatives.len() > ALTERNATIVE_COUNT_MAX {
+            return false;
+        }
+        for Alternative { id, subject } in alternatives {
+            let path = ["schemas", "ids", &id.to_string()];
+            let query = Some(("subject", subject.as_str()));
+            let definition = match self.get::<Definition>(&path, query).await {
+                Ok(definition) => definition,
+                Err(RegistryError::NotFound) => continue,
+                Err(_) => return false,
+            };
+            let other = self.with_references(definition, subject).await;
+            if !other.is_ok_and(|it| it == texts) {
+                return false;
+            }
+        }
+        true
     }
 
     async fn load(&self, id: SchemaId, subject: &str) -> Result<Schema> {
@@ -258,13 +329,15 @@ impl Registry {
             root.subject.unwrap_or_default(),
         );
         let mut texts = self.with_references(root.definition, subject).await?;
+        let comparison = self.all_agree(root.alternatives, &texts);
+        let all_agree = tokio::time::timeout(COMPARISON_TIME_MAX, comparison).await;
         let text = texts.pop().unwrap_or_default().1;
         let compile = move || Schema::compile(schema_type, &text, &texts);
         let compiled = tokio::task::spawn_blocking(compile).await;
         let compiled = compiled.unwrap_or_else(|error| Err(error.into()));
         let mut schema =
             compiled.map_err(|error| RegistryError::Invalid(shorten(&format!("{error:#}"))))?;
-        schema.is_ambiguous = root.is_ambiguous;
+        schema.is_ambiguous = root.is_ambiguous || !all_agree.unwrap_or(false);
         Ok(schema)
     }
 

@@ -18,7 +18,7 @@ const DECIMAL: &str =
     "import 'confluent/type/decimal.proto'; message Pay { confluent.type.Decimal sum = 1; }";
 
 /// The context, the subject, the ID and the text of each schema.
-const SCHEMAS: [(&str, &str, i32, &str); 7] = [
+const SCHEMAS: [(&str, &str, i32, &str); 14] = [
     ("", "stock-value", 1, "message Item { string sku = 1; }"),
     ("", "leaf", 2, "message Item { string sku = 1; }"),
     ("", "t-key", 3, "message Key { string id = 1; }"),
@@ -31,6 +31,13 @@ const SCHEMAS: [(&str, &str, i32, &str); 7] = [
     (":.eu:", "leaf", 2, "message Leaf { string email = 1; }"),
     (":.eu:", "t-value", 3, "import public 'leaf';"),
     (":.eu:", "t-value", 4, DECIMAL),
+    ("", "t-value", 5, "message A { string sku = 1; }"),
+    (":.eu:", "t-value", 5, "message A { string email = 1; }"),
+    ("", "t-value", 6, "message B { string email = 1; }"),
+    (":.eu:", "t-value", 6, "message B { string email = 1; }"),
+    ("", "t-value", 7, "import public 'leaf';"),
+    (":.eu:", "t-value", 7, "import public 'leaf';"),
+    ("", "t-value", 8, "message C { string email = 1; }"),
 ];
 
 /// The first segment of the path selects the server's behaviour.
@@ -39,7 +46,11 @@ async fn respond(
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Result<Json<Value>, StatusCode> {
     let path: Vec<&str> = uri.path().split('/').skip(1).collect();
+    let subject = query.get("subject").map(String::as_str);
+    let qualified = subject.filter(|it| it.starts_with(':'));
     let (pinned, rest) = match &path[..] {
+        ["unlisted", "contexts"] => return Err(StatusCode::FORBIDDEN),
+        ["restricted", ..] if qualified.is_some() => return Err(StatusCode::FORBIDDEN),
         ["broken", ..] | [.., "500"] => return Err(StatusCode::INTERNAL_SERVER_ERROR),
         [_, "contexts", ".eu", rest @ ..] => (":.eu:", rest),
         _ => ("", &path[1..]),
@@ -48,11 +59,28 @@ async fn respond(
         ["contexts"] => return Ok(Json(json!([".", ".eu"]))),
         ["subjects", _, "versions"] => return Ok(Json(json!([1]))),
         ["subjects", name, ..] => SCHEMAS.iter().find(|it| [it.0, it.1].concat() == *name),
+        // A GUID ends with the ID that it has under `t-value`.
+        ["schemas", "guids", guid, tail @ ..] => {
+            let mut same = SCHEMAS
+                .iter()
+                .filter(|it| it.1 == "t-value" && guid.ends_with(&it.2.to_string()));
+            if !tail.is_empty() {
+                let ids = same.map(|it| {
+                    let context = if it.0.is_empty() { "." } else { ".eu" };
+                    json!({ "context": context, "id": it.2 })
+                });
+                return Ok(Json(Value::Array(ids.collect())));
+            }
+            same.next()
+        }
+        ["schemas", "ids", id] if qualified.is_some() => SCHEMAS.iter().find(|it| {
+            let name = qualified.and_then(|name| name.strip_prefix(it.0));
+            it.2.to_string() == *id && name.is_some_and(|name| name.is_empty() || name == it.1)
+        }),
         ["schemas", "ids", id, ..] => {
             let mut same = SCHEMAS
                 .iter()
                 .filter(|it| it.2.to_string() == *id && it.0.starts_with(pinned));
-            let subject = query.get("subject").map(String::as_str);
             let own = same.clone().find(|it| Some(it.1) == subject);
             own.or(same.find(|it| it.0 == pinned && (pinned.is_empty() || subject.is_none())))
         }
@@ -146,10 +174,45 @@ async fn ids_and_references_are_looked_up_in_the_context_of_the_topic() {
 }
 
 #[tokio::test]
+async fn a_mask_withholds_records_whose_schema_may_differ_between_contexts() {
+    let (email, sku) = (r#"{"email":"secret"}"#, r#"{"sku":"secret"}"#);
+    let masked = r#"{"email":"***"}"#;
+    for (server, unambiguous) in [
+        ("current", masked),
+        ("old", masked),
+        ("unlisted", WITHHELD),
+        ("restricted", WITHHELD),
+    ] {
+        let (_site, admin, viewer) = start(server).await;
+        // In the other context: another text, the same one, another import, and no schema.
+        for id in 5..=8 {
+            send(&admin, id, b"\x0a\x06secret").await;
+        }
+        let expected = [WITHHELD, unambiguous, WITHHELD, unambiguous];
+        assert_eq!(values(&viewer).await, expected, "{server}");
+        assert_eq!(values(&admin).await, [sku, email, sku, email], "{server}");
+    }
+}
+
+#[tokio::test]
+async fn a_mask_withholds_a_guid_whose_references_differ_between_contexts() {
+    let (_site, admin, viewer) = start("current").await;
+    for id in [3, 7] {
+        let header = format!("__value_schema_id=\x01{id:016}\0");
+        let form = [("format", "hex"), ("value", "0a0178"), ("headers", &header)];
+        admin.change("/clusters/test/topics/t/records", &form).await;
+    }
+    assert_eq!(values(&viewer).await, [r#"{"email":"***"}"#, WITHHELD]);
+    assert_eq!(values(&admin).await, [r#"{"email":"x"}"#, r#"{"sku":"x"}"#]);
+}
+
+#[tokio::test]
 async fn a_context_in_the_url_resolves_ids_of_other_subjects() {
     let (_site, admin, viewer) = start("current/contexts/.eu").await;
-    send(&admin, 2, b"\x0a\x06secret").await;
-    assert_eq!(values(&viewer).await, [r#"{"email":"***"}"#]);
+    for id in [2, 5] {
+        send(&admin, id, b"\x0a\x06secret").await;
+    }
+    assert_eq!(values(&viewer).await, [r#"{"email":"***"}"#; 2]);
 }
 
 #[tokio::test]
