@@ -1,6 +1,8 @@
 //! Reads the small objects of a segment, and checks that the others exist. A manifest does not
 //! prove that: a copy of a store brings the manifests first.
 
+use std::collections::VecDeque;
+
 use super::index::{INDEX_SIZE_MAX, SegmentIndex};
 use super::keys::PartitionKeys;
 use super::manifest::RemoteSegment;
@@ -10,6 +12,10 @@ use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 
 /// Reads of an object before it counts as missing or corrupt.
 const ATTEMPTS_MAX: u32 = 5;
+
+/// Objects of a segment that are checked at the same time. One at a time would limit local
+/// retention to one part per round trip.
+const CONCURRENT_COUNT_MAX: usize = 32;
 
 async fn insist<T, F: Future<Output = Result<T, RemoteError>>>(
     read: impl Fn() -> F,
@@ -82,8 +88,20 @@ async fn probe(
             (keys.part(segment.id, chunks[0].part), size)
         });
     let snapshot = (keys.snapshot(segment.id), segment.snapshot_size.into());
-    for (key, size) in parts.chain([snapshot]).filter(|it| it.1 > 0) {
-        insist(|| store.get_range(&key, size - 1..size)).await?;
+    let objects = parts.chain([snapshot]).filter(|it| it.1 > 0);
+    let mut requests = objects.map(|(key, size)| {
+        let owned = store.clone();
+        let request = async move { insist(|| owned.probe(&key, size)).await };
+        store.reactor().spawn(request)
+    });
+    let mut running = VecDeque::from_iter(requests.by_ref().take(CONCURRENT_COUNT_MAX));
+    let mut outcome = Ok(());
+    // Started requests are awaited after a failure too, so that retries do not accumulate them.
+    while let Some(request) = running.pop_front() {
+        outcome = outcome.and(request.await);
+        if outcome.is_ok() {
+            running.extend(requests.next());
+        }
     }
-    Ok(())
+    outcome
 }

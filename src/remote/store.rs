@@ -63,16 +63,20 @@ pub(crate) struct Store {
     backend: ObjectStore,
     /// Indexed by [`Lane`].
     permits: Rc<[Semaphore; 3]>,
+    /// Keeps a backlog of [`Store::probe`] from queueing ahead of consumers' reads.
+    probe_permits: Rc<Semaphore>,
 }
 
 impl Store {
     pub(crate) fn new(reactor: &Reactor, backend: ObjectStore) -> Store {
         let permits = [Lane::Read, Lane::Copy, Lane::Metadata]
             .map(|lane| Semaphore::new(backend.concurrency(lane).max(LANE_REQUESTS_MIN)));
+        let probe_count = (backend.concurrency(Lane::Read) / 2).max(LANE_REQUESTS_MIN);
         Store {
             reactor: reactor.clone(),
             backend,
             permits: Rc::new(permits),
+            probe_permits: Rc::new(Semaphore::new(probe_count)),
         }
     }
 
@@ -141,6 +145,12 @@ impl Store {
         let key = key.to_owned();
         let request = StoreRequest::GetRange { key, range };
         self.bytes(Lane::Read, request).await
+    }
+
+    /// Checks that an object has at least `size` bytes, by reading the last of them.
+    pub(super) async fn probe(&self, key: &str, size: u64) -> Result<(), RemoteError> {
+        let _permit = self.probe_permits.acquire(1).await;
+        self.get_range(key, size - 1..size).await.map(drop)
     }
 
     pub(crate) async fn list(
