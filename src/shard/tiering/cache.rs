@@ -6,7 +6,7 @@
 //! other's blocks before using them.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -35,6 +35,9 @@ const FAILURE_TIME: Duration = Duration::from_secs(1);
 /// The bounds of a partition's read-ahead window, in blocks.
 const WINDOW_MIN: usize = 4;
 const WINDOW_MAX: usize = 256;
+
+/// Segments whose indexes are requested ahead of the window, at most.
+pub(super) const PREFETCHED_COUNT_MAX: usize = 8;
 
 /// A longer download is limited by bandwidth, which a wider window would only divide further.
 const WIDENING_TIME_MAX: Duration = Duration::from_secs(2);
@@ -114,8 +117,8 @@ impl ReadMemory {
 struct Reader {
     /// In blocks. It doubles when the reader has to wait for a block that was requested ahead.
     window: usize,
-    /// The latest segment whose index was requested ahead.
-    prefetched: Option<SegmentId>,
+    /// The latest segments whose indexes were requested ahead, newest first.
+    prefetched: VecDeque<SegmentId>,
 }
 
 /// Owned by a shard.
@@ -206,7 +209,12 @@ impl ReadCache {
     pub(super) fn begin_prefetch(&self, (owner, id): IndexKey) -> bool {
         let mut readers = self.readers.borrow_mut();
         let reader = readers.get_mut(&owner).filter(|it| it.window > WINDOW_MIN);
-        reader.is_some_and(|it| it.prefetched.replace(id) != Some(id))
+        let Some(reader) = reader.filter(|it| !it.prefetched.contains(&id)) else {
+            return false;
+        };
+        reader.prefetched.truncate(PREFETCHED_COUNT_MAX - 1);
+        reader.prefetched.push_front(id);
+        true
     }
 
     /// Removes the failed blocks up to `end_offset`. Returns whether no other block is left there.
@@ -237,7 +245,7 @@ impl ReadCache {
             self.node.reader_count.fetch_add(1, Relaxed);
             Reader {
                 window: WINDOW_MIN,
-                prefetched: None,
+                prefetched: VecDeque::new(),
             }
         });
     }

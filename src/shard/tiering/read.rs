@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::cache::{Content, Downloaded, Key, Usage};
+use super::cache::{Content, Downloaded, Key, PREFETCHED_COUNT_MAX, Usage};
 use super::download::{Extent, overlapping};
 use super::session::Leadership;
 use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
@@ -151,7 +151,7 @@ impl Leadership {
                     return;
                 }
                 self.load(segment, offset, size, true);
-                self.prefetch_index(manifest, segment.end_offset);
+                self.prefetch_indexes(manifest, segment.end_offset, 2 * count * size);
             }
             match cache.find(key) {
                 // The extent of a block is unknown until its segment's index is here.
@@ -163,21 +163,22 @@ impl Leadership {
         }
     }
 
-    /// Requests the index for `offset` early, so that a fast reader need not wait for it.
-    fn prefetch_index(&self, manifest: &Manifest, offset: Offset) {
-        if let Some(&segment) = manifest.segment_of(offset)
-            && !segment.is_placeholder()
-            && offset < self.replica.local_start()
-            && self
-                .core
-                .tiering
-                .cache
-                .begin_prefetch((self.session.id, segment.id))
-        {
-            let this = self.clone();
-            // After a failure, the read that needs the index requests it again and reports errors.
-            let loading = async move { this.index(&segment).await };
-            self.core.reactor.spawn(loading).detach();
+    /// Requests the indexes of `size` bytes from `offset` on. A window can advance by its whole
+    /// length in one round trip, and stops at a segment whose index is missing.
+    fn prefetch_indexes(&self, manifest: &Manifest, offset: Offset, size: usize) {
+        let (cache, mut remaining) = (&self.core.tiering.cache, size as u64);
+        let segments = manifest.segments_from(offset).iter();
+        for &segment in segments.take(PREFETCHED_COUNT_MAX) {
+            if remaining == 0 || segment.id.base_offset >= self.replica.local_start() {
+                return;
+            }
+            remaining = remaining.saturating_sub(segment.size);
+            if !segment.is_placeholder() && cache.begin_prefetch((self.session.id, segment.id)) {
+                let this = self.clone();
+                // After a failure, the read that needs the index retries and reports errors.
+                let loading = async move { this.index(&segment).await };
+                self.core.reactor.spawn(loading).detach();
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! How shards share the memory of remote reads.
 
 use super::*;
+use crate::remote::Term;
 
 const BLOCK_SIZE: usize = 4 << 20;
 const START: Monotonic = Monotonic(0);
@@ -63,4 +64,26 @@ fn only_a_reader_that_waits_for_quick_downloads_widens_its_window() {
     assert_eq!(cache.window(0), WINDOW_MIN);
     load(&cache, 2, true, Duration::from_millis(100));
     assert_eq!(cache.window(0), 2 * WINDOW_MIN);
+}
+
+#[test]
+fn a_widened_window_prefetches_each_index_once() {
+    let [cache, ..] = shards();
+    let requested_from = |first: Offset| {
+        let offsets = (first..).take(PREFETCHED_COUNT_MAX);
+        Vec::from_iter(offsets.filter(|&base_offset| {
+            let id = SegmentId {
+                base_offset,
+                term: Term::default(),
+                number: 0,
+            };
+            cache.begin_prefetch((0, id))
+        }))
+    };
+    load(&cache, 0, false, Duration::ZERO);
+    assert!(requested_from(0).is_empty());
+    load(&cache, 1, true, Duration::ZERO);
+    assert_eq!(requested_from(0).len(), PREFETCHED_COUNT_MAX);
+    assert!(requested_from(0).is_empty());
+    assert_eq!(requested_from(1), [PREFETCHED_COUNT_MAX as Offset]);
 }
