@@ -9,7 +9,8 @@ use saphyr_parser::{Event, Parser, ScalarStyle};
 
 use crate::options::input_file::without_bom;
 
-const NOT_A_MAPPING: &str = "expected one YAML document with lines such as `topics: 1`";
+const NOT_A_MAPPING: &str =
+    "expected one YAML document with lines such as `name: test`, with a plain space after `:`";
 
 struct Field {
     line: usize,
