@@ -17,6 +17,10 @@ const JOURNAL_PREFIX: &str = "ringlog-journal-";
 /// In a partition's directory: batches from a journal that the partition could not yet replay.
 pub(crate) const UNREPLAYED_FILE: &str = "ringlog-unreplayed";
 
+/// In a log directory: the names of its partitions that the last startup found in no directory, one
+/// on each line. An empty [`UNREPLAYED_FILE`] accepts the loss of one.
+pub(crate) const ABSENT_FILE: &str = "ringlog-absent";
+
 /// The direct ring's file starts with two copies of the header, one in each unit.
 pub(crate) const JOURNAL_HEADER_SIZE: usize = 2 * UNIT;
 

@@ -1,7 +1,7 @@
 //! `ringlog log accept-loss`: lets partitions open without a journal or directory that is lost.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -13,7 +13,7 @@ use crate::cli::ownership::OwnerGuard;
 use crate::cli::terminal::output::Output;
 use crate::inspect::{Files, JournalContents};
 use crate::log::PARTITION_METADATA;
-use crate::log_state::journal::UNREPLAYED_FILE;
+use crate::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 
 pub(super) fn run(args: &AcceptLossArgs) -> Result<()> {
     let _owner = OwnerGuard::new(&args.directories);
@@ -50,19 +50,36 @@ fn accept_absence(directory: &Path) -> Result<bool> {
         return Ok(false);
     };
     let _locked = lock_out_brokers(log_directory)?;
-    std::fs::create_dir_all(&directory)?;
-    let is_marker = |name: &str, size| name == UNREPLAYED_FILE && size == 0;
-    if !DiskFiles
-        .list(&directory)?
+    let entries = or_empty(DiskFiles.list(&directory))?;
+    if !entries
         .iter()
-        .all(|it| is_marker(&it.name, it.size))
+        .all(|it| it.name == UNREPLAYED_FILE && it.size == 0)
     {
         return Ok(false);
     }
+    // Only the broker knows its partitions and its other log directories.
+    let list = log_directory.join(ABSENT_FILE);
+    let absent = or_empty(std::fs::read_to_string(&list))?;
+    if !absent.lines().any(|it| name == it) {
+        bail!(
+            "the broker's last startup did not report {name} as missing from this log directory. \
+             Check the name and the other log directories, or start the broker and use the path \
+             in its log"
+        );
+    }
+    std::fs::create_dir_all(&directory)?;
     File::create(directory.join(UNREPLAYED_FILE))?.sync_all()?;
     File::open(&directory)?.sync_all()?;
     File::open(log_directory)?.sync_all()?;
     Ok(true)
+}
+
+/// Treats a file or directory that does not exist as empty.
+fn or_empty<T: Default>(read: std::io::Result<T>) -> std::io::Result<T> {
+    match read {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(T::default()),
+        read => read,
+    }
 }
 
 /// Returns the partitions that lacked their journal.

@@ -1,14 +1,17 @@
 //! Decides whether a partition that startup has not found is created empty or stays offline.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{ErrorKind, Result};
 use std::sync::Arc;
 
 use super::survey::Survey;
-use crate::log::{extension, parse_segment_name};
-use crate::log_state::journal::UNREPLAYED_FILE;
+use crate::log::{LogDirectory, extension, parse_segment_name};
+use crate::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 use crate::metadata::MetadataImage;
 use crate::shard::core::Core;
 use crate::types::{TopicIdPartition, TopicPartition};
+
+const ABSENT_FILE_SIZE_MAX: usize = 64 << 20;
 
 impl Core {
     /// On shard 0: returns the partitions that must stay offline, and logs those that start empty.
@@ -19,14 +22,74 @@ impl Core {
     ) -> BTreeSet<TopicIdPartition> {
         let has_list = self.load_sole_replicas(image).await;
         let missing = survey.missing(image, self.config.node_id);
-        if missing.is_empty() || self.misses_directories() {
+        if self.misses_directories() || (missing.is_empty() && !survey.had_absent) {
             return missing;
         }
+        let absent = self.select_absent(&missing, image, has_list).await;
+        if absent.is_empty() && !survey.had_absent {
+            return absent;
+        }
+        for (id, directory) in self.online_directories() {
+            let name_of = |of: &TopicIdPartition| {
+                let is_here = image.partition(*of)?.directory_of(self.config.node_id) == id;
+                let topic = image.topic(of.topic_id).filter(|_| is_here)?;
+                Some(format!("{}-{}", topic.name, of.partition))
+            };
+            let missing: BTreeSet<String> = missing.iter().filter_map(name_of).collect();
+            let names: Vec<String> = absent.iter().filter_map(name_of).collect();
+            if let Err(error) = self.list_absent(&directory, &names, &missing).await {
+                tracing::warn!(directory = %directory.path().display(), %error,
+                    "failed to update {ABSENT_FILE}, which `ringlog log accept-loss` needs; the \
+                     next startup will retry");
+            }
+        }
+        absent
+    }
+
+    /// Replaces a directory's [`ABSENT_FILE`] with `names`. It first withdraws the accepted loss of
+    /// each partition that is no longer `missing`, which must not apply to a later absence.
+    async fn list_absent(
+        &self,
+        directory: &LogDirectory,
+        names: &[String],
+        missing: &BTreeSet<String>,
+    ) -> Result<()> {
+        let (disk, path) = (self.reactor.disk(), directory.path().join(ABSENT_FILE));
+        let listed = match disk.read_file(&path, ABSENT_FILE_SIZE_MAX).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            read => read?,
+        };
+        let listed = String::from_utf8_lossy(&listed);
+        for name in listed.lines().filter(|it| !missing.contains(*it)) {
+            let partition = directory.path().join(name);
+            let entries = disk.list_dir(&partition).await.unwrap_or_default();
+            if matches!(&entries[..], [it] if it.name == UNREPLAYED_FILE && it.size == 0) {
+                disk.remove_dir_all(&partition).await?;
+            }
+        }
+        let text = names.join("\n");
+        if text == *listed {
+            Ok(())
+        } else if text.is_empty() {
+            disk.remove_file(&path).await
+        } else {
+            let written = directory.replace_file(ABSENT_FILE, text).await;
+            written.map_err(|error| std::io::Error::other(error.to_string()))
+        }
+    }
+
+    /// Returns the `missing` partitions that had their only replica here.
+    async fn select_absent(
+        &self,
+        missing: &BTreeSet<TopicIdPartition>,
+        image: &MetadataImage,
+        has_list: bool,
+    ) -> BTreeSet<TopicIdPartition> {
         let (mut absent, mut checkpoints) = (BTreeSet::new(), BTreeMap::new());
         for (_, directory) in self.online_directories() {
             checkpoints.extend(directory.read_checkpoints().await);
         }
-        for of in missing {
+        for &of in missing {
             let id = image
                 .partition(of)
                 .map(|it| it.directory_of(self.config.node_id));

@@ -16,6 +16,7 @@ use crate::log::{
     FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension, is_deleted_name,
     is_foreign_entry, is_future_name, move_by_entry, parse_moved_name, parse_segment_name,
 };
+use crate::log_state::journal::ABSENT_FILE;
 use crate::log_state::{decode_partition_metadata, encode_partition_metadata};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use crate::shard::core::Core;
@@ -41,6 +42,8 @@ pub(in crate::shard) struct Survey {
     moved_sources: Vec<MovedSource>,
     /// The copies of interrupted moves, by log directory and name.
     futures: Vec<(LogDirectory, String)>,
+    /// A log directory has an [`ABSENT_FILE`].
+    pub(super) had_absent: bool,
 }
 
 /// What ends the survey of a directory.
@@ -265,14 +268,14 @@ impl Core {
     ) -> Result<(), Trouble> {
         let path = directory.path();
         let fail = |error: std::io::Error| failed(path, error);
-        let disk = self.reactor.disk();
-        let mut renamed = false;
+        let (disk, mut renamed) = (self.reactor.disk(), false);
         let is_deleted = |it: &TopicIdPartition| known.deleted.contains(&it.topic_id);
         directory.release_batches_where(is_deleted).await;
         let released = directory.release_quarantines_where(is_deleted).await;
         released.map_err(Trouble::Disk)?;
         for entry in disk.list_dir(path).await.map_err(fail)? {
             let below = path.join(&entry.name);
+            survey.had_absent |= entry.name == ABSENT_FILE;
             if is_old_note(&entry, directory) {
                 disk.remove_file(&below).await.map_err(fail)?;
             }

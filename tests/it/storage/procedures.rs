@@ -115,6 +115,7 @@ impl Node {
     }
 
     fn accept_absence(&self) {
+        self.assert_offline(ABSENT, Signal::SIGTERM);
         let ran = log("accept-loss", &[], &self.path("b/t-0"));
         assert!(
             ran.stdout.contains("will restart at offset 0"),
@@ -196,6 +197,44 @@ fn an_absent_partition_stays_offline_until_it_returns() {
         node.assert_offline(ABSENT, Signal::SIGTERM);
         node.replace("b/t-0", "aside");
         assert_eq!(node.read("t"), VALUES, "{ending}");
+    }
+}
+
+#[test]
+fn only_a_reported_absence_can_be_accepted() {
+    for ending in ENDINGS {
+        let node = Node::filled(ending);
+        let assert_rejected = |name: &str| {
+            let ran = log("accept-loss", &[], &node.path(name));
+            assert_eq!(ran.code, Some(1), "{name}");
+            assert!(ran.stderr.contains("did not report"), "{}", ran.stderr);
+            assert!(!node.path(name).exists());
+        };
+        node.rename("b/t-0", "a/t-0");
+        assert_rejected("b/t-0");
+        assert_eq!(node.read("t"), VALUES);
+        node.rename("a/t-0", "aside");
+        node.assert_offline(ABSENT, ending);
+        assert_eq!(fs::read(node.path("a/ringlog-absent")).unwrap(), b"t-0");
+        for name in ["b/t-0", "a/t-1", "a/typo-0"] {
+            assert_rejected(name);
+        }
+        assert_eq!(log("accept-loss", &[], &node.path("a/t-0")).code, Some(0));
+        assert!(node.read("t").is_empty());
+        fs::remove_dir_all(node.path("a/t-0")).unwrap();
+        assert_rejected("a/t-0");
+    }
+}
+
+#[test]
+fn an_accepted_absence_is_withdrawn_if_the_partition_is_in_another_directory() {
+    for ending in ENDINGS {
+        let node = Node::filled(ending);
+        node.rename("b/t-0", "aside");
+        node.accept_absence();
+        node.rename("aside", "a/t-0");
+        assert_eq!(node.read("t"), VALUES, "{ending}");
+        assert!(!node.path("b/t-0").exists());
     }
 }
 
