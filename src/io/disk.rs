@@ -121,6 +121,21 @@ pub struct DiskSpace {
     pub total_bytes: u64,
 }
 
+/// Identifiers that a directory keeps across reboots, but a copy may not. `None` is unknown.
+#[derive(Default)]
+pub(crate) struct Origin {
+    /// The disk's WWID or serial number.
+    pub(crate) disk: Option<String>,
+    /// The logical volume or the partition.
+    pub(crate) volume: Option<String>,
+    /// The directory's creation time.
+    pub(crate) created: Option<String>,
+    /// The machine ID.
+    pub(crate) machine: Option<String>,
+    /// The DMI product UUID, which only root can read.
+    pub(crate) product: Option<String>,
+}
+
 /// The disk, as one shard sees it.
 #[derive(Clone)]
 pub struct Disk {
@@ -322,6 +337,14 @@ impl Disk {
         let (disk, path) = (self.clone(), path.to_owned());
         self.reactor
             .spawn(async move { on_disk!(disk, handle => handle.facts(&path).await) })
+    }
+
+    /// Identifies the disk and the machine of a directory.
+    pub(crate) async fn origin(&self, path: &Path) -> Origin {
+        match &self.reactor.side {
+            Side::Uring(handle) => handle.origin(path).await,
+            Side::Sim(_) => Origin::default(),
+        }
     }
 
     /// Of [`Disk::facts`] what may change, for less.

@@ -36,7 +36,7 @@ pub mod uring;
 
 pub use buffer::{BufferFiller, WriteBuffer};
 pub(crate) use cpu_share::{CpuShare, timed};
-pub(crate) use disk::{CachedFile, FileSlice, FileStamp, MappedFile};
+pub(crate) use disk::{CachedFile, FileSlice, FileStamp, MappedFile, Origin};
 pub use disk::{
     DeviceFlush, DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass,
     OpenOptions, WRITE_UNIT, WriteCache,

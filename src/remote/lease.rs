@@ -9,10 +9,14 @@
 //! renews before it uploads newer records, so a backup that knows the lease has all that it stored.
 //!
 //! A copy of a stopped node looks like a node that was moved. It takes the lease, but leaves the
-//! object `copied` beside it, which holds back deletions until an operator removes it.
+//! object `ringlog-leases/CLUSTER_ID/copied`, which holds back deletions until an operator removes
+//! it. That applies to the whole cluster, because a copy may be joined by nodes with new disks.
 
 use std::time::Duration;
 
+use futures_lite::future;
+
+use super::location::Location;
 use super::store::{RemoteError, Store};
 use crate::io::store::Lane;
 use crate::types::{DirectoryId, Monotonic, Timestamp};
@@ -31,12 +35,18 @@ const KNOWN_COUNT_MAX: usize = 64;
 /// Begins the persisted line with [`Lease::mismatch_at`].
 const MISMATCH: &str = "mismatch ";
 
+/// The name of the object that holds back a cluster's deletions.
+const COPIED: &str = "copied";
+
+/// Characters of a cluster ID in a key. Clusters that share them only share their holds.
+const CLUSTER_NAME_SIZE_MAX: usize = 100;
+
 /// One process's view of its node's lease.
 pub(crate) struct Lease {
     store: Store,
     prefix: String,
-    /// The beginning of this location's keys.
-    own: String,
+    cluster_prefix: String,
+    location: Location,
     /// The keys of the latest listing, and when they first appeared.
     seen: (Vec<String>, Monotonic),
     change_count: u32,
@@ -48,14 +58,22 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Two processes must never run with the same `location` at once. `known` is the last result
-    /// of [`Lease::prepare`] in these log directories.
-    pub(crate) fn new(store: Store, id: DirectoryId, location: &str, known: &str) -> Lease {
-        let prefix = format!("{LEASES}{id}/");
+    /// `known` is the last result of [`Lease::prepare`] in these log directories.
+    pub(crate) fn new(
+        store: Store,
+        cluster_id: &str,
+        id: DirectoryId,
+        location: Location,
+        known: &str,
+    ) -> Lease {
+        let mut cluster =
+            cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
+        cluster.truncate(CLUSTER_NAME_SIZE_MAX);
         Lease {
             store,
-            own: format!("{prefix}{location}-"),
-            prefix,
+            prefix: format!("{LEASES}{id}/"),
+            cluster_prefix: format!("{LEASES}{cluster}/"),
+            location,
             seen: Default::default(),
             change_count: 0,
             known: known
@@ -82,10 +100,15 @@ impl Lease {
                  restart this one"
             )));
         }
-        let mut keys = self.store.list_all(&self.prefix).await?;
-        let copied = self.copied_key();
-        self.is_copied = keys.contains(&copied);
-        keys.retain(|key| *key != copied && lifetime_of(key).is_some());
+        let (keys, holds) = future::zip(
+            self.store.list_all(&self.prefix),
+            self.store.list_all(&self.cluster_prefix),
+        )
+        .await;
+        let is_copied = holds?.contains(&self.copied_key());
+        self.set_copied(is_copied);
+        let mut keys = keys?;
+        keys.retain(|key| lifetime_of(key).is_some());
         let now = self.store.reactor().now();
         if keys != self.seen.0 {
             (self.seen, self.change_count) = ((keys, now), self.change_count + 1);
@@ -93,7 +116,8 @@ impl Lease {
         let (keys, seen_at) = &self.seen;
         let lifetime = keys.iter().filter_map(|key| lifetime_of(key)).max();
         let lifetime = lifetime.unwrap_or_default();
-        if keys.iter().any(|key| key.starts_with(&self.own)) || now.since(*seen_at) >= lifetime {
+        let is_own = keys.iter().any(|key| self.shares_lock(key));
+        if is_own || now.since(*seen_at) >= lifetime {
             self.change_count = 0;
             return self.record_copy().await;
         }
@@ -104,29 +128,47 @@ impl Lease {
     }
 
     fn copied_key(&self) -> String {
-        format!("{}copied", self.prefix)
+        format!("{}{COPIED}", self.cluster_prefix)
+    }
+
+    fn shares_lock(&self, key: &str) -> bool {
+        location_of(key).is_some_and(|it| it.shares_lock(&self.location))
+    }
+
+    fn knows(&self, key: &str) -> bool {
+        self.known.iter().any(|it| it == random_of(key))
+    }
+
+    /// Returns whether the lease that was found may have been renewed in this very directory.
+    fn may_be_original(&self) -> bool {
+        let is_same = |key: &str| location_of(key).is_some_and(|it| it.may_be_same(&self.location));
+        let keys = &self.seen.0;
+        // A reboot forgets no renewal, but a disk image lacks those since it was taken.
+        keys.iter().any(|key| is_same(key) && self.shares_lock(key))
+            || keys.iter().all(|key| is_same(key) && self.knows(key))
     }
 
     /// Records in the store that the expired lease was another directory's, if it was.
     async fn record_copy(&mut self) -> Result<(), RemoteError> {
-        let is_own = |key: &String| {
-            let location = key.rsplitn(3, '-').nth(2).unwrap_or_default();
-            is_same_directory(location, self.own.trim_end_matches('-'))
-        };
-        if self.is_copied || self.seen.0.is_empty() || self.seen.0.iter().any(is_own) {
-            return Ok(());
+        if !self.is_copied && !self.may_be_original() {
+            let key = self.copied_key();
+            self.store.put(Lane::Metadata, key, Vec::new()).await?;
+            self.set_copied(true);
         }
-        let key = self.copied_key();
-        self.store.put(Lane::Metadata, key, Vec::new()).await?;
-        self.is_copied = true;
-        tracing::warn!(
-            reason = self.copy_hold(),
-            "deleting a topic or stopping its tiering will keep its objects"
-        );
         Ok(())
     }
 
-    /// Returns why deletions must wait, and the remedy, while the node may have a stopped twin.
+    fn set_copied(&mut self, is_copied: bool) {
+        if std::mem::replace(&mut self.is_copied, is_copied) == is_copied {
+            return;
+        }
+        match self.copy_hold() {
+            Some(reason) => tracing::warn!("deletions in the store are on hold: {reason}"),
+            None => tracing::info!("deletions in the store resume"),
+        }
+    }
+
+    /// Returns why deletions must wait, and the remedy, while the cluster may have a stopped copy.
     pub(crate) fn copy_hold(&self) -> Option<String> {
         self.is_copied.then(|| {
             format!(
@@ -139,8 +181,7 @@ impl Lease {
 
     /// Returns whether [`Lease::check`] has found a renewal that these log directories do not know.
     pub(crate) fn has_unknown_renewal(&self) -> bool {
-        let is_known = |key: &String| self.known.iter().any(|it| it == random_of(key));
-        !self.seen.0.iter().all(is_known)
+        !self.seen.0.iter().all(|key| self.knows(key))
     }
 
     /// Returns when the node last found its lease unknown, or missing at startup. Objects from
@@ -170,7 +211,12 @@ impl Lease {
     /// Writes the prepared renewal.
     pub(crate) async fn renew(&self, lifetime: Duration) -> Result<(), RemoteError> {
         let random = self.known.last().expect("the renewal is prepared");
-        let key = format!("{}{}-{random}", self.own, lifetime.as_millis());
+        let key = format!(
+            "{}{}-{}-{random}",
+            self.prefix,
+            self.location,
+            lifetime.as_millis()
+        );
         self.store.put(Lane::Metadata, key, Vec::new()).await
     }
 
@@ -180,10 +226,9 @@ impl Lease {
     }
 }
 
-/// Compares two locations of the form `BOOT-DEVICE-INODE`. A reboot may renumber the devices.
-pub(super) fn is_same_directory(one: &str, other: &str) -> bool {
-    let [one, other] = [one, other].map(|it| Vec::from_iter(it.rsplitn(3, '-')));
-    one == other || (one.first() == other.first() && one.last() != other.last())
+fn location_of(key: &str) -> Option<Location> {
+    let (_, name) = key.rsplit_once('/')?;
+    Location::parse(name.rsplitn(3, '-').nth(2)?)
 }
 
 fn random_of(key: &str) -> &str {

@@ -9,7 +9,7 @@
 //! | `manifest`, `index`, `envelope` | The formats |
 //! | `retention` | Which segments a limit removes |
 //! | `claim` | Fencing, and writing manifests |
-//! | `lease` | Telling a node from a running copy of it |
+//! | `lease`, `location` | Telling a node from a running copy of it |
 //! | `inventory` | Checking that a segment's objects exist |
 //! | `orphans` | Deleting the segments that no manifest lists |
 //! | `catalog` | Whole topics: describing and listing them |
@@ -30,6 +30,7 @@ mod index;
 mod inventory;
 mod keys;
 mod lease;
+mod location;
 mod manifest;
 mod orphans;
 mod retention;
@@ -42,6 +43,7 @@ pub(crate) use index::{Chunk, INDEX_SIZE_MAX, SegmentIndex};
 pub(crate) use inventory::{find_fault, read_index, read_producers};
 pub(crate) use keys::{ManifestName, PartitionKeys, SegmentId, Term, parse_gap, topic_directory};
 pub(crate) use lease::{LEASES, Lease};
+pub(crate) use location::Location;
 pub(crate) use manifest::{Manifest, RemoteSegment, SEGMENTS_MAX, TopicDescription};
 pub(crate) use orphans::{Scan, read_quarantine};
 pub(crate) use retention::Limits;

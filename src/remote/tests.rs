@@ -349,8 +349,20 @@ fn a_reboot_is_not_taken_for_a_copy() {
         ("a-b-9-2", false),
         ("a-b-8-3", false),
         ("c-b-8-3", false),
+        ("c-b-9-2_d_v_c_m_p", true),
+        // A container, whose volume was attached again.
+        ("a-b-9-2_d_v_c__", true),
+        ("a-b-9-2__v_c_m_p", false),
+        ("c-b-8-2_x_v_c_m_p", false),
+        ("c-b-8-2_d_x_c_m_p", false),
+        ("c-b-8-2_d_v_x_m_p", false),
+        ("c-b-8-2_d_v_c_x_p", false),
+        ("c-b-8-2_d_v_c_m_x", false),
     ] {
-        let found = super::lease::is_same_directory("a-b-8-2", location);
-        assert_eq!(found, is_same, "{location}");
+        let [own, other] =
+            ["a-b-8-2_d_v_c_m_p", location].map(|it| super::Location::parse(it).unwrap());
+        assert_eq!(other.to_string(), location);
+        let found = [own.may_be_same(&other), other.may_be_same(&own)];
+        assert_eq!(found, [is_same; 2], "{location}");
     }
 }

@@ -148,7 +148,7 @@ fn file_system_of(kind: statfs::FsType) -> FileSystem {
     }
 }
 
-fn device_directory(device: u64) -> PathBuf {
+pub(super) fn device_directory(device: u64) -> PathBuf {
     let (major, minor) = (libc::major(device), libc::minor(device));
     PathBuf::from(format!("/sys/dev/block/{major}:{minor}"))
 }
@@ -161,14 +161,14 @@ pub(crate) fn device_name(device: u64) -> Option<String> {
 
 /// The disk that a device is, or is a part of, as directories of sysfs: a partition has no queue of
 /// its own, its disk is one directory up.
-fn disk_of(device: &Path) -> Option<PathBuf> {
+pub(super) fn disk_of(device: &Path) -> Option<PathBuf> {
     let mut places = [device, device.parent()?].into_iter();
     let disk = places.find(|place| place.join("queue").is_dir())?;
     Some(disk.to_owned())
 }
 
 /// What a logical volume or an array lies on; a disk itself.
-fn lowest_disks(disk: PathBuf) -> BTreeSet<PathBuf> {
+pub(super) fn lowest_disks(disk: PathBuf) -> BTreeSet<PathBuf> {
     let slaves = fs::read_dir(disk.join("slaves")).into_iter().flatten();
     let slaves = slaves.flatten().map(|slave| slave.path());
     let below = slaves.filter_map(|slave| disk_of(&fs::canonicalize(slave).ok()?));

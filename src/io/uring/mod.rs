@@ -17,6 +17,7 @@
 //! | `mapped` | files written through a shared mapping |
 //! | `memory_limit` | RAM and the cgroup's memory limit |
 //! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
+//! | `origin` | the identity of a directory's disk and machine |
 //! | `descriptors` | how many there are |
 //! | `listener`, `stream` | connections |
 //! | `watchdog` | health checks and disconnects while a shard is blocked |
@@ -55,6 +56,7 @@ mod mapped;
 mod memory;
 mod memory_limit;
 mod mesh;
+mod origin;
 mod page_cache;
 mod plain_executor;
 mod poll_set;

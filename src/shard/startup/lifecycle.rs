@@ -126,6 +126,7 @@ impl Shard {
     async fn try_open(&self, prepared: Prepared, sockets: Sockets) -> Result<Opened, ShardError> {
         let core = &self.core;
         let cluster_id = Arc::from(prepared.cluster_id.as_str());
+        core.set_lease_cluster(&prepared.cluster_id);
         let mut disk = Vec::new();
         let directories = prepared.directories.iter();
         for (directory, &was_formatted) in directories.zip(&prepared.were_formatted) {

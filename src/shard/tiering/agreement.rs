@@ -27,6 +27,8 @@ pub(super) struct Inheritance {
     pub(super) kept: Manifest,
     /// Tiering was switched off since, so the records below the local start are deleted.
     pub(super) was_disabled: bool,
+    /// The stored segments are not kept, although the log has all of their records.
+    pub(super) is_redundant: bool,
 }
 
 impl Leadership {
@@ -61,6 +63,7 @@ impl Leadership {
             stored,
             kept,
             was_disabled,
+            is_redundant: false,
         })
     }
 
@@ -127,6 +130,7 @@ impl Leadership {
             stored,
             kept,
             was_disabled,
+            ..
         }: &mut Inheritance,
     ) -> Result<(), Failure> {
         let (store, keys) = (&self.store, &self.session.keys);
@@ -149,9 +153,12 @@ impl Leadership {
         // With tiering off, the log may have moved past the offsets that it disagreed on.
         let agrees = kept.segments().len() == stored.segments().len()
             && !(listing.is_disputed && (self.is_purging() || *was_disabled));
-        let is_unclean = unreadable.is_none() && self.may_be_unclean(name.term);
-        if agrees || is_unclean || self.is_given_up(name).await? {
+        if agrees || self.is_given_up(name).await? {
             return Ok(());
+        }
+        if unreadable.is_none() && self.may_be_unclean(name.term) {
+            // An older backup of the cluster looks like the winner of an unclean election.
+            return self.core.require_no_copy().await;
         }
         let remedy = self.how_to_give_up(name);
         if let Some(error) = unreadable {

@@ -156,6 +156,11 @@ pub(in crate::shard) async fn delete_records(
                 "failed to delete records");
             Err(KafkaErrorCode::REQUEST_TIMED_OUT)
         }
+        Err(error @ Failure::Held(_)) => {
+            tracing::warn!(partition = %replica.log().partition(), %error,
+                "rejected DeleteRecords");
+            Err(KafkaErrorCode::POLICY_VIOLATION)
+        }
         Err(_) => Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
     }
 }

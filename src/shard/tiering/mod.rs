@@ -23,6 +23,9 @@
 //! **Invariant:** a leader raises its local start only to the end of a segment of a confirmed
 //! manifest, or to that manifest's start. The local start therefore records, on every replica, how
 //! far the store must reach.
+//!
+//! **Invariant:** while the cluster may have a stopped copy, no manifest raises the partition's
+//! start or skips offsets.
 
 mod agreement;
 mod cache;

@@ -271,7 +271,7 @@ impl Leadership {
         // These concern one partition and name its remedy, so no other failure may hide them.
         let is_own = matches!(
             error,
-            Failure::Blocked(_) | Failure::Remote(RemoteError::Conflict(_))
+            Failure::Blocked(_) | Failure::Held(_) | Failure::Remote(RemoteError::Conflict(_))
         );
         let is_new = is_own && *schedule.failure.borrow() != Some(error.to_string());
         if core.tiering.may_log(Activity::Maintenance, now) || is_new {

@@ -32,6 +32,9 @@ pub(super) enum Failure {
     /// An operator must act. The message says how.
     #[error("{0}")]
     Blocked(String),
+    /// See [`crate::remote::Lease::copy_hold`].
+    #[error("cannot give up records: {0}")]
+    Held(String),
     /// The leadership has ended, or the records have been deleted. It is no fault.
     #[error("the partition has changed")]
     Interrupted,
@@ -178,6 +181,7 @@ impl Leadership {
         let after = self.preceding_term(&listing)?;
         self.check_log(&listing, inheritance).await?;
         self.core.require_lease().await?;
+        self.check_copy_hold(inheritance).await?;
         self.policy()?;
         let topic_id = self.replica.partition().topic_id;
         let describing = session.descriptor.ensure(store, topic_id);
@@ -193,15 +197,33 @@ impl Leadership {
         if listing.newest() != compared {
             *inheritance = self.inherit(&listing).await?;
             self.check_log(&listing, inheritance).await?;
+            self.check_copy_hold(inheritance).await?;
         }
         let (kept, local_start) = (&mut inheritance.kept, self.replica.local_start());
-        let is_unproven = !listing.holds.is_empty() && kept.segments().is_empty();
-        if is_unproven && kept.start_offset() > local_start {
-            // A backup may have new records where its original deleted others, and no segment is
-            // left to compare.
+        // A backup may have new records where its original deleted others, and no segment is left
+        // to compare. If the log was never tiered, a copy may have deleted them without any hold.
+        if !listing.holds.is_empty()
+            && kept.start_offset() > local_start
+            && (kept.segments().is_empty() || self.replica.log().tiered_mark().await?.is_none())
+        {
+            inheritance.is_redundant = kept.segments() == inheritance.stored.segments();
             *kept = Manifest::empty(local_start);
         }
         Ok(claim)
+    }
+
+    /// Fails if this leader's first manifest would skip records that a copy of the cluster may
+    /// have. That copy would adopt the manifest, and delete its local records too.
+    async fn check_copy_hold(&self, inheritance: &Inheritance) -> Result<(), Failure> {
+        let (kept, stored) = (&inheritance.kept, &inheritance.stored);
+        if self.is_purging()
+            || inheritance.was_disabled
+            || kept.start_offset() > stored.start_offset()
+            || kept.end_offset() < self.replica.local_start()
+        {
+            self.core.require_no_copy().await?;
+        }
+        Ok(())
     }
 
     async fn confirm(&self, claim: Claim, inheritance: Inheritance) -> Result<(), Failure> {
@@ -212,7 +234,11 @@ impl Leadership {
             // Also without segments: it tells other replicas why the store ends earlier.
             let has_records = !stored.segments().is_empty();
             let url = claim.quarantine(&Arc::new(stored)).await?;
-            if has_records {
+            if has_records && inheritance.is_redundant {
+                tracing::warn!(%partition, from, quarantine = url,
+                    "uploading the log again, because a copy of it stored only its later records. \
+                     To free those objects, delete the manifest in quarantine");
+            } else if has_records {
                 tracing::error!(%partition, from, to, quarantine = url,
                     "committed records are lost: the leader's log contradicts these remote \
                      offsets. Their objects stay in the store until you delete the manifests in \
@@ -248,6 +274,9 @@ impl Leadership {
             (session.claim().zip(session.manifest())).ok_or(Failure::Interrupted)?;
         let mut manifest = Manifest::clone(&current);
         change(&mut manifest);
+        if manifest.start_offset() > current.start_offset() {
+            self.core.require_no_copy().await?;
+        }
         let written = self.write(&claim, manifest).await;
         written.inspect_err(|failure| session.close_if_fenced(failure))
     }

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use super::rounds::backoff;
-use super::session::Leadership;
+use super::session::{Failure, Leadership};
 use crate::config::is_tiered;
 use crate::metadata::ConfigResource;
-use crate::remote::{Lease, RemoteError, Store, deletion};
+use crate::remote::{Lease, Location, RemoteError, Store, deletion};
 use crate::shard::core::Core;
 use crate::types::{DirectoryId, Monotonic, Offset, Timestamp};
 
@@ -37,6 +37,8 @@ pub(super) struct Standing(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
+    /// Set before any log directory is online.
+    cluster_id: String,
     /// A shard has asked for the lease.
     is_wanted: bool,
     /// `None` until the first attempt has ended, and during [`hold_deletions`].
@@ -74,6 +76,18 @@ impl Standing {
 }
 
 impl Core {
+    /// Names the cluster whose hold on deletions applies to this node.
+    pub(in crate::shard) fn set_lease_cluster(&self, cluster_id: &str) {
+        cluster_id.clone_into(&mut self.tiering.node.standing.state().cluster_id);
+    }
+
+    /// Fails while a copy of the cluster may need the records that the caller is about to give up.
+    pub(super) async fn require_no_copy(&self) -> Result<(), Failure> {
+        self.require_lease().await?;
+        let hold = self.tiering.node.standing.copy_hold();
+        hold.map_or(Ok(()), |reason| Err(Failure::Held(reason)))
+    }
+
     /// Records that the node has applied all metadata that the controller had at `time`.
     pub(in crate::shard) fn metadata_was_current(&self, time: Monotonic) {
         self.tiering.node.standing.state().current_at = time;
@@ -146,8 +160,8 @@ async fn new_lease(core: &Core, store: Store) -> (Lease, DirectoryId) {
             } else {
                 &facts.boot_id
             };
-            let (device, inode) = facts.directory;
-            let location = format!("{boot_id}-{device}-{inode}");
+            let origin = core.reactor.disk().origin(directory.path()).await;
+            let location = Location::new(boot_id, facts.directory, origin);
             let path = directory.path().join(LEASE_FILE);
             let read = core
                 .reactor
@@ -155,7 +169,8 @@ async fn new_lease(core: &Core, store: Store) -> (Lease, DirectoryId) {
                 .read_file(&path, LEASE_FILE_SIZE_MAX)
                 .await;
             let known = String::from_utf8(read.unwrap_or_default()).unwrap_or_default();
-            return (Lease::new(store, *id, &location, &known), *id);
+            let cluster_id = standing.state().cluster_id.clone();
+            return (Lease::new(store, &cluster_id, *id, location, &known), *id);
         }
         core.reactor.sleep(poll_interval(core)).await;
     }

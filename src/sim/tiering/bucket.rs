@@ -60,6 +60,8 @@ pub(super) struct Bucket {
     pub(super) partitions: BTreeMap<String, Partition>,
     /// The topics whose deletion a client has requested.
     pub(super) removable: BTreeSet<TopicId>,
+    /// The operator has removed a hold on deletions, which brokers notice later.
+    pub(super) had_copy_hold: bool,
     pub(super) counts: Counts,
     pub(super) violation: Option<Violation>,
     pub(super) broken: Option<BrokenStore>,
@@ -75,6 +77,7 @@ impl Bucket {
             objects: BTreeMap::new(),
             partitions: BTreeMap::new(),
             removable: BTreeSet::new(),
+            had_copy_hold: false,
             counts: Counts::default(),
             violation: None,
             broken: None,

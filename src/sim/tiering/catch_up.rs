@@ -19,12 +19,21 @@ fn directory_of(topic: &str, of: TopicIdPartition) -> String {
 }
 
 impl Store {
+    /// Returns whether a node has ever held back deletions, because it may be a copy.
+    pub(in crate::sim) fn had_copy_hold(&self) -> bool {
+        self.with_bucket(|it| {
+            it.had_copy_hold || it.objects.keys().any(|key| layout::is_copy_hold(key))
+        })
+    }
+
     /// Does what the log asks of an operator after a loss of local records. For the partitions that
     /// `has_lost` selects, it gives up a disputed manifest, and it frees deleted topics.
     pub(in crate::sim) fn settle_disputes(&self, has_lost: impl Fn(TopicIdPartition) -> bool) {
+        let had_copy_hold = self.had_copy_hold();
         self.with_bucket(|bucket| {
+            bucket.had_copy_hold = had_copy_hold;
             // The simulations replace a node with its copy, and never run both.
-            bucket.objects.retain(|key, _| !key.ends_with("/copied"));
+            bucket.objects.retain(|key, _| !layout::is_copy_hold(key));
             let holds = bucket.objects.keys().filter(|key| layout::is_hold(key));
             for key in Vec::from_iter(holds.cloned()) {
                 let directory = layout::directory_of(&key);

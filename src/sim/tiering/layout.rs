@@ -77,6 +77,10 @@ pub(super) fn is_segment_data(key: &str) -> bool {
     key.ends_with(".log")
 }
 
+pub(super) fn is_copy_hold(key: &str) -> bool {
+    key.ends_with("/copied")
+}
+
 pub(super) fn is_dispute(key: &str) -> bool {
     key.ends_with("/disputed")
 }

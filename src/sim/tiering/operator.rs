@@ -21,11 +21,15 @@ use crate::config::BrokerConfig;
 use crate::io::StopSignal;
 use crate::io::sim::{MachineId, ProcessId, Random, SimOptions, Simulation};
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use crate::protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest,
+    CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest,
+    ListOffsetsRequest, ProduceRequest,
 };
 use crate::server::{BrokerPlan, run_shard};
 use crate::shard::ShardError;
@@ -346,6 +350,23 @@ impl Operator {
         self.end(COPY);
     }
 
+    /// Runs a complete copy while the original is stopped, and tries to delete all records.
+    fn try_out_complete_copy(&mut self) {
+        self.end(ORIGINAL);
+        self.copy_directory(ORIGINAL.0.as_ref(), COPY.0.as_ref());
+        self.start(COPY);
+        self.sim.run_for(LEASE_TIME);
+        let topic = DeleteRecordsTopic::default()
+            .with_name(topic_name("t"))
+            .with_partitions(vec![DeleteRecordsPartition::default().with_offset(-1)]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![topic]);
+        self.call(COPY, 2, request.with_timeout_ms(1000));
+        self.end(COPY);
+        self.start(ORIGINAL);
+        self.work(ORIGINAL);
+        self.await_recovery();
+    }
+
     /// Runs the backup on a clone of the store, and then the original too, by mistake.
     fn use_clone(&mut self) {
         self.work(ORIGINAL);
@@ -418,6 +439,11 @@ impl Operator {
         }
         self.store.heal();
         self.await_recovery();
+        if self.random.coin() {
+            // The original replaces a lease that the store has lost.
+            self.sim.run_for(LEASE_TIME);
+            self.try_out_complete_copy();
+        }
         self.lose_disk();
     }
 }

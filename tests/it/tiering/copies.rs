@@ -3,16 +3,17 @@
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use nix::sys::signal::Signal::{self, SIGKILL, SIGTERM};
 use ringlog::protocol::to_uuid;
-use ringlog::types::TopicId;
+use ringlog::types::{ErrorCode, TopicId};
 use tempfile::{NamedTempFile, TempDir};
 
 use crate::broker::directory;
 use crate::config::apis::{TOPIC, set};
 use crate::eventually;
-use crate::process::BrokerProcess;
+use crate::process::{BrokerProcess, command};
 use crate::program::ringlog;
 use crate::storage::formats::{copy, copy_of};
 use crate::tiering::failures::tiered_cluster;
@@ -20,7 +21,8 @@ use crate::tiering::single_node::{
     EARLIEST_LOCAL, LATEST_TIERED, TIERED, TestStore, assert_filled, delete_topic, exchange,
     files_below, fill, lookup, read, wait_for_local_start,
 };
-use crate::topics::{EARLIEST, Topic, create, delete_records_in};
+use crate::topics::{EARLIEST, Topic, code, create, delete_records_in};
+use crate::wire::Wire;
 
 pub(super) const ENDINGS: [Signal; 2] = [SIGTERM, SIGKILL];
 const LOCAL_BYTES: &str = "local.retention.bytes";
@@ -45,17 +47,21 @@ fn spawn(data: &Path, settings: &[&str]) -> (BrokerProcess, NamedTempFile) {
 impl Node {
     /// Offsets 0 to 2 are only in the store, and 3 is local.
     pub(super) fn new(store: &TestStore) -> Node {
+        let node = Node::empty(store, &TIERED);
+        node.upload(0..4);
+        node
+    }
+
+    pub(super) fn empty(store: &TestStore, configs: &[(&str, &str)]) -> Node {
         let data = directory();
         let (process, log) = spawn(data.path(), &store.settings(&[]));
-        let topic = create(&mut process.connect(), "t", 1, &TIERED);
-        let node = Node {
+        let topic = create(&mut process.connect(), "t", 1, configs);
+        Node {
             process,
             log,
             topic,
             data,
-        };
-        node.upload(0..4);
-        node
+        }
     }
 
     /// Starts another broker on `data`.
@@ -76,6 +82,19 @@ impl Node {
 
     pub(super) fn start(&mut self, store: &TestStore, more: &[&str]) {
         (self.process, self.log) = spawn(self.data.path(), &store.settings(more));
+    }
+
+    /// Starts the broker through a program that runs its last arguments.
+    pub(super) fn start_by(&mut self, store: &TestStore, mut wrapper: Command) {
+        let start = command(self.data.path(), &store.settings(&[]));
+        wrapper.arg(start.get_program()).args(start.get_args());
+        self.log = NamedTempFile::new().unwrap();
+        self.process = BrokerProcess::spawn(wrapper, "warn", self.log.reopen().unwrap().into());
+    }
+
+    /// Returns the error code, once the broker has its lease.
+    pub(super) fn delete_records(&self, before: i64) -> i16 {
+        delete_when_claimed(&mut self.process.connect(), before)
     }
 
     pub(super) fn back_up(&mut self, store: &TestStore, signal: Signal) -> TempDir {
@@ -166,6 +185,14 @@ impl Node {
             id: to_uuid(id),
         };
     }
+}
+
+/// Repeats DeleteRecords for `t-0` while it times out. Returns the error code.
+pub(super) fn delete_when_claimed(wire: &mut Wire, before: i64) -> i16 {
+    eventually("the partition is claimed", || {
+        let (error, _) = delete_records_in(wire, 2, "t", 0, before);
+        (error != code(ErrorCode::RequestTimedOut)).then_some(error)
+    })
 }
 
 /// Keeps the directory's inode, so that its broker need not wait for the lease.

@@ -16,13 +16,13 @@ const ENABLE: &str = "remote.storage.enable";
 const FREQUENT_SCANS: &str = "remote.log.manager.orphan.scan.interval.ms=1000";
 
 /// Also resets the flag that permits it, as scripts do.
-fn stop_tiering(node: &Node) {
+pub(super) fn stop_tiering(node: &Node) {
     node.set("remote.log.delete.on.disable", "true");
     node.set(ENABLE, "false");
     node.set("remote.log.delete.on.disable", "false");
 }
 
-fn wait_for_deletion(store: &TestStore, part: &str) {
+pub(super) fn wait_for_deletion(store: &TestStore, part: &str) {
     eventually("the objects are deleted", || {
         store.objects(part).is_empty().then_some(())
     });

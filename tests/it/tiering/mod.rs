@@ -2,6 +2,7 @@
 
 pub(crate) mod configs;
 pub(crate) mod copies;
+mod copy_hold;
 mod deletions;
 pub(crate) mod failures;
 pub(crate) mod restore;

@@ -120,6 +120,12 @@ async fn delete_records(link: &mut Link, topic: &TopicPlan) -> Option<()> {
         .with_timeout_ms(TIMEOUT_MS);
     let response = link.call(route.leader, 2, request).await?;
     let code = response.topics[0].partitions[0].error_code;
+    if code == KafkaErrorCode::POLICY_VIOLATION.code()
+        && let Some(store) = &link.shared.store
+        && store.had_copy_hold()
+    {
+        return Some(());
+    }
     if link.succeeded(
         "DeleteRecords",
         code,
