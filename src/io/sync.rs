@@ -58,6 +58,10 @@ impl Notify {
         Notify::default()
     }
 
+    pub(crate) fn prefetch(&self) {
+        crate::types::prefetch(Rc::as_ptr(&self.inner));
+    }
+
     /// Wakes every task that waits now.
     pub fn notify_all(&self) {
         self.inner.generation.set(self.inner.generation.get() + 1);
@@ -110,7 +114,11 @@ impl Future for Notified {
 
 impl Drop for Notified {
     fn drop(&mut self) {
-        if let Some(ticket) = self.ticket {
+        // A notification has already removed the waker.
+        if let Some(ticket) = self
+            .ticket
+            .filter(|_| self.inner.generation.get() == self.since)
+        {
             let waker = self.inner.waiters.borrow_mut().remove(ticket);
             // Dropping it can drop a task: not while the map is borrowed.
             drop(waker);

@@ -27,7 +27,9 @@ use super::{
 };
 use crate::io::{Notify, Permit, Reactor, Semaphore, WRITE_UNIT};
 use crate::log_state::LogState;
-use crate::types::{Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition};
+use crate::types::{
+    Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition, prefetch,
+};
 
 /// What a log is opened with.
 pub struct OpenLog {
@@ -77,6 +79,7 @@ pub(super) struct LogInner {
     pub(super) topic_id: TopicId,
     /// `<log directory>/<topic>-<n>`.
     pub(super) path: PathBuf,
+    is_future: bool,
     pub(super) config: RefCell<LogConfig>,
     pub(super) state: RefCell<LogState>,
     pub(super) core: RefCell<Core>,
@@ -269,7 +272,9 @@ impl LogInner {
         (state, core): (LogState, Core),
         checkpoint: CheckpointFile,
     ) -> Rc<LogInner> {
+        let name = path.as_os_str().as_encoded_bytes();
         Rc::new(LogInner {
+            is_future: name.ends_with(super::replica::future::FUTURE_SUFFIX.as_bytes()),
             reactor: directory.reactor().clone(),
             directory: directory.clone(),
             partition: options.partition,
@@ -304,8 +309,7 @@ impl LogInner {
 
     /// Returns whether this is the copy of a log that is moving here.
     pub(super) fn is_future(&self) -> bool {
-        let name = self.path.as_os_str().as_encoded_bytes();
-        name.ends_with(super::replica::future::FUTURE_SUFFIX.as_bytes())
+        self.is_future
     }
 
     /// Returns what identifies the log in a journal.
@@ -459,6 +463,23 @@ impl Log {
     /// What the partition's state machine reads and changes. Not across an await.
     pub fn state(&self) -> RefMut<'_, LogState> {
         self.inner.state.borrow_mut()
+    }
+
+    pub(crate) fn prefetch(&self) {
+        prefetch(Rc::as_ptr(&self.inner));
+    }
+
+    /// Prefetches what the next append changes. It waits for [`Log::prefetch`].
+    pub(crate) fn prefetch_end(&self) {
+        let core = self.inner.core.borrow();
+        core.tail.prefetch_end();
+        self.inner.progressed.prefetch();
+        prefetch(Rc::as_ptr(&self.inner.on_progress).cast::<[usize; 4]>());
+        let active = core.active();
+        prefetch(Rc::as_ptr(active));
+        if let Some(index) = &*active.index.borrow() {
+            prefetch(Rc::as_ptr(index));
+        }
     }
 
     /// Rolls the segment if the batch does not fit any more. Before the state machine's step:

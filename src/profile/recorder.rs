@@ -19,8 +19,12 @@ use crate::metrics::{RequestStage, ShardMetrics, StageClock};
 use crate::protocol::Api;
 use crate::types::{Monotonic, ShardId};
 
-/// The least time between two samples of a shard.
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
+/// The least time between two samples of a shard, during a profile and after a stage this long.
+const FINE_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The same at other times. A sample makes two system calls, which under a light load would
+/// otherwise accompany every request.
+const COARSE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A timer that is less late is normal.
 const STALL_MIN: Duration = Duration::from_millis(10);
@@ -99,6 +103,7 @@ pub(crate) struct Recorder {
     timelines: Timelines,
     owners: Rc<RefCell<OwnerTable>>,
     next_sample_at: Cell<Monotonic>,
+    next_fine_sample_at: Cell<Monotonic>,
     thresholds: [Cell<Threshold>; KIND_COUNT],
     minutes: RefCell<[Minutes; KIND_COUNT]>,
     is_enabled: bool,
@@ -128,6 +133,7 @@ impl Recorder {
             timelines,
             owners,
             next_sample_at: Cell::new(start),
+            next_fine_sample_at: Cell::new(start),
             thresholds: [Threshold {
                 us: u64::MAX,
                 until: start,
@@ -153,13 +159,29 @@ impl Recorder {
         }
     }
 
+    /// Like [`Recorder::tick`], but a long stage gets a sample sooner.
+    #[inline]
+    pub(crate) fn stage_ended(&self, stage: Range<Monotonic>) {
+        if stage.end >= stage.start + FINE_INTERVAL {
+            self.next_sample_at.set(self.next_fine_sample_at.get());
+        }
+        self.tick(stage.end);
+    }
+
     #[cold]
     fn push_sample(&self, now: Monotonic) {
         if self
             .timelines
             .try_push(self.reactor.shard(), self.sample(now))
         {
-            self.next_sample_at.set(now + SAMPLE_INTERVAL);
+            let is_profiled = self.windows.borrow().iter().any(|it| now < it.until);
+            let interval = if is_profiled {
+                FINE_INTERVAL
+            } else {
+                COARSE_INTERVAL
+            };
+            self.next_sample_at.set(now + interval);
+            self.next_fine_sample_at.set(now + FINE_INTERVAL);
         }
     }
 
@@ -311,6 +333,7 @@ impl Recorder {
             filter,
             part,
         });
+        self.next_sample_at.set(self.next_fine_sample_at.get());
         for threshold in &self.thresholds {
             threshold.set(Threshold { us: 0, until: now });
         }

@@ -3,6 +3,7 @@
 mod acl;
 mod ids;
 mod kafka_error_code;
+mod prefetch;
 mod release;
 mod released;
 mod serialization;
@@ -16,6 +17,7 @@ pub use ids::{
 };
 pub use kafka_error_code::KafkaErrorCode;
 pub(crate) use kafka_error_code::error_name;
+pub(crate) use prefetch::prefetch;
 pub(crate) use release::Release;
 pub use released::ErrorCode;
 pub use time::{Monotonic, Timestamp};

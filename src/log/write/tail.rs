@@ -11,7 +11,7 @@ use crate::batch::HEAD_SIZE;
 use crate::io::BufferFiller;
 use crate::log::read::read_types::{ReadBatches, ReadRequest, ReadSource, Rest};
 use crate::log::segment::Segment;
-use crate::types::Offset;
+use crate::types::{Offset, prefetch};
 
 /// A body up to this size is copied into a chunk: a slice of it would pin its request's frame,
 /// which may be far larger, and a response would have two pieces for few bytes.
@@ -110,6 +110,14 @@ impl Tail {
         });
     }
 
+    /// Prefetches where the next [`Tail::push`] will probably write.
+    pub(in crate::log) fn prefetch_end(&self) {
+        prefetch(self.chunk.as_ptr().cast::<[u8; 256]>());
+        if let Some(last) = self.batches.back() {
+            prefetch(std::ptr::from_ref(last).wrapping_add(1));
+        }
+    }
+
     /// Takes the memory of the batches before `number` out of a log that is dropped.
     pub(in crate::log) fn retire(&mut self, number: u64) -> VecDeque<[Bytes; 2]> {
         let batches = self
@@ -157,9 +165,10 @@ impl Tail {
 
     /// Whether the batch that contains `offset`, an offset of the log, is here.
     pub(in crate::log) fn contains(&self, offset: Offset) -> bool {
-        self.batches
-            .front()
-            .is_some_and(|first| first.base_offset <= offset)
+        // Most readers want the last batch, and the first has long left the CPU's caches.
+        let is_at_or_before = |batch: &CachedBatch| batch.base_offset <= offset;
+        self.batches.back().is_some_and(is_at_or_before)
+            || self.batches.front().is_some_and(is_at_or_before)
     }
 
     /// Whole batches from the one that contains `request.offset`, which must be here: pieces up to

@@ -93,8 +93,9 @@ impl ProduceCall {
 
     fn lap(&self, core: &Core, stage: RequestStage) {
         let mut clock = self.clock.get();
-        clock.end_stage(&core.metrics, stage, core.reactor.now());
-        core.recorder.tick(clock.last_lap_at());
+        let span = clock.last_lap_at()..core.reactor.now();
+        clock.end_stage(&core.metrics, stage, span.end);
+        core.recorder.stage_ended(span);
         self.clock.set(clock);
     }
 }
@@ -140,10 +141,7 @@ impl Completion for ProduceCall {
             return;
         }
         if self.is_replicating.get() {
-            let mut clock = self.clock.get();
-            clock.end_stage(&core.metrics, RequestStage::Replicate, core.reactor.now());
-            core.recorder.tick(clock.last_lap_at());
-            self.clock.set(clock);
+            self.lap(core, RequestStage::Replicate);
         } else if self.unwritten.get() > 0 {
             // The request has failed or timed out before its write completed.
             self.lap(core, RequestStage::Write);
@@ -270,6 +268,7 @@ pub(in crate::shard) fn start(
     ));
     call.lap(core, RequestStage::Enqueue);
     let deadline = core.reactor.recent() + timeout.max(OWN_DISK_TIME_MIN);
+    core.replicas.prefetch(items.iter().map(|it| &it.partition));
     for (slot, item) in items.into_iter().enumerate() {
         let (replica, acks) = match (core.serving(&item.partition), Acks::decode(acks)) {
             (Ok(replica), Ok(acks)) => (replica, acks),

@@ -29,7 +29,7 @@ use crate::shard::replication::push::follower::IncomingLane;
 use crate::shard::replication::push::sender::OutgoingLanes;
 use crate::shard::tiering::Tier;
 use crate::shard::{PartitionQuery, PartitionRead};
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition, prefetch};
 
 pub(crate) use crate::partition::ProduceResult;
 
@@ -150,6 +150,17 @@ impl Replica {
 
     pub(in crate::shard) fn log(&self) -> &Log {
         &self.log
+    }
+
+    /// Prefetches the separate allocations that an append uses.
+    pub(in crate::shard) fn prefetch_parts(&self) {
+        self.log.prefetch();
+        prefetch(Rc::as_ptr(&self.traffic));
+        self.changed.prefetch();
+        if self.is_leader() {
+            prefetch(self.unwritten.borrow().as_slices().0.as_ptr());
+            prefetch(self.leader().followers().as_ptr());
+        }
     }
 
     pub(in crate::shard) fn partition(&self) -> TopicIdPartition {

@@ -13,7 +13,10 @@ use crate::io::Notify;
 use crate::metrics::{Baseline, Traffic};
 use crate::partition::LeaderEffect;
 use crate::shard::core::{Core, Shard};
-use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition, prefetch};
+
+/// The state of more partitions would displace that of the first from the CPU's caches.
+const PREFETCHED_COUNT_MAX: usize = 32;
 
 /// The offline partitions of all shards, because any shard responds to Metadata requests.
 pub(in crate::shard) type OfflinePartitions = Arc<RwLock<BTreeSet<TopicIdPartition>>>;
@@ -52,6 +55,20 @@ impl Replicas {
             offline_on_node,
             ..Replicas::default()
         }
+    }
+
+    /// Prepares the CPU's caches for appends. Each pass follows pointers that the last has loaded.
+    pub(super) fn prefetch<'a>(
+        &self,
+        partitions: impl Iterator<Item = &'a TopicIdPartition> + Clone,
+    ) {
+        let open = self.open.borrow();
+        let replicas = partitions
+            .take(PREFETCHED_COUNT_MAX)
+            .filter_map(|it| open.get(it));
+        replicas.clone().for_each(|it| prefetch(Rc::as_ptr(it)));
+        replicas.clone().for_each(|it| it.prefetch_parts());
+        replicas.for_each(|it| it.log().prefetch_end());
     }
 
     /// The open partitions, in order.

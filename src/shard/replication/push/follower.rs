@@ -17,7 +17,7 @@ use crate::shard::message::Message;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::replication::fetcher::Followed;
 use crate::shard::replication::response::{self, ApplyError};
-use crate::types::{LeaderEpoch, Monotonic, TopicIdPartition};
+use crate::types::{LeaderEpoch, Monotonic, TopicIdPartition, prefetch};
 
 /// The lanes of a shard's followers.
 #[derive(Default)]
@@ -37,11 +37,36 @@ struct Lane {
     id: LaneId,
     followed: Rc<Followed>,
     leader_epoch: LeaderEpoch,
-    /// Appends that arrived during an operation.
-    waiting: RefCell<VecDeque<(PushedOffsets, Bytes)>>,
-    waiting_size: Cell<usize>,
+    waiting: RefCell<WaitingAppends>,
     is_applying: Cell<bool>,
     reported: Cell<Option<StoredOffsets>>,
+}
+
+/// Appends that arrived during an operation.
+#[derive(Default)]
+struct WaitingAppends {
+    queue: VecDeque<(PushedOffsets, Bytes)>,
+    size: usize,
+}
+
+impl WaitingAppends {
+    /// Returns `false` if the leader has exceeded its window.
+    fn push(&mut self, offsets: PushedOffsets, records: Bytes, window_size: usize) -> bool {
+        if self.size > window_size {
+            return false;
+        }
+        self.size += records.len();
+        // The window does not count appends without records, so they must not accumulate.
+        self.queue.pop_back_if(|(_, records)| records.is_empty());
+        self.queue.push_back((offsets, records));
+        true
+    }
+
+    fn pop(&mut self) -> Option<(PushedOffsets, Bytes)> {
+        let first = self.queue.pop_front()?;
+        self.size -= first.1.len();
+        Some(first)
+    }
 }
 
 impl IncomingLanes {
@@ -171,7 +196,6 @@ impl Lane {
             followed,
             leader_epoch,
             waiting: RefCell::default(),
-            waiting_size: Cell::new(0),
             is_applying: Cell::new(false),
             reported: Cell::new(None),
         });
@@ -208,19 +232,20 @@ impl Lane {
     }
 
     fn append(self: Rc<Lane>, core: &Rc<Core>, offsets: PushedOffsets, records: Bytes) {
-        // A leader that respects its window never gets here.
-        if self.waiting_size.get() > core.replication.config.push_window_size_max as usize {
-            return self.return_to_fetcher(core, core.reactor.recent());
-        }
-        self.waiting_size.update(|size| size + records.len());
-        let mut waiting = self.waiting.borrow_mut();
-        // The window does not count appends without records, so they must not accumulate.
-        waiting.pop_back_if(|(_, records)| records.is_empty());
-        waiting.push_back((offsets, records));
-        drop(waiting);
         if self.is_applying.get() {
+            let window_size = core.replication.config.push_window_size_max as usize;
+            if !self
+                .waiting
+                .borrow_mut()
+                .push(offsets, records, window_size)
+            {
+                self.return_to_fetcher(core, core.reactor.recent());
+            }
             return;
         }
+        prefetch(Rc::as_ptr(self.replica()));
+        self.replica().prefetch_parts();
+        self.replica().log().prefetch_end();
         if self.replica().role.is_busy() || core.has_too_much_unwritten(self.replica()) {
             return self.return_to_fetcher(core, core.reactor.recent());
         }
@@ -229,7 +254,7 @@ impl Lane {
         let applying = Rc::clone(core);
         response::start(core, async move {
             let core = &applying;
-            if let Err(reason) = self.apply_waiting(core).await {
+            if let Err(reason) = self.apply(core, (offsets, records)).await {
                 self.followed.failed(core, reason);
                 self.return_to_fetcher(core, core.reactor.recent());
             }
@@ -238,12 +263,37 @@ impl Lane {
         });
     }
 
-    async fn apply_waiting(&self, core: &Core) -> Result<(), ApplyError> {
-        let next = || self.waiting.borrow_mut().pop_front();
-        while let Some((offsets, records)) = next() {
-            self.waiting_size.update(|size| size - records.len());
+    /// Applies `first`, and the appends that arrive meanwhile.
+    async fn apply(&self, core: &Core, first: (PushedOffsets, Bytes)) -> Result<(), ApplyError> {
+        let mut next = Some(first);
+        while let Some((offsets, records)) = next {
             response::extend(core, self.replica(), self.leader_epoch, offsets, records).await?;
+            next = self.waiting.borrow_mut().pop();
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_appends_exceed_the_window_by_one_and_keep_only_the_last_empty_one() {
+        let push = |waiting: &mut WaitingAppends, high_watermark, size| {
+            let offsets = PushedOffsets {
+                from: 0,
+                high_watermark,
+                log_start_offset: 0,
+            };
+            waiting.push(offsets, vec![0; size].into(), 100)
+        };
+        let waiting = &mut WaitingAppends::default();
+        assert!(push(waiting, 1, 100) && push(waiting, 2, 60) && !push(waiting, 3, 1));
+        assert_eq!(waiting.pop().unwrap().0.high_watermark, 1);
+        assert!((4..=9).all(|it| push(waiting, it, 0)));
+        let left = std::iter::from_fn(|| waiting.pop()).map(|it| it.0.high_watermark);
+        assert_eq!(left.collect::<Vec<_>>(), [2, 9]);
+        assert_eq!(waiting.size, 0);
     }
 }
