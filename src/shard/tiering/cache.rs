@@ -81,7 +81,7 @@ pub(super) struct Block {
     /// It was requested before a reader needed it.
     pub(super) is_ahead: bool,
     /// A reader needed it before it was loaded.
-    is_awaited: bool,
+    pub(super) is_awaited: bool,
     usage: Usage,
     touched_at: Monotonic,
 }

@@ -193,8 +193,14 @@ impl Leadership {
         let loading = async move {
             match this.index(&segment).await {
                 Ok(index) => {
-                    this.core.tiering.cache.remove(key);
+                    let cache = &this.core.tiering.cache;
+                    let is_awaited = cache.find(key).is_some_and(|(_, it)| it.is_awaited);
+                    cache.remove(key);
                     this.load_chunks(this.extent(&segment, index, offset, size), is_ahead);
+                    // The reader is not woken before the download ends, so it cannot record this.
+                    if is_awaited {
+                        cache.awaited(key);
+                    }
                 }
                 Err(error) => {
                     let error = this.read_failed(&segment, error).await;

@@ -11,7 +11,7 @@ use crate::cluster::replication::with_own_controller;
 use crate::cluster_harness::{TestCluster, wait_for};
 use crate::config::apis::{TOPIC, set};
 use crate::eventually;
-use crate::monitoring::metrics::page;
+use crate::monitoring::metrics::{free_address, page};
 use crate::process::BrokerProcess;
 use crate::records::sequenced;
 use crate::tiering::single_node::{
@@ -89,6 +89,43 @@ fn a_hanging_download_delays_neither_other_partitions_nor_a_shutdown() {
     }
     broker.signal(nix::sys::signal::Signal::SIGTERM);
     assert!(broker.wait().success());
+}
+
+#[test]
+fn waiting_for_an_index_widens_the_read_ahead() {
+    let (store, data, pages) = (TestStore::new(), directory(), free_address());
+    let listener = format!("metrics.listener={pages}");
+    let broker = BrokerProcess::start(data.path(), &store.settings(&[&listener]));
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &TIERED);
+    fill(&mut wire, &topic, 0, 0..31);
+    wait_for_local_start(&mut wire, &topic, 0, 30);
+    let parts = store.objects("/00000.log");
+    let has_downloaded = |count: usize| {
+        let sizes = parts[..count].iter().map(|it| it.metadata().unwrap().len());
+        let downloaded = page(pages).sum("ringlog_remote_downloaded_bytes_total", &[]);
+        (downloaded >= sizes.sum::<u64>() as f64).then_some(())
+    };
+    // A pipe blocks the read of the second index. That read then finds no bytes, and is repeated.
+    let (index, aside) = (&store.objects("/index")[1], directory());
+    let pipe = aside.path().join("pipe");
+    nix::unistd::mkfifo(&pipe, Mode::S_IRWXU).unwrap();
+    exchange(index, &pipe);
+    assert_filled(&mut wire, &topic, 0, 0..3);
+    let one_batch = FetchOptions {
+        partition_max_bytes: 1,
+        ..FetchOptions::default()
+    };
+    let mut fetch_second = || fetch_in(&mut wire, FETCH_VERSION, &topic, (0, 3), one_batch);
+    assert!(records_of(&fetch_second()).is_empty());
+    exchange(index, &pipe);
+    let writer = fs::File::options().read(true).write(true).open(&pipe);
+    let _writer = writer.unwrap();
+    eventually("the second segment is downloaded", || has_downloaded(2));
+    eventually("eight segments are read ahead instead of four", || {
+        fetch_second();
+        has_downloaded(2 + 8)
+    });
 }
 
 #[test]
