@@ -32,9 +32,12 @@ impl Leadership {
         let (mut uploaded, mut size, mut outcome) = (Vec::new(), 0, Ok(()));
         let policy = self.policy()?;
         let mut transfer = Transfer::new(self);
+        // A later segment needs another lease renewal. On a slow store, the next one rolls during
+        // that renewal, so later segments must not postpone the manifest.
+        let backlog_end = self.replica.high_watermark();
         while outcome.is_ok()
             && uploaded.len() < COMMITTED_COUNT_MAX
-            && (size < COMMITTED_SIZE || !transfer.is_commit_due())
+            && ((size < COMMITTED_SIZE && from < backlog_end) || !transfer.is_commit_due())
         {
             match self
                 .upload_next(&claim, from, uploaded.len() < room, &mut transfer)
