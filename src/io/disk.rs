@@ -2,6 +2,7 @@
 
 mod cached;
 mod mapped;
+mod syncs;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -22,6 +23,7 @@ use crate::types::Monotonic;
 
 pub(crate) use cached::{CachedFile, FileSlice, FileStamp};
 pub(crate) use mapped::MappedFile;
+pub(crate) use syncs::{DeviceSyncs, Devices, may_be_of_flush};
 
 /// The unit of a write: its position and size are multiples of it. Never less than the device's
 /// physical block: a smaller write makes the device rewrite acknowledged neighbours.
@@ -143,6 +145,7 @@ pub struct Disk {
     background: Semaphore,
     /// Limits the background bytes of all shards together.
     shared_background: Rc<OnceCell<SharedSemaphore>>,
+    devices: Devices,
     metrics: ShardMetrics,
     /// Of zeros, as large as [`ZERO_WRITE_SIZE`].
     zero_buffers: Rc<RefCell<Vec<WriteBuffer>>>,
@@ -165,6 +168,7 @@ impl Disk {
             reactor,
             background,
             shared_background: Rc::default(),
+            devices: Devices::default(),
             metrics: ShardMetrics::new(),
             zero_buffers: Rc::default(),
             last_changed_at: Rc::new(Cell::new(Monotonic(0))),
@@ -285,7 +289,12 @@ impl Disk {
     /// Makes the names in a directory durable. It flushes no data of files.
     pub fn sync_dir(&self, path: &Path) -> Task<Result<()>> {
         let (disk, path) = (self.clone(), path.to_owned());
-        self.change(async move { on_disk!(disk, handle => handle.sync_dir(&path).await) })
+        self.change(async move {
+            match &disk.reactor.side {
+                Side::Uring(handle) => handle.sync_dir(&path, disk.devices.clone()).await,
+                Side::Sim(handle) => disk.devices.sync(handle.sync_dir(&path)).await,
+            }
+        })
     }
 
     /// The entries of a directory, sorted by name.
@@ -309,9 +318,16 @@ impl Disk {
     /// there: written aside, synced, renamed, directory synced. Durable when it returns.
     pub fn write_file(&self, path: &Path, contents: Vec<u8>) -> Task<Result<()>> {
         let (disk, path) = (self.clone(), path.to_owned());
-        self.change(
-            async move { on_disk!(disk, handle => handle.write_file(&path, contents).await) },
-        )
+        self.change(async move {
+            match &disk.reactor.side {
+                Side::Uring(handle) => {
+                    handle
+                        .write_file(&path, contents, disk.devices.clone())
+                        .await
+                }
+                Side::Sim(handle) => disk.devices.sync(handle.write_file(&path, contents)).await,
+            }
+        })
     }
 
     /// Creates an empty file, or empties one, and allocates `size` bytes of disk space to it.
@@ -518,7 +534,9 @@ impl File {
         let file = self.clone();
         self.disk.reactor.spawn(async move {
             let syncing = async { on_file!(&file.side, file => file.sync_data().await) };
-            file.disk.measure_flush(syncing).await
+            file.disk
+                .measure_flush(file.disk.devices.sync(syncing))
+                .await
         })
     }
 
@@ -526,7 +544,13 @@ impl File {
     pub fn sync_all(&self) -> Task<Result<()>> {
         let file = self.clone();
         self.disk.reactor.spawn(async move {
-            let syncing = async { on_file!(&file.side, file => file.sync_all().await) };
+            let devices = &file.disk.devices;
+            let syncing = async {
+                match &file.side {
+                    FileSide::Uring(file) => file.sync_all(devices.clone()).await,
+                    FileSide::Sim(file) => devices.sync(file.sync_all()).await,
+                }
+            };
             file.disk.measure_flush(syncing).await
         })
     }

@@ -33,7 +33,7 @@ use super::{
 };
 use crate::io::{
     BufferFiller, DeviceFlush, Disk, DiskFacts, DiskSpace, FileSystem, Notify, OpenOptions, Permit,
-    Reactor, Semaphore, Task,
+    Reactor, Semaphore, Task, WriteCache,
 };
 use crate::metrics::ShardMetrics;
 use crate::types::{Monotonic, Offset, TopicPartition};
@@ -187,6 +187,10 @@ impl LogDirectory {
         let path = options.path.clone();
         let facts = disk.facts(&path).await;
         let facts = facts.map_err(|error| LogError::io(&path, error))?;
+        let disk = match (facts.write_cache, options.broken_rule) {
+            (WriteCache::WriteThrough, _) | (_, Some(BrokenRule::RetriesFailedFlush)) => disk,
+            _ => disk.on_devices(options.fault.devices()),
+        };
         check_failed_flush(&disk, &path, &facts).await?;
         let device_flush = first_device_flush(&disk, reactor.shard(), &options, &facts).await?;
         let cold_reads = ColdReads::new(reactor.clone(), disk.clone(), options.sealed_files_max);
@@ -409,7 +413,7 @@ impl LogDirectory {
         &self.inner.reactor
     }
 
-    pub(super) fn disk(&self) -> &Disk {
+    pub(crate) fn disk(&self) -> &Disk {
         &self.inner.disk
     }
 

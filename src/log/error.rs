@@ -151,33 +151,7 @@ impl LogError {
     }
 }
 
-/// Whether an operation that includes flushes may have failed in one of them. A device has numbers
-/// of its own for that beside EIO (ENODATA, EREMOTEIO, ETIMEDOUT: `blk_errors` in Linux's
-/// `block/blk-core.c`), so that only what names, room, rights and limits give is none.
+/// Returns whether an operation that includes flushes may have failed in one of them.
 pub fn may_be_of_flush(error: &std::io::Error) -> bool {
-    use nix::libc;
-    let Some(code) = error.raw_os_error() else {
-        return false;
-    };
-    let is_of_names = matches!(
-        code,
-        libc::ENOENT
-            | libc::ENOTDIR
-            | libc::EISDIR
-            | libc::EEXIST
-            | libc::ENOTEMPTY
-            | libc::ENAMETOOLONG
-            | libc::ELOOP
-            | libc::EMLINK
-            | libc::EXDEV
-            | libc::EBUSY
-            | libc::EINVAL
-    );
-    let is_of_room = matches!(code, libc::ENOSPC | libc::EDQUOT | libc::EFBIG);
-    let is_of_rights = matches!(
-        code,
-        libc::EACCES | libc::EPERM | libc::EROFS | libc::ENOKEY
-    );
-    let is_of_limits = matches!(code, libc::EMFILE | libc::ENFILE | libc::ENOMEM);
-    !(is_of_names || is_of_room || is_of_rights || is_of_limits)
+    crate::io::may_be_of_flush(error)
 }

@@ -17,6 +17,7 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 
 use super::LogError;
+use crate::io::{DeviceSyncs, Devices};
 
 /// What a directory is good for. It only gets worse, until a restart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -31,7 +32,7 @@ pub enum DirectoryState {
 
 /// Whether a flush of a disk has failed, for all directories on it. Clones are the same.
 #[derive(Clone, Debug, Default)]
-pub struct FlushFault(Arc<OnceLock<Cause>>);
+pub struct FlushFault(Arc<OnceLock<Cause>>, DeviceSyncs);
 
 /// Whether a directory has failed, for all shards; once failed, for good. Clones are the same.
 #[derive(Clone, Debug)]
@@ -68,6 +69,11 @@ impl DirectoryFault {
             own: Arc::default(),
             flushes: disks,
         }
+    }
+
+    /// Returns the syncs of the disks beneath.
+    pub(super) fn devices(&self) -> Devices {
+        self.flushes.iter().map(|disk| disk.1.clone()).collect()
     }
 
     fn failed_flush(&self) -> Option<&Cause> {

@@ -192,7 +192,8 @@ impl Node {
 
     /// Writes the quorum file. Changes that accumulate during a flush share the next one.
     pub(super) async fn run_writer(self: Rc<Self>) {
-        let mut file = QuorumFile::new(self.reactor.disk(), &self.options.path);
+        let disk = self.reactor.disk().on_devices(self.options.devices.clone());
+        let mut file = QuorumFile::new(disk, &self.options.path);
         loop {
             let next = self.replica.borrow_mut().next_frame(&self.options);
             let Some((frame, write)) = next else {

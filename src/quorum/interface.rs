@@ -14,7 +14,7 @@ use super::codec::directory_text;
 use super::error::ApplicationError;
 use super::link_error::AcceptError;
 use crate::config::{ClusterConfig, InitialVoter};
-use crate::io::{Closer, Reader, Writer};
+use crate::io::{Closer, Devices, Reader, Writer};
 use crate::log_state::FirstQuorum;
 use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Timestamp};
 
@@ -28,6 +28,8 @@ pub(crate) struct QuorumOptions {
     pub(crate) config: ClusterConfig,
     /// The quorum file. It is created, with its directory, when the node first has to store state.
     pub(crate) path: PathBuf,
+    /// The devices beneath `path`, whose logs must learn of a failed flush.
+    pub(crate) devices: Devices,
     /// The quorum that a node without state starts if it finds no existing one.
     pub(crate) first_quorum: FirstQuorum,
     pub(crate) security: QuorumSecurity,

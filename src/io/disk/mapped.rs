@@ -62,7 +62,12 @@ impl MappedFile {
     pub(crate) fn sync_data(&self) -> Task<Result<()>> {
         let (disk, side) = (self.disk.clone(), Rc::clone(&self.side));
         self.disk.reactor.spawn(async move {
-            let syncing = async { on_mapped!(side, file => file.sync_data().await) };
+            let syncing = async {
+                match &*side {
+                    MappedSide::Uring(file) => file.sync_data(disk.devices.clone()).await,
+                    MappedSide::Sim(file) => disk.devices.sync(file.sync_data()).await,
+                }
+            };
             disk.measure_flush(syncing).await
         })
     }

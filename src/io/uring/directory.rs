@@ -11,8 +11,8 @@ use nix::libc;
 
 use super::file::parent_of;
 use super::handle::Handle;
-use crate::io::DirEntry;
 use crate::io::disk::renames_on;
+use crate::io::{Devices, DirEntry};
 
 /// What a file's new contents are called until they are complete; the next replacement of the same
 /// file overwrites one that a crash has left.
@@ -86,9 +86,10 @@ impl Handle {
             .await
     }
 
-    pub(in crate::io) async fn sync_dir(&self, path: &Path) -> Result<()> {
+    pub(in crate::io) async fn sync_dir(&self, path: &Path, devices: Devices) -> Result<()> {
         let path = path.to_owned();
-        self.blocking(move || File::open(path)?.sync_all()).await
+        self.blocking(move || sync(&File::open(path)?, &devices))
+            .await
     }
 
     pub(in crate::io) async fn list_dir(&self, path: &Path) -> Result<Vec<DirEntry>> {
@@ -101,11 +102,17 @@ impl Handle {
         self.blocking(move || read_bounded(&path, size_max)).await
     }
 
-    pub(in crate::io) async fn write_file(&self, path: &Path, contents: Vec<u8>) -> Result<()> {
+    pub(in crate::io) async fn write_file(
+        &self,
+        path: &Path,
+        contents: Vec<u8>,
+        devices: Devices,
+    ) -> Result<()> {
         let path = path.to_owned();
         // Two at once would write into the same file aside.
         let _turn = self.replace_turn(path.clone()).await;
-        self.blocking(move || replace(&path, &contents)).await
+        self.blocking(move || replace(&path, &contents, &devices))
+            .await
     }
 
     pub(in crate::io) async fn allocate(&self, path: &Path, size: u64) -> Result<()> {
@@ -202,7 +209,11 @@ fn read_bounded(path: &Path, size_max: usize) -> Result<Vec<u8>> {
     Ok(contents)
 }
 
-fn replace(path: &Path, contents: &[u8]) -> Result<()> {
+fn sync(file: &File, devices: &Devices) -> Result<()> {
+    devices.sync_blocking(|| file.sync_all())
+}
+
+fn replace(path: &Path, contents: &[u8], devices: &Devices) -> Result<()> {
     let mut aside = OsString::from(path);
     aside.push(ASIDE_SUFFIX);
     let aside = PathBuf::from(aside);
@@ -212,9 +223,9 @@ fn replace(path: &Path, contents: &[u8]) -> Result<()> {
         let _ = fs::remove_file(&aside);
         return Err(error);
     }
-    file.sync_all().map_err(of_sync)?;
+    sync(&file, devices).map_err(of_sync)?;
     fs::rename(&aside, path)?;
-    File::open(parent_of(path))?.sync_all().map_err(of_sync)
+    sync(&File::open(parent_of(path))?, devices).map_err(of_sync)
 }
 
 /// Removes the system code from a sync's out-of-space error. Callers retry operations that fail

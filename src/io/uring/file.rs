@@ -15,7 +15,7 @@ use super::extents;
 use super::handle::Handle;
 use super::memory::DmaMemory;
 use super::{page_cache, primer};
-use crate::io::{OpenOptions, WRITE_UNIT};
+use crate::io::{Devices, OpenOptions, WRITE_UNIT};
 
 /// How often a lock that somebody else holds is tried again.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -167,9 +167,11 @@ impl UringFile {
         self.handle.sync_data(&self.file).await
     }
 
-    pub(in crate::io) async fn sync_all(&self) -> Result<()> {
+    pub(in crate::io) async fn sync_all(&self, devices: Devices) -> Result<()> {
         let file = self.file.try_clone()?;
-        self.handle.blocking(move || file.sync_all()).await
+        self.handle
+            .blocking(move || devices.sync_blocking(|| file.sync_all()))
+            .await
     }
 
     pub(in crate::io) fn has_one_name(&self) -> Result<bool> {

@@ -195,9 +195,11 @@ impl UringMappedFile {
         Ok(())
     }
 
-    pub(in crate::io) async fn sync_data(&self) -> Result<()> {
+    pub(in crate::io) async fn sync_data(&self, devices: Devices) -> Result<()> {
         let mapping = Arc::clone(&self.mapping);
-        self.handle.blocking(move || mapping.file.sync_data()).await
+        self.handle
+            .blocking(move || devices.sync_blocking(|| mapping.file.sync_data()))
+            .await
     }
 }
 
@@ -242,7 +244,7 @@ extern "C" fn on_bus_error(signal: libc::c_int, info: *mut libc::siginfo_t, _: *
 
 #[cfg(test)]
 mod tests {
-    use crate::io::{ReactorOptions, start};
+    use crate::io::{Devices, ReactorOptions, start};
 
     #[test]
     fn a_store_reaches_the_file_and_a_bus_error_becomes_an_error() {

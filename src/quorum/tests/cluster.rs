@@ -192,6 +192,7 @@ impl Cluster {
             cluster_id: "first".to_owned(),
             config,
             path: PathBuf::from("/disk-0/__cluster_metadata-0/quorum"),
+            devices: Default::default(),
             first_quorum: Default::default(),
             security: Default::default(),
         };

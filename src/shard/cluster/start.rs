@@ -17,7 +17,7 @@ use super::{active, conversion, health, heartbeat, publisher, recovery_marker};
 use crate::client::ClientSecurity;
 use crate::config::BrokerConfig;
 use crate::controller::{ClusterReply, ClusterRequest};
-use crate::io::{Listener, OneshotSender, Reactor, StopSignal};
+use crate::io::{Devices, Listener, OneshotSender, Reactor, StopSignal};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
 use crate::quorum::{Quorum, QuorumOptions, QuorumSecurity};
 use crate::shard::core::Core;
@@ -230,6 +230,7 @@ pub(super) fn quorum_options(
         path: first
             .path
             .join(format!("{CLUSTER_METADATA_TOPIC}-0/{QUORUM_FILE}")),
+        devices: Devices::default(),
         first_quorum: prepared.first_quorum.clone(),
         security,
     }
@@ -242,7 +243,8 @@ async fn join_quorum(
     security: QuorumSecurity,
 ) -> Result<Rc<ClusterNode>, ShardError> {
     let first = &prepared.directories[0];
-    let options = quorum_options(&core.reactor, &core.config, prepared, security);
+    let mut options = quorum_options(&core.reactor, &core.config, prepared, security);
+    options.devices = core.metadata_directory().disk().devices().clone();
     conversion::convert(core, prepared, &options).await?;
     let loader = Rc::new(Loader::new(core));
     let credentials = bootstrap::read(&core.reactor.disk(), &first.path).await?;

@@ -238,3 +238,40 @@ fn a_gathered_write_that_ends_inside_a_batch_is_no_loss() {
         assert_eq!(report.dropped_bytes, 0);
     });
 }
+
+#[test]
+fn records_survive_a_failed_flush_whose_result_another_shard_reads_late() {
+    for seed in 0..8 {
+        let sim = Rc::new(simulation(seed));
+        let world = Rc::clone(&sim);
+        run(&sim, async move |reactor| {
+            let (directory, [log, _]) = start(&reactor, OPTIONS).await;
+            (1..=300).for_each(|time| _ = append_at(&log, 0, time, time));
+            acknowledged(&log).await;
+            let bytes = log.inner.core.borrow().appended_bytes;
+            log.inner.write_to(bytes).await.unwrap();
+
+            let root = Path::new("/");
+            world.fail_disk(MachineId::FIRST, DiskFault::Flush, 1, move |it| it == root);
+            let other_shard = directory.disk().devices().sync(async {
+                let failed = reactor.disk().sync_dir(root).await;
+                append_at(&log, 0, 301, 301);
+                // A commit, a checkpoint and a release of the journal become due.
+                reactor.sleep(Duration::from_secs(30)).await;
+                failed
+            });
+            other_shard.await.unwrap_err();
+            assert_eq!(log.durable_end(), 300);
+            directory.stop().await.unwrap_err();
+        });
+        sim.power_cut(MachineId::FIRST);
+        run(&sim, async move |reactor| {
+            let (_directory, [log, _]) = start(&reactor, OPTIONS).await;
+            assert_eq!(
+                timestamps(&log).await[..300],
+                Vec::from_iter(1..=300),
+                "seed {seed}"
+            );
+        });
+    }
+}

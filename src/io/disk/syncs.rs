@@ -1,0 +1,200 @@
+//! The syncs that all shards have in flight on one device.
+//!
+//! A device can drop its cache when a flush fails, and the next flush then succeeds without the
+//! dropped writes. The two results may arrive in either order, so a successful sync is certain only
+//! after all syncs that overlapped it have succeeded too.
+
+use std::future::poll_fn;
+use std::io::{Error, Result};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+
+use super::Disk;
+
+/// Clones share the state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DeviceSyncs(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    next_number: u64,
+    /// In ascending order.
+    running: Vec<u64>,
+    /// The system code of the first failure.
+    failure: Option<i32>,
+    /// Each task waits for the syncs below its number.
+    waiting: Vec<(u64, Waker)>,
+}
+
+impl State {
+    fn outcome(&self) -> Result<()> {
+        self.failure
+            .map(Error::from_raw_os_error)
+            .map_or(Ok(()), Err)
+    }
+
+    fn is_settled_below(&self, number: u64) -> bool {
+        self.failure.is_some() || self.running.first().is_none_or(|first| *first >= number)
+    }
+}
+
+/// A sync in flight, which ends when this is dropped.
+struct RunningSync {
+    device: DeviceSyncs,
+    number: u64,
+}
+
+impl DeviceSyncs {
+    fn begin(&self) -> RunningSync {
+        let mut state = self.lock();
+        let number = state.next_number;
+        state.next_number += 1;
+        state.running.push(number);
+        RunningSync {
+            device: self.clone(),
+            number,
+        }
+    }
+
+    async fn settled(&self) -> Result<()> {
+        let number = self.lock().next_number;
+        poll_fn(|cx| {
+            let mut state = self.lock();
+            if state.is_settled_below(number) {
+                return Poll::Ready(state.outcome());
+            }
+            let is_own =
+                |(known, waker): &(u64, Waker)| *known == number && waker.will_wake(cx.waker());
+            if !state.waiting.iter().any(is_own) {
+                state.waiting.push((number, cx.waker().clone()));
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RunningSync {
+    fn end(self, result: &Result<()>) {
+        if let Err(error) = result
+            && may_be_of_flush(error)
+        {
+            let mut state = self.device.lock();
+            state.failure = state.failure.or(error.raw_os_error());
+        }
+    }
+}
+
+impl Drop for RunningSync {
+    fn drop(&mut self) {
+        let mut state = self.device.lock();
+        state.running.retain(|number| *number != self.number);
+        let mut waiting = std::mem::take(&mut state.waiting);
+        let settled = waiting.extract_if(.., |(number, _)| state.is_settled_below(*number));
+        let settled: Vec<_> = settled.collect();
+        state.waiting = waiting;
+        drop(state);
+        settled.into_iter().for_each(|(_, waker)| waker.wake());
+    }
+}
+
+/// The devices beneath a directory that can lose cached writes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Devices(Arc<[DeviceSyncs]>);
+
+impl FromIterator<DeviceSyncs> for Devices {
+    fn from_iter<I: IntoIterator<Item = DeviceSyncs>>(devices: I) -> Devices {
+        Devices(devices.into_iter().collect())
+    }
+}
+
+impl Devices {
+    /// Runs a sync, and waits for those that are in flight when it ends. It fails if any sync of
+    /// the devices has.
+    pub(crate) async fn sync(&self, sync: impl Future<Output = Result<()>>) -> Result<()> {
+        let running: Vec<_> = self.0.iter().map(DeviceSyncs::begin).collect();
+        let synced = sync.await;
+        running.into_iter().for_each(|it| it.end(&synced));
+        synced?;
+        for device in self.0.iter() {
+            device.settled().await?;
+        }
+        Ok(())
+    }
+
+    /// [`Devices::sync`] on a thread that may block. Nothing waits for a call that is still queued.
+    pub(in crate::io) fn sync_blocking(&self, sync: impl FnOnce() -> Result<()>) -> Result<()> {
+        futures_lite::future::block_on(self.sync(async { sync() }))
+    }
+}
+
+impl Disk {
+    /// Registers this disk's syncs with `devices`.
+    pub(crate) fn on_devices(self, devices: Devices) -> Disk {
+        Disk { devices, ..self }
+    }
+
+    pub(crate) fn devices(&self) -> &Devices {
+        &self.devices
+    }
+}
+
+/// Whether an operation that includes flushes may have failed in one of them. A device has numbers
+/// of its own for that beside EIO (ENODATA, EREMOTEIO, ETIMEDOUT: `blk_errors` in Linux's
+/// `block/blk-core.c`), so that only what names, room, rights and limits give is none.
+pub(crate) fn may_be_of_flush(error: &Error) -> bool {
+    use nix::libc;
+    let Some(code) = error.raw_os_error() else {
+        return false;
+    };
+    let is_of_names = matches!(
+        code,
+        libc::ENOENT
+            | libc::ENOTDIR
+            | libc::EISDIR
+            | libc::EEXIST
+            | libc::ENOTEMPTY
+            | libc::ENAMETOOLONG
+            | libc::ELOOP
+            | libc::EMLINK
+            | libc::EXDEV
+            | libc::EBUSY
+            | libc::EINVAL
+    );
+    let is_of_room = matches!(code, libc::ENOSPC | libc::EDQUOT | libc::EFBIG);
+    let is_of_rights = matches!(
+        code,
+        libc::EACCES | libc::EPERM | libc::EROFS | libc::ENOKEY
+    );
+    let is_of_limits = matches!(code, libc::EMFILE | libc::ENFILE | libc::ENOMEM);
+    !(is_of_names || is_of_room || is_of_rights || is_of_limits)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_lite::future::{block_on, poll_once};
+    use nix::libc::{EIO, ENOENT};
+
+    use super::*;
+
+    #[test]
+    fn a_sync_shares_the_failure_of_an_overlapping_one_and_waits_for_no_later_one() {
+        for (code, expected) in [(None, None), (Some(ENOENT), None), (Some(EIO), Some(EIO))] {
+            let device = DeviceSyncs::default();
+            let devices = Devices::from_iter([DeviceSyncs::default(), device.clone()]);
+            let overlapping = device.begin();
+            let mut sync = pin!(devices.sync(async { Ok(()) }));
+            assert!(block_on(poll_once(&mut sync)).is_none());
+            let _later = device.begin();
+            overlapping.end(&code.map(Error::from_raw_os_error).map_or(Ok(()), Err));
+            let synced = block_on(poll_once(sync)).unwrap();
+            assert_eq!(synced.err().and_then(|it| it.raw_os_error()), expected);
+        }
+    }
+}
