@@ -27,6 +27,9 @@ const KEPT_COUNT_MAX: usize = 4;
 /// All generations are released at this age of the oldest, when checkpoints have flushed them.
 const AGE_MAX: Duration = Duration::from_secs(10);
 
+/// A generation also ends at this age, so that checkpoints cover all of it before [`AGE_MAX`].
+const OPEN_AGE_MAX: Duration = Duration::from_secs(4);
+
 /// Logs that write for a release at the same time. Commits wait behind them in the device's queue.
 const WRITING_LOGS_MAX: usize = 16;
 
@@ -90,7 +93,9 @@ impl Journal {
             });
         }
         let number = generations.first_number.get() + queue.len() as u64 - 1;
-        let members = &mut queue.back_mut().expect("one is open").members;
+        let Generation {
+            members, began_at, ..
+        } = queue.back_mut().expect("one is open");
         if let Some((_, index)) = membership.filter(|(known, _)| *known == number) {
             members[index].bytes = bytes;
             members[index].needs_flush |= needs_flush;
@@ -105,10 +110,12 @@ impl Journal {
         }
         let size_max = self.ring_size() / GENERATION_DIVISOR;
         let mut rings = self.spaces.iter().zip(generations.last_ends.get());
-        if rings.any(|(space, from)| space.head.get() - from >= size_max) {
-            let log_count = members.len();
+        let is_full = rings.any(|(space, from)| space.head.get() - from >= size_max);
+        if is_full {
             self.gather_size
-                .set(gather_size(self.ring_size(), log_count));
+                .set(gather_size(self.ring_size(), members.len()));
+        }
+        if is_full || log.reactor.recent().since(*began_at) >= OPEN_AGE_MAX {
             drop(queue);
             self.end_generation();
         }

@@ -1,12 +1,13 @@
 //! The recovery point: how far recovery need not read. It advances behind the flushes, and names
 //! only what was made durable before it (rule 9).
 
+mod schedule;
+
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
-use std::rc::{Rc, Weak};
-use std::time::Duration;
+use std::rc::Rc;
 
-use crate::io::{File, IoClass, Notify, OpenOptions, Semaphore, WRITE_UNIT};
+use crate::io::{File, IoClass, OpenOptions, Semaphore, WRITE_UNIT};
 use crate::log::aborts::aborted::{self, Unsaved};
 use crate::log::journal::link::LinkState;
 use crate::log::log::LogInner;
@@ -16,96 +17,14 @@ use crate::log_state::journal_link::JournalLink;
 use crate::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 use crate::types::Offset;
 
+pub(in crate::log) use schedule::{IN_FLIGHT_MAX, Schedule, run};
+
 /// Name of a log's checkpoint file.
 pub const CHECKPOINT_FILE: &str = "ringlog-checkpoint";
-
-/// Every log with new records gets a checkpoint so often.
-const INTERVAL: Duration = Duration::from_secs(5);
-
-/// A log gets one at once when so many bytes are behind its last one.
-const BYTES_BEHIND_MAX: u64 = 64 << 20;
-
-/// All logs of a directory and shard get one when they have written this many bytes since the last
-/// round. That bounds what recovery reads, however many logs there are.
-const ROUND_BYTES_MAX: u64 = 256 << 20;
 
 /// Bytes of index entries that a checkpoint holds itself at most. More go to the index files, which
 /// costs opening, writing and syncing two of them: with 1,000 partitions the most of a checkpoint.
 const INDEX_TAILS_SIZE_MAX: usize = 12 << 10;
-
-/// Checkpoints made at the same time, per directory and shard.
-pub(in crate::log) const IN_FLIGHT_MAX: usize = 32;
-
-/// When the logs of a directory get checkpoints.
-#[derive(Default)]
-pub(in crate::log) struct Schedule {
-    pub(in crate::log) changed: Notify,
-    wanted: RefCell<Vec<Weak<LogInner>>>,
-    /// Written to segments since the last round.
-    round_bytes: Cell<u64>,
-}
-
-impl Schedule {
-    /// Makes a checkpoint of `log` soon.
-    pub(in crate::log) fn want(&self, log: &Rc<LogInner>) {
-        if !log.checkpoint.is_wanted.replace(true) {
-            self.wanted.borrow_mut().push(Rc::downgrade(log));
-            self.changed.notify_all();
-        }
-    }
-
-    /// Counts `bytes` that a log has written to its segments, which makes `written_bytes` in all.
-    /// Counting flushed bytes would miss kill-safe logs, which only a checkpoint flushes.
-    pub(in crate::log) fn written(&self, log: &Rc<LogInner>, bytes: u64, written_bytes: u64) {
-        let before = self.round_bytes.get();
-        self.round_bytes.set(before + bytes);
-        if before < ROUND_BYTES_MAX && before + bytes >= ROUND_BYTES_MAX {
-            self.changed.notify_all();
-        }
-        if written_bytes >= log.checkpoint.captured_bytes.get() + BYTES_BEHIND_MAX {
-            self.want(log);
-        }
-    }
-}
-
-/// A directory's task that makes checkpoints.
-pub(in crate::log) async fn run(directory: LogDirectory) {
-    let reactor = directory.reactor().clone();
-    let slots = Semaphore::new(IN_FLIGHT_MAX);
-    let mut next_round = reactor.now() + INTERVAL;
-    while !directory.is_stopped() {
-        let changed = directory.checkpoints().changed.notified();
-        let wanted = std::mem::take(&mut *directory.checkpoints().wanted.borrow_mut());
-        let mut due: Vec<_> = wanted.iter().filter_map(Weak::upgrade).collect();
-        let round_bytes = &directory.checkpoints().round_bytes;
-        if reactor.now() >= next_round || round_bytes.get() >= ROUND_BYTES_MAX {
-            round_bytes.set(0);
-            next_round = reactor.now() + INTERVAL;
-            directory.renew_device_flush().await;
-            due.extend(directory.logs().into_iter().map(|log| log.inner));
-        }
-        if due.is_empty() {
-            let wait = next_round - reactor.now();
-            reactor.timeout(wait, changed).await;
-            continue;
-        }
-        for log in due {
-            let permit = slots.acquire(1).await;
-            reactor
-                .spawn(async move {
-                    let wanted = log.checkpoint.is_wanted.replace(false);
-                    let behind =
-                        log.core.borrow().appended_bytes > log.checkpoint.covered_bytes.get();
-                    if (wanted || behind) && !log.is_closed.get() {
-                        // What went wrong was told to the directory.
-                        let _ = advance(&log).await;
-                    }
-                    drop(permit);
-                })
-                .detach();
-        }
-    }
-}
 
 /// Makes a checkpoint; one that cannot be written fails the directory.
 pub(in crate::log) async fn advance(log: &Rc<LogInner>) -> Result<(), LogError> {

@@ -1,5 +1,7 @@
 //! What appends wait for, what reaches the disk, and what happens to batches without an open log.
 
+use std::collections::BTreeSet;
+
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, load, start, timestamps};
 use crate::io::sim::DiskFault;
@@ -274,4 +276,31 @@ fn records_survive_a_failed_flush_whose_result_another_shard_reads_late() {
             );
         });
     }
+}
+
+#[test]
+fn slow_logs_get_their_checkpoints_in_turn_and_a_release_adds_no_segment_write() {
+    run(&simulation(4), async |reactor| {
+        let options = JournalOptions {
+            ring_size: 32 << 20,
+            ..OPTIONS
+        };
+        let (directory, _) = start(&reactor, options).await;
+        let mut logs = Vec::new();
+        for index in 0..20 {
+            let log = open_log(&directory, &format!("t{index}"), config(false)).await;
+            logs.push((log, BTreeSet::from([0])));
+        }
+        // Four rounds of checkpoints, and at least two releases.
+        for time in 0..230 {
+            let mut written_count = 0;
+            for (log, ends) in &mut logs {
+                append_at(log, 0, time, time);
+                written_count += usize::from(ends.insert(log.inner.core.borrow().submitted_bytes));
+            }
+            assert!(written_count <= 2, "{written_count} logs at step {time}");
+            reactor.sleep(Duration::from_millis(100)).await;
+        }
+        assert!(logs.iter().all(|(_, ends)| ends.len() == 1 + 4));
+    });
 }

@@ -1,0 +1,156 @@
+//! Decides when the logs of a directory get checkpoints.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use super::advance;
+use crate::io::{Notify, Semaphore};
+use crate::log::LogDirectory;
+use crate::log::log::LogInner;
+use crate::types::Monotonic;
+
+/// Every log with new records gets a checkpoint so often.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// A timed round takes its logs in at most this many steps. All their writes and syncs at once
+/// would hold up the appends of every partition on the disk.
+const ROUND_STEPS_MAX: usize = 64;
+const ROUND_STEP_TIME: Duration = Duration::from_millis(60);
+
+/// A log gets one at once when so many bytes are behind its last one.
+const BYTES_BEHIND_MAX: u64 = 64 << 20;
+
+/// All logs of a directory and shard get one when they have written this many bytes since the last
+/// round. That bounds what recovery reads, however many logs there are.
+const ROUND_BYTES_MAX: u64 = 256 << 20;
+
+/// Checkpoints made at the same time, per directory and shard.
+pub(in crate::log) const IN_FLIGHT_MAX: usize = 32;
+
+/// When the logs of a directory get checkpoints.
+#[derive(Default)]
+pub(in crate::log) struct Schedule {
+    pub(in crate::log) changed: Notify,
+    wanted: RefCell<Vec<Weak<LogInner>>>,
+    /// Written to segments since the last round.
+    round_bytes: Cell<u64>,
+}
+
+impl Schedule {
+    /// Makes a checkpoint of `log` soon.
+    pub(in crate::log) fn want(&self, log: &Rc<LogInner>) {
+        if !log.checkpoint.is_wanted.replace(true) {
+            self.wanted.borrow_mut().push(Rc::downgrade(log));
+            self.changed.notify_all();
+        }
+    }
+
+    /// Counts `bytes` that a log has written to its segments, which makes `written_bytes` in all.
+    /// Counting flushed bytes would miss kill-safe logs, which only a checkpoint flushes.
+    pub(in crate::log) fn written(&self, log: &Rc<LogInner>, bytes: u64, written_bytes: u64) {
+        let before = self.round_bytes.get();
+        self.round_bytes.set(before + bytes);
+        if before < ROUND_BYTES_MAX && before + bytes >= ROUND_BYTES_MAX {
+            self.changed.notify_all();
+        }
+        if written_bytes >= log.checkpoint.captured_bytes.get() + BYTES_BEHIND_MAX {
+            self.want(log);
+        }
+    }
+}
+
+/// The checkpoints of all logs that have new records.
+#[derive(Default)]
+struct Round {
+    began_at: Monotonic,
+    waiting: VecDeque<Weak<LogInner>>,
+    step_size: usize,
+    next_step_at: Monotonic,
+    /// The part of [`Schedule::round_bytes`] that this round covers.
+    bytes: u64,
+}
+
+impl Round {
+    fn begin(directory: &LogDirectory, step_count: usize) -> Round {
+        let logs = directory
+            .logs()
+            .into_iter()
+            .filter(|it| is_behind(&it.inner));
+        let waiting: VecDeque<_> = logs.map(|it| Rc::downgrade(&it.inner)).collect();
+        let now = directory.reactor().now();
+        Round {
+            began_at: now,
+            step_size: waiting.len().div_ceil(step_count),
+            waiting,
+            next_step_at: now,
+            bytes: directory.checkpoints().round_bytes.get(),
+        }
+    }
+
+    /// Returns when its next step is due, or else the next round.
+    fn due_at(&self) -> Monotonic {
+        match self.waiting.is_empty() {
+            true => self.began_at + INTERVAL,
+            false => self.next_step_at,
+        }
+    }
+
+    /// Adds the logs of the next step to `due`, if it is time for that.
+    fn step(&mut self, directory: &LogDirectory, due: &mut Vec<Weak<LogInner>>) {
+        if directory.reactor().now() >= self.next_step_at {
+            self.next_step_at = self.next_step_at + ROUND_STEP_TIME;
+            due.extend(self.waiting.drain(..self.step_size.min(self.waiting.len())));
+        }
+        if self.waiting.is_empty() {
+            let covered = std::mem::take(&mut self.bytes);
+            directory
+                .checkpoints()
+                .round_bytes
+                .update(|it| it - covered);
+        }
+    }
+}
+
+fn is_behind(log: &LogInner) -> bool {
+    log.core.borrow().appended_bytes > log.checkpoint.covered_bytes.get()
+}
+
+/// A directory's task that makes checkpoints.
+pub(in crate::log) async fn run(directory: LogDirectory) {
+    let (reactor, schedule) = (directory.reactor(), directory.checkpoints());
+    let slots = Semaphore::new(IN_FLIGHT_MAX);
+    let mut round = Round {
+        began_at: reactor.now(),
+        ..Round::default()
+    };
+    while !directory.is_stopped() {
+        let changed = schedule.changed.notified();
+        let is_urgent = schedule.round_bytes.get() >= ROUND_BYTES_MAX;
+        if is_urgent || (round.waiting.is_empty() && reactor.now() >= round.due_at()) {
+            directory.renew_device_flush().await;
+            round = Round::begin(&directory, if is_urgent { 1 } else { ROUND_STEPS_MAX });
+        }
+        let mut due = schedule.wanted.take();
+        round.step(&directory, &mut due);
+        if due.is_empty() {
+            let wait = round.due_at().since(reactor.now());
+            reactor.timeout(wait, changed).await;
+            continue;
+        }
+        for log in due.iter().filter_map(Weak::upgrade) {
+            let permit = slots.acquire(1).await;
+            reactor
+                .spawn(async move {
+                    let wanted = log.checkpoint.is_wanted.replace(false);
+                    if (wanted || is_behind(&log)) && !log.is_closed.get() {
+                        // What went wrong was told to the directory.
+                        let _ = advance(&log).await;
+                    }
+                    drop(permit);
+                })
+                .detach();
+        }
+    }
+}
