@@ -153,7 +153,7 @@ impl Replica {
     }
 
     /// Prefetches the separate allocations that an append uses.
-    pub(in crate::shard) fn prefetch_parts(&self) {
+    fn prefetch_parts(&self) {
         self.log.prefetch();
         prefetch(Rc::as_ptr(&self.traffic));
         self.changed.prefetch();
@@ -161,6 +161,15 @@ impl Replica {
             prefetch(self.unwritten.borrow().as_slices().0.as_ptr());
             prefetch(self.leader().followers().as_ptr());
         }
+    }
+
+    /// Prefetches for appends. Each pass follows pointers that the last has loaded.
+    pub(in crate::shard) fn prefetch_all<'a>(
+        replicas: impl Iterator<Item = &'a Rc<Replica>> + Clone,
+    ) {
+        replicas.clone().for_each(|it| prefetch(Rc::as_ptr(it)));
+        replicas.clone().for_each(|it| it.prefetch_parts());
+        replicas.for_each(|it| it.log().prefetch_end());
     }
 
     pub(in crate::shard) fn partition(&self) -> TopicIdPartition {

@@ -13,7 +13,7 @@ use crate::io::Notify;
 use crate::metrics::{Baseline, Traffic};
 use crate::partition::LeaderEffect;
 use crate::shard::core::{Core, Shard};
-use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition, prefetch};
+use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
 
 /// The state of more partitions would displace that of the first from the CPU's caches.
 const PREFETCHED_COUNT_MAX: usize = 32;
@@ -57,18 +57,14 @@ impl Replicas {
         }
     }
 
-    /// Prepares the CPU's caches for appends. Each pass follows pointers that the last has loaded.
-    pub(super) fn prefetch<'a>(
-        &self,
-        partitions: impl Iterator<Item = &'a TopicIdPartition> + Clone,
-    ) {
+    /// Prepares the CPU's caches for appends.
+    pub(super) fn prefetch<'a>(&self, partitions: impl Iterator<Item = &'a TopicIdPartition>) {
         let open = self.open.borrow();
-        let replicas = partitions
-            .take(PREFETCHED_COUNT_MAX)
-            .filter_map(|it| open.get(it));
-        replicas.clone().for_each(|it| prefetch(Rc::as_ptr(it)));
-        replicas.clone().for_each(|it| it.prefetch_parts());
-        replicas.for_each(|it| it.log().prefetch_end());
+        let mut found = [None; PREFETCHED_COUNT_MAX];
+        for (slot, partition) in found.iter_mut().zip(partitions) {
+            *slot = open.get(partition);
+        }
+        Replica::prefetch_all(found.iter().flatten().copied());
     }
 
     /// The open partitions, in order.

@@ -17,7 +17,7 @@ use crate::shard::message::Message;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::replication::fetcher::Followed;
 use crate::shard::replication::response::{self, ApplyError};
-use crate::types::{LeaderEpoch, Monotonic, TopicIdPartition, prefetch};
+use crate::types::{LeaderEpoch, Monotonic, TopicIdPartition};
 
 /// The lanes of a shard's followers.
 #[derive(Default)]
@@ -243,9 +243,7 @@ impl Lane {
             }
             return;
         }
-        prefetch(Rc::as_ptr(self.replica()));
-        self.replica().prefetch_parts();
-        self.replica().log().prefetch_end();
+        Replica::prefetch_all(std::iter::once(self.replica()));
         if self.replica().role.is_busy() || core.has_too_much_unwritten(self.replica()) {
             return self.return_to_fetcher(core, core.reactor.recent());
         }
