@@ -167,10 +167,14 @@ fn answer(
             let mut read = reads.next().expect("a read for each partition");
             if is_selected() {
                 let records = read.take_deferred();
-                partitions.push(ResponsePartition {
-                    gap_size: records.as_ref().map_or(0, DeferredRecords::size),
-                    ..response_partition(call, &request, partition.partition, read)
-                });
+                let gap_size = records.as_ref().map_or(0, DeferredRecords::size);
+                partitions.push(response_partition(
+                    call,
+                    &request,
+                    partition.partition,
+                    read,
+                    gap_size,
+                ));
                 if let Some(records) = records {
                     deferred.push(records);
                 }
@@ -257,6 +261,7 @@ fn response_partition(
     request: &FetchRequest,
     index: i32,
     read: PartitionRead,
+    gap_size: usize,
 ) -> ResponsePartition {
     call.count_error(read.error);
     let error = match read.error {
@@ -294,7 +299,7 @@ fn response_partition(
         aborted: has_aborted.then(|| aborted.collect()),
         preferred_read_replica: read.preferred_replica.unwrap_or(NO_REPLICA),
         records: read.records,
-        gap_size: 0,
+        gap_size,
         tags: tags.map(Box::new),
     }
 }
