@@ -24,6 +24,7 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 
 use super::handle::Handle;
+use crate::io::Devices;
 
 /// A multiple of every page size.
 const PAGE_ALIGNMENT: u64 = 64 << 10;
@@ -244,7 +245,7 @@ extern "C" fn on_bus_error(signal: libc::c_int, info: *mut libc::siginfo_t, _: *
 
 #[cfg(test)]
 mod tests {
-    use crate::io::{Devices, ReactorOptions, start};
+    use crate::io::{ReactorOptions, start};
 
     #[test]
     fn a_store_reaches_the_file_and_a_bus_error_becomes_an_error() {
