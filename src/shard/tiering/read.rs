@@ -137,8 +137,10 @@ impl Leadership {
         let (cache, sizes) = (&self.core.tiering.cache, self.core.tiering.sizes);
         let (share, window) = (cache.share(), cache.window(self.session.id));
         let size = (share / 3).clamp(sizes.chunk, sizes.block);
-        let count = (share / size).saturating_sub(1).clamp(1, window);
-        for distance in 0..count {
+        // The block that is being read is part of the share.
+        let mut remaining = share.saturating_sub(size);
+        let window_size = remaining.clamp(size, window * size);
+        for distance in 0..window {
             let key = (self.session.id, offset);
             let segment = manifest
                 .segment_of(offset)
@@ -151,15 +153,20 @@ impl Leadership {
                     return;
                 }
                 self.load(segment, offset, size, true);
-                self.prefetch_indexes(manifest, segment.end_offset, 2 * count * size);
+                self.prefetch_indexes(manifest, segment.end_offset, 2 * window_size);
             }
-            match cache.find(key) {
-                // The extent of a block is unknown until its segment's index is here.
-                Some((_, block)) if self.cached_index(segment).is_some() => {
-                    offset = block.end_offset
-                }
-                _ => return,
+            // The extent of a block is unknown until its segment's index is here.
+            let Some(((_, block), index)) = cache.find(key).zip(self.cached_index(segment)) else {
+                return;
+            };
+            // Most blocks are smaller than `size`, because they end with a chunk or a part.
+            let chunks = index.chunks[index.chunk_of(offset)..].iter();
+            let held = chunks.take_while(|it| it.end_offset <= block.end_offset);
+            remaining = remaining.saturating_sub(held.map(|it| it.size as usize).sum::<usize>());
+            if remaining < size {
+                return;
             }
+            offset = block.end_offset;
         }
     }
 
