@@ -255,6 +255,12 @@ impl Disk {
         self.change(async move { on_disk!(disk, handle => handle.create_dir_all(&path).await) })
     }
 
+    /// Removes a directory, and fails unless it is empty.
+    pub(crate) fn remove_dir(&self, path: &Path) -> Task<Result<()>> {
+        let (disk, path) = (self.clone(), path.to_owned());
+        self.delete(async move { on_disk!(disk, handle => handle.remove_dir(&path).await) })
+    }
+
     /// Removes a directory with all that is in it.
     pub fn remove_dir_all(&self, path: &Path) -> Task<Result<()>> {
         let (disk, path) = (self.clone(), path.to_owned());

@@ -49,6 +49,11 @@ impl Handle {
         self.blocking(move || fs::create_dir_all(path)).await
     }
 
+    pub(in crate::io) async fn remove_dir(&self, path: &Path) -> Result<()> {
+        let path = path.to_owned();
+        self.blocking(move || fs::remove_dir(path)).await
+    }
+
     pub(in crate::io) async fn remove_dir_all(&self, path: &Path) -> Result<()> {
         let path = path.to_owned();
         self.blocking(move || fs::remove_dir_all(path)).await

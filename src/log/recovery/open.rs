@@ -250,7 +250,9 @@ impl<'a> Opening<'a> {
                 let created = self.write_metadata().await;
                 if created.is_err() {
                     // No later startup could tell whose it is. The first error is reported.
-                    let _ = disk.remove_dir_all(&self.path).await;
+                    let temporary = self.path.join(format!("{PARTITION_METADATA}.tmp"));
+                    disk.remove_each(vec![temporary, metadata_path]).await;
+                    let _ = disk.remove_dir(&self.path).await;
                 }
                 created?;
                 return self.take_inventory(Vec::new()).await;

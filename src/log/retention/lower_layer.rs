@@ -35,7 +35,7 @@ pub(crate) async fn move_by_entry(disk: &Disk, from: &Path, to: &Path) -> Result
         }
     }
     sync(disk, to).await?;
-    let removed = disk.remove_dir_all(from).await;
+    let removed = disk.remove_dir(from).await;
     removed.map_err(|error| LogError::io(from, error))
 }
 

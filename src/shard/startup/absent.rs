@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Result};
+use std::path::Path;
 use std::sync::Arc;
 
 use super::survey::Survey;
+use crate::io::Disk;
 use crate::log::{LogDirectory, extension, parse_segment_name};
 use crate::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 use crate::metadata::MetadataImage;
@@ -60,13 +62,8 @@ impl Core {
             read => read?,
         };
         let listed = String::from_utf8_lossy(&listed);
-        for name in listed.lines().filter(|it| !missing.contains(*it)) {
-            let partition = directory.path().join(name);
-            let entries = disk.list_dir(&partition).await.unwrap_or_default();
-            if matches!(&entries[..], [it] if it.name == UNREPLAYED_FILE && it.size == 0) {
-                disk.remove_dir_all(&partition).await?;
-            }
-        }
+        let found = listed.lines().filter(|it| !missing.contains(*it));
+        withdraw_acceptances(&disk, directory.path(), &found.collect()).await?;
         let text = names.join("\n");
         if text == *listed {
             Ok(())
@@ -130,5 +127,78 @@ impl Core {
             }
         }
         absent
+    }
+}
+
+/// Removes the partition directories in `names` that hold nothing but an accepted loss. The names
+/// come from a file, so they only select among the entries of `log_directory`.
+async fn withdraw_acceptances(
+    disk: &Disk,
+    log_directory: &Path,
+    names: &BTreeSet<&str>,
+) -> Result<()> {
+    let all = disk.list_dir(log_directory).await?;
+    for entry in all.iter().filter(|it| names.contains(it.name.as_str())) {
+        let partition = log_directory.join(&entry.name);
+        let entries = disk.list_dir(&partition).await.unwrap_or_default();
+        if matches!(&entries[..], [it] if it.name == UNREPLAYED_FILE && it.size == 0) {
+            disk.remove_file(&partition.join(UNREPLAYED_FILE)).await?;
+            // This fails if an operator has begun to copy files into it.
+            disk.remove_dir(&partition).await?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::sim::{MachineId, SimOptions, Simulation};
+    use crate::log::move_by_entry;
+
+    const HERE: MachineId = MachineId::FIRST;
+
+    /// Adds a segment to `/d/t-0` at each step of its removal, and checks that it is kept.
+    fn assert_keeps_arrivals(remove: impl AsyncFn(Disk) + Copy + 'static) {
+        let partition = Path::new("/d/t-0");
+        for step_count in 0..1000 {
+            let sim = Simulation::new(SimOptions::with_seed(1));
+            sim.run(HERE, move |reactor| async move {
+                let (disk, marker) = (reactor.disk(), partition.join(UNREPLAYED_FILE));
+                disk.create_dir_all(partition).await.unwrap();
+                disk.write_file(&marker, Vec::new()).await.unwrap();
+            });
+            let process = sim.start(HERE, 1, move |reactor| async move {
+                remove(reactor.disk()).await;
+            });
+            sim.run_steps(step_count);
+            if sim.has_finished(process) {
+                let left = sim.directories(HERE, Path::new("/d"));
+                return assert!(!left.contains(&"t-0".to_owned()));
+            }
+            sim.put_file(HERE, &partition.join("0.log"), b"records")
+                .unwrap();
+            sim.run_until(|sim| sim.has_finished(process));
+            let exists = |path| sim.file_contents(HERE, Path::new(path)).is_some();
+            assert!(
+                exists("/d/t-0/0.log") || exists("/d/moved/0.log"),
+                "step {step_count}"
+            );
+        }
+        panic!("the removal does not end");
+    }
+
+    #[test]
+    fn a_file_that_arrives_while_an_acceptance_is_withdrawn_is_kept() {
+        assert_keeps_arrivals(async |disk| {
+            let _ = withdraw_acceptances(&disk, Path::new("/d"), &["t-0"].into()).await;
+        });
+    }
+
+    #[test]
+    fn a_file_that_arrives_while_a_directory_is_moved_by_entry_is_kept() {
+        assert_keeps_arrivals(async |disk| {
+            let _ = move_by_entry(&disk, Path::new("/d/t-0"), Path::new("/d/moved")).await;
+        });
     }
 }

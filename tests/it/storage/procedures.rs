@@ -21,6 +21,7 @@ use crate::topics::{
 
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-4-linked");
 const MISSING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-1-missing");
+const REPORTED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-1-absent");
 const FIRST_SEGMENT: &str = "b/t-0/00000000000000000000.log";
 const ABSENT: &str = "the partition's directory is missing";
 const ENDINGS: [Signal; 2] = [Signal::SIGKILL, Signal::SIGTERM];
@@ -235,6 +236,42 @@ fn an_accepted_absence_is_withdrawn_if_the_partition_is_in_another_directory() {
         node.rename("aside", "a/t-0");
         assert_eq!(node.read("t"), VALUES, "{ending}");
         assert!(!node.path("b/t-0").exists());
+    }
+}
+
+#[test]
+fn the_list_of_absences_cannot_name_a_path_outside_its_log_directory() {
+    let node = Node::filled(Signal::SIGTERM);
+    let markers = ["x-0", "y-0"].map(|it| node.path(it).join("ringlog-unreplayed"));
+    for marker in &markers {
+        fs::create_dir(marker.parent().unwrap()).unwrap();
+        fs::write(marker, "").unwrap();
+    }
+    let list = format!("../x-0\n\n.\n{}", node.path("y-0").display());
+    fs::write(node.path("b/ringlog-absent"), list).unwrap();
+    assert_eq!(node.read("t"), VALUES);
+    assert!(markers.iter().all(|it| it.exists()));
+    assert!(!node.path("b/ringlog-absent").exists());
+}
+
+/// `RINGLOG_SAMPLE` keeps a copy.
+#[test]
+fn reported_absences_are_accepted_one_by_one() {
+    let node = Node::filled(Signal::SIGTERM);
+    node.add_topic("u", Signal::SIGTERM);
+    for name in ["b/t-0", "b/u-0"] {
+        fs::remove_dir_all(node.path(name)).unwrap();
+    }
+    node.accept_absence();
+    if let Some(to) = std::env::var_os("RINGLOG_SAMPLE") {
+        fs::remove_file(node.path("log")).unwrap();
+        copy(node.root.path(), Path::new(&to));
+    }
+    for node in [node, Node::at(copy_of(Path::new(REPORTED)))] {
+        assert!(!node.path("b/u-0").exists());
+        assert_eq!(log("accept-loss", &[], &node.path("b/u-0")).code, Some(0));
+        assert!(node.read("t").is_empty() && node.read("u").is_empty());
+        assert!(!node.path("b/ringlog-absent").exists());
     }
 }
 

@@ -92,6 +92,11 @@ impl Handle {
         .await
     }
 
+    pub(in crate::io) async fn remove_dir(&self, path: &Path) -> Result<()> {
+        let path = path.to_owned();
+        self.done(DiskOperation::RemoveDir { path }).await
+    }
+
     pub(in crate::io) async fn remove_dir_all(&self, path: &Path) -> Result<()> {
         self.done(DiskOperation::RemoveDirAll {
             path: path.to_owned(),

@@ -189,6 +189,14 @@ impl Names {
         Ok(())
     }
 
+    pub(super) fn remove_dir(&mut self, path: &Path, sequence: u64) -> Result<()> {
+        let directory = self.find_directory(path)?;
+        if !self.directories[&directory].current.is_empty() {
+            return Err(system_error(libc::ENOTEMPTY));
+        }
+        self.remove_dir_all(path, sequence, 1)
+    }
+
     /// Removes everything below a path and the path, one name after the other, and stops early
     /// after `name_count_max` of them.
     pub(super) fn remove_dir_all(

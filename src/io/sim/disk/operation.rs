@@ -65,6 +65,9 @@ pub(in crate::io::sim) enum DiskOperation {
     CreateDirAll {
         path: PathBuf,
     },
+    RemoveDir {
+        path: PathBuf,
+    },
     RemoveDirAll {
         path: PathBuf,
     },
@@ -133,6 +136,7 @@ impl DiskOperation {
             | DiskOperation::Open { path, .. }
             | DiskOperation::CreateDir { path }
             | DiskOperation::CreateDirAll { path }
+            | DiskOperation::RemoveDir { path }
             | DiskOperation::RemoveDirAll { path }
             | DiskOperation::RemoveFile { path }
             | DiskOperation::ListDir { path }
@@ -154,6 +158,7 @@ impl DiskOperation {
             DiskOperation::Open { .. }
             | DiskOperation::CreateDir { .. }
             | DiskOperation::CreateDirAll { .. }
+            | DiskOperation::RemoveDir { .. }
             | DiskOperation::RemoveDirAll { .. }
             | DiskOperation::RemoveFile { .. }
             | DiskOperation::Rename { .. }
@@ -194,7 +199,9 @@ impl DiskOperation {
             DiskOperation::CreateDir { path } | DiskOperation::CreateDirAll { path } => {
                 of_path(path) | 2 << 32
             }
-            DiskOperation::RemoveDirAll { path } => of_path(path) | 3 << 32,
+            DiskOperation::RemoveDir { path } | DiskOperation::RemoveDirAll { path } => {
+                of_path(path) | 3 << 32
+            }
             DiskOperation::RemoveFile { path } => of_path(path) | 4 << 32,
             DiskOperation::Rename { from, to } => (of_path(from) ^ of_path(to)) | 5 << 32,
             DiskOperation::SyncDir { path } => of_path(path) | 6 << 32,

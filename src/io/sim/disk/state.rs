@@ -380,6 +380,7 @@ impl DiskState {
             }
             DiskOperation::CreateDir { path } => self.create_dir(path, sequence)?,
             DiskOperation::CreateDirAll { path } => self.create_dir_all(path, sequence)?,
+            DiskOperation::RemoveDir { path } => self.names.remove_dir(path, sequence)?,
             DiskOperation::RemoveDirAll { path } => {
                 // A killed process may have come only a part of the way.
                 let count_max = if submitted.is_orphan {
@@ -756,6 +757,7 @@ impl DiskState {
         let _ = match &operation {
             DiskOperation::CreateDir { path } => self.create_dir(path, sequence),
             DiskOperation::CreateDirAll { path } => self.create_dir_all(path, sequence),
+            DiskOperation::RemoveDir { path } => self.names.remove_dir(path, sequence),
             DiskOperation::RemoveDirAll { path } => {
                 self.names.remove_dir_all(path, sequence, u64::MAX)
             }
