@@ -136,6 +136,8 @@ pub(crate) struct Origin {
     pub(crate) machine: Option<String>,
     /// The DMI product UUID, which only root can read.
     pub(crate) product: Option<String>,
+    /// The permanent MAC address of the first network card.
+    pub(crate) mac: Option<String>,
 }
 
 /// The disk, as one shard sees it.

@@ -1,4 +1,4 @@
-//! Where the holder of a lease runs: `BOOT-DEVICE-INODE_DISK_VOLUME_CREATED_MACHINE_PRODUCT`.
+//! Where the holder of a lease runs: `BOOT-DEVICE-INODE_DISK_VOLUME_CREATED_MACHINE_PRODUCT_MAC`.
 
 use std::fmt;
 
@@ -22,6 +22,7 @@ impl Location {
             origin.created,
             origin.machine,
             origin.product,
+            origin.mac,
         ];
         let digest = |text: String| format!("{:x}", checksum(text.as_bytes()));
         Location {

@@ -358,9 +358,11 @@ fn a_reboot_is_not_taken_for_a_copy() {
         ("c-b-8-2_d_v_x_m_p", false),
         ("c-b-8-2_d_v_c_x_p", false),
         ("c-b-8-2_d_v_c_m_x", false),
+        ("c-b-8-2_d_v_c_m_p_n", true),
+        ("c-b-8-2_d_v_c_m_p_x", false),
     ] {
         let [own, other] =
-            ["a-b-8-2_d_v_c_m_p", location].map(|it| super::Location::parse(it).unwrap());
+            ["a-b-8-2_d_v_c_m_p_n", location].map(|it| super::Location::parse(it).unwrap());
         assert_eq!(other.to_string(), location);
         let found = [own.may_be_same(&other), other.may_be_same(&own)];
         assert_eq!(found, [is_same; 2], "{location}");

@@ -16,6 +16,7 @@ const HOST_PID_NAMESPACE: u64 = 0xEFFF_FFFC;
 
 const MACHINE_ID: &str = "/etc/machine-id";
 const PRODUCT_UUID: &str = "/sys/class/dmi/id/product_uuid";
+const INTERFACES: &str = "/sys/class/net";
 
 impl Handle {
     pub(in crate::io) async fn origin(&self, path: &Path) -> Origin {
@@ -39,6 +40,7 @@ fn origin_of(path: &Path) -> Origin {
         // With a read-only /etc, systemd mounts a new ID at each boot.
         origin.machine = read(MACHINE_ID).filter(|_| !is_on(MACHINE_ID, TMPFS_MAGIC));
         origin.product = read(PRODUCT_UUID);
+        origin.mac = mac_address(Path::new(INTERFACES));
     }
     origin
 }
@@ -72,11 +74,43 @@ fn volume_id(device: &Path) -> String {
     id.unwrap_or_default()
 }
 
+/// Returns the MAC address of the first network card in sysfs, if that is permanent. A hypervisor
+/// gives a clone a new one. The order is that of the bus, because names and indexes can change.
+fn mac_address(interfaces: &Path) -> Option<String> {
+    let paths = fs::read_dir(interfaces).ok()?.flatten().map(|it| it.path());
+    let cards = paths.filter_map(|it| Some((fs::canonicalize(it.join("device")).ok()?, it)));
+    let (_, first) = cards.min()?;
+    let is_permanent = read(first.join("addr_assign_type"))? == "0";
+    read(first.join("address")).filter(|_| is_permanent)
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn only_a_permanent_address_of_the_first_card_identifies_a_machine() {
+        let sysfs = tempfile::tempdir().unwrap();
+        let interfaces = sysfs.path().join("net");
+        for (name, slot, assign_type, expected) in [
+            ("br0", None, "0", None),
+            ("ens3", Some("03"), "0", Some("ens3")),
+            ("ens10", Some("0a"), "0", Some("ens3")),
+            ("random", Some("02"), "1", None),
+        ] {
+            let interface = interfaces.join(name);
+            fs::create_dir_all(&interface).unwrap();
+            fs::write(interface.join("address"), name).unwrap();
+            fs::write(interface.join("addr_assign_type"), assign_type).unwrap();
+            if let Some(device) = slot.map(|it| sysfs.path().join(it)) {
+                fs::create_dir(&device).unwrap();
+                symlink(device, interface.join("device")).unwrap();
+            }
+            assert_eq!(mac_address(&interfaces).as_deref(), expected, "{name}");
+        }
+    }
 
     #[test]
     fn a_device_is_identified_by_its_volume_and_its_only_disk() {

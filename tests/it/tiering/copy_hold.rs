@@ -20,7 +20,7 @@ use crate::tiering::single_node::{
 };
 use crate::topics::EARLIEST;
 
-const POLICY_VIOLATION: i16 = 44;
+pub(super) const POLICY_VIOLATION: i16 = 44;
 const ENABLE: &str = "remote.storage.enable";
 const HELD: &str = "cannot give up records: the log directories were copied";
 
@@ -201,6 +201,30 @@ fn a_disk_image_on_another_machine_is_held_but_a_reboot_or_a_new_container_is_no
     let container = ["--pid", "--kill-child", "--mount-proc"];
     node.start_by(&store, machine(files.path(), "4", "4", &container));
     assert_eq!(node.delete_records(2), 0);
+}
+
+#[test]
+fn a_disk_image_with_the_same_ids_is_held_if_its_network_card_differs() {
+    let (store, files) = (TestStore::new(), directory());
+    if !can_fake_machines(files.path()) {
+        return;
+    }
+    let card = files.path().join("net/eth0");
+    fs::create_dir_all(card.join("device")).unwrap();
+    fs::write(card.join("addr_assign_type"), "0").unwrap();
+    let mut node = Node::empty(&store, &TIERED[1..]);
+    node.fill(0..4);
+    for (boot, address, expected) in [(1, "a", 0), (2, "a", 0), (3, "b", POLICY_VIOLATION)] {
+        node.end(SIGKILL);
+        fs::write(card.join("address"), address).unwrap();
+        let mut command = machine(files.path(), &boot.to_string(), "1", &[]);
+        let script = r#"mount --bind "$0/net" /sys/class/net && exec "$@""#;
+        command.args(["sh", "-c", script]).arg(files.path());
+        node.start_by(&store, command);
+        node.set(ENABLE, "true");
+        node.wait_for(EARLIEST_LOCAL, 3);
+        assert_eq!(node.delete_records(boot), expected, "boot {boot}");
+    }
 }
 
 #[test]
