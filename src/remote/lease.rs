@@ -184,6 +184,11 @@ impl Lease {
         !self.seen.0.iter().all(|key| self.knows(key))
     }
 
+    /// Returns whether [`Lease::check`] has found no renewal at all.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.seen.0.is_empty()
+    }
+
     /// Returns when the node last found its lease unknown, or missing at startup. Objects from
     /// before then may be another broker's, and may still be arriving.
     pub(crate) fn mismatch_at(&self) -> Option<Timestamp> {
@@ -192,7 +197,7 @@ impl Lease {
 
     /// Accepts the renewals that were found, and draws the next. Returns the text to persist.
     pub(crate) fn prepare(&mut self) -> String {
-        let is_missing = !self.has_prepared && !self.known.is_empty() && self.seen.0.is_empty();
+        let is_missing = !self.has_prepared && !self.known.is_empty() && self.is_missing();
         if is_missing || self.has_unknown_renewal() {
             self.mismatch_at = Some(self.store.reactor().wall_clock());
         }

@@ -10,6 +10,7 @@
 //! | `retention` | Which segments a limit removes |
 //! | `claim` | Fencing, and writing manifests |
 //! | `lease`, `location` | Telling a node from a running copy of it |
+//! | `roster` | Which new nodes may take a lease |
 //! | `inventory` | Checking that a segment's objects exist |
 //! | `orphans` | Deleting the segments that no manifest lists |
 //! | `catalog` | Whole topics: describing and listing them |
@@ -34,6 +35,7 @@ mod location;
 mod manifest;
 mod orphans;
 mod retention;
+mod roster;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -47,4 +49,5 @@ pub(crate) use location::Location;
 pub(crate) use manifest::{Manifest, RemoteSegment, SEGMENTS_MAX, TopicDescription};
 pub(crate) use orphans::{Scan, read_quarantine};
 pub(crate) use retention::Limits;
+pub(crate) use roster::Roster;
 pub(crate) use store::{RemoteError, Store};

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `state` | The shard's and a replica's state |
 //! | `session` | One leadership: claiming the partition, and changing its manifest |
-//! | `standing` | Whether this node, and not a copy of it, may change the store |
+//! | `standing`, `admission` | Whether this node, and not a copy of it, may change the store |
 //! | `mark` | What a log expects of the store |
 //! | `agreement` | What the store expects of a log |
 //! | `rounds` | The periodic work: retention, collection and retries |
@@ -27,6 +27,7 @@
 //! **Invariant:** while the cluster may have a stopped copy, no manifest raises the partition's
 //! start or skips offsets.
 
+mod admission;
 mod agreement;
 mod cache;
 mod download;

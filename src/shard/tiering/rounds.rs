@@ -84,7 +84,8 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
     let Some(store) = core.tiering.store.clone() else {
         return;
     };
-    if core.reactor.shard() == ShardId(0) {
+    // A node that is only a controller never changes the store, and no broker would admit it.
+    if core.reactor.shard() == ShardId(0) && core.replication.config.is_broker {
         let leasing = standing::keep_lease(Rc::clone(&core), store.clone());
         core.reactor.spawn(leasing).detach();
         let sweeping = sweep::run(Rc::clone(&core), store);

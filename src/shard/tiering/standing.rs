@@ -5,13 +5,14 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use super::admission::Admission;
 use super::rounds::backoff;
 use super::session::{Failure, Leadership};
 use crate::config::is_tiered;
-use crate::metadata::ConfigResource;
+use crate::metadata::{ConfigResource, MetadataImage};
 use crate::remote::{Lease, Location, RemoteError, Store, deletion};
 use crate::shard::core::Core;
-use crate::types::{DirectoryId, Monotonic, Offset, Timestamp};
+use crate::types::{DirectoryId, Monotonic, Offset, Timestamp, TopicId};
 
 /// The lease is renewed after this many task intervals, within the limits below.
 const RENEWAL_INTERVALS: u32 = 8;
@@ -133,12 +134,23 @@ fn poll_interval(core: &Core) -> Duration {
     (core.tiering.settings.get().task_interval).min(POLL_INTERVAL_MAX)
 }
 
-fn has_tiered_topic(core: &Core) -> bool {
-    let image = core.image();
-    image.topics().any(|topic| {
+pub(super) fn tiered_topics(image: &MetadataImage) -> impl Iterator<Item = TopicId> {
+    let tiered = image.topics().filter(|topic| {
         let overrides = image.config(&ConfigResource::topic(Arc::clone(&topic.name)));
         overrides.is_some_and(|it| is_tiered(it))
-    })
+    });
+    tiered.map(|topic| topic.topic_id)
+}
+
+/// Waits for an image that has all topics.
+pub(super) async fn complete_image(core: &Core) -> Arc<MetadataImage> {
+    let standing = &core.tiering.node.standing;
+    while core.image().brokers().next().is_none()
+        || (core.is_cluster() && standing.current_at() == Monotonic::default())
+    {
+        core.reactor.sleep(poll_interval(core)).await;
+    }
+    core.image()
 }
 
 /// Waits until the cluster uses the store. A node that leads nothing needs the lease too, because
@@ -148,7 +160,7 @@ async fn new_lease(core: &Core, store: Store) -> (Lease, DirectoryId) {
     loop {
         if !Arc::ptr_eq(&seen, &core.image()) {
             seen = core.image();
-            standing.state().is_wanted |= has_tiered_topic(core);
+            standing.state().is_wanted |= tiered_topics(&seen).next().is_some();
         }
         let is_wanted = standing.state().is_wanted;
         if is_wanted && let Some((id, directory)) = core.online_directories().first() {
@@ -179,15 +191,8 @@ async fn new_lease(core: &Core, store: Store) -> (Lease, DirectoryId) {
 /// Protects the cluster's topics from a node that may be a backup. A topic may be deleted before
 /// its leader has compared its log with the store, and then no log is left to compare.
 async fn hold_deletions(core: &Core, store: &Store) -> Result<(), RemoteError> {
-    let standing = &core.tiering.node.standing;
-    standing.state().lease = None;
-    // The image must have all topics.
-    while core.image().brokers().next().is_none()
-        || (core.is_cluster() && standing.current_at() == Monotonic::default())
-    {
-        core.reactor.sleep(poll_interval(core)).await;
-    }
-    let image = core.image();
+    core.tiering.node.standing.state().lease = None;
+    let image = complete_image(core).await;
     let deleted = image.deleted_topics();
     deletion::hold_topics(store, |id| {
         image.topic(id).is_some() || deleted.contains(&id)
@@ -198,13 +203,18 @@ async fn hold_deletions(core: &Core, store: &Store) -> Result<(), RemoteError> {
 /// Runs on shard 0.
 pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
     let (mut lease, directory_id) = new_lease(&core, store.clone()).await;
+    let mut admission = Admission::new(store.clone(), directory_id);
     let (standing, mut failure_count) = (&core.tiering.node.standing, 0_u32);
     while !core.tiering.is_draining.get() {
         let settings = core.tiering.settings.get();
         let pause = settings.task_interval.saturating_mul(RENEWAL_INTERVALS);
         let mut pause = pause.clamp(RENEWAL_PAUSE_MIN, RENEWAL_PAUSE_MAX);
         let requested = standing.state().requested.take();
-        let mut outcome = lease.check().await;
+        // In this order, a new node sees the hold of the copied node that has admitted it.
+        let mut outcome = admission.check(&core).await;
+        if outcome.is_ok() {
+            outcome = lease.check().await;
+        }
         standing.state().copy_hold = lease.copy_hold();
         if outcome.is_ok() && lease.has_unknown_renewal() {
             outcome = hold_deletions(&core, &store).await;
@@ -214,6 +224,9 @@ pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
         }
         // The first renewal precedes all uploads, so that an earlier backup finds it unknown.
         if outcome.is_ok() {
+            if lease.is_missing() || lease.has_unknown_renewal() {
+                admission.invalidate();
+            }
             let known = lease.prepare();
             standing.state().mismatch_at = lease.mismatch_at();
             if let Some(directory) = core.log_directory(directory_id)
@@ -222,6 +235,9 @@ pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
                 tracing::debug!(%error, "failed to persist the lease; the next renewal will retry");
             }
             outcome = lease.renew(pause * LIFETIME_PAUSES).await;
+        }
+        if outcome.is_ok() {
+            outcome = admission.update(&core).await;
         }
         // An outage ends no lease: claims protect the objects if a copy takes over meanwhile.
         if !(matches!(outcome, Err(RemoteError::Store(_))) && standing.holds_lease()) {
@@ -243,7 +259,8 @@ pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
         let due_at = core.reactor.now() + pause;
         while core.reactor.now() < due_at {
             core.reactor.sleep(poll_interval(&core).min(pause)).await;
-            if outcome.is_ok() && standing.state().requested.is_some() {
+            let is_requested = standing.state().requested.is_some();
+            if outcome.is_ok() && (is_requested || admission.has_new_broker(&core)) {
                 break;
             }
         }

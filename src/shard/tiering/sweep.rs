@@ -8,7 +8,7 @@ use super::rounds::backoff;
 use super::state::Activity;
 use crate::metrics::ShardCounter;
 use crate::remote::deletion::{Deletion, Evidence, delete_topic};
-use crate::remote::{RemoteError, Store, Term, catalog};
+use crate::remote::{RemoteError, Roster, Store, Term, catalog};
 use crate::shard::core::Core;
 use crate::types::{Monotonic, Timestamp, TopicId};
 
@@ -106,7 +106,8 @@ async fn sweep(
                     "deleted the objects of a deleted topic"
                 );
                 findings.held.remove(&topic_id);
-                outcome = outcome.map(|_| true);
+                let removed = Roster::remove_topic(store, topic_id).await;
+                outcome = outcome.and(removed).map(|()| true);
             }
             Ok(Deletion::TakenOver) => {
                 tracing::info!(

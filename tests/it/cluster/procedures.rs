@@ -9,7 +9,7 @@ use crate::commands::log_files::log;
 use crate::records::batch;
 use crate::storage::formats::{contents, copy, copy_of};
 
-pub(super) const ENDINGS: [fn(&mut TestCluster, i32); 2] = [TestCluster::kill, TestCluster::stop];
+pub(crate) const ENDINGS: [fn(&mut TestCluster, i32); 2] = [TestCluster::kill, TestCluster::stop];
 
 fn count_entries(cluster: &TestCluster, id: i32, suffix: &str) -> usize {
     let entries = fs::read_dir(cluster.data(id)).unwrap().map(Result::unwrap);

@@ -5,6 +5,7 @@ pub(crate) mod copies;
 mod copy_hold;
 mod deletions;
 pub(crate) mod failures;
+mod new_nodes;
 pub(crate) mod restore;
 mod samples;
 pub(crate) mod single_node;
