@@ -95,35 +95,40 @@ fn a_hanging_download_delays_neither_other_partitions_nor_a_shutdown() {
 fn waiting_for_an_index_widens_the_read_ahead() {
     let (store, data, pages) = (TestStore::new(), directory(), free_address());
     let listener = format!("metrics.listener={pages}");
-    let broker = BrokerProcess::start(data.path(), &store.settings(&[&listener]));
+    let settings = store.settings(&[&listener, "shards=1", "remote.log.reader.threads=1"]);
+    let broker = BrokerProcess::start(data.path(), &settings);
     let mut wire = broker.connect();
-    let topic = create(&mut wire, "t", 1, &TIERED);
-    fill(&mut wire, &topic, 0, 0..31);
-    wait_for_local_start(&mut wire, &topic, 0, 30);
+    let topic = create(&mut wire, "t", 2, &TIERED);
+    for (partition, local_start) in [(0, 30), (1, 3)] {
+        fill(&mut wire, &topic, partition, 0..local_start + 1);
+        wait_for_local_start(&mut wire, &topic, partition, local_start);
+    }
     let parts = store.objects("/00000.log");
     let has_downloaded = |count: usize| {
         let sizes = parts[..count].iter().map(|it| it.metadata().unwrap().len());
         let downloaded = page(pages).sum("ringlog_remote_downloaded_bytes_total", &[]);
         (downloaded >= sizes.sum::<u64>() as f64).then_some(())
     };
-    // A pipe blocks the read of the second index. That read then finds no bytes, and is repeated.
-    let (index, aside) = (&store.objects("/index")[1], directory());
-    let pipe = aside.path().join("pipe");
-    nix::unistd::mkfifo(&pipe, Mode::S_IRWXU).unwrap();
-    exchange(index, &pipe);
-    assert_filled(&mut wire, &topic, 0, 0..3);
     let one_batch = FetchOptions {
         partition_max_bytes: 1,
         ..FetchOptions::default()
     };
-    let mut fetch_second = || fetch_in(&mut wire, FETCH_VERSION, &topic, (0, 3), one_batch);
-    assert!(records_of(&fetch_second()).is_empty());
-    exchange(index, &pipe);
+    let mut returns_records = |at: (i32, i64)| {
+        !records_of(&fetch_in(&mut wire, FETCH_VERSION, &topic, at, one_batch)).is_empty()
+    };
+    eventually("a batch", || returns_records((0, 0)).then_some(()));
+    // The other partition's index blocks the only reader thread until the pipe has a writer.
+    let pipe = store.objects("/index").pop().unwrap();
+    fs::remove_file(&pipe).unwrap();
+    nix::unistd::mkfifo(&pipe, Mode::S_IRWXU).unwrap();
+    assert!(!returns_records((1, 0)));
+    assert!(returns_records((0, 2)));
+    assert!(!returns_records((0, 3)));
     let writer = fs::File::options().read(true).write(true).open(&pipe);
     let _writer = writer.unwrap();
     eventually("the second segment is downloaded", || has_downloaded(2));
     eventually("eight segments are read ahead instead of four", || {
-        fetch_second();
+        returns_records((0, 3));
         has_downloaded(2 + 8)
     });
 }
