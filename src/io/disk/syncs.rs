@@ -5,7 +5,7 @@
 //! after all syncs that overlapped it have succeeded too.
 
 use std::future::poll_fn;
-use std::io::{Error, Result};
+use std::io::{Error, ErrorKind, Result};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
@@ -80,8 +80,9 @@ impl DeviceSyncs {
 
 impl RunningSync {
     fn end(self, result: &Result<()>) {
+        // ext4 returns EROFS once a failed flush has aborted its journal.
         if let Err(error) = result
-            && may_be_of_flush(error)
+            && (may_be_of_flush(error) || error.kind() == ErrorKind::ReadOnlyFilesystem)
         {
             let mut state = self.device.lock();
             state.failure = state.failure.or(error.raw_os_error());
@@ -179,13 +180,18 @@ mod tests {
     use std::pin::pin;
 
     use futures_lite::future::{block_on, poll_once};
-    use nix::libc::{EIO, ENOENT};
+    use nix::libc::{EIO, ENOENT, EROFS};
 
     use super::*;
 
     #[test]
     fn a_sync_shares_the_failure_of_an_overlapping_one_and_waits_for_no_later_one() {
-        for (code, expected) in [(None, None), (Some(ENOENT), None), (Some(EIO), Some(EIO))] {
+        for (code, expected) in [
+            (None, None),
+            (Some(ENOENT), None),
+            (Some(EIO), Some(EIO)),
+            (Some(EROFS), Some(EROFS)),
+        ] {
             let device = DeviceSyncs::default();
             let devices = Devices::from_iter([DeviceSyncs::default(), device.clone()]);
             let overlapping = device.begin();
