@@ -300,7 +300,7 @@ impl Disk {
         self.change(async move {
             match &disk.reactor.side {
                 Side::Uring(handle) => handle.sync_dir(&path, disk.devices.clone()).await,
-                Side::Sim(handle) => disk.devices.sync(handle.sync_dir(&path)).await,
+                Side::Sim(handle) => disk.devices.including_sync(handle.sync_dir(&path)).await,
             }
         })
     }
@@ -333,7 +333,11 @@ impl Disk {
                         .write_file(&path, contents, disk.devices.clone())
                         .await
                 }
-                Side::Sim(handle) => disk.devices.sync(handle.write_file(&path, contents)).await,
+                Side::Sim(handle) => {
+                    disk.devices
+                        .including_sync(handle.write_file(&path, contents))
+                        .await
+                }
             }
         })
     }

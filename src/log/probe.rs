@@ -23,8 +23,9 @@ impl LogDirectory {
 
 impl DiskProbe {
     pub(crate) fn new(directory: LogDirectory) -> DiskProbe {
+        let devices = directory.disk().devices().clone();
         DiskProbe {
-            disk: directory.reactor().disk(),
+            disk: directory.reactor().disk().on_devices(devices),
             directory,
             file: None,
         }

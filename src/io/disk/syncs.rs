@@ -5,7 +5,7 @@
 //! after all syncs that overlapped it have succeeded too.
 
 use std::future::poll_fn;
-use std::io::{Error, ErrorKind, Result};
+use std::io::{Error, Result};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
@@ -79,14 +79,11 @@ impl DeviceSyncs {
 }
 
 impl RunningSync {
-    fn end(self, result: &Result<()>) {
-        // ext4 returns EROFS once a failed flush has aborted its journal.
-        if let Err(error) = result
-            && (may_be_of_flush(error) || error.kind() == ErrorKind::ReadOnlyFilesystem)
-        {
-            let mut state = self.device.lock();
-            state.failure = state.failure.or(error.raw_os_error());
-        }
+    fn fail(&self, error: &Error) {
+        // The other syncs must not take ENOSPC or the like for a condition that passes.
+        let code = error.raw_os_error().filter(|_| may_be_of_flush(error));
+        let mut state = self.device.lock();
+        state.failure.get_or_insert(code.unwrap_or(nix::libc::EIO));
     }
 }
 
@@ -117,9 +114,28 @@ impl Devices {
     /// Runs a sync, and waits for those that are in flight when it ends. It fails if any sync of
     /// the devices has.
     pub(crate) async fn sync(&self, sync: impl Future<Output = Result<()>>) -> Result<()> {
+        self.run(sync, |_| true).await
+    }
+
+    /// [`Devices::sync`] for an operation that can also fail before it reaches its sync.
+    pub(super) async fn including_sync(
+        &self,
+        operation: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        self.run(operation, may_be_of_flush).await
+    }
+
+    async fn run(
+        &self,
+        operation: impl Future<Output = Result<()>>,
+        is_of_sync: fn(&Error) -> bool,
+    ) -> Result<()> {
         let running: Vec<_> = self.0.iter().map(DeviceSyncs::begin).collect();
-        let synced = sync.await;
-        running.into_iter().for_each(|it| it.end(&synced));
+        let synced = operation.await;
+        if let Some(error) = synced.as_ref().err().filter(|it| is_of_sync(it)) {
+            running.iter().for_each(|it| it.fail(error));
+        }
+        drop(running);
         synced?;
         for device in self.0.iter() {
             device.settled().await?;
@@ -179,8 +195,8 @@ pub(crate) fn may_be_of_flush(error: &Error) -> bool {
 mod tests {
     use std::pin::pin;
 
-    use futures_lite::future::{block_on, poll_once};
-    use nix::libc::{EIO, ENOENT, EROFS};
+    use futures_lite::future::{block_on, poll_once, yield_now};
+    use nix::libc::{EIO, ENODATA, ENOENT, ENOSPC, EROFS};
 
     use super::*;
 
@@ -188,19 +204,33 @@ mod tests {
     fn a_sync_shares_the_failure_of_an_overlapping_one_and_waits_for_no_later_one() {
         for (code, expected) in [
             (None, None),
-            (Some(ENOENT), None),
+            (Some(ENODATA), Some(ENODATA)),
+            (Some(ENOSPC), Some(EIO)),
             (Some(EIO), Some(EIO)),
-            (Some(EROFS), Some(EROFS)),
+            (Some(EROFS), Some(EIO)),
         ] {
             let device = DeviceSyncs::default();
             let devices = Devices::from_iter([DeviceSyncs::default(), device.clone()]);
-            let overlapping = device.begin();
+            let other = Devices::from_iter([device.clone()]);
+            let mut overlapping = pin!(other.sync(async {
+                yield_now().await;
+                code.map(Error::from_raw_os_error).map_or(Ok(()), Err)
+            }));
+            assert!(block_on(poll_once(&mut overlapping)).is_none());
             let mut sync = pin!(devices.sync(async { Ok(()) }));
             assert!(block_on(poll_once(&mut sync)).is_none());
             let _later = device.begin();
-            overlapping.end(&code.map(Error::from_raw_os_error).map_or(Ok(()), Err));
+            block_on(poll_once(overlapping));
             let synced = block_on(poll_once(sync)).unwrap();
             assert_eq!(synced.err().and_then(|it| it.raw_os_error()), expected);
         }
+    }
+
+    #[test]
+    fn a_failure_before_the_sync_is_not_shared() {
+        let devices = Devices::from_iter([DeviceSyncs::default()]);
+        let missing = async { Err(Error::from_raw_os_error(ENOENT)) };
+        block_on(devices.including_sync(missing)).unwrap_err();
+        block_on(devices.sync(async { Ok(()) })).unwrap();
     }
 }

@@ -36,7 +36,7 @@ pub(super) async fn exists(core: &Core) -> Result<bool, ShardError> {
 pub(super) async fn create(core: &Core) -> Result<(), ShardError> {
     let directory = directory(core);
     let written = core
-        .reactor
+        .metadata_directory()
         .disk()
         .write_file(&directory.join(NAME), Vec::new());
     let failed = |error| ShardError::directory(&directory, format!("{NAME}: {error}"));
@@ -44,7 +44,7 @@ pub(super) async fn create(core: &Core) -> Result<(), ShardError> {
 }
 
 pub(super) async fn remove(core: &Core) -> Result<(), ShardError> {
-    let (disk, directory) = (core.reactor.disk(), directory(core));
+    let (disk, directory) = (core.metadata_directory().disk().clone(), directory(core));
     let failed = |error| ShardError::directory(&directory, format!("{NAME}: {error}"));
     disk.remove_file(&directory.join(NAME))
         .await

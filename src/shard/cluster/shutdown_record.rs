@@ -91,7 +91,8 @@ pub(in crate::shard) async fn write(shard: &Shard) {
         log_ends,
     };
     let bytes = serde_json::to_vec(&record).expect("the record has no maps");
-    if let Err(error) = core.reactor.disk().write_file(&path(core), bytes).await {
+    let directory = core.metadata_directory();
+    if let Err(error) = directory.disk().write_file(&path(core), bytes).await {
         tracing::warn!(%error, "cannot write {NAME}; elections will treat this stop as a crash");
     }
 }

@@ -137,6 +137,9 @@ async fn withdraw_acceptances(
     log_directory: &Path,
     names: &BTreeSet<&str>,
 ) -> Result<()> {
+    if names.is_empty() {
+        return Ok(());
+    }
     let all = disk.list_dir(log_directory).await?;
     for entry in all.iter().filter(|it| names.contains(it.name.as_str())) {
         let partition = log_directory.join(&entry.name);

@@ -249,7 +249,7 @@ impl Shard {
             let written = directory.write_checkpoints(&entries).await;
             written.map_err(storage)?;
             high_watermark_file::write(core, index, || true).await;
-            prepare::write_marker(&core.reactor.disk(), directory.path()).await?;
+            prepare::write_marker(directory.disk(), directory.path()).await?;
         }
         cluster::shutdown_record::write(self).await;
         Ok(())

@@ -268,7 +268,7 @@ impl Core {
     ) -> Result<(), Trouble> {
         let path = directory.path();
         let fail = |error: std::io::Error| failed(path, error);
-        let (disk, mut renamed) = (self.reactor.disk(), false);
+        let (disk, mut renamed) = (directory.disk(), false);
         let is_deleted = |it: &TopicIdPartition| known.deleted.contains(&it.topic_id);
         directory.release_batches_where(is_deleted).await;
         let released = directory.release_quarantines_where(is_deleted).await;
@@ -425,11 +425,11 @@ impl Core {
         }
         self.landmarks.reached(Landmark::StrayDirectory);
         let below = directory.path().join(name);
-        let disk = self.reactor.disk();
+        let disk = directory.disk();
         match disk.rename(&below, &aside).await {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == ErrorKind::CrossesDevices => {
-                let moved = move_by_entry(&disk, &below, &aside).await;
+                let moved = move_by_entry(disk, &below, &aside).await;
                 moved.map(|()| true).map_err(Trouble::Disk)
             }
             // A mount point. Nothing is created in it, because it is on another file system.

@@ -242,6 +242,21 @@ fn a_gathered_write_that_ends_inside_a_batch_is_no_loss() {
 }
 
 #[test]
+fn the_failed_flush_of_a_probe_fails_the_other_syncs_of_its_disk() {
+    let sim = Rc::new(simulation(1));
+    let world = Rc::clone(&sim);
+    run(&sim, async move |reactor| {
+        let (directory, _logs) = start(&reactor, OPTIONS).await;
+        world.fail_disk(MachineId::FIRST, DiskFault::Flush, 1, |it| {
+            it.ends_with(".ringlog-probe")
+        });
+        crate::log::DiskProbe::new(directory.clone()).run().await;
+        let other = directory.disk().devices().sync(async { Ok(()) });
+        other.await.unwrap_err();
+    });
+}
+
+#[test]
 fn records_survive_a_failed_flush_whose_result_another_shard_reads_late() {
     for seed in 0..8 {
         let sim = Rc::new(simulation(seed));
